@@ -14,20 +14,22 @@ import signal
 import socket
 import struct
 import uuid
-from collections.abc import Callable, Iterator
-from contextlib import closing, contextmanager, suppress
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, closing, contextmanager, suppress
+from functools import partial
 from typing import Any, Final
 from urllib.parse import quote
 
 from weave_cli import __version__
 from weave_cli.base.control_socket import ROUTER_DIRECTORY
 from weave_cli.base.errors import DockerError
+from weave_cli.base.interrupts import undone_by, uninterruptible
 from weave_cli.base.names import COMPONENT_LABEL, LABEL, PLUGIN_SOCKET_DIRECTORY, SYSCTL_NET_MOUNT
 from weave_cli.base.settings import Settings
 from weave_cli.deploy.extra_options import add_to_host_config, parse_extra_options
 from weave_cli.deploy.helper_request import HelperRequest, pack_request
 from weave_cli.deploy.specs import STOP_GRACE_S
-from weave_cli.engine.engine_http import call, open_connection, open_stream, send
+from weave_cli.engine.engine_http import call, open_connection, open_stream, send, unreachable
 
 #: Called with 1 (stdout) or 2 (stderr), and the output.
 OnOutput = Callable[[int, bytes], None]
@@ -67,7 +69,43 @@ def run_in_helper(settings: Settings, image: str, request: HelperRequest, on_out
     Interrupts are forwarded to the helper, which cleans up. Raises DockerError if it cannot be started.
     """
     with forwarded_signals() as signal_fd:
-        return _start_and_wait(settings, _create(settings, image), request, on_output, signal_fd)
+        container_id = _create(settings, make_container_config(settings, image))
+        return _start_and_wait(settings, container_id, request, on_output, signal_fd)
+
+
+@contextmanager
+def open_helper(
+    settings: Settings, image: str, program: Sequence[str], request: HelperRequest
+) -> Iterator[socket.socket]:
+    """Run a program that exits at the end of its stdin, send it the request, and yield the attach stream.
+
+    Afterwards, waits until Docker has removed the container. Raises DockerError if it cannot be started.
+    """
+    with ExitStack() as stack:
+        with uninterruptible():
+            container_id = _create(settings, {**make_container_config(settings, image), "Cmd": program})
+            with undone_by(partial(_remove, settings, container_id)):
+                stream = open_stream(settings, f"/containers/{container_id}/attach?{_STREAMS}")
+                stack.callback(stream.close)
+                start_container(settings, container_id)
+            stack.callback(_wait_until_removed, settings, container_id)
+            stack.callback(stream.close)  # ends its stdin, and so must precede the wait
+        try:
+            stream.sendall(pack_request(request))
+        except OSError as error:
+            raise unreachable(settings, error) from error
+        yield stream
+
+
+def _wait_until_removed(settings: Settings, container_id: str) -> None:
+    with suppress(DockerError):  # Docker removes it in any case
+        path = f"/containers/{container_id}/wait?condition=removed"
+        call(settings, "POST", path, timeout_s=STOP_GRACE_S * 3)
+
+
+def _remove(settings: Settings, container_id: str) -> None:
+    with suppress(DockerError):
+        call(settings, "DELETE", f"/containers/{container_id}?force=1")
 
 
 def _start_and_wait(
@@ -82,14 +120,13 @@ def _start_and_wait(
             # Docker sends the headers once it is waiting, and the exit status at the end.
             response = send(waiting, settings, "POST", f"/containers/{container_id}/wait?condition=removed")
             _expect(_OK, response.status, "wait for the helper container", None)
-            _start(settings, container_id)
+            start_container(settings, container_id)
             is_started = True
             forward_streams(stream, request, on_output, signal_fd)
             return _read_status(response)
     finally:
         if not is_started:
-            with suppress(DockerError):
-                call(settings, "DELETE", f"/containers/{container_id}?force=1")
+            _remove(settings, container_id)
 
 
 def run_in_container(
@@ -161,15 +198,19 @@ def make_container_config(settings: Settings, image: str) -> dict[str, Any]:
     return request
 
 
-def _create(settings: Settings, image: str) -> str:
-    name = f"weavehelper-{uuid.uuid4().hex[:12]}"
-    request = make_container_config(settings, image)
-    status, response = call(settings, "POST", f"/containers/create?name={name}", request)
+def _create(settings: Settings, config: Mapping[str, Any]) -> str:
+    return create_container(settings, f"weavehelper-{uuid.uuid4().hex[:12]}", config)
+
+
+def create_container(settings: Settings, name: str, config: Mapping[str, Any]) -> str:
+    """Create a helper container and return its ID. Raises DockerError."""
+    status, response = call(settings, "POST", f"/containers/create?name={name}", config)
     _expect(_CREATED, status, "create the helper container", response)
     return str(response["Id"])
 
 
-def _start(settings: Settings, container_id: str) -> None:
+def start_container(settings: Settings, container_id: str) -> None:
+    """Start a helper container. Raises DockerError."""
     status, response = call(settings, "POST", f"/containers/{container_id}/start")
     _expect(_NO_CONTENT, status, "start the helper container", response)
 

@@ -138,6 +138,12 @@ def run_on_docker_host(
     return run_in_helper(settings, image, request, on_output)
 
 
+def ensure_helper_image(settings: Settings, reporter: Reporter) -> str:
+    """Return the image for helper containers, after building it if the Docker host lacks it."""
+    content = _find_content_id()
+    return _find_image(settings, content) or _build_image(settings, content, reporter)
+
+
 def _find_content_id() -> str | None:
     """Return the content ID of this installation's image; None if this machine cannot build one."""
     try:

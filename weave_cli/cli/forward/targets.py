@@ -1,0 +1,172 @@
+"""Finds the network and the addresses that a name given to `weave forward` stands for. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, Final, NamedTuple
+
+from weave_cli.base.error_codes import Code
+from weave_cli.base.errors import UsageError
+from weave_cli.base.names import GLOBAL_DRIVER, MESH_DRIVER, SWARM_DRIVER
+from weave_cli.cli.forward.frames import Destination
+from weave_cli.net.addresses import is_in_subnets, is_ipv6, normalize_ip, parse_any_address, parse_any_cidr
+from weave_cli.net.networks import is_host_only
+from weave_cli.router_api.container_records import Health
+from weave_cli.router_api.report.reports import Dns
+
+Row = Mapping[str, Any]
+
+_DRIVERS: Final = (MESH_DRIVER, GLOBAL_DRIVER, SWARM_DRIVER)
+_NOT_SERVING: Final = frozenset(health.value for health in Health if not health.is_serving)
+_SHORT_ID_LENGTH: Final = 12
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Directory:
+    """What the Docker host knows."""
+
+    networks: Sequence[Row]
+    """As Docker lists them."""
+    dns: Dns | None = None
+    own_peer: str = ""
+    container: Row | None = None
+    """Docker's result for inspecting the name."""
+
+
+class _Candidate(NamedTuple):
+    network: str
+    """Empty if the address is in no Docker network."""
+    address: str
+    container: str = ""
+    is_serving: bool = True
+
+
+def is_address(name: str) -> bool:
+    try:
+        parse_any_address(name)
+    except UsageError:
+        return False
+    return True
+
+
+def find_destination(name: str, network: str | None, directory: Directory) -> Destination:
+    """network: None for the one that has the name; empty if the relay is attached. Raises UsageError."""
+    rows = {row["Name"]: row for row in directory.networks}
+    if network and network not in rows:
+        raise UsageError(f"no such network: {network}", hint="'docker network ls' lists the networks.")
+    candidates = _list_candidates(name, network, directory)
+    if network is None:
+        network = _choose_network(name, candidates, rows)
+    chosen = [candidate for candidate in candidates if not network or candidate.network == network]
+    if not chosen:
+        raise _not_found(name, network, candidates)
+    chosen.sort(key=lambda candidate: (not candidate.is_serving, is_ipv6(candidate.address), candidate))
+    return Destination(network, tuple(dict.fromkeys(candidate.address for candidate in chosen)))
+
+
+def _list_candidates(name: str, network: str | None, directory: Directory) -> list[_Candidate]:
+    if is_address(name):
+        address = normalize_ip(name)
+        rows = [row for row in directory.networks if not network or row["Name"] == network]
+        shared = [row for row in rows if _spans_hosts(row)]
+        return [_Candidate(_find_network(address, shared) or _find_network(address, rows), address)]
+    known = [] if directory.dns is None else _look_up(name.lower().rstrip("."), directory.dns, directory)
+    # Docker's own networks count only on request, or for a container that weave does not know.
+    return [*known, *(_list_local(name, directory.container) if network or not known else ())]
+
+
+def _look_up(name: str, dns: Dns, directory: Directory) -> list[_Candidate]:
+    suffix = "." + dns["Domain"].lower().strip(".")
+    short = name.removesuffix(suffix)
+    shared = [row for row in directory.networks if _spans_hosts(row)]
+    ours = [row for row in directory.networks if row["Driver"] in _DRIVERS]
+
+    def find_network(origin: str, address: str) -> str:
+        return _find_network(address, ours if origin == directory.own_peer else shared)
+
+    recorded: dict[tuple[str, str], _Candidate] = {}
+    scoped = []
+    for record in dns.get("Containers", ()):
+        for endpoint in record["Endpoints"]:
+            names = {alias.lower().rstrip(".") for alias in endpoint["Names"]}
+            names |= {f"{alias}.{endpoint['Network'].lower()}" for alias in names}
+            for address in endpoint["Addresses"]:
+                candidate = recorded[record["ContainerID"], address] = _Candidate(
+                    endpoint["Network"] or find_network(record["Origin"], address),
+                    address,
+                    record["ContainerID"],
+                    record["Health"] not in _NOT_SERVING,
+                )
+                if short in names or name in names:
+                    scoped.append(candidate)
+    explicit = [
+        recorded.get((entry["ContainerID"], entry["Address"]))
+        or _Candidate(find_network(entry["Origin"], entry["Address"]), entry["Address"], entry["ContainerID"])
+        for entry in dns["Entries"] or ()
+        if not entry["Tombstone"] and entry["Hostname"].lower().rstrip(".") == short + suffix
+    ]
+    # As in weaveDNS, a full name that is registered explicitly wins over aliases.
+    return explicit if explicit and name != short else [*explicit, *scoped]
+
+
+def _list_local(name: str, container: Row | None) -> Iterator[_Candidate]:
+    # Docker also matches ID prefixes, and `db` is one.
+    if container is None or not (container["Name"] == f"/{name}" or len(name) >= _SHORT_ID_LENGTH):
+        return
+    for network, endpoint in (container["NetworkSettings"]["Networks"] or {}).items():
+        for address in filter(None, (endpoint.get("IPAddress"), endpoint.get("GlobalIPv6Address"))):
+            yield _Candidate(network, address, container["Id"])
+
+
+def _choose_network(name: str, candidates: Sequence[_Candidate], rows: Mapping[str, Row]) -> str:
+    if not candidates:
+        raise _not_found(name, "", ())
+    containers: dict[str, set[str]] = {}
+    for candidate in candidates:
+        containers.setdefault(candidate.network, set()).add(candidate.container)
+    # The name is unambiguous if the same containers have it on every network.
+    if len({frozenset(ids) for ids in containers.values()}) > 1:
+        networks = sorted(network or "(attached)" for network in containers)
+        raise UsageError(
+            f"{name} is the name of different containers on the networks {', '.join(networks)}",
+            hint=f"Choose one, as in --network {max(containers)}.",
+        )
+    usable = sorted(containers.keys() & rows.keys())
+    if usable:
+        return usable[0]
+    network, address = candidates[0][:2]
+    raise UsageError(
+        f"{name} is on network {network}, which the Docker host does not have"
+        if network
+        else f"{address} is not in any network of the Docker host",
+        hint="Set DOCKER_HOST to a host that has the network. For the automatic network, --attach with an"
+        " address in the container's subnet also works, as in --attach net:default or --attach 10.2.1.99/24.",
+    )
+
+
+def _not_found(name: str, network: str, elsewhere: Sequence[_Candidate]) -> UsageError:
+    others = ", ".join(sorted({candidate.network for candidate in elsewhere} - {""}))
+    where = f" on network {network}" if network else ""
+    return UsageError(
+        f"{name} is not in the subnet of network {network}"
+        if is_address(name)
+        else f"no running container has the name {name}{where}",
+        hint=f"That name exists on: {others}." if others else "'weave status dns' lists names and addresses.",
+        code=Code.CONTAINER_UNKNOWN,
+    )
+
+
+def _spans_hosts(row: Row) -> bool:
+    return row["Driver"] in _DRIVERS and not is_host_only(row)
+
+
+def _find_network(address: str, rows: Sequence[Row]) -> str:
+    """Return the network with the smallest subnet that contains the address; empty if there is none."""
+    matches = [
+        (-subnet.prefix_len, row["Name"])
+        for row in rows
+        for pool in (row.get("IPAM") or {}).get("Config") or ()
+        if pool.get("Subnet") and is_in_subnets(address, [subnet := parse_any_cidr(pool["Subnet"])])
+    ]
+    return str(min(matches)[1]) if matches else ""
