@@ -15,7 +15,7 @@ T = TypeVar("T")
 
 MAX_TEXT_LENGTH: Final = 255
 MAX_ENDPOINTS: Final = 64
-#: These two limits apply to each endpoint.
+#: These limits apply to each endpoint.
 MAX_ADDRESSES: Final = 32
 MAX_NAMES: Final = 256
 
@@ -52,6 +52,8 @@ class EndpointRecord(NamedTuple):
     """The host end of the veth pair, by which weaveDNS recognizes the container as a client."""
     is_isolated: bool = False
     """The network has a bridge of its own, so no other network can reach it."""
+    links: tuple[tuple[str, str], ...] = ()
+    """(alias, target) from `--link`: for this container only, the alias resolves like the target."""
 
 
 class ContainerRecord(NamedTuple):
@@ -75,6 +77,7 @@ class EndpointData(TypedDict):
     Local: bool
     Isolated: bool
     Interface: str
+    Links: dict[str, str]
 
 
 class ContainerData(TypedDict):
@@ -102,6 +105,7 @@ def format_record(record: ContainerRecord) -> ContainerData:
                 "Local": endpoint.is_local,
                 "Isolated": endpoint.is_isolated,
                 "Interface": endpoint.interface,
+                "Links": dict(endpoint.links),
             }
             for endpoint in record.endpoints
         ],
@@ -124,6 +128,9 @@ def parse_record(data: object) -> ContainerRecord:
 
 def _parse_endpoint(data: object) -> EndpointRecord:
     addresses = _read_list(data, "Addresses", MAX_ADDRESSES)
+    links = _read(data, "Links", dict[object, object]())
+    if len(links) > MAX_NAMES:
+        raise _invalid(f"Links has more than {MAX_NAMES} items")
     return EndpointRecord(
         network_id=_read_required(data, "NetworkID"),
         network_name=_read_text(data, "Network"),
@@ -132,6 +139,7 @@ def _parse_endpoint(data: object) -> EndpointRecord:
         is_local=_read(data, "Local", False),
         interface=_read_text(data, "Interface"),
         is_isolated=_read(data, "Isolated", False),
+        links=tuple((_check_text(key, "Links"), _check_text(links[key], "Links")) for key in links),
     )
 
 
