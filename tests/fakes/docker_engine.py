@@ -62,6 +62,10 @@ class FakeContainer:
     configured: dict[str, str] = field(default_factory=dict)
     """Addresses from `docker run --ip`, by network ID."""
     aliases: tuple[str, ...] = ()
+    dns_names: tuple[str, ...] = ()
+    links: tuple[str, ...] = ()
+    health: str = ""
+    is_paused: bool = False
 
     @property
     def is_running(self) -> bool:
@@ -96,6 +100,8 @@ class FakeContainer:
                 "Running": self.is_running,
                 "Restarting": self.status == "restarting",
                 "Pid": 0 if self.status == "exited" else self.pid,
+                "Paused": self.is_paused,
+                **({"Health": {"Status": self.health}} if self.health else {}),
                 "Error": self.error,
                 "FinishedAt": self.finished_at,
             },
@@ -122,6 +128,8 @@ class FakeContainer:
                     "IPAddress": address if has_endpoints else "",
                     "IPPrefixLen": 12,
                     "Aliases": list(self.aliases) or None,
+                    "DNSNames": list(self.dns_names) or None,
+                    "Links": list(self.links) or None,
                     "IPAMConfig": fixed.get(network),
                 }
                 for network, address in self.addresses.items()

@@ -11,6 +11,7 @@ from contextlib import asynccontextmanager
 from aiohttp import web
 
 from weave_cli.net.addresses import Cidr, format_address, parse_address, parse_cidr
+from weave_cli.router_api.container_records import ContainerRecord, format_record, parse_record
 from weave_cli.router_api.endpoints import INSTANCE_HEADER
 from weave_cli.router_api.error_reasons import ERROR_HEADER, Reason, format_error_header
 from weave_cli.router_api.responses import AllocatorState
@@ -47,6 +48,9 @@ class FakeRouterApi:
         """Container, origin, address, fqdn."""
         self.local_subnets: dict[int, str] = {}
         """By address, for names that stay on this host."""
+        self.records: dict[str, ContainerRecord] = {}
+        self.keeps_records = True
+        """False for routers of 0.2.0 and earlier."""
         self.requests: list[str] = []
         self.instance = ""
         self.address = ""
@@ -73,6 +77,7 @@ class FakeRouterApi:
         self.instance = uuid.uuid4().hex
         self.names.clear()
         self.local_subnets.clear()
+        self.records.clear()
 
     def add_name(self, container: str, address: str, fqdn: str, *, origin: int = OWN_ORIGIN) -> None:
         self.names.add((container, origin, parse_address(address), fqdn))
@@ -100,6 +105,9 @@ class FakeRouterApi:
                 web.put("/name/{container}/{ip}", self._add_name),
                 web.delete("/name/{container}", self._remove_names),
                 web.delete("/name/{container}/{ip}", self._remove_names),
+                web.get("/container", self._container),
+                web.put("/container/{id}", self._container),
+                web.delete("/container/{id}", self._container),
                 web.get("/report", self._report),
                 web.get("/ipinfo/status", self._allocator_status),
             ]
@@ -201,6 +209,18 @@ class FakeRouterApi:
             or (address is not None and name[2] != parse_address(address))
             or (fqdn is not None and name[3] != fqdn)
         }
+        return web.Response(status=204)
+
+    async def _container(self, request: web.Request) -> web.Response:
+        if not self.keeps_records:
+            raise web.HTTPNotFound
+        if request.method == "GET":
+            return web.json_response([format_record(record) for record in self.records.values()])
+        if request.method == "PUT":
+            form = await request.post()
+            self.records[request.match_info["id"]] = parse_record(json.loads(str(form["record"])))
+        else:
+            self.records.pop(request.match_info["id"], None)
         return web.Response(status=204)
 
     async def _report(self, request: web.Request) -> web.Response:

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Collection
 
 from weave_cli.base.errors import HostError
-from weave_cli.plugin.protocol import host_link
+from weave_cli.base.names import host_link
 from weave_cli.plugin.veth_pairs import VethPairs
 
 

@@ -29,6 +29,7 @@ from weave_cli.attach.address_claims import (
 from weave_cli.attach.bridge import ensure_bridge
 from weave_cli.attach.dns import add_container_names, remove_container_names
 from weave_cli.attach.hosts_file import ExtraHost, read_linked, render_hosts, rewrite_hosts
+from weave_cli.attach.records import publish_record
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import HostError, RouterError, UsageError
 from weave_cli.base.host_files import on_host
@@ -120,7 +121,8 @@ def _attach(
         dual_stack = with_ipv6(api, cidrs)
         with host_lock(reporter) as has_waited, uninterruptible():
             # The container may have been restarted while we waited for addresses.
-            if lookup.get_running(client, container.id).pid != container.pid:
+            current = lookup.get_running(client, container.id)
+            if current.pid != container.pid:
                 raise HostError(
                     f"Container {name} died",
                     hint="It was restarted in the meantime; try again.",
@@ -136,6 +138,7 @@ def _attach(
                 attach_guest(
                     container.pid, dual_stack, wants_multicast_route=options.wants_multicast_route, mac=mac
                 )
+        publish_record(client, api, current)  # first, so that a starting container is not in any answer
         if options.wants_dns:
             add_container_names(api, container, dual_stack)
         with container_errors(container.pid, name):
@@ -210,6 +213,7 @@ def detach(
                     previous += read_guest(container.pid) or ()
                     detach_guest(container.pid, cidrs)
             remove_container_names(api, container.id, cidrs)
+            publish_record(client, api, container, is_detached=True)
             release_all(api, container.id, allocated, cidrs)
     warn_about_missing_addresses(name, name, cidrs, previous, reporter)
     return cidrs

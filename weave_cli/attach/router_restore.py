@@ -18,6 +18,7 @@ from weave_cli.attach.address_use import (
 )
 from weave_cli.attach.dns import add_container_names
 from weave_cli.attach.name_transfer import restore_names
+from weave_cli.attach.records import publish_record
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import RouterError
 from weave_cli.base.reporter import Reporter
@@ -63,6 +64,8 @@ def restore_router_state(client: Docker, api: RouterClient, reporter: Reporter) 
         attached = list(list_attached(container))
         for address in attached:
             _claim(api, address, reporter)
+        if attached:
+            publish_record(client, api, container)
         if container.has_own_network:
             add_container_names(api, container, [address.cidr for address in attached])
         used += attached

@@ -36,6 +36,8 @@ GUEST_LINK: Final = "ethwe"
 HOST_LINK_PREFIX: Final = "vethwepl"
 #: The other end, until it is moved into the container.
 GUEST_LINK_PREFIX: Final = "vethwepg"
+#: The plugin's veth pairs are named after this many digits of Docker's endpoint ID.
+_ENDPOINT_DIGITS: Final = 9
 #: Followed by the bridge's name: the two ends of a veth pair created by `weave attach-bridge`.
 BRIDGE_VETH_PREFIX: Final = "vethwebl"
 BRIDGE_VETH_PEER_PREFIX: Final = "vethwebg"
@@ -135,6 +137,16 @@ ANONYMOUS_OWNER: Final = "_"
 
 _NETWORK_BRIDGE = re.compile(r"br-([0-9a-f]{12})")
 _GROUP = re.compile(r"[0-9a-fA-F]{1,2}", re.ASCII)
+
+
+def host_link(endpoint_id: str) -> str:
+    """Name of the end of an endpoint's veth pair that is on the bridge."""
+    return f"vethwl{endpoint_id[:_ENDPOINT_DIGITS]}"
+
+
+def guest_link(endpoint_id: str) -> str:
+    """Name of the end of an endpoint's veth pair that Docker moves into the container."""
+    return f"vethwg{endpoint_id[:_ENDPOINT_DIGITS]}"
 
 
 def image_name() -> str:

@@ -8,12 +8,15 @@ from typing import Any, Final, NamedTuple
 
 from weave_cli.engine.client import Docker, docker_errors
 
-#: Without a filter Docker also reports every command executed in a container.
+#: Container events after which its health may differ.
+HEALTH_ACTIONS: Final = ("health_status", "pause", "unpause")
+
+#: Without a filter Docker also reports every command executed in a container, including each health check.
 _ACTIONS: Final = ("create", "start", "die", "rename", "destroy", "connect", "disconnect", "prune")
 
 
 class ContainerEvent(NamedTuple):
-    """A container event. `action` is create, start, die, rename or destroy."""
+    """A container event. `action` is create, start, die, rename, destroy, or one of HEALTH_ACTIONS."""
 
     action: str
     container_id: str
@@ -44,7 +47,7 @@ class EventStream:
 
     def __init__(self, client: Docker) -> None:
         """Returns once the subscription is active. Raises DockerError."""
-        filters = {"type": ["container", "network"], "event": list(_ACTIONS)}
+        filters = {"type": ["container", "network"], "event": [*_ACTIONS, *HEALTH_ACTIONS]}
         with docker_errors("subscribe to Docker's events"):
             self._stream = client.api.events(filters=filters, decode=True)
 
@@ -65,7 +68,7 @@ def read_event(message: Mapping[str, Any]) -> Event | None:
     """None for messages that concern neither a container nor a network."""
     actor = message.get("Actor") or {}
     attributes = actor.get("Attributes") or {}
-    action = message.get("Action") or ""
+    action = (message.get("Action") or "").partition(":")[0]  # as in "health_status: healthy"
     if message.get("Type") == "container":
         status = attributes.get("exitCode") or ""
         return ContainerEvent(

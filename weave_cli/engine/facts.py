@@ -79,6 +79,11 @@ class NetworkEndpoint(NamedTuple):
     """`address` was set with `--ip`."""
     is_fixed6: bool = False
     """`address6` was set with `--ip6`."""
+    network_name: str = ""
+    dns_names: tuple[str, ...] = ()
+    """All names that Docker resolves to it; empty before Docker 25."""
+    links: tuple[str, ...] = ()
+    """From `--link`, as CONTAINER or CONTAINER:ALIAS."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -102,6 +107,10 @@ class RunningContainer:
     endpoints: tuple[NetworkEndpoint, ...] = ()
     service: str = ""
     """The swarm service it belongs to; empty if there is none."""
+    compose_service: str = ""
+    health: str = ""
+    """As in Docker: starting, healthy or unhealthy; empty or "none" without a health check."""
+    is_paused: bool = False
 
     @property
     def fqdn(self) -> str | None:
@@ -172,6 +181,7 @@ def read_running(details: Facts | None) -> RunningContainer | None:
     if details is None or not details["State"].get("Pid"):
         return None
     config = details["Config"]
+    labels = config.get("Labels") or {}
     return RunningContainer(
         id=details["Id"],
         name=details["Name"].removeprefix("/"),
@@ -184,7 +194,10 @@ def read_running(details: Facts | None) -> RunningContainer | None:
         has_exited_before=not details["State"].get("FinishedAt", "").startswith(_ZERO_TIME),
         links=tuple(link.rpartition("/")[2] for link in details["HostConfig"].get("Links") or ()),
         endpoints=read_endpoints(details),
-        service=(config.get("Labels") or {}).get("com.docker.swarm.service.name") or "",
+        service=labels.get("com.docker.swarm.service.name") or "",
+        compose_service=labels.get("com.docker.compose.service") or "",
+        health=(details["State"].get("Health") or {}).get("Status") or "",
+        is_paused=bool(details["State"].get("Paused")),
     )
 
 
@@ -203,8 +216,11 @@ def read_endpoints(details: Facts) -> tuple[NetworkEndpoint, ...]:
             address6=entry.get("GlobalIPv6Address") or "",
             is_fixed=bool((entry.get("IPAMConfig") or {}).get("IPv4Address")),
             is_fixed6=bool((entry.get("IPAMConfig") or {}).get("IPv6Address")),
+            network_name=name,
+            dns_names=tuple(entry.get("DNSNames") or ()),
+            links=tuple(entry.get("Links") or ()),
         )
-        for entry in read_networks(details).values()
+        for name, entry in read_networks(details).items()
     )
 
 

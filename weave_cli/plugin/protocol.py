@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 
 from weave_cli.base.errors import UsageError, WeaveError
+from weave_cli.base.names import guest_link
 from weave_cli.engine.facts import INTERFACE_NAME_OPTION, MAC_OPTION
 from weave_cli.net.addresses import (
     Cidr,
@@ -41,7 +42,6 @@ _ADDRESS_TYPE: Final = "RequestAddressType"
 _ENDPOINT_NAME: Final = "com.docker.network.endpoint.name"
 _CONNECTED_ROUTE: Final = 1
 
-_ENDPOINT_DIGITS: Final = 9
 #: Docker's IDs have 64 hex digits. Interfaces are named after them, so `%` must not pass: the kernel expands
 #: `%d`.
 _ID = re.compile(r"[0-9A-Za-z_-]{1,128}", re.ASCII)
@@ -233,16 +233,6 @@ def read_endpoint_id(body: Body) -> str:
 def read_release(body: Body) -> tuple[str, str]:
     """Pool id and address of ReleaseAddress, unparsed, because a release must not fail."""
     return _text(body, "PoolID"), _text(body, "Address")
-
-
-def host_link(endpoint_id: str) -> str:
-    """Name of the end on the bridge."""
-    return f"vethwl{endpoint_id[:_ENDPOINT_DIGITS]}"
-
-
-def guest_link(endpoint_id: str) -> str:
-    """Name of the end that Docker moves into the container."""
-    return f"vethwg{endpoint_id[:_ENDPOINT_DIGITS]}"
 
 
 def pool_reply(pool: Pool) -> Reply:

@@ -16,7 +16,7 @@ from weave_cli.attach.registrar.dns_names import DnsName, make_names
 from weave_cli.attach.registrar.registrar import Registrar
 from weave_cli.attach.registrar.router_monitor import RouterMonitor
 from weave_cli.base.errors import StoreError
-from weave_cli.base.names import HOST_LINK_PREFIX
+from weave_cli.base.names import HOST_LINK_PREFIX, host_link
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.attachments import list_subnets
 from weave_cli.engine.client import Docker
@@ -29,7 +29,6 @@ from weave_cli.net.addresses import Cidr, Cidr6, is_address6, parse_any_address,
 from weave_cli.net.ipv6 import list_derived_addresses
 from weave_cli.net.networks import is_host_only, list_uncoordinated_subnets
 from weave_cli.plugin.journal import Journal
-from weave_cli.plugin.protocol import host_link
 from weave_cli.router_api.aio import AsyncRouterClient
 
 log = logging.getLogger(__name__)

@@ -15,7 +15,14 @@ from typing import Final
 
 from weave_cli.attach.registrar.router_monitor import StartupGrace
 from weave_cli.base.errors import HostError, StoreError
-from weave_cli.base.names import BRIDGE, GUEST_LINK_PREFIX, HOST_LINK_PREFIX, MTU_OPTION
+from weave_cli.base.names import (
+    BRIDGE,
+    GUEST_LINK_PREFIX,
+    HOST_LINK_PREFIX,
+    MTU_OPTION,
+    guest_link,
+    host_link,
+)
 from weave_cli.host.devices.arp import announce_endpoint
 from weave_cli.host.devices.bridge import BridgeNotFoundError
 from weave_cli.host.devices.veth import (
@@ -30,7 +37,6 @@ from weave_cli.net.addresses import format_address, is_address6
 from weave_cli.net.ipv6 import check_ipv6_mtu
 from weave_cli.net.networks import AUTOMATIC, derive_isolated_network
 from weave_cli.plugin.journal import Journal
-from weave_cli.plugin.protocol import guest_link, host_link
 from weave_cli.router_api.aio import AsyncRouterClient
 from weave_cli.router_api.sync import RouterUnreachableError
 

@@ -55,6 +55,14 @@ class ProxyRegistrar(Registrar):
             self._unreported.discard(event.container_id)
         await super()._handle(event)
 
+    def _affects_record(self, event: Event) -> bool:
+        """Also follow the networks of our containers, and the exit of others: the plugin may be absent."""
+        if event.action in ("connect", "disconnect"):
+            return self._records.is_published(event.container_id)
+        if event.action == "die" and not self._is_ours(event.container_id):
+            return self._records.is_published(event.container_id)
+        return super()._affects_record(event)
+
     def _is_ours(self, container_id: str) -> bool:
         return container_id in self._tracked
 

@@ -308,6 +308,7 @@ def test_detach_releases_allocated_addresses(
         "DELETE /name/ID/10.2.1.1",  # any name, as others may get the address
         "DELETE /name/ID/10.32.0.1",
         "DELETE /name/ID/10.7.7.7",
+        "DELETE /container/ID",
         "DELETE /ip/ID/10.2.1.1",
         "DELETE /ip/ID/10.32.0.1",
         "DELETE /ip/ID/10.7.7.7",

@@ -69,9 +69,8 @@ def with_host(scenario: Callable[[Host], Awaitable[None]]) -> None:
     async def run(journal: Journal) -> None:
         async with running_router() as router, AsyncRouterClient(router.address) as client:
             host = Host(router, client, journal)
-            patch.setattr(
-                "weave_cli.plugin.registrar.is_link_present", lambda name: name not in host.absent_links
-            )
+            for module in ("weave_cli.plugin.registrar", "weave_cli.attach.records"):
+                patch.setattr(f"{module}.is_link_present", lambda name: name not in host.absent_links)
             patch.setattr("weave_cli.attach.registrar.registrar._RETRY_S", 0.01)
             tasks = [asyncio.create_task(host.monitor.run()), asyncio.create_task(host.registrar.run())]
             try:

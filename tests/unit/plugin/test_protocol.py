@@ -9,6 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from weave_cli.base.errors import UsageError, WeaveError
+from weave_cli.base.names import guest_link, host_link
 from weave_cli.net.addresses import parse_address, parse_cidr
 from weave_cli.plugin import protocol
 from weave_cli.plugin.protocol import BadRequestError, Pool
@@ -79,9 +80,9 @@ def test_create_network_contains_the_users_options() -> None:
 
 
 def test_interface_names_fit_the_kernels_limit() -> None:
-    assert protocol.host_link(ENDPOINT) == "vethwlebe371eb1"
-    assert protocol.guest_link(ENDPOINT) == "vethwgebe371eb1"
-    assert len(protocol.host_link(ENDPOINT)) == 15
+    assert host_link(ENDPOINT) == "vethwlebe371eb1"
+    assert guest_link(ENDPOINT) == "vethwgebe371eb1"
+    assert len(host_link(ENDPOINT)) == 15
 
 
 def test_endpoint_reply_has_a_mac_address_only_if_docker_sent_none() -> None:

@@ -9,8 +9,8 @@ import pytest
 from tests.fakes.router_api import OTHER_ORIGIN
 from tests.fakes.until import until
 from tests.unit.plugin.registrar_host import DRIVERS, Host, with_host
+from weave_cli.base.names import host_link
 from weave_cli.net.addresses import parse_cidr
-from weave_cli.plugin.protocol import host_link
 from weave_cli.plugin.registrar import PluginRegistrar
 
 

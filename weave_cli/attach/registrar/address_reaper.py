@@ -90,3 +90,4 @@ class AddressReaper:
         if await self._router.release_all(container_id):
             log.info("released the addresses of %s", container_id[:12])
             await self._router.remove_names(container_id)  # in case this was missed when it exited
+            await self._router.remove_container(container_id)

@@ -1,4 +1,4 @@
-"""Keeps the router's DNS names and addresses in sync with containers that start, stop and are renamed.
+"""Keeps the router's DNS names, container records and addresses in sync with this host's containers.
 
 The router does not track containers. Plugin and proxy each run a Registrar, because either may run without
 the other. They differ in which containers they name and where they read the addresses.
@@ -6,6 +6,9 @@ the other. They differ in which containers they name and where they read the add
 One queue serializes Docker's events and `resync`, which reconciles all names after each subscription and each
 time the router returns. Work is delayed briefly so that it does not compete with `docker run` for CPU: a
 container is inspected shortly after its start, and skipped if it has exited by then.
+
+A record carries the container's health. It is put before the names and removed after them, so that an
+unhealthy container is never briefly in an answer.
 """
 
 from __future__ import annotations
@@ -22,12 +25,13 @@ from typing import Final
 from weave_cli.attach.registrar.address_reaper import AddressReaper
 from weave_cli.attach.registrar.attached_addresses import claim_attached
 from weave_cli.attach.registrar.dns_names import DnsName, read_registered
+from weave_cli.attach.registrar.record_publisher import RecordPublisher
 from weave_cli.attach.registrar.router_monitor import RouterMonitor
 from weave_cli.base.errors import DockerError, RouterError
 from weave_cli.daemon.tasks import cancel, supervise
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.attachments import list_running_networks
-from weave_cli.engine.events import ContainerEvent, Event
+from weave_cli.engine.events import HEALTH_ACTIONS, ContainerEvent, Event
 from weave_cli.engine.facts import RunningContainer
 from weave_cli.engine.lookup import find_running
 from weave_cli.net.addresses import format_address
@@ -51,6 +55,7 @@ class Registrar(ABC):
         self._router = router
         self._monitor = monitor
         self._reaper = AddressReaper(docker, router)
+        self._records = RecordPublisher(docker, router)
         self._queue: asyncio.Queue[Callable[[], Awaitable[None]]] = asyncio.Queue()
         self._has_retry = False
         #: Containers to inspect once they run.
@@ -79,6 +84,10 @@ class Registrar(ABC):
         """Whether we remove its names when it stops, including those that others registered."""
         return True
 
+    def _affects_record(self, event: Event) -> bool:
+        """Whether the event may change a record, even one that `weave attach` put without our knowledge."""
+        return event.action == "rename" or event.action in HEALTH_ACTIONS
+
     def _has_names(self, container_id: str) -> bool:
         return container_id in self._names
 
@@ -89,6 +98,7 @@ class Registrar(ABC):
         self._reaper.on_event(event)
         if self._is_ours(event.container_id):
             self._queue.put_nowait(partial(self._handle, event))
+        self._queue.put_nowait(partial(self._follow_record, event))
 
     def resync(self) -> None:
         """Reconcile everything: events or the router's data may have been lost."""
@@ -161,6 +171,7 @@ class Registrar(ABC):
         if domain is None or (container := await self._docker.call(find_running, container_id)) is None:
             return
         self._starting.discard(container_id)
+        await self._put_record(container)
         wanted = await self._find_wanted(container, domain)
         present = self._names.get(container_id, frozenset())
         if old_name:  # `weave attach` may have registered it
@@ -171,6 +182,18 @@ class Registrar(ABC):
             await self._remove(name, with_address=name.address not in kept)
         for name in sorted(wanted - present):
             await self._add(name)
+
+    async def _follow_record(self, event: Event) -> None:
+        if self._domain is not None and self._affects_record(event):
+            await self._refresh_record(event.container_id)
+
+    async def _refresh_record(self, container_id: str) -> None:
+        with self._logging_failure(f"update the record of {container_id[:12]}"):
+            await self._records.refresh(container_id)
+
+    async def _put_record(self, container: RunningContainer) -> None:
+        with self._logging_failure(f"update the record of {container.id[:12]}"):
+            await self._records.update(container)
 
     async def _withdraw_maybe_named(self, container_id: str) -> None:
         if container_id in self._maybe_named:
@@ -206,6 +229,7 @@ class Registrar(ABC):
             await self._update(container_id, old_name=old_name)
         try:
             present = await read_registered(self._router)
+            published = await self._records.read_published()
         except RouterError as error:
             log.warning("cannot compare names: %s", error)
             self._monitor.report_failure()
@@ -215,7 +239,10 @@ class Registrar(ABC):
         wanted: dict[str, Set[DnsName]] = {}
         for container_id in sorted(await self._select(running)):
             if (container := await self._docker.call(find_running, container_id)) is not None:
+                await self._put_record(container)
                 wanted[container_id] = await self._find_wanted(container, domain)
+        for container_id in sorted(set(published).difference(wanted)):
+            await self._refresh_record(container_id)
         await self._replace_all(present, wanted, stopped=named.difference(running))
 
     async def _replace_all(
@@ -260,6 +287,7 @@ class Registrar(ABC):
         with self._logging_failure(f"withdraw the names of {container_id[:12]}"):
             try:
                 await self._router.remove_names(container_id)
+                await self._records.remove(container_id)
             except RouterUnreachableError:
                 self._unreported.add(container_id)
                 raise

@@ -18,11 +18,11 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
 from weave_cli.base.errors import DockerError, RouterError, UsageError, describe_error
+from weave_cli.base.names import guest_link, host_link
 from weave_cli.daemon.tasks import wait_for_event
 from weave_cli.host.devices.veth import is_link_present
 from weave_cli.net.addresses import format_address
 from weave_cli.plugin.journal import Journal
-from weave_cli.plugin.protocol import guest_link, host_link
 from weave_cli.router_api import endpoints
 from weave_cli.router_api.aio import AsyncRouterClient
 from weave_cli.router_api.report.duplicate_addresses import (

@@ -17,6 +17,7 @@ from typing import Final
 
 from weave_cli.attach.registrar.dns_names import read_registered
 from weave_cli.base.errors import DockerError, HostError, RouterError, StoreError, UsageError, describe_error
+from weave_cli.base.names import host_link
 from weave_cli.daemon.tasks import wait_for_event
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.attachments import (
@@ -33,7 +34,6 @@ from weave_cli.plugin.ipam.address_keeper import AddressKeeper
 from weave_cli.plugin.ipam.allocations import ReleaseQueue
 from weave_cli.plugin.journal import HeldAddress, Journal
 from weave_cli.plugin.network_config import default_config, parse_config
-from weave_cli.plugin.protocol import host_link
 from weave_cli.plugin.recovery.orphans import LeakCounter, Orphans, OrphanTracker
 from weave_cli.plugin.veth_pairs import VethPairs
 from weave_cli.router_api.aio import AsyncRouterClient

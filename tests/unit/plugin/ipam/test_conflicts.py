@@ -9,8 +9,8 @@ import pytest
 
 from tests.unit.plugin.drivers import Host, with_host
 from weave_cli.base.errors import UsageError
+from weave_cli.base.names import guest_link
 from weave_cli.net.addresses import parse_address
-from weave_cli.plugin.protocol import guest_link
 
 
 @pytest.mark.parametrize("address", ["10.32.0.0", "10.47.255.255"])

@@ -1,0 +1,191 @@
+"""Builds a container's record for weaveDNS: its health, its service, and its names on each network.
+
+A new record replaces the old one. So the plugin, the proxy and `weave attach` all build it here, from all of
+the container's weave interfaces.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+from weave_cli.base.errors import DockerError, RouterError
+from weave_cli.base.names import (
+    GLOBAL_DRIVER,
+    HOST_LINK_PREFIX,
+    ISOLATED_OPTION,
+    MESH_DRIVER,
+    MESH_NETWORK,
+    SHARED_KEY_OPTION,
+    SWARM_DRIVER,
+    host_link,
+)
+from weave_cli.deploy.plugin_sockets import is_plugin_listening, is_swarm_plugin_listening
+from weave_cli.deploy.proxy_beacon import find_proxy
+from weave_cli.engine.facts import NetworkEndpoint, RunningContainer
+from weave_cli.engine.lookup import find_running, list_network_rows
+from weave_cli.host.devices.container_links import read_peer_addresses
+from weave_cli.host.devices.veth import is_link_present
+from weave_cli.net.addresses import Cidr, is_address6, parse_any_address
+from weave_cli.net.ipv6 import list_derived_addresses
+from weave_cli.net.networks import FALSE_VALUES, is_host_only, list_uncoordinated_subnets
+from weave_cli.router_api import endpoints
+from weave_cli.router_api.container_records import (
+    MAX_ADDRESSES,
+    MAX_ENDPOINTS,
+    MAX_NAMES,
+    MAX_TEXT_LENGTH,
+    ContainerRecord,
+    EndpointRecord,
+    Health,
+)
+from weave_cli.router_api.sync import RouterClient
+
+if TYPE_CHECKING:
+    from weave_cli.engine.client import Docker
+
+_DRIVERS: Final = (MESH_DRIVER, GLOBAL_DRIVER, SWARM_DRIVER)
+
+
+class NameScope(NamedTuple):
+    """A Docker network of weave, as the scope of its containers' names."""
+
+    id: str
+    """Equal on all hosts that have the network."""
+    is_isolated: bool
+    is_host_only: bool
+    uncoordinated_subnets: tuple[Cidr, ...]
+
+    def is_local(self, address: int, *, is_fixed: bool) -> bool:
+        """Whether another host may have given the same address to a container of its own."""
+        return self.is_host_only or (
+            not is_fixed and any(address in subnet.network for subnet in self.uncoordinated_subnets)
+        )
+
+
+def list_name_scopes(client: Docker) -> dict[str, NameScope]:
+    """Return weave's networks by Docker's network ID. Raises DockerError."""
+    return {row["Id"]: _read_scope(row) for row in list_network_rows(client) if row["Driver"] in _DRIVERS}
+
+
+def _read_scope(row: Mapping[str, Any]) -> NameScope:
+    """Identify an isolated network by its key. Those that share the automatic bridge have only a name."""
+    options = row.get("Options") or {}
+    is_isolated = row["Driver"] != MESH_DRIVER and options.get(ISOLATED_OPTION) not in FALSE_VALUES
+    scope_id = f"key:{options.get(SHARED_KEY_OPTION) or row['Id']}" if is_isolated else f"name:{row['Name']}"
+    return NameScope(
+        id=scope_id[:MAX_TEXT_LENGTH],
+        is_isolated=is_isolated,
+        is_host_only=is_host_only(row),
+        uncoordinated_subnets=list_uncoordinated_subnets(row),
+    )
+
+
+def list_connected(container: RunningContainer) -> list[NetworkEndpoint]:
+    """Return the endpoints that the plugin created. Docker also lists those that it failed to connect."""
+    return [endpoint for endpoint in container.endpoints if is_link_present(host_link(endpoint.id))]
+
+
+def find_attached_link(container: RunningContainer) -> str | None:
+    """Return the host end of the interface from `weave attach` or the proxy."""
+    link = f"{HOST_LINK_PREFIX}{container.pid}"
+    return link if is_link_present(link) else None
+
+
+def make_record(container: RunningContainer, scopes: Mapping[str, NameScope]) -> ContainerRecord | None:
+    """Return None if the container is on no weave network."""
+    records = [
+        record
+        for endpoint in list_connected(container)
+        if endpoint.network_id in scopes
+        for record in _make_endpoint_records(container, endpoint, scopes[endpoint.network_id])
+    ]
+    if link := find_attached_link(container):
+        records.append(_make_attached_record(link))
+    if not records:
+        return None
+    return ContainerRecord(
+        id=container.id,
+        name=container.name[:MAX_TEXT_LENGTH],
+        service=(container.service or container.compose_service)[:MAX_TEXT_LENGTH],
+        health=read_health(container),
+        endpoints=tuple(records[:MAX_ENDPOINTS]),
+    )
+
+
+def read_health(container: RunningContainer) -> Health:
+    """Docker also calls a paused container unhealthy, but only if it has a health check."""
+    if container.is_paused:
+        return Health.PAUSED
+    return next((health for health in Health if health == container.health), Health.NONE)
+
+
+def _make_endpoint_records(
+    container: RunningContainer, endpoint: NetworkEndpoint, scope: NameScope
+) -> Iterator[EndpointRecord]:
+    """Yield two records if only one of the endpoint's addresses may be shared with other hosts."""
+    by_locality: dict[bool, list[int]] = {}
+    for text, is_fixed in ((endpoint.address, endpoint.is_fixed), (endpoint.address6, endpoint.is_fixed6)):
+        if text:
+            address = parse_any_address(text)
+            by_locality.setdefault(scope.is_local(address, is_fixed=is_fixed), []).append(address)
+    # Docker 25 moved the short ID and the hostname from the aliases to the DNS names.
+    names = _limit_names((container.name, container.service, *endpoint.aliases, *endpoint.dns_names))
+    for is_local, addresses in by_locality.items():
+        yield EndpointRecord(
+            network_id=scope.id,
+            network_name=endpoint.network_name[:MAX_TEXT_LENGTH],
+            addresses=tuple(addresses),
+            names=names,
+            is_local=is_local,
+            is_isolated=scope.is_isolated,
+            interface=host_link(endpoint.id),
+        )
+
+
+def _limit_names(names: Iterable[str]) -> tuple[str, ...]:
+    """Drop duplicates, and what would make the router reject the whole record."""
+    return tuple(dict.fromkeys(name for name in names if 0 < len(name) <= MAX_TEXT_LENGTH))[:MAX_NAMES]
+
+
+def _make_attached_record(link: str) -> EndpointRecord:
+    """The record has no names, because Docker does not know this interface."""
+    cidrs = read_peer_addresses(link)
+    cidrs4 = [cidr for cidr in cidrs if not is_address6(cidr.address)]
+    derived = list_derived_addresses((cidr for cidr in cidrs if is_address6(cidr.address)), cidrs4)
+    return EndpointRecord(
+        network_id=f"name:{MESH_NETWORK}",
+        network_name="",
+        addresses=tuple(cidr.address for cidr in (*cidrs4, *derived))[:MAX_ADDRESSES],
+        interface=link,
+    )
+
+
+def publish_record(
+    client: Docker, api: RouterClient, container: RunningContainer, *, is_detached: bool = False
+) -> None:
+    """Update the record after an attach or a detach, which cause no Docker event. Failures are ignored.
+
+    The plugin and the proxy follow later changes.
+    """
+    with suppress(DockerError, RouterError):
+        scopes = list_name_scopes(client) if list_connected(container) else {}
+        while (record := make_record(container, scopes)) is not None:
+            if record.health is not Health.NONE and not _is_health_followed():
+                record = record._replace(health=Health.NONE)
+            api.send(endpoints.put_container(record))
+            if record.health is Health.NONE:
+                return
+            # A daemon may have put a newer health just before, or missed it for lack of the interface.
+            current = find_running(client, container.id)
+            if current is None or read_health(current) is record.health:
+                return
+            container = current
+        if is_detached:
+            api.send(endpoints.remove_container(container.id))
+
+
+def _is_health_followed() -> bool:
+    """Without a daemon that follows Docker's events, a container would be `starting` forever."""
+    return is_plugin_listening() or is_swarm_plugin_listening() or find_proxy() is not None

@@ -1,0 +1,55 @@
+"""Puts containers' records into the router, and removes them."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from weave_cli.attach.records import NameScope, list_connected, list_name_scopes, make_record
+from weave_cli.engine.async_client import AsyncDockerClient
+from weave_cli.engine.facts import RunningContainer
+from weave_cli.engine.lookup import find_running
+from weave_cli.router_api.aio import AsyncRouterClient
+
+
+class RecordPublisher:
+    """Part of the Registrar. Methods raise DockerError and RouterError.
+
+    Records are not cached, because other processes put them as well.
+    """
+
+    def __init__(self, docker: AsyncDockerClient, router: AsyncRouterClient) -> None:
+        self._docker = docker
+        self._router = router
+        self._scopes: dict[str, NameScope] = {}
+        self._published: set[str] = set()
+
+    def is_published(self, container_id: str) -> bool:
+        return container_id in self._published
+
+    async def read_published(self) -> Collection[str]:
+        """Return the containers of which the router has a record, whichever process put it."""
+        self._published = {record.id for record in await self._router.list_containers()}
+        return tuple(self._published)
+
+    async def update(self, container: RunningContainer) -> None:
+        if any(endpoint.network_id not in self._scopes for endpoint in list_connected(container)):
+            self._scopes = await self._docker.call(list_name_scopes)
+        if (record := make_record(container, self._scopes)) is not None:
+            self._published.add(container.id)
+            await self._router.put_container(record)
+        elif container.id in self._published:
+            await self.remove(container.id)
+
+    async def refresh(self, container_id: str) -> None:
+        """Inspect a container, and update or remove its record."""
+        container = await self._docker.call(find_running, container_id)
+        if container is None and container_id in self._published:
+            await self.remove(container_id)
+            # If it has just been restarted, the removed record may be a new one from another process.
+            container = await self._docker.call(find_running, container_id)
+        if container is not None:
+            await self.update(container)
+
+    async def remove(self, container_id: str) -> None:
+        self._published.discard(container_id)
+        await self._router.remove_container(container_id)
