@@ -42,6 +42,7 @@ def make_fake_host(engine: FakeEngine) -> Host:
         restoring_addresses=lambda *_: nullcontext(),
         discard_saved_names=lambda: None,
         uninstall_services=lambda: engine.calls.append("uninstall services"),
+        plan_dns_reset=lambda _: (),
         is_proxy_listening=lambda: is_running("weaveproxy"),
         is_plugin_listening=lambda: is_running("weaveplugin"),
         list_sockets=lambda: [Path("/run/docker/plugins/weave.sock")],

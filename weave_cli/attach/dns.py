@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 #: The kernel's limit.
 _MAX_HOSTNAME_LENGTH: Final = 64
 
-_DNS_PORT: Final = 53
+DNS_PORT: Final = 53
 
 
 def _scan_run_arguments(run_arguments: Sequence[str]) -> dict[str, str]:
@@ -86,7 +86,7 @@ def find_dns_server(settings: Settings) -> tuple[str, int]:
             hint="Is Docker running? Set DOCKER_BRIDGE if it uses a different bridge.",
             code=Code.BRIDGE_MISSING,
         )
-    return address, _DNS_PORT
+    return address, DNS_PORT
 
 
 def find_domain(settings: Settings) -> str | None:

@@ -74,6 +74,7 @@ class NoticeCode(_DescribedCode):
     PROXY_ABSENT = "proxy-absent", "the proxy is not running"
     PROXY_NEEDED = "proxy-needed", "until the proxy runs, containers start late and without the network"
     RANGE_OVERLAP = "range-overlap", "container addresses overlap with a route on the host"
+    RESTART_NEEDED = "restart-needed", "Docker must be restarted for a changed setting to take effect"
     UNCLAIMED = "unclaimed", "a container's existing address could not be claimed for it"
     WAITING = "waiting", "the command waited for another weave command"
 

@@ -61,6 +61,9 @@ GROUPS: Final[Mapping[str, Mapping[str, Entry]]] = {
         "dns-add": Entry("commands.dns", "dns_add", "Add a name to weaveDNS"),
         "dns-remove": Entry("commands.dns", "dns_remove", "Remove names from weaveDNS"),
         "dns-args": Entry("commands.dns", "dns_args", "Print the 'docker run' options that enable weaveDNS"),
+        "dns-default": Entry(
+            "dns_default.command", "dns_default", "Make weaveDNS the default name server of containers"
+        ),
     },
     "State": {
         "status": Entry("status.command", "status", "Show the state of the router, plugin and proxy"),

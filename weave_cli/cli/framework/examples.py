@@ -63,6 +63,11 @@ EXAMPLES: Final[Mapping[str, tuple[tuple[str, str], ...]]] = {
             "a container with weaveDNS",
         ),
     ),
+    "dns-default": (
+        ("weave dns-default enable && systemctl restart docker", "all containers on this host use weaveDNS"),
+        ("weave dns-default enable --fallback 192.0.2.53", "choose the server for when weave is stopped"),
+        ("weave dns-default disable --dry-run", "show how daemon.json would be restored"),
+    ),
     "status": (
         ("weave status connections", "list connections, with errors"),
         ("weave status topology --svg mesh.svg", "draw the mesh"),

@@ -12,8 +12,9 @@ from typing import Final
 from weave_cli.attach.bridge import accept_bridges, list_bridge_removals, tear_down, warn_about_firewall
 from weave_cli.attach.name_transfer import discard_names
 from weave_cli.attach.router_restore import registering_addresses
-from weave_cli.base.plan import PlannedAction
+from weave_cli.base.plan import PlannedAction, Step
 from weave_cli.base.reporter import Reporter
+from weave_cli.cli.dns_default import changes as dns_default
 from weave_cli.cli.launch.supervisors import ensure_image
 from weave_cli.deploy import plugin_fallback, plugin_sockets, preflight, services
 from weave_cli.deploy.proxy_beacon import find_proxy
@@ -46,6 +47,7 @@ class Host:
     restoring_addresses: Callable[[Docker, RouterClient, Reporter], AbstractContextManager[None]]
     discard_saved_names: Callable[[], None]
     uninstall_services: Callable[[], None]
+    plan_dns_reset: Callable[[Reporter], Iterable[Step]]
 
     is_proxy_listening: Callable[[], bool]
     is_plugin_listening: Callable[[], bool]
@@ -73,6 +75,7 @@ LOCAL_HOST: Final = Host(
     restoring_addresses=registering_addresses,
     discard_saved_names=discard_names,
     uninstall_services=services.uninstall,
+    plan_dns_reset=dns_default.plan_reset,
     is_proxy_listening=lambda: find_proxy() is not None,
     is_plugin_listening=plugin_sockets.is_plugin_listening,
     list_sockets=plugin_sockets.list_sockets,

@@ -111,6 +111,7 @@ def _plan_reset(
     yield Step(partial(own_containers.remove_unused_volume, client, WAIT_VOLUME), _list_wait_volume(client))
     yield Step(host.remove_failfast_spec, removals("file", host.list_failfast_specs))
     yield Step(partial(host.remove_network_setup, reporter), host.list_network_setup())
+    yield from host.plan_dns_reset(reporter)
     yield Step(host.uninstall_services, removals("file", services.list_files))  # last, because it may fail
 
 

@@ -12,7 +12,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -34,11 +34,20 @@ _STUB: Final = "/run/systemd/resolve/stub-resolv.conf"
 _STUB_CONTENT: Final = "nameserver 127.0.0.53\n"
 
 
-def read_resolv_conf(path: str) -> str | None:
+def read_resolv_conf(path: str, lists_router: Callable[[str], bool]) -> str | None:
     """Return the text of the host's resolv.conf, given the router's option value; None if there is none."""
     if not Path(path).is_relative_to(HOST_FILES):
         return read_host_file(path, Path("/"))
-    return read_newest((_copy_of(_RESOLV_CONF, _COPIES), Path(_RESOLV_CONF)))
+    return choose_resolv_conf(_copy_of(_RESOLV_CONF, _COPIES), Path(_RESOLV_CONF), lists_router)
+
+
+def choose_resolv_conf(published: Path, own: Path, lists_router: Callable[[str], bool]) -> str | None:
+    """Return the text of the newer file, unless Docker did not copy the container's `own` from the host.
+
+    After `weave dns-default enable`, it lists the router itself and the fallback servers.
+    """
+    text = read_newest((published, own))
+    return (_read(published) or text) if text is not None and lists_router(text) else text
 
 
 def read_host_file(path: str, root: Path) -> str | None:

@@ -20,7 +20,7 @@ from weave_cli.host.system.host_names import read_resolv_conf
 from weave_cli.host.system.own_addresses import is_own_address
 from weave_cli.router.dns.server.clients import ClientSubnets
 from weave_cli.router.dns.server.datagrams import DatagramLoop, VersionedNames
-from weave_cli.router.dns.server.resolv_conf import ResolvConf
+from weave_cli.router.dns.server.resolv_conf import ResolvConf, parse_nameservers
 from weave_cli.router.dns.server.responses import DnsResponder, PreparedResponses, Unanswered, server_failure
 from weave_cli.router.dns.server.sockets import ANY_ADDRESS, AnyAddressSocket, take_sockets, wake_reader
 from weave_cli.router.dns.server.streams import StreamService
@@ -67,7 +67,9 @@ class DnsServer:
         self._answerer = DnsResponder(
             registry, domain=domain, ttl=ttl, rng=random.Random(), is_complete=is_complete
         )
-        self._resolv_conf = ResolvConf(partial(read_resolv_conf, str(resolv_conf)), self._is_ours)
+        self._resolv_conf = ResolvConf(
+            partial(read_resolv_conf, str(resolv_conf), self._is_listed), self._is_ours
+        )
         self._response_timeout_s = response_timeout_s
         self._upstream_port = upstream_port
         self._running: _RunningServer | None = None
@@ -95,6 +97,9 @@ class DnsServer:
     def upstream_servers(self) -> tuple[str, ...]:
         """The servers that resolve names outside the mesh."""
         return self._resolv_conf.servers()
+
+    def _is_listed(self, resolv_conf: str) -> bool:
+        return any(map(self._is_ours, parse_nameservers(resolv_conf)))
 
     def _is_ours(self, server: str) -> bool:
         """Whether a query to that server would come back to us."""

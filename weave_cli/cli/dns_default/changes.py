@@ -1,0 +1,190 @@
+"""The plans that make weaveDNS the default of Docker, and that undo it."""
+
+from __future__ import annotations
+
+import ipaddress
+import json
+from collections.abc import Iterable, Iterator, Sequence
+from functools import partial
+from typing import Final
+
+from weave_cli.base.error_codes import NoticeCode
+from weave_cli.base.errors import HostError
+from weave_cli.base.plan import PlannedAction, Step, removal
+from weave_cli.base.reporter import Reporter
+from weave_cli.cli.dns_default import daemon_json, files
+from weave_cli.cli.dns_default.state import RESTART, DockerDns
+
+#: Resolvers read three `nameserver` lines, and weaveDNS takes one.
+MAX_FALLBACKS: Final = 2
+
+
+def is_usable(server: str) -> bool:
+    """Whether dockerd accepts the address, and it means the same in a container as on the host."""
+    try:
+        address = ipaddress.ip_address(server)
+    except ValueError:
+        return False
+    if isinstance(address, ipaddress.IPv6Address) and (address.is_link_local or address.scope_id):
+        return False
+    return not (address.is_loopback or address.is_unspecified or address.is_multicast)
+
+
+def plan_enable(
+    state: DockerDns, address: str, chosen: list[str] | None, host_servers: Sequence[str], reporter: Reporter
+) -> list[Step]:
+    """Return no step if nothing would change.
+
+    address: of weaveDNS. chosen: the fallback servers from the command line, or None to detect them.
+    """
+    if state.dockerd is None:
+        raise HostError(
+            "cannot find the process of dockerd, whose options decide where its name servers are set",
+            hint="Start Docker, and run the command on the machine where dockerd runs as root.",
+        )
+    if state.flags[:1] == [address] and chosen in (None, state.flags[1:]):
+        return []
+    record = state.record
+    if record is not None and record.file != state.file:
+        raise HostError(
+            f"weaveDNS was made the default in {record.file}, but Docker now reads {state.file}",
+            hint="Run 'weave dns-default disable' first.",
+        )
+    former = _find_former(state.text or "", record, address)
+    former_servers = state.flags or json.loads(former or "null") or []
+    if chosen is None and record is not None:
+        chosen = record.chosen
+    ours = {address, *(record.servers[:1] if record else ())}
+    fallbacks = _choose_fallbacks((former_servers or host_servers) if chosen is None else chosen, ours)
+    servers = [address, *fallbacks]
+    if state.flags:
+        raise HostError(
+            "dockerd runs with --dns, and would not start if its configuration file also had name servers",
+            hint="Remove --dns from its command line ('systemctl cat docker' shows where it is set), restart"
+            f" Docker and try again. Or change it to: {' '.join(f'--dns={server}' for server in servers)}",
+        )
+    if servers == state.configured:
+        return []
+    if not fallbacks and chosen is None:
+        reporter.notice(
+            "WARNING: containers cannot reach any name server of this host, so they will resolve no names"
+            " while weave is stopped. Add one: weave dns-default enable --fallback ADDRESS"
+        )
+    if bypassed := [server for server in former_servers if server not in host_servers]:
+        reporter.notice(
+            f"WARNING: containers used {', '.join(bypassed)} until now, but weaveDNS forwards queries to the"
+            " name servers of this host. Add them to the host's if they know names that those do not."
+        )
+    changed = files.Record(
+        file=state.file,
+        servers=servers,
+        former=former,
+        was_missing=state.text is None or (record is not None and record.was_missing),
+        chosen=chosen,
+        boot_id=files.read_boot_id(),
+        uptime_s=files.read_uptime(),
+    )
+    text = daemon_json.set_value(state.text or "", "dns", json.dumps(servers))
+
+    def enable() -> None:
+        files.write_record(changed)  # first, so that a crash cannot lose the former value
+        try:
+            files.write(state.file, text)
+        except HostError:
+            files.write_record(record)
+            raise
+
+    return [Step(enable, [PlannedAction("write", "file", files.RECORD), _describe(state.file, text)])]
+
+
+def plan_disable(state: DockerDns, address: str | None) -> list[Step]:
+    """Return no step if nothing would change. address: of weaveDNS, for a value that was set manually."""
+    if state.record is not None:
+        return _plan_undo(state.record, address)
+    if address in state.flags:
+        raise HostError(
+            f"dockerd runs with --dns={address}, which weave cannot change",
+            hint="Remove it from its command line ('systemctl cat docker' shows where it is set), and restart"
+            " Docker.",
+        )
+    if state.text is None or address not in state.configured:
+        return []
+    text = daemon_json.set_value(state.text, "dns", _find_former(state.text, None, address))
+    return [Step(partial(files.write, state.file, text), [_describe(state.file, text)])]
+
+
+def plan_reset(reporter: Reporter) -> Iterator[Step]:
+    """Undo what `enable` did. A file that cannot be restored causes a warning, so that the reset goes on."""
+
+    def warn(error: HostError) -> None:
+        reporter.notice(
+            f"WARNING: weaveDNS is still Docker's default name server: {error.message}. Correct that, then"
+            " run 'weave dns-default disable'."
+        )
+
+    def undo(step: Step) -> None:
+        try:
+            step.run()
+        except HostError as error:
+            warn(error)
+        else:
+            report_restart(reporter)
+
+    try:
+        record = files.read_record()
+        steps = [] if record is None else _plan_undo(record, None)
+    except HostError as error:
+        warn(error)
+        return
+    yield from (Step(partial(undo, step), step.actions) for step in steps)
+
+
+def report_restart(reporter: Reporter) -> None:
+    reporter.notice(
+        f"Docker needs a restart to use the changed name servers: {RESTART}. That stops its containers,"
+        " unless live-restore is on.",
+        NoticeCode.RESTART_NEEDED,
+    )
+
+
+def _plan_undo(record: files.Record, address: str | None) -> list[Step]:
+    before = text = files.read_config(record.file)
+    if before is not None:
+        text = daemon_json.set_value(before, "dns", _find_former(before, record, address))
+        # dockerd does not start if a file that --config-file names is missing.
+        if record.was_missing and record.file == files.DAEMON_JSON and not daemon_json.parse(text):
+            text = None
+
+    def undo() -> None:
+        if text != before:
+            files.write(record.file, text)
+        files.write_record(None)
+
+    actions = [] if text == before else [_describe(record.file, text)]
+    return [Step(undo, [*actions, removal("file", files.RECORD)])]
+
+
+def _find_former(text: str, record: files.Record | None, address: str | None) -> str | None:
+    """Return the JSON text of the user's own value. One that was edited since only loses weaveDNS."""
+    servers = daemon_json.read_servers(text)
+    if record is not None and servers == record.servers:
+        return record.former
+    others = [server for server in servers if server not in (address, record and record.servers[0])]
+    if others == servers:
+        return daemon_json.get_value(text, "dns")
+    return json.dumps(others) if others else None
+
+
+def _choose_fallbacks(servers: Iterable[str], ours: set[str]) -> list[str]:
+    """IPv4 servers come first, because most containers have no IPv6."""
+    usable = [server for server in dict.fromkeys(servers) if is_usable(server) and server not in ours]
+    return sorted(usable, key=lambda server: ":" in server)[:MAX_FALLBACKS]
+
+
+def _describe(path: str, text: str | None) -> PlannedAction:
+    if text is None:
+        return removal("file", path)
+    servers = daemon_json.read_servers(text)
+    return PlannedAction(
+        "write", "file", path, f'with "dns": {json.dumps(servers)}' if servers else 'without "dns"'
+    )

@@ -1,0 +1,134 @@
+"""The files of `weave dns-default`: Docker's configuration, and the record from which it is restored."""
+
+from __future__ import annotations
+
+import json
+import os
+import stat
+import tempfile
+import time
+from contextlib import suppress
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from weave_cli.base.errors import HostError
+from weave_cli.base.host_files import on_host, real_host_path
+from weave_cli.cli.dns_default import daemon_json
+
+DAEMON_JSON: Final = "/etc/docker/daemon.json"
+#: A separate file, because dockerd does not start with an unknown key in its own.
+RECORD: Final = "/etc/docker/weave-dns-default.json"
+
+_NEW_FILE_MODE: Final = 0o644
+
+
+class Record(NamedTuple):
+    """What `enable` changed. The field names are the keys of the stored file."""
+
+    file: str
+    servers: list[str]
+    """The value that was written: weaveDNS, then the fallback servers."""
+    former: str | None
+    """The JSON text of the user's value; None if there was none."""
+    was_missing: bool
+    chosen: list[str] | None
+    """The fallback servers from the command line; None if they were detected."""
+    boot_id: str
+    uptime_s: float
+    """When the value was written. Unlike the time of day, it is comparable with dockerd's start."""
+
+
+def read_boot_id() -> str:
+    return on_host("/proc/sys/kernel/random/boot_id").read_text().strip()
+
+
+def read_uptime() -> float:
+    return time.clock_gettime(time.CLOCK_BOOTTIME)
+
+
+def read_config(path: str) -> str | None:
+    """Return the validated text of daemon.json; None if it is missing. Raises HostError."""
+    data = _read(path)
+    if data is None:
+        return None
+    try:
+        text = daemon_json.decode(data)
+        daemon_json.read_servers(text)
+    except ValueError as error:
+        raise HostError(
+            f"{path} is invalid: {error}", hint="Correct the file first; Docker would not start with it."
+        ) from error
+    return text
+
+
+def read_record() -> Record | None:
+    """None if `enable` has not changed anything. Raises HostError."""
+    data = _read(RECORD)
+    if data is None:
+        return None
+    try:
+        return _parse_record(data)
+    except (ValueError, KeyError, TypeError) as error:
+        raise HostError(
+            f"{RECORD} is damaged",
+            hint=f"Remove it. 'weave dns-default disable' then removes weaveDNS from {DAEMON_JSON}.",
+        ) from error
+
+
+def _parse_record(data: bytes) -> Record:
+    stored = daemon_json.parse(daemon_json.decode(data))
+    record = Record(*(stored[name] for name in Record._fields))
+    for servers in (json.dumps(record.servers), json.dumps(record.chosen), record.former or "null"):
+        daemon_json.read_servers(f'{{"dns": {servers}}}')
+    if not (record.servers and isinstance(record.file, str) and isinstance(record.uptime_s, float)):
+        raise TypeError
+    return record
+
+
+def write_record(record: Record | None) -> None:
+    write(RECORD, None if record is None else json.dumps(record._asdict(), indent=2) + "\n")
+
+
+def write(path: str, text: str | None) -> None:
+    """Replace a host file atomically, or remove it for None. Keeps its mode, its owner and links to it."""
+    file = on_host(real_host_path(path))
+    try:
+        if text is None:
+            file.unlink(missing_ok=True)
+        else:
+            file.parent.mkdir(mode=0o755, exist_ok=True)
+            _replace(file, text.encode())
+    except OSError as error:
+        raise HostError(
+            f"cannot write {path}: {error.strerror}",
+            hint='Make its directory writable, or change "dns" where Docker\'s configuration is managed.',
+        ) from error
+
+
+def _replace(file: Path, data: bytes) -> None:
+    descriptor, temporary = tempfile.mkstemp(prefix=f".{file.name}.", dir=file.parent)
+    try:
+        with open(descriptor, "wb") as stream:
+            stream.write(data)
+            stream.flush()
+            mode = _NEW_FILE_MODE
+            with suppress(FileNotFoundError):
+                before, own = file.stat(), os.fstat(descriptor)
+                mode = stat.S_IMODE(before.st_mode)
+                if (before.st_uid, before.st_gid) != (own.st_uid, own.st_gid):
+                    os.fchown(descriptor, before.st_uid, before.st_gid)
+            os.fchmod(descriptor, mode)
+            os.fsync(descriptor)
+        os.replace(temporary, file)
+    except BaseException:
+        os.unlink(temporary)
+        raise
+
+
+def _read(path: str) -> bytes | None:
+    try:
+        return on_host(real_host_path(path)).read_bytes()
+    except FileNotFoundError:
+        return None
+    except OSError as error:
+        raise HostError(f"cannot read {path}: {error.strerror}", hint="Check it with 'ls -l'.") from error

@@ -1,0 +1,72 @@
+"""Which name servers Docker is configured to give to containers, and whether it already does."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator, Sequence
+from typing import Final, NamedTuple
+
+from weave_cli.base.settings import Settings
+from weave_cli.cli.dns_default import daemon_json, files
+from weave_cli.host.system.unix_sockets import Server, find_server
+
+RESTART: Final = "systemctl restart docker"
+
+
+class DockerDns(NamedTuple):
+    """Docker's default name servers."""
+
+    file: str
+    text: str | None
+    """The text of that file; None if it is missing."""
+    flags: list[str]
+    """The values of `--dns` on dockerd's command line."""
+    record: files.Record | None
+    dockerd: Server | None
+    """None if it is not running, or its process is not visible."""
+
+    @property
+    def configured(self) -> list[str]:
+        """The servers in the file."""
+        return daemon_json.read_servers(self.text or "")
+
+    @property
+    def servers(self) -> list[str]:
+        return self.flags or self.configured
+
+    def find_weave_dns(self, current: str | None) -> str | None:
+        """Return the first server if it is weaveDNS, at its `current` address or the one that was written."""
+        known = (current, self.record and self.record.servers[0])
+        return self.servers[0] if self.servers and self.servers[0] in known else None
+
+    @property
+    def needs_restart(self) -> bool:
+        """Whether dockerd was started before `enable` changed the file. It does not reload this setting."""
+        if self.record is None or self.dockerd is None or self.record.boot_id != files.read_boot_id():
+            return False
+        return files.read_uptime() - self.dockerd.age_s < self.record.uptime_s
+
+
+def read_docker_dns(settings: Settings) -> DockerDns:
+    """Raises HostError if a file is unreadable or invalid."""
+    server = find_server(settings.docker_socket)
+    is_dockerd = server is not None and os.path.basename(server.arguments[0]).startswith("dockerd")
+    return derive_docker_dns(server if is_dockerd else None)
+
+
+def derive_docker_dns(dockerd: Server | None) -> DockerDns:
+    record = files.read_record()
+    file, flags = record.file if record else files.DAEMON_JSON, []
+    if dockerd is not None:
+        paths = [files.DAEMON_JSON, *_list_values(dockerd.arguments, "--config-file")]
+        file = os.path.join(dockerd.directory, paths[-1])
+        flags = [server for value in _list_values(dockerd.arguments, "--dns") for server in value.split(",")]
+    return DockerDns(file=file, text=files.read_config(file), flags=flags, record=record, dockerd=dockerd)
+
+
+def _list_values(arguments: Sequence[str], option: str) -> Iterator[str]:
+    rest = iter(arguments)
+    for argument in rest:
+        name, equals, value = argument.partition("=")
+        if name == option:
+            yield value if equals else next(rest, "")

@@ -1,0 +1,79 @@
+"""The name servers and search domains of the Docker host, also as seen from our containers.
+
+`weave dns-args` uses this module, so it imports little.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from weave_cli.base.host_files import HOST_FILES, follow_links
+from weave_cli.base.settings import host_root
+
+_RESOLV_CONF: Final = "/etc/resolv.conf"
+_DAEMON_JSON: Final = "/etc/docker/daemon.json"
+
+#: Files in which local caches list the servers that they forward to.
+_UPSTREAM_FILES: Final = ("/run/systemd/resolve/resolv.conf", "/run/NetworkManager/no-stub-resolv.conf")
+
+_LABEL: Final = r"[a-zA-Z0-9](?:[a-zA-Z0-9-]{0,61}[a-zA-Z0-9])?"
+#: What `docker run --dns-search` accepts. It has no character that a shell interprets.
+_DOMAIN: Final = rf"(?=.*[a-zA-Z])(?=.{{1,253}}$){_LABEL}(?:\.{_LABEL})*\.?"
+
+
+def list_name_servers(root: str | None = None) -> list[str]:
+    """Return the host's name servers. A cache on the loopback address is followed by those that it asks."""
+    servers = _list_servers(_RESOLV_CONF, root)
+    if all(server.startswith("127.") or server == "::1" for server in servers):
+        servers += next(filter(None, (_list_servers(path, root) for path in _UPSTREAM_FILES)), [])
+    return servers
+
+
+def list_search_domains(root: str | None = None) -> list[str]:
+    """Return the search domains that Docker gives to a container without `--dns-search`."""
+    domains = _read_docker_domains(root)
+    if not domains:
+        for keyword, values in _read_lines(_RESOLV_CONF, root):
+            if keyword in ("search", "domain"):  # the last of these lines wins
+                domains = values if keyword == "search" else values[:1]
+    return [domain for domain in domains if isinstance(domain, str) and is_search_domain(domain)]
+
+
+def is_search_domain(domain: str) -> bool:
+    return re.fullmatch(_DOMAIN, domain) is not None
+
+
+def _read_docker_domains(root: str | None) -> list[str]:
+    with suppress(ValueError, RecursionError):
+        match json.loads(_read_text(_DAEMON_JSON, root)):
+            case {"dns-search": list(domains)}:
+                return domains
+    return []
+
+
+def _list_servers(path: str, root: str | None) -> list[str]:
+    return [values[0] for keyword, values in _read_lines(path, root) if keyword == "nameserver"]
+
+
+def _read_lines(path: str, root: str | None) -> Iterator[tuple[str, list[str]]]:
+    for line in _read_text(path, root).splitlines():
+        words = line.partition("#")[0].partition(";")[0].split()
+        if len(words) > 1:
+            yield words[0], words[1:]
+
+
+def _read_text(path: str, root: str | None) -> str:
+    """Return the text of a host file; empty if it cannot be read."""
+    if root is None:
+        # The plugin's container, which runs commands for remote users, has /etc and /run as mounts.
+        root = str(HOST_FILES) if (HOST_FILES / "run").is_dir() else host_root() or "/"
+    try:
+        data = Path(root, follow_links(path, root).lstrip("/")).read_bytes()
+    except OSError:
+        return ""
+    return data.decode(json.detect_encoding(data), "replace")
