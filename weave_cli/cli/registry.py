@@ -49,6 +49,7 @@ GROUPS: Final[Mapping[str, Mapping[str, Entry]]] = {
         ),
         "expose": Entry("commands.expose", "expose", "Give this host addresses on the weave network"),
         "hide": Entry("commands.expose", "hide", "Remove this host's addresses on the weave network"),
+        "forward": Entry("forward.command", "forward", "Forward a local port to a container on any host"),
         "env": Entry(
             "launch.proxy_commands", "env", "Print the shell command that points docker at the proxy"
         ),
@@ -120,6 +121,7 @@ ALIASES: Final[Mapping[str, str]] = {
     "info": "status", "inspect": "report", "ls": "ps", "list": "ps", "ip": "ps",
     "kill": "stop", "leave": "reset", "uninstall": "reset",
     "lookup": "dns-lookup", "resolve": "dns-lookup", "nslookup": "dns-lookup",
+    "port-forward": "forward",
     "net": "network", "networks": "network ls",
     "ping": "connectivity test", "netcheck": "connectivity test", "test": "connectivity test",
     "pull": "setup", "upgrade": "setup", "update": "setup",

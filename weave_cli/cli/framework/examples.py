@@ -49,6 +49,10 @@ EXAMPLES: Final[Mapping[str, tuple[tuple[str, str], ...]]] = {
     ),
     "expose": (("weave expose 10.2.1.254/24 -h gateway.weave.local", "give the host an address and a name"),),
     "hide": (("weave hide 10.2.1.254/24", "undo 'weave expose'"),),
+    "forward": (
+        ("weave forward db:5432", "listen on port 5432 of this machine"),
+        ("weave forward --network shop db:5432 15432", "the db of one network, on another port"),
+    ),
     "env": (("eval $(weave env)", "use the proxy for all docker commands in this shell"),),
     "config": (("docker $(weave config) ps", "use the proxy for one docker command"),),
     "dns-lookup": (("weave dns-lookup db", "look up db.weave.local"),),
