@@ -10,11 +10,13 @@ from typing import Final
 from pytest_mock import MockerFixture
 
 from tests.fakes.api_router import ApiRouter
+from tests.fakes.container_reports import make_container
 from tests.fakes.mesh_reports import mesh_report, name_of
 from tests.kernel.namespaces import Underlay, call_in
 from tests.lab.browser import Page, open_page
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.operations import at_once, start
+from weave_cli.router_api.container_records import Health
 from weave_cli.router_api.report.reports import Report
 
 _MARKUP: Final = "<img src=x>"
@@ -102,6 +104,9 @@ def _hundred_hosts() -> Report:
     entries = report["DNS"]["Entries"] or []
     for entry, last in zip(entries[:2], ("5", "50"), strict=True):
         entries.append({**entry, "Address": f"fd63:2b30:78d8:6163:6d0b:2f7e:0:{last}"})
+    report["DNS"]["Containers"] = [
+        make_container(42, "2a11" * 16, "10.32.42.17", "cart", service=_MARKUP, health=Health.UNHEALTHY)
+    ]
     return report
 
 
@@ -118,6 +123,8 @@ def _check_hundred_hosts(page: Page, directory: Path) -> None:
     page.press("/")
     for query, expected in (
         ("APP42-17", "1 result on 1 host host42"),
+        ("cart", f"app42-17.weave.local, cart 10.32.42.17 shop {_MARKUP} unhealthy"),
+        ("unhealthy", "20 containers 1 unhealthy"),
         ("10.32.9.200", "host9's share"),
         ("nosuch", "Nothing matches"),
         ("[FD63:2b30:78d8:6163:6d0b:2f7e::05]:80", "1 result on 1 host host1"),

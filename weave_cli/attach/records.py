@@ -6,6 +6,7 @@ the container's weave interfaces.
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
@@ -39,6 +40,7 @@ from weave_cli.router_api.container_records import (
     ContainerRecord,
     EndpointRecord,
     Health,
+    format_record,
 )
 from weave_cli.router_api.sync import RouterClient
 
@@ -46,6 +48,7 @@ if TYPE_CHECKING:
     from weave_cli.engine.client import Docker
 
 _DRIVERS: Final = (MESH_DRIVER, GLOBAL_DRIVER, SWARM_DRIVER)
+_MAX_RECORD_BYTES: Final = 60_000
 
 
 class NameScope(NamedTuple):
@@ -105,20 +108,28 @@ def make_record(container: RunningContainer, scopes: Mapping[str, NameScope]) ->
         records.append(_make_attached_record(link))
     if not records:
         return None
-    return ContainerRecord(
+    record = ContainerRecord(
         id=container.id,
         name=container.name[:MAX_TEXT_LENGTH],
         service=(container.service or container.compose_service)[:MAX_TEXT_LENGTH],
-        health=read_health(container),
+        health=Health(container.health or Health.NONE),
         endpoints=tuple(records[:MAX_ENDPOINTS]),
     )
+    return _shrink(record)
 
 
-def read_health(container: RunningContainer) -> Health:
-    """Docker also calls a paused container unhealthy, but only if it has a health check."""
-    if container.is_paused:
-        return Health.PAUSED
-    return next((health for health in Health if health == container.health), Health.NONE)
+def _shrink(record: ContainerRecord) -> ContainerRecord:
+    """Drop the last names of a record that the router would reject, so that it still has the health."""
+    limit = MAX_NAMES
+    while limit and len(json.dumps(format_record(record))) > _MAX_RECORD_BYTES:
+        limit //= 2
+        record = record._replace(
+            endpoints=tuple(
+                endpoint._replace(names=endpoint.names[:limit], links=endpoint.links[:limit])
+                for endpoint in record.endpoints
+            )
+        )
+    return record
 
 
 def _make_endpoint_records(
@@ -141,7 +152,18 @@ def _make_endpoint_records(
             is_local=is_local,
             is_isolated=scope.is_isolated,
             interface=host_link(endpoint.id),
+            links=_parse_links(endpoint.links),
         )
+
+
+def _parse_links(links: Iterable[str]) -> tuple[tuple[str, str], ...]:
+    """Return (alias, target) pairs. Docker accepts `db:database`, and `/db:/web/database` from its API."""
+    targets = {}
+    for link in links:
+        target, _, alias = (part.rpartition("/")[2] for part in link.partition(":"))
+        if alias and target not in ("", alias) and max(len(alias), len(target)) <= MAX_TEXT_LENGTH:
+            targets[alias] = target
+    return tuple(targets.items())[:MAX_NAMES]
 
 
 def _limit_names(names: Iterable[str]) -> tuple[str, ...]:
@@ -179,7 +201,7 @@ def publish_record(
                 return
             # A daemon may have put a newer health just before, or missed it for lack of the interface.
             current = find_running(client, container.id)
-            if current is None or read_health(current) is record.health:
+            if current is None or current.health == container.health:
                 return
             container = current
         if is_detached:

@@ -109,8 +109,7 @@ class RunningContainer:
     """The swarm service it belongs to; empty if there is none."""
     compose_service: str = ""
     health: str = ""
-    """As in Docker: starting, healthy or unhealthy; empty or "none" without a health check."""
-    is_paused: bool = False
+    """starting, healthy, unhealthy or paused; empty if it runs and has no health check."""
 
     @property
     def fqdn(self) -> str | None:
@@ -196,9 +195,16 @@ def read_running(details: Facts | None) -> RunningContainer | None:
         endpoints=read_endpoints(details),
         service=labels.get("com.docker.swarm.service.name") or "",
         compose_service=labels.get("com.docker.compose.service") or "",
-        health=(details["State"].get("Health") or {}).get("Status") or "",
-        is_paused=bool(details["State"].get("Paused")),
+        health=_read_health(details["State"]),
     )
+
+
+def _read_health(state: Facts) -> str:
+    """Docker calls a paused container unhealthy if it has a health check."""
+    if state.get("Paused"):
+        return "paused"
+    status = (state.get("Health") or {}).get("Status")
+    return str(status) if status in ("starting", "healthy", "unhealthy") else ""
 
 
 def read_networks(details: Facts) -> Mapping[str, Facts]:

@@ -173,6 +173,9 @@ def test_ps_prints_owner_mac_and_addresses(monkeypatch: pytest.MonkeyPatch, caps
             name="db",
             mac="7a:00:00:00:00:02",
             addresses=(parse_cidr("10.32.0.1/12"), parse_cidr("10.2.0.1/16")),
+            network="shop",
+            service="sql\x1b[2J",
+            health="paused",
         ),
     ]
     monkeypatch.setattr("weave_cli.cli.commands.ps.list_attached_interfaces", lambda names, _: interfaces)
@@ -183,9 +186,12 @@ def test_ps_prints_owner_mac_and_addresses(monkeypatch: pytest.MonkeyPatch, caps
     monkeypatch.setattr("sys.stdout.isatty", lambda: True)
     assert root.run(["ps"]) == 0
     assert capsys.readouterr().out.splitlines() == [
-        "CONTAINER      NAME          MAC ADDRESS         IP ADDRESSES",
-        "weave:expose   (this host)   7a:00:00:00:00:01   -",
-        "abc            db            7a:00:00:00:00:02   10.32.0.1/12 10.2.0.1/16",
+        "CONTAINER      NAME          MAC ADDRESS         IP ADDRESSES               "
+        "NETWORK   SERVICE      HEALTH",
+        "weave:expose   (this host)   7a:00:00:00:00:01   -                          "
+        "weave     -            -",
+        "abc            db            7a:00:00:00:00:02   10.32.0.1/12 10.2.0.1/16   "
+        "shop      sql\\x1b[2J   paused",
     ]
 
 

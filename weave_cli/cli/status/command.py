@@ -143,7 +143,7 @@ def _read_page(page: str, settings: Settings) -> tuple[bool, str]:
     """Return whether the router is ready, and the page's text."""
     from weave_cli.router_api.responses import NoAllocatorError, NoDnsError
 
-    if page == "topology" or (page == "connections" and sys.stdout.isatty()):
+    if page == "topology" or (page in ("connections", "dns") and sys.stdout.isatty()):
         return True, _draw(page, settings)
     reply = call_router(lambda api: api.get_status([page]), settings)
     if reply.status == 500 and page in ("dns", "ipam"):  # that subsystem is disabled
@@ -173,7 +173,7 @@ def _describe(error: WeaveError) -> str:
 
 
 def _draw(page: str, settings: Settings) -> str:
-    """Draw the topology, the connection table or, without a page, the host table."""
+    """Draw the topology, the table of connections or names or, without a page, the host table."""
     from shutil import get_terminal_size
 
     report, encoding, paint = read_report(settings), sys.stdout.encoding or "ascii", choose_paint()
@@ -184,6 +184,10 @@ def _draw(page: str, settings: Settings) -> str:
 
         signs = choose_characters(None if wants_ascii() else encoding)
         lines = draw_topology(read_topology(report), width=width, signs=signs, paint=paint)
+    elif page == "dns":
+        from weave_cli.cli.status.name_table import draw_names
+
+        lines = draw_names(report, paint=paint)
     else:
         from weave_cli.cli.status.host_table import draw_connections, draw_hosts
 

@@ -8,19 +8,21 @@ from typing import Any, Final
 
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import RouterError
-from weave_cli.base.names import SWARM_DRIVER
+from weave_cli.base.names import MESH_NETWORK, SWARM_DRIVER
 from weave_cli.base.settings import Settings
 from weave_cli.cli.output.result import Data, Output
 from weave_cli.cli.status.topology import Link, read_topology
 from weave_cli.deploy.status import DaemonStatus, read_daemon_status, read_report
+from weave_cli.router_api.container_records import Health
 from weave_cli.router_api.report.leaks import Leaks
+from weave_cli.router_api.report.named_addresses import map_named_addresses
 from weave_cli.router_api.report.report_states import (
     CONNECTION_STATES,
     find_ring_state,
     list_live_names,
     list_owners,
 )
-from weave_cli.router_api.report.reports import Dns, Ipam, Peer, PeerConnection, Report, Storage
+from weave_cli.router_api.report.reports import Dns, DnsContainer, Ipam, Peer, PeerConnection, Report, Storage
 from weave_cli.router_api.responses import NoAllocatorError, NoDnsError
 
 
@@ -128,6 +130,7 @@ def dns(report: Report) -> dict[str, Any]:
     """`weave status dns`, without removed names."""
     if (section := report.get("DNS")) is None:
         raise NoDnsError
+    rows = map_named_addresses(section)
     return {
         "domain": section["Domain"],
         "entries": [
@@ -136,8 +139,31 @@ def dns(report: Report) -> dict[str, Any]:
                 "address": entry["Address"],
                 "container": entry["ContainerID"],
                 "origin": entry["Origin"],
+                "network": row.network or None,
+                "service": row.service or None,
+                "health": row.health or None,
             }
             for entry in list_live_names(section)
+            for row in [rows[entry["Origin"], entry["ContainerID"], entry["Address"]]]
+        ],
+        "containers": [_container(record) for record in section.get("Containers", ())],
+    }
+
+
+def _container(record: DnsContainer) -> dict[str, Any]:
+    return {
+        "id": record["ContainerID"],
+        "name": record["Name"],
+        "origin": record["Origin"],
+        "service": record["Service"] or None,
+        "health": None if record["Health"] == Health.NONE else record["Health"],
+        "endpoints": [
+            {
+                "network": endpoint["Network"] or MESH_NETWORK,
+                "addresses": endpoint["Addresses"],
+                "names": endpoint["Names"],
+            }
+            for endpoint in record["Endpoints"]
         ],
     }
 

@@ -26,7 +26,7 @@ from weave_cli.net.addresses import (
 from weave_cli.net.ipv6 import find_ipv4
 from weave_cli.router_api.report.host_states import Host, list_hosts, list_local_problems, summarize
 from weave_cli.router_api.report.mesh_lines import choose_lines
-from weave_cli.router_api.report.report_states import list_live_names
+from weave_cli.router_api.report.named_addresses import map_named_addresses
 from weave_cli.router_api.report.reports import Report
 
 
@@ -143,15 +143,19 @@ def _find_network(address: int, subnets: Sequence[tuple[str, Cidr]]) -> str:
 def _list_containers(
     report: Report, subnets: Sequence[tuple[str, Cidr]]
 ) -> defaultdict[str, list[dict[str, Any]]]:
-    """By host, one entry per address. Routers know remote containers only through their DNS names."""
-    names = defaultdict(list)
-    for entry in list_live_names(report["DNS"]) if "DNS" in report else ():
-        names[entry["Origin"], entry["ContainerID"], entry["Address"]].append(entry["Hostname"].rstrip("."))
+    """By host, one entry per address. Routers know remote containers only through weaveDNS."""
+    rows = map_named_addresses(report["DNS"]) if "DNS" in report else {}
     containers = defaultdict(list)
-    for (host, container, address), hostnames in names.items():
-        network = _find_network(parse_any_address(address), subnets)
+    for (host, container, address), row in rows.items():
         containers[host].append(
-            {"id": container[:12], "names": hostnames, "address": address, "network": network}
+            {
+                "id": container[:12],
+                "names": row.names,
+                "address": address,
+                "network": row.network or _find_network(parse_any_address(address), subnets),
+                "service": row.service,
+                "health": row.health,
+            }
         )
     return containers
 

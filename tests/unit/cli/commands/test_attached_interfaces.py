@@ -54,6 +54,15 @@ def test_ps_lists_the_host_first_and_then_attached_containers_by_short_id(engine
     ]
 
 
+def test_ps_knows_network_service_and_health(engine: FakeEngine) -> None:
+    container = engine.containers["a"]
+    container.addresses = {"bridge": "172.18.0.2", "shop": "10.32.0.1"}
+    container.labels["com.docker.compose.service"] = "api"
+    container.health = "starting"
+    (interface,) = list_attached_interfaces(("a",), read_settings({}))
+    assert (interface.network, interface.service, interface.health) == ("name-of-shop", "api", "starting")
+
+
 def test_ps_prints_the_given_names_in_order(engine: FakeEngine) -> None:
     interfaces = list_attached_interfaces(("a", "missing", "weave:expose", "b", "c", "d"), read_settings({}))
     assert [interface.owner for interface in interfaces] == ["a", "weave:expose"]

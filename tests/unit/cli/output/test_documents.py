@@ -241,7 +241,14 @@ def test_interfaces(monkeypatch: pytest.MonkeyPatch, capsys: Captured) -> None:
     interfaces = [AttachedInterface(owner="abc", mac="7a:00:00:00:00:02", addresses=_CIDRS)]
     monkeypatch.setattr("weave_cli.cli.commands.ps.list_attached_interfaces", lambda *_: interfaces)
     assert _run_json(["ps"], capsys)["data"]["interfaces"] == [
-        {"owner": "abc", "mac": "7a:00:00:00:00:02", "addresses": ["10.32.0.1/12", "10.2.1.1/24"]}
+        {
+            "owner": "abc",
+            "mac": "7a:00:00:00:00:02",
+            "addresses": ["10.32.0.1/12", "10.2.1.1/24"],
+            "network": "weave",
+            "service": None,
+            "health": None,
+        }
     ]
 
 

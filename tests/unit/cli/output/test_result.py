@@ -68,9 +68,7 @@ def test_output_option_works_before_and_after_the_command(
     assert root.run(arguments) == 0
     document = _document(capsys)
     assert document["kind"] == "Interfaces" and document["error"] is None
-    assert document["data"] == {
-        "interfaces": [{"owner": "weave:expose", "mac": "7a:00:00:00:00:01", "addresses": []}]
-    }
+    assert [interface["owner"] for interface in document["data"]["interfaces"]] == ["weave:expose"]
 
 
 def test_last_output_option_wins(capsys: Captured) -> None:

@@ -1,0 +1,151 @@
+"""The plugin keeps each container's record current."""
+
+from __future__ import annotations
+
+import json
+import logging
+from typing import Any
+
+import pytest
+
+from tests.fakes.docker_engine import FakeContainer
+from tests.fakes.until import until
+from tests.unit.plugin.registrar_host import Host, with_host
+from weave_cli.base.names import HOST_LINK_PREFIX, ISOLATED_OPTION, SHARED_KEY_OPTION, host_link
+from weave_cli.engine.events import ContainerEvent, read_event
+from weave_cli.net.addresses import parse_address
+from weave_cli.router_api.container_records import ContainerRecord, EndpointRecord, Health, format_record
+
+_SUBNET = [{"Subnet": "10.32.0.0/24"}]
+
+
+async def start(host: Host, name: str = "web", **fields: Any) -> tuple[FakeContainer, ContainerRecord]:
+    await host.wait_for_first_sync()
+    host.absent_links |= {f"{HOST_LINK_PREFIX}7", host_link(f"other-{name}")}
+    container = host.engine.add(name, **{"addresses": {"net": "10.32.0.1", "other": "172.18.0.2"}, **fields})
+    host.start(container)
+    await until(lambda: container.id in host.router.records)
+    return container, host.router.records[container.id]
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"aliases": ("api", "a.b", "0123456789ab", "box")},  # Docker 20.10
+        {"aliases": ("api", "a.b"), "dns_names": ("web", "api", "a.b", "0123456789ab", "box")},
+    ],
+)
+def test_record_has_dockers_names_and_precedes_the_names_in_the_domain(fields: dict[str, Any]) -> None:
+    async def scenario(host: Host) -> None:
+        labels, links = {"com.docker.compose.service": "api"}, ("db:sql", "/cache:/web/redis", "x:x", "y")
+        web, record = await start(host, labels=labels, health="starting", links=links, **fields)
+        endpoint = EndpointRecord(
+            network_id="name:net",
+            network_name="name-of-net",
+            addresses=(parse_address("10.32.0.1"),),
+            names=("web", "api", "a.b", "0123456789ab", "box"),
+            interface=host_link("net-web"),
+            links=(("sql", "db"), ("redis", "cache")),
+        )
+        assert record == ContainerRecord(web.id, "web", "api", Health.STARTING, (endpoint,))
+        await until(lambda: host.router.names)
+        host.end(web)
+        await until(lambda: not host.router.records)
+        changes = [line.split("/")[:2] for line in host.router.requests if web.id in line]
+        assert changes == [
+            ["PUT ", "container"],
+            ["PUT ", "name"],
+            ["DELETE ", "name"],
+            ["DELETE ", "container"],
+        ]
+
+    with_host(scenario)
+
+
+@pytest.mark.parametrize(
+    ("row", "expected"),
+    [
+        ({"options": {SHARED_KEY_OPTION: "shop"}}, ("key:shop", True, False)),
+        ({"options": {ISOLATED_OPTION: "false"}}, ("name:n", False, False)),
+        ({}, ("key:n", True, True)),
+        (
+            {"options": {SHARED_KEY_OPTION: "shop"}, "address_driver": "default", "config": _SUBNET},
+            ("key:shop", True, True),
+        ),
+    ],
+)
+def test_scope_of_the_names(row: dict[str, Any], expected: tuple[str, bool, bool]) -> None:
+    async def scenario(host: Host) -> None:
+        host.engine.add_network_row("n", "weave", **row)
+        host.engine.network_rows[-1]["Scope"] = "local"
+        _, record = await start(host, addresses={"n": "10.32.0.1"})
+        assert [(end.network_id, end.is_isolated, end.is_local) for end in record.endpoints] == [expected]
+
+    with_host(scenario)
+
+
+def test_record_follows_health_rename_router_restart_and_disconnect() -> None:
+    async def scenario(host: Host) -> None:
+        web, _ = await start(host, health="starting")
+        records = host.router.records
+        web.health = "healthy"
+        event = read_event({"Type": "container", "Action": "health_status: healthy", "Actor": {"ID": web.id}})
+        assert event is not None
+        host.registrar.on_event(event)
+        await until(lambda: records[web.id].health is Health.HEALTHY)
+        web.health, web.is_paused = "unhealthy", True
+        host.container_event("pause", web)
+        await until(lambda: records[web.id].health is Health.PAUSED)
+        web.is_paused = False
+        host.container_event("unpause", web)
+        await until(lambda: records[web.id].health is Health.UNHEALTHY)
+        web.name = "shop"
+        host.registrar.on_event(ContainerEvent("rename", web.id, old_name="web"))
+        await until(lambda: records[web.id].endpoints[0].names == ("shop",))
+        host.router.restart_forgetting_names()
+        await until(lambda: records)
+        del web.addresses["net"]
+        host.network_event("disconnect", web)
+        await until(lambda: not records)
+
+    with_host(scenario)
+
+
+def test_resync_repairs_records_of_other_processes() -> None:
+    async def scenario(host: Host) -> None:
+        await host.wait_for_first_sync()
+        attached, stopped = (
+            host.engine.add("attached", health="healthy"),
+            host.engine.add("x", is_running=False),
+        )
+        for container in (attached, stopped):
+            host.router.records[container.id] = ContainerRecord(container.id, "", health=Health.STARTING)
+        host.registrar.resync()
+        await until(lambda: [record.health for record in host.router.records.values()] == [Health.HEALTHY])
+        (endpoint,) = host.router.records[attached.id].endpoints
+        assert (endpoint.network_id, endpoint.interface) == ("name:weave", f"{HOST_LINK_PREFIX}7")
+
+    with_host(scenario)
+
+
+def test_excess_names_are_dropped_so_that_the_router_accepts_the_record() -> None:
+    async def scenario(host: Host) -> None:
+        _, record = await start(host, aliases=("x" * 256, *(f"{number:0255}" for number in range(300))))
+        assert record.endpoints[0].names[:2] == ("web", "0" * 255)
+        assert len(json.dumps(format_record(record))) < 64 * 1024
+
+    with_host(scenario)
+
+
+def test_older_router_gets_the_names_without_warnings(caplog: pytest.LogCaptureFixture) -> None:
+    async def scenario(host: Host) -> None:
+        host.router.keeps_records = False
+        web = host.container("web")
+        host.start(web)
+        await host.wait_for_names(web, "web.weave.local.=10.32.0.1")
+        host.container_event("pause", web)
+        host.end(web)
+        await until(lambda: f"DELETE /container/{web.id}" in host.router.requests)
+
+    with_host(scenario)
+    assert not [record for record in caplog.records if record.levelno >= logging.WARNING]

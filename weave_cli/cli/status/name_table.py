@@ -1,0 +1,52 @@
+"""`weave status dns` on a terminal: one line for each address."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from weave_cli.base.escaping import escape_line
+from weave_cli.cli.output.drawing import Colorize, align
+from weave_cli.router_api.container_records import Health
+from weave_cli.router_api.report.named_addresses import map_named_addresses
+from weave_cli.router_api.report.reports import Report
+from weave_cli.router_api.responses import NoDnsError
+
+#: The names are last and unpadded, because one container may have many.
+_HEADER: Final = ("CONTAINER", "HOST", "NETWORK", "SERVICE", "HEALTH", "ADDRESS")
+_HEALTH_COLUMN: Final = _HEADER.index("HEALTH")
+_STYLES: Final[dict[str, str]] = {
+    Health.HEALTHY: "good",
+    Health.STARTING: "warn",
+    Health.PAUSED: "warn",
+    Health.UNHEALTHY: "bad",
+}
+
+
+def draw_names(report: Report, *, paint: Colorize) -> list[str]:
+    """Return the table, with the replicas of a service on adjacent lines. Raises NoDnsError."""
+    if "DNS" not in report:
+        raise NoDnsError
+    nicknames = {peer["Name"]: peer["NickName"] for peer in report["Router"]["Peers"]}
+    rows = sorted(
+        (
+            row.network,
+            row.service,
+            ", ".join(row.names),
+            nicknames.get(host, host),
+            address,
+            owner,
+            row.health,
+        )
+        for (host, owner, address), row in map_named_addresses(report["DNS"]).items()
+    )
+    cells = [
+        [escape_line(cell) or "-" for cell in (owner[:12], host, network, service, health, address)]
+        for network, service, _, host, address, owner, health in rows
+    ]
+    names = ["NAMES", *(escape_line(row[2]) or "-" for row in rows)]
+    lines = []
+    for line, last in zip(align([_HEADER, *cells]), names, strict=True):
+        if style := _STYLES.get(line[_HEALTH_COLUMN].rstrip()):
+            line[_HEALTH_COLUMN] = paint(line[_HEALTH_COLUMN], style)
+        lines.append("  ".join([*line, last]))
+    return lines
