@@ -3,9 +3,14 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from typing import Final
 
 from weave_cli.base import names
 from weave_cli.daemon.options import DaemonOptions, multicast_switch, option, switch
+
+#: Where the plugin's container has Docker's directory of containers, on engines that need it.
+CONTAINERS_MOUNT: Final = "/weave/containers"
+CONTAINERS_OPTION: Final = "--containers-dir"
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -38,6 +43,13 @@ class PluginOptions(DaemonOptions):
         "--managed", "Run as a managed plugin that serves only swarm networks", visibility="internal"
     )
     http_address: str = option("--http-addr", "IP:PORT", "The router's HTTP API", visibility="internal")
+    containers_directory: str = option(
+        CONTAINERS_OPTION,
+        "PATH",
+        "Docker's directory of containers, in which to correct /etc/hosts if it exists",
+        default=CONTAINERS_MOUNT,
+        visibility="internal",
+    )
     journal: str = option(
         "--journal",
         "PATH",

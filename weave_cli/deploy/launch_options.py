@@ -91,7 +91,7 @@ def _is_set(value: object) -> bool:
 #: Prefixes of the arguments that differ between a container and a systemd unit.
 _SUPERVISOR_ARGUMENTS: Final = (
     "--password-file=", "--resolv-conf=", "--state-dir=", "--journal=", "--http-addr=", "--control-socket=",
-    "--follow-host-names",
+    "--follow-host-names", "--containers-dir=",
 )  # fmt: skip
 
 

@@ -22,6 +22,7 @@ from weave_cli.base.names import (
     TUN_CONTROL,
 )
 from weave_cli.base.settings import RESTARTED
+from weave_cli.daemon.plugin_options import CONTAINERS_OPTION
 
 if TYPE_CHECKING:
     from weave_cli.deploy.launch_options import Daemon
@@ -117,15 +118,22 @@ TimeoutStartSec=0
 
 
 def make_units(
-    daemons: Iterable[Daemon], docker_socket: str, installed: Iterable[str] = ()
+    daemons: Iterable[Daemon],
+    docker_socket: str,
+    installed: Iterable[str] = (),
+    containers_directory: str = "",
 ) -> dict[str, str]:
-    """Return unit files by their path in the systemd directory. installed: existing units that are kept."""
+    """Return unit files by their path in the systemd directory.
+
+    installed: existing units that are kept. containers_directory: where the plugin must correct /etc/hosts.
+    """
     units = {}
     for daemon in daemons:
         if daemon.component == "router":
             units[ROUTER_UNIT] = _format_router_unit(daemon)
         else:
-            units |= {PLUGIN_UNIT: _format_plugin_unit(daemon, docker_socket), SOCKET_UNIT: _SOCKETS}
+            plugin = _format_plugin_unit(daemon, docker_socket, containers_directory)
+            units |= {PLUGIN_UNIT: plugin, SOCKET_UNIT: _SOCKETS}
     return units | {DROP_IN: _DOCKER.format(units=" ".join(sorted({*units, *installed} - {DROP_IN})))}
 
 
@@ -146,13 +154,15 @@ def _format_router_unit(router: Daemon) -> str:
     )
 
 
-def _format_plugin_unit(plugin: Daemon, docker_socket: str) -> str:
+def _format_plugin_unit(plugin: Daemon, docker_socket: str, containers_directory: str) -> str:
     return _format_service(
         plugin,
         f"--journal={SERVICE_STATE}/{PLUGIN_STATE}/plugin.db",
+        *([f"{CONTAINERS_OPTION}={containers_directory}"] if containers_directory else ()),
         description="Docker network plugin of weave",
         dependencies=f"Requires={SOCKET_UNIT}\nAfter={SOCKET_UNIT}",
-        capabilities="CAP_NET_ADMIN CAP_NET_RAW",
+        # With userns-remap, another user owns the /etc/hosts of containers.
+        capabilities=f"CAP_NET_ADMIN CAP_NET_RAW{' CAP_DAC_OVERRIDE' if containers_directory else ''}",
         extra=f"Environment={_quote(f'DOCKER_HOST=unix://{docker_socket}')}",
     )
 

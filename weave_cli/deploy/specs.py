@@ -31,6 +31,7 @@ from weave_cli.base.names import (
     image_name,
 )
 from weave_cli.base.settings import HOST_ROOT, Settings
+from weave_cli.daemon.plugin_options import CONTAINERS_MOUNT
 from weave_cli.deploy.extra_options import ExtraOptions, parse_extra_options
 
 if TYPE_CHECKING:
@@ -177,7 +178,10 @@ def make_router_spec(router: Daemon, settings: Settings, identity_files: Sequenc
     )
 
 
-def make_plugin_spec(plugin: Daemon, settings: Settings, docker_socket: str) -> ContainerSpec:
+def make_plugin_spec(
+    plugin: Daemon, settings: Settings, docker_socket: str, containers_directory: str = ""
+) -> ContainerSpec:
+    """containers_directory: where the plugin must correct /etc/hosts; empty on most engines."""
     docker, docker_host = docker_access(docker_socket)
     return ContainerSpec(
         name=PLUGIN_CONTAINER,
@@ -201,6 +205,7 @@ def make_plugin_spec(plugin: Daemon, settings: Settings, docker_socket: str) -> 
             # Writable, to share the iptables lock with the router.
             Mount(source="/run", target=f"{HOST_FILES}/run", is_nonrecursive=True),
             docker,
+            *([Mount(source=containers_directory, target=CONTAINERS_MOUNT)] if containers_directory else ()),
         ),
         restarts=plugin.restarts,
         extra=parse_extra_options("WEAVEPLUGIN_DOCKER_ARGS", settings.plugin_arguments),

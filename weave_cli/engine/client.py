@@ -125,6 +125,13 @@ class EngineFacts:
     maps_user_ids: bool
     """Whether the engine runs with userns-remap."""
     authorization_plugins: tuple[str, ...] = ()
+    root_directory: str = ""
+
+    @property
+    def directory_to_correct(self) -> str:
+        """Its directory of containers if it writes `::ffff:ADDRESS` to their /etc/hosts; else empty."""
+        is_affected = not is_older(self.version, "28.0") and is_older(self.version, "29.1")
+        return f"{self.root_directory}/containers" if is_affected and self.root_directory else ""
 
 
 def read_engine_facts(client: Docker) -> EngineFacts:
@@ -137,6 +144,7 @@ def read_engine_facts(client: Docker) -> EngineFacts:
         is_in_swarm=swarm.get("LocalNodeState") in ("active", "pending", "locked"),
         maps_user_ids="name=userns" in (info.get("SecurityOptions") or ()),
         authorization_plugins=tuple((info.get("Plugins") or {}).get("Authorization") or ()),
+        root_directory=str(info.get("DockerRootDir") or ""),
     )
 
 

@@ -16,6 +16,7 @@ from weave_cli.base.errors import StoreError, UsageError, WeaveError
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.net.networks import AUTOMATIC, derive_isolated_network
 from weave_cli.plugin import protocol
+from weave_cli.plugin.hosts_files import HostsFiles
 from weave_cli.plugin.ipam.conflicts import ConflictDetector
 from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.network_config import NetworkConfig, default_config, parse_config, unknown_options
@@ -38,6 +39,7 @@ class NetworkDriver:
         links: VethPairs,
         journal: Journal,
         conflicts: ConflictDetector,
+        hosts_files: HostsFiles,
         *,
         is_global: bool,
         on_unknown_network: Callable[[], Awaitable[None]],
@@ -57,6 +59,7 @@ class NetworkDriver:
         self._links = links
         self._journal = journal
         self._conflicts = conflicts
+        self._hosts_files = hosts_files
         self._is_global = is_global
 
     def calls(self) -> dict[str, CallHandler]:
@@ -66,13 +69,13 @@ class NetworkDriver:
             "NetworkDriver.ProgramExternalConnectivity": always({}),
             "NetworkDriver.RevokeExternalConnectivity": always({}),
             "NetworkDriver.FreeNetwork": always({}),
-            "NetworkDriver.Leave": always({}),
+            "NetworkDriver.Leave": self.leave,
             "NetworkDriver.GetCapabilities": always({"Scope": "global" if self._is_global else "local"}),
             "NetworkDriver.AllocateNetwork": self.allocate_network,
             "NetworkDriver.CreateNetwork": self.create_network,
             "NetworkDriver.DeleteNetwork": self.delete_network,
             "NetworkDriver.CreateEndpoint": self.create_endpoint,
-            "NetworkDriver.EndpointOperInfo": always({"Value": {}}),
+            "NetworkDriver.EndpointOperInfo": self.endpoint_info,
             "NetworkDriver.DeleteEndpoint": self.delete_endpoint,
             "NetworkDriver.Join": self.join,
         }
@@ -191,7 +194,24 @@ class NetworkDriver:
             log.info(
                 "Docker before 29.8 ignores the interface name %s: it supports only names that end in 0", name
             )
+        self._hosts_files.on_join(request.endpoint_id)
         return reply
+
+    async def endpoint_info(self, body: Mapping[str, Any]) -> Reply:
+        await self._update_hosts_file(self._hosts_files.correct, body)
+        return {"Value": {}}
+
+    async def leave(self, body: Mapping[str, Any]) -> Reply:
+        await self._update_hosts_file(self._hosts_files.remove, body)
+        return {}
+
+    async def _update_hosts_file(
+        self, update: Callable[[str, str], Awaitable[None]], body: Mapping[str, Any]
+    ) -> None:
+        """The call succeeds even for an unknown endpoint, or if the journal cannot be read."""
+        with suppress(WeaveError):
+            endpoint_id = protocol.read_endpoint_id(body)
+            await update(endpoint_id, self._journal.read_endpoint(endpoint_id).cidr.partition("/")[0])
 
     def _forget(self, endpoint_id: str) -> None:
         config = None

@@ -25,6 +25,7 @@ from weave_cli.host.system.firewall_lock import keep_lock_shared
 from weave_cli.host.system.host_names import keep_copies_current
 from weave_cli.host.system.run_directory import keep_router_linked
 from weave_cli.plugin.docker_networks import DefaultNetwork, MeshWideNetworks
+from weave_cli.plugin.hosts_files import HostsFiles
 from weave_cli.plugin.ipam.address_keeper import AddressKeeper
 from weave_cli.plugin.ipam.allocations import ReleaseQueue
 from weave_cli.plugin.ipam.conflicts import ConflictDetector, RemoteConflicts
@@ -146,6 +147,7 @@ class Plugin:
             self._links,
             self._journal,
             self._conflicts,
+            HostsFiles(self._options.containers_directory),
             is_global=is_global,
             on_unknown_network=self._reconciler.refresh_options,
             on_unused=self._drop_isolated_network_later,

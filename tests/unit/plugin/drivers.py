@@ -15,6 +15,7 @@ from tests.fakes.veth_pairs import FakeVethPairs
 from weave_cli.attach.registrar.router_monitor import StartupGrace
 from weave_cli.base.errors import UsageError
 from weave_cli.net.addresses import Cidr, parse_address
+from weave_cli.plugin.hosts_files import HostsFiles
 from weave_cli.plugin.ipam.address_keeper import AddressKeeper
 from weave_cli.plugin.ipam.allocations import ReleaseQueue
 from weave_cli.plugin.ipam.conflicts import ConflictDetector
@@ -113,6 +114,7 @@ def with_host(
                     links,
                     journal,
                     conflicts,
+                    HostsFiles(""),
                     is_global=False,
                     on_unused=unused.append,
                     on_unknown_network=lambda: asyncio.sleep(0),

@@ -37,7 +37,7 @@ from weave_cli.deploy.specs import (
     make_router_spec,
 )
 from weave_cli.engine import lookup, networks
-from weave_cli.engine.client import Docker
+from weave_cli.engine.client import Docker, read_engine_facts
 from weave_cli.engine.facts import OurContainer
 from weave_cli.host.netlink.interfaces import find_dns_address
 from weave_cli.host.system import systemd
@@ -198,8 +198,11 @@ class Containers(Supervisor):
         if daemon.component == "router":
             files = [path for path in _IDENTITY_FILES if on_host(path).is_file()]
             return make_router_spec(daemon, self._settings, files)
-        make = make_plugin_spec if daemon.component == "plugin" else make_proxy_spec
-        return make(daemon, self._settings, real_host_path(self._settings.docker_socket))
+        docker_socket = real_host_path(self._settings.docker_socket)
+        if daemon.component == "proxy":
+            return make_proxy_spec(daemon, self._settings, docker_socket)
+        directory = read_engine_facts(self._client).directory_to_correct
+        return make_plugin_spec(daemon, self._settings, docker_socket, directory)
 
     def _name(self, component: Component) -> str:
         return container_name(component, self._settings)
@@ -238,7 +241,12 @@ class Services(Supervisor):
             self.write_units(daemons)
 
     def make_units(self, daemons: Sequence[Daemon]) -> dict[str, str]:
-        return make_units(map(_follow_bridge, daemons), self._settings.docker_socket, services.list_units())
+        return make_units(
+            map(_follow_bridge, daemons),
+            self._settings.docker_socket,
+            services.list_units(),
+            read_engine_facts(self._client).directory_to_correct,
+        )
 
     def write_units(self, daemons: Sequence[Daemon]) -> None:
         if systemd.write_units(self.make_units(daemons)):

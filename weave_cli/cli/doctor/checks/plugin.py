@@ -10,9 +10,13 @@ from weave_cli.base.escaping import quote_argument, quote_word
 from weave_cli.base.names import GLOBAL_DRIVER, MESH_DRIVER
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, failure, ok, warning
+from weave_cli.daemon.plugin_options import CONTAINERS_OPTION
+from weave_cli.deploy.builds import describe_update
 from weave_cli.deploy.plugin_sockets import DIRECTORY, find_socket_state
-from weave_cli.deploy.specs import find_mesh_network_name
-from weave_cli.engine import networks
+from weave_cli.deploy.specs import find_mesh_network_name, find_option
+from weave_cli.engine import lookup, networks
+from weave_cli.engine.client import Docker, read_engine_facts
+from weave_cli.engine.facts import OurContainer
 from weave_cli.engine.recovery import list_disconnected
 
 _OUR_SOCKETS: Final = (f"{MESH_DRIVER}.sock", f"{GLOBAL_DRIVER}.sock")
@@ -30,6 +34,14 @@ def check_plugin(context: CheckContext) -> Iterator[Finding]:
             "the plugin is running, but its socket is missing",
             why="Docker cannot call it: docker run on its networks fails after 15 s",
             fix="docker restart weaveplugin",
+        )
+    if plugin is not None and is_running and not _can_correct_hosts_files(client, plugin):
+        yield warning(
+            "plugin.hosts-files",
+            "the plugin was launched without access to the /etc/hosts files of this Docker engine",
+            why="Docker 28.0 to 29.0 writes a container's own address as ::ffff:10.32.0.1, which"
+            " 'hostname -i' then prints",
+            fix=f"{describe_update({'plugin': plugin})}; then restart the containers",
         )
     plugin_networks = networks.list_our_networks(client)
     names = ", ".join(entry.name for entry in plugin_networks)
@@ -76,6 +88,17 @@ def check_plugin(context: CheckContext) -> Iterator[Finding]:
             why="its name and address stay in use, and the network cannot be removed",
             fix=f"docker network disconnect -f {quote_word(network)} {quote_argument(endpoint)}",
         )
+
+
+def _can_correct_hosts_files(client: Docker, plugin: OurContainer) -> bool:
+    """False after an upgrade to an engine that needs it, or a change of its data root."""
+    directory = read_engine_facts(client).directory_to_correct
+    if not directory:
+        return True
+    if plugin.is_service:
+        return find_option(plugin.command, CONTAINERS_OPTION) == directory
+    details = lookup.inspect_container(client, plugin.id) or {}
+    return any(mount.get("Source") == directory for mount in details.get("Mounts") or ())
 
 
 def _check_socket(path: Path, state: str, *, is_running: bool) -> Finding:

@@ -8,7 +8,7 @@ from pytest_mock import MockerFixture
 from tests.unit.cli.doctor.checks.support import CONTAINER, list_problems, make_context, stub
 from weave_cli.cli.doctor.checks import plugin
 from weave_cli.cli.doctor.checks.plugin import check_plugin
-from weave_cli.engine import networks
+from weave_cli.engine import lookup, networks
 
 
 @pytest.mark.parametrize(
@@ -43,4 +43,15 @@ def test_plugin(
     mocker.patch.multiple(
         networks, list_our_networks=lambda _: our_networks, inspect_network=lambda *_: our_networks
     )
+    mocker.patch.object(plugin, "read_engine_facts", return_value=stub(directory_to_correct=""))
     assert list_problems(check_plugin(make_context(plugin=CONTAINER if runs else None))) == expected
+
+
+@pytest.mark.parametrize("mounted", ["/d/containers", "/etc"])
+def test_plugin_that_cannot_correct_hosts_files(mocker: MockerFixture, tmp_path: Path, mounted: str) -> None:
+    facts = stub(directory_to_correct="/d/containers")
+    mocker.patch.multiple(plugin, DIRECTORY=tmp_path, read_engine_facts=lambda _: facts)
+    mocker.patch.multiple(networks, list_our_networks=lambda _: [], inspect_network=lambda *_: {"Id": "1"})
+    mocker.patch.object(lookup, "inspect_container", return_value={"Mounts": [{"Source": mounted}]})
+    problems = list_problems(check_plugin(make_context(plugin=CONTAINER)))
+    assert ("plugin.hosts-files warning" in problems) == (mounted == "/etc")
