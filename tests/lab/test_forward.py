@@ -50,6 +50,7 @@ def test_forwarding_through_a_host_that_has_no_container_on_the_network(
         _check_from_a_laptop(server, other)
         _check_as_docker_user(server, other)
         other.run("docker rm -f shop-db2 && weave network rm shop")
+        server.run("weave reset")  # otherwise the engine restarts slowly
 
 
 def _check_from_a_laptop(server: LabHost, laptop: LabHost) -> None:
