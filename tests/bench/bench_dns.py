@@ -25,10 +25,15 @@ from pathlib import Path
 
 from tests.bench.measure import BenchError, Row, alternate, paired_ratio, run_benchmark, spread
 from tests.fakes.directory import AllPeersKnown, NullChannel
+from tests.fakes.names import make_resolver
 from weave_cli.base.names import PeerName
+from weave_cli.router.dns.records.resolver import NameResolver
+from weave_cli.router.dns.records.table import RecordTable, StoredRecord
 from weave_cli.router.dns.registry.registry import NameRegistry
+from weave_cli.router.dns.registry.resolution import Client
 from weave_cli.router.dns.server.responses import DnsResponder, PreparedResponses
 from weave_cli.router.dns.server.server import DnsServer
+from weave_cli.router_api.container_records import ContainerRecord, EndpointRecord
 
 _DOMAIN = "weave.local."
 _US = PeerName(0x7A0000000001)
@@ -38,15 +43,18 @@ _SECONDS = 1
 _ECHO = "precomputed responses"
 
 
-def _names() -> NameRegistry:
-    """1000 names with an address each, and one name with 60."""
+def _names() -> NameResolver:
+    """1000 containers with a name each, one name with 60 addresses, and a service of three replicas."""
+    records = RecordTable()
     registry = NameRegistry(name=_US, domain=_DOMAIN, directory=AllPeersKnown())
     registry.channel = NullChannel()
     for number in range(1000):
         registry.add(f"name{number}.{_DOMAIN}", f"c{number}", 0x0A200000 + number, 0.0)
+        endpoint = EndpointRecord("1", "shop", (0x0A200000 + number,), ("api",) if number < 3 else ())
+        records.put(StoredRecord(_US, ContainerRecord(f"c{number}", f"name{number}", endpoints=(endpoint,))))
     for number in range(60):
         registry.add(f"many.{_DOMAIN}", f"m{number}", 0x0A280000 + number, 0.0)
-    return registry
+    return make_resolver(registry, records)
 
 
 def _serve_names(report: Connection) -> None:
@@ -65,7 +73,7 @@ def _serve_echo(report: Connection) -> None:
     question = bytes.fromhex("123401000001000000000000") + b"\5name0\5weave\5local\0\0\1\0\1"
     prepared = DnsResponder(
         _names(), domain=_DOMAIN, ttl=1, rng=random.Random(0), is_complete=lambda: True
-    ).prepare(question, over_udp=True, find_subnets=tuple)
+    ).prepare(question, over_udp=True, find_subnets=Client)
     assert isinstance(prepared, PreparedResponses)
     body = next(prepared.bodies)
     udp = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
@@ -118,6 +126,7 @@ def _measure_rates(runs: int, seconds: int) -> dict[str, list[float]]:
         "1 name": [f"name0.{_DOMAIN} A"],
         "1000 names": [f"name{number}.{_DOMAIN} A" for number in range(1000)],
         "1 name of 60 addresses": [f"many.{_DOMAIN} A"],
+        "1 network-scoped name": [f"api.shop.{_DOMAIN} A"],
         "AAAA of 1 name": [f"name0.{_DOMAIN} AAAA"],
     }
     with tempfile.TemporaryDirectory() as directory, _process(_serve_echo) as echo:

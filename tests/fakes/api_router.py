@@ -26,6 +26,7 @@ from weave_cli.net.networks import Network
 from weave_cli.router.datapath.exposures import ExposureManager
 from weave_cli.router.datapath.isolated_networks import IsolatedNetworkManager
 from weave_cli.router.datapath.sleeve.tap_fdb import TapFdb
+from weave_cli.router.dns.records.replication import RecordReplicator
 from weave_cli.router.dns.registry.registry import NameRegistry
 from weave_cli.router.dns.registry.stored_names import PersistentNames
 from weave_cli.router.dns.service import NameRecordService
@@ -151,6 +152,8 @@ class ApiRouter:
         self.addresses = AllocatorService(
             self.allocator, self.clock, self.pump, list_networks=tuple, find_refusal=lambda peer: ""
         )
+        self.records = RecordReplicator(US, self.node)
+        self.node.open_channel("containers", self.records)
         self.names = NameRecordService(
             self.registry,
             cast(Any, _DnsServer()),
@@ -160,6 +163,7 @@ class ApiRouter:
             follower=None,
             save_names=lambda entries: None,
             remove_former=lambda *_: None,
+            containers=self.records,
         )
         self.exposed: tuple[Exposure, ...] = ()
         """The addresses that the bridge should have."""
@@ -246,6 +250,7 @@ class ApiRouter:
                 round_trip_us=lambda conn_id: 310,
                 allocator=self.allocator,
                 registry=self.registry,
+                containers=self.records.table,
                 dns_server=cast(Any, _DnsServer()),
             )
         )

@@ -2,9 +2,15 @@
 
 from __future__ import annotations
 
+import time
+from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from weave_cli.router.dns.registry.filters import Subnets
+from weave_cli.router.dns.records.resolver import NameResolver
+from weave_cli.router.dns.records.table import RecordTable
+from weave_cli.router.dns.registry.recovery import RecoveringNames
+from weave_cli.router.dns.registry.registry import NameRegistry
+from weave_cli.router.dns.registry.resolution import Client, Question, Resolution
 
 
 @dataclass
@@ -15,8 +21,14 @@ class FakeNames:
     hostnames: dict[int, str] = field(default_factory=dict)
     generation: int = 0
 
-    def lookup(self, name: str, subnets: Subnets | None = ()) -> list[int]:
-        return self.addresses.get(name.lower(), [])
+    def resolve(self, question: Question, find_client: Callable[[], Client]) -> Resolution:
+        addresses = self.addresses.get(question.name.lower())
+        return Resolution([*filter(question.wants, addresses)] if addresses else None)
 
     def reverse(self, address: int) -> str | None:
         return self.hostnames.get(address)
+
+
+def make_resolver(registry: NameRegistry, records: RecordTable | None = None) -> NameResolver:
+    """The resolver of a router that has no names to recover."""
+    return NameResolver(registry, RecoveringNames(registry, [], time.monotonic), records or RecordTable())

@@ -17,6 +17,7 @@ PARSERS: Final = (
     "topology",
     "addresses",
     "names",
+    "containers",
     "dns",
     "heartbeat",
     "plugin",
@@ -25,6 +26,7 @@ PARSERS: Final = (
     "inquiry",
     "rejections",
     "networks",
+    "forward",
 )
 
 

@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 import random
+from collections.abc import Callable
 
 from tests.fuzz.seeds import recorded, with_choice
-from weave_cli.router.dns.registry.filters import Subnets
+from weave_cli.router.dns.registry.resolution import Client, Question, Resolution
 from weave_cli.router.dns.server.queries import HEADER_LENGTH, parse_query
 from weave_cli.router.dns.server.responses import DnsResponder, PreparedResponses, server_failure
 
 
 class _Names:
-    def lookup(self, name: str, subnets: Subnets | None = ()) -> list[int]:
-        return list(range(60)) if name.lower().startswith("m") else [1]
+    def resolve(self, question: Question, find_client: Callable[[], Client]) -> Resolution:
+        if not question.is_in_domain and not question.name.startswith("a"):
+            return Resolution(None)
+        return Resolution([*filter(question.wants, range(60) if question.name.lower()[0] == "m" else [1])])
 
     def reverse(self, address: int) -> str | None:
         return "web.weave.local." if address & 1 else None
@@ -27,7 +30,7 @@ def check(data: bytes) -> None:
     answerer = DnsResponder(
         _Names(), domain="weave.local.", ttl=1, rng=random.Random(0), is_complete=lambda: True
     )
-    response = answerer.prepare(packet, over_udp=over_udp, find_subnets=tuple)
+    response = answerer.prepare(packet, over_udp=over_udp, find_subnets=Client)
     if isinstance(response, PreparedResponses):
         body = next(response.bodies)
         reply = parse_query(packet[:2] + body)

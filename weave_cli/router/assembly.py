@@ -23,6 +23,7 @@ from weave_cli.net.ipv6 import Ipv6Subnets
 from weave_cli.router.context import RouterContext
 from weave_cli.router.datapath.subsystem import DataPathSubsystem
 from weave_cli.router.datapath.withdrawals import CHANNEL as WITHDRAWAL_CHANNEL
+from weave_cli.router.dns.records.messages import CHANNEL as RECORD_CHANNEL
 from weave_cli.router.dns.registry.registry import CHANNEL as NAME_CHANNEL
 from weave_cli.router.dns.registry.registry import CHANNEL6 as NAME_CHANNEL6
 from weave_cli.router.dns.server.sockets import SENTINEL
@@ -179,7 +180,9 @@ class Router:
         if self._dns:
             node.open_channel(NAME_CHANNEL, self._dns.registry)
             node.open_channel(NAME_CHANNEL6, self._dns.registry.ipv6)
+            node.open_channel(RECORD_CHANNEL, self._dns.records)
             pump.add_timer_source(self._dns.registry)
+            pump.add_timer_source(self._dns.records)
         node.open_channel(IPV6_CHANNEL, self._datapath.ipv6)
         node.open_channel(NETWORK_CHANNEL, self._shared_networks.channel)
         node.open_channel(WITHDRAWAL_CHANNEL, self._datapath.mac_withdrawal.channel)
@@ -259,6 +262,7 @@ class Router:
                 allocator=self._ipam.allocator if self._ipam else None,
                 registry=self._dns.registry if self._dns else None,
                 dns_server=self._dns.server if self._dns else None,
+                containers=self._dns.records.table if self._dns else (),
                 name_conflicts=peers.guard.conflicts.current(context.clock()),
                 unreachable=peers.contacts.unreachable(),
                 silent=peers.contacts.list_silent(),

@@ -6,7 +6,7 @@ Text that peers control is escaped here, because it ends up in status pages, log
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
@@ -16,6 +16,7 @@ from weave_cli.base.names import TAP_DEVICE, VXLAN_DEVICE, PeerName, format_peer
 from weave_cli.daemon.router_options import RouterOptions
 from weave_cli.net.addresses import format_address
 from weave_cli.router.datapath.datapath import DataPath
+from weave_cli.router.dns.records.table import StoredRecord
 from weave_cli.router.dns.registry.registry import NameRegistry
 from weave_cli.router.dns.server.server import DnsServer
 from weave_cli.router.ipam.allocator import Allocator
@@ -25,11 +26,13 @@ from weave_cli.router.mesh.name_conflicts import NameConflict
 from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.peers import peer_contacts
 from weave_cli.router.wire.intro import MAX_PROTOCOL_VERSION
+from weave_cli.router_api.container_records import ContainerRecord, format_record
 from weave_cli.router_api.report.connections import format_failure
 from weave_cli.router_api.report.reports import (
     NO_VERSION_CHECK,
     ROUND_TRIP,
     Dns,
+    DnsContainer,
     Ipam,
     LocalConnection,
     PeerLabel,
@@ -58,6 +61,7 @@ class ReportSources:
     allocator: Allocator | None
     registry: NameRegistry | None
     dns_server: DnsServer | None
+    containers: Iterable[StoredRecord] = ()
     name_conflicts: Sequence[NameConflict] = ()
     unreachable: Sequence[peer_contacts.UnreachablePeer] = ()
     silent: Sequence[SilentPeer] = ()
@@ -79,6 +83,7 @@ def make_report(sources: ReportSources) -> Report:
         report["IPAM"] = report_addresses(sources.allocator)
     if sources.registry and sources.dns_server:
         report["DNS"] = _dns(sources.registry, sources.dns_server)
+        report["DNS"]["Containers"] = _list_containers(sources.containers)
     if sources.storage:
         report["Storage"] = sources.storage
     return report
@@ -301,3 +306,26 @@ def _dns(registry: NameRegistry, server: DnsServer) -> Dns:
             for entry in registry.entries()
         ],
     }
+
+
+def _list_containers(records: Iterable[StoredRecord]) -> list[DnsContainer]:
+    current = sorted((s for s in records if not s.is_former), key=lambda s: (s.origin, s.record.name))
+    return [
+        {**format_record(_escape_record(stored.record)), "Origin": format_peer_name(stored.origin)}
+        for stored in current
+    ]
+
+
+def _escape_record(record: ContainerRecord) -> ContainerRecord:
+    endpoints = tuple(
+        endpoint._replace(
+            network_id=escape_line(endpoint.network_id),
+            network_name=escape_line(endpoint.network_name),
+            names=tuple(map(escape_line, endpoint.names)),
+            interface=escape_line(endpoint.interface),
+            links=tuple((escape_line(alias), escape_line(target)) for alias, target in endpoint.links),
+        )
+        for endpoint in record.endpoints
+    )
+    container, name, service = map(escape_line, (record.id, record.name, record.service))
+    return ContainerRecord(container, name, service, record.health, endpoints)

@@ -24,12 +24,14 @@ class ContainerLink:
     namespace: int
     inner_index: int
     """The index of the end in the namespace."""
+    name: str = ""
+    """The name of the host end."""
 
 
 def list_container_links() -> list[ContainerLink]:
     """Return the links, newest first. Raises OSError."""
     return [
-        ContainerLink(index=link.index, namespace=link.namespace, inner_index=link.peer)
+        ContainerLink(index=link.index, namespace=link.namespace, inner_index=link.peer, name=link.name)
         for link in reversed(dump_links())
         if link.peer and link.namespace is not None
     ]

@@ -9,11 +9,13 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from weave_cli.base.names import EXPOSE_OWNER, EXTERN_OWNER
 from weave_cli.host.devices.container_links import map_container_addresses
 from weave_cli.net.addresses import Address, Cidr
+from weave_cli.router.dns.records.replication import RecordReplicator
 from weave_cli.router.dns.registry.entries import Entry, is_in_domain
 from weave_cli.router.dns.registry.registry import NameRegistry
 from weave_cli.router.dns.registry.stored_names import PersistentName, PersistentNames
 from weave_cli.router.dns.server.address import DnsAddressFollower
 from weave_cli.router.dns.server.server import DnsServer
+from weave_cli.router_api.container_records import ContainerRecord
 
 log = logging.getLogger(__name__)
 
@@ -31,6 +33,7 @@ class NameRecordService:
         follower: DnsAddressFollower | None,
         save_names: Callable[[Iterable[Entry]], None],
         remove_former: Callable[[str | None, str | None, int | None], None],
+        containers: RecordReplicator,
     ) -> None:
         """`kept` stores the names that survive a router restart.
 
@@ -38,6 +41,7 @@ class NameRecordService:
         stores a snapshot for the next run, which serves it until the names are registered again or removed
         with `remove_former`.
         """
+        self._containers = containers
         self._follower = follower
         self._save_names = save_names
         self._remove_former = remove_former
@@ -119,6 +123,19 @@ class NameRecordService:
 
     def records(self) -> Sequence[Entry]:
         return self._registry.entries()
+
+    def put_container(self, record: ContainerRecord) -> None:
+        """Add or replace a container's record. Raises UsageError if it exceeds a size limit."""
+        self._containers.put(record, self._clock())
+        self._pump()
+
+    def remove_container(self, container: str) -> None:
+        self._containers.remove(container, self._clock())
+        self._pump()
+
+    def list_containers(self) -> Sequence[ContainerRecord]:
+        """The records of this host."""
+        return self._containers.list_own()
 
 
 async def _map_addresses() -> Mapping[int, Sequence[int]]:

@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from pathlib import Path
 
 from weave_cli.router.context import RouterContext
+from weave_cli.router.dns.records.replication import RecordReplicator
+from weave_cli.router.dns.records.resolver import NameResolver
+from weave_cli.router.dns.records.snapshot import save_record_snapshot, take_record_snapshot
+from weave_cli.router.dns.registry.entries import Entry
 from weave_cli.router.dns.registry.recovery import RecoveringNames
 from weave_cli.router.dns.registry.registry import NameRegistry
 from weave_cli.router.dns.registry.stored_names import PersistentNames, save_name_snapshot, take_name_snapshot
@@ -17,7 +21,7 @@ from weave_cli.router.dns.service import NameRecordService
 
 
 class DnsSubsystem:
-    """The name registry, the DNS server and the API's service for names."""
+    """The name registry, the container records, the DNS server and the API's service for names."""
 
     def __init__(
         self,
@@ -35,12 +39,19 @@ class DnsSubsystem:
             default_subnet=options.default_subnet,
         )
         names = RecoveringNames(self.registry, take_name_snapshot(store, clock()), time.monotonic)
+        self.records = records = RecordReplicator(context.name, context.node)
+        records.restore(take_record_snapshot(store, clock()), clock())
+
+        def save_snapshots(entries: Iterable[Entry]) -> None:
+            save_name_snapshot(store, entries, clock(), () if names.is_complete() else names.list_missing())
+            save_record_snapshot(store, records.export(), clock())
+
         follows_bridge = options.dns_follows_bridge
         recursion = RecursionPolicy(options.dns_allow_recursion, options.docker_bridge)
         self.server = DnsServer(
             listen_address=listen[0],
             port=listen[1],
-            registry=names,
+            registry=NameResolver(self.registry, names, records.table),
             domain=self.registry.domain,
             ttl=options.dns_ttl,
             resolv_conf=Path(options.resolv_conf),
@@ -59,10 +70,9 @@ class DnsSubsystem:
             DnsAddressFollower(self.server, options.docker_bridge, store, redirect=redirect)
             if follows_bridge
             else None,
-            lambda entries: save_name_snapshot(
-                store, entries, clock(), () if names.is_complete() else names.list_missing()
-            ),
+            save_snapshots,
             names.remove,
+            records,
         )
 
     async def start(self) -> None:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+
 from aiohttp import web
 
 from weave_cli.base.errors import UsageError
@@ -9,6 +11,7 @@ from weave_cli.base.names import EXPOSE_OWNER, EXTERN_OWNER
 from weave_cli.net.addresses import Address, format_address, is_address6, parse_any_address, parse_any_cidr
 from weave_cli.router.dns.service import NameRecordService
 from weave_cli.router.http.parameters import accepts_json, read_flag, read_form, text_response, to_json
+from weave_cli.router_api.container_records import format_record, parse_record
 
 
 class NameRoutes:
@@ -25,6 +28,9 @@ class NameRoutes:
             web.delete("/name", self.remove),
             web.delete("/name/{container}", self.remove),
             web.delete("/name/{container}/{ip}", self.remove),
+            web.get("/container", self.containers, allow_head=False),
+            web.put("/container/{container}", self.put_container),
+            web.delete("/container/{container}", self.remove_container),
         ]
 
     async def domain(self, _request: web.Request) -> web.Response:
@@ -81,6 +87,23 @@ class NameRoutes:
         fqdn = (await read_form(request)).get("fqdn")
         container = request.match_info.get("container")
         self._names.remove(hostname=_absolute(fqdn) if fqdn else None, container=container, address=address)
+        return web.Response(status=204)
+
+    async def containers(self, _request: web.Request) -> web.Response:
+        return text_response(json.dumps([*map(format_record, self._names.list_containers())]) + "\n")
+
+    async def put_container(self, request: web.Request) -> web.Response:
+        try:
+            record = parse_record(json.loads((await read_form(request)).get("record", "")))
+        except (TypeError, ValueError, RecursionError):
+            raise UsageError("the parameter record is missing or is not valid JSON") from None
+        if record.id != request.match_info["container"]:
+            raise UsageError("the record's ContainerID differs from the one in the path")
+        self._names.put_container(record)
+        return web.Response(status=204)
+
+    async def remove_container(self, request: web.Request) -> web.Response:
+        self._names.remove_container(request.match_info["container"])
         return web.Response(status=204)
 
 

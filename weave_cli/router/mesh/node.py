@@ -106,6 +106,20 @@ class MeshNode:
         peer = self._peers.get(name)
         return "" if peer is None else peer.nickname
 
+    def uid_of(self, name: PeerName) -> int:
+        """The peer's UID; 0 if the peer is unknown or has not been described yet."""
+        peer = self._peers.get(name)
+        return 0 if peer is None else peer.uid
+
+    def map_uids(self) -> dict[PeerName, int]:
+        """The UIDs of all peers that have been described."""
+        return {peer.name: peer.uid for peer in self._peers if peer.uid}
+
+    @property
+    def topology_changes(self) -> int:
+        """A counter that changes whenever any peer's description does."""
+        return self._peers.changes
+
     # Connections
 
     def features(self) -> Mapping[str, str]:

@@ -6,11 +6,10 @@ Until then the previous run's names are served, and unknown names do not get NXD
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Final
 
-from weave_cli.router.dns.registry.entries import Identity, fold_name
-from weave_cli.router.dns.registry.filters import Subnets
+from weave_cli.router.dns.registry.entries import Entry, Identity, fold_name
 from weave_cli.router.dns.registry.registry import NameRegistry
 
 #: Seconds after which a name that has not returned is considered gone.
@@ -35,18 +34,19 @@ class RecoveringNames:
         for identity in self._former:
             _, _, address, name = identity
             self._by_name.setdefault(fold_name(name), []).append(identity)
-            self._by_address.setdefault(address, []).append(identity)
+            if not name.startswith("*."):
+                self._by_address.setdefault(address, []).append(identity)
         self._removed: frozenset[Identity] = frozenset()
         self._is_over = False
         self._changes = 0
 
     @property
     def generation(self) -> int:
-        """Changes on every read until recovery is complete, so that no response is cached."""
-        if self.is_complete():
-            return self._registry.generation
-        self._changes -= 1
-        return self._changes
+        """Rises on every read until recovery is complete, so that no response is cached."""
+        generation = self._registry.generation + self._changes
+        if not (self._is_over or self.is_complete()):
+            self._changes += 1
+        return generation
 
     def is_complete(self) -> bool:
         """Whether recovery is over, so that a name that is not found does not exist."""
@@ -81,11 +81,15 @@ class RecoveringNames:
             and wanted in (None, fold_name(identity[3]))
         }
 
-    def lookup(self, name: str, subnets: Subnets | None = ()) -> list[int]:
-        result = self._registry.lookup(name, subnets)
+    def find(self, name: str) -> Sequence[Entry]:
+        result = self._registry.find(name)
         if result or self.is_complete():
             return result
-        return [address for _, _, address, _ in self._without_known(self._by_name.get(fold_name(name), ()))]
+        former = self._without_known(self._by_name.get(fold_name(name), ()))
+        return [
+            Entry(container_id=container, origin=origin, address=address, hostname=hostname)
+            for container, origin, address, hostname in former
+        ]
 
     def reverse(self, address: int) -> str | None:
         result = self._registry.reverse(address)

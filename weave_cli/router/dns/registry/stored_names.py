@@ -128,7 +128,7 @@ def _decode(text: str) -> list[PersistentName]:
 _SNAPSHOT_KEY: Final = "former name entries"
 _RUNNING: Final = "running"
 #: In an older snapshot, addresses may belong to other containers by now.
-_MAX_SNAPSHOT_AGE_S: Final = 60.0
+MAX_SNAPSHOT_AGE_S: Final = 60.0
 #: Writing more names would delay the router's shutdown.
 _MAX_SNAPSHOT_NAMES: Final = 20_000
 
@@ -142,7 +142,7 @@ def take_name_snapshot(store: Store, now: float) -> list[Identity] | None:
     if text == _RUNNING:
         return None
     saved = json.loads(text)
-    if not 0 <= now - saved["time"] <= _MAX_SNAPSHOT_AGE_S:
+    if not 0 <= now - saved["time"] <= MAX_SNAPSHOT_AGE_S:
         return []
     # After a reboot the containers have other addresses.
     if saved["boot"] != read_boot_id():

@@ -1,6 +1,6 @@
 """The table of all DNS entries, and lookups in it. No I/O.
 
-One thread changes the table; any thread may use `lookup`, `reverse`, `has_entry` and `generation`.
+One thread changes the table; any thread may look up names and addresses, and read `generation`.
 """
 
 from __future__ import annotations
@@ -89,35 +89,37 @@ class NameTable:
         self._local = LocalNames()
         #: Our own entries by their case-insensitive key.
         self._ours: dict[tuple[str, int, str], Identity] = {}
-        self._silent: frozenset[PeerName] = frozenset()
+        #: The peers that are currently unresponsive.
+        self.silent: frozenset[PeerName] = frozenset()
 
     def entries(self) -> list[Entry]:
         """All entries, including tombstones, in storage order."""
         return sorted([*self._entries.values(), *self._local.entries()], key=storage_order)
 
-    def lookup(self, name: str, subnets: Subnets | None = ()) -> list[int]:
-        """The addresses of an absolute name, ignoring case; duplicates are possible.
+    def lookup(self, name: str, subnets: Subnets = ()) -> list[int]:
+        """The addresses of the entries that `find` and `select` return; duplicates are possible."""
+        return [entry.address for entry in self.select(self.find(name), subnets)]
 
-        Addresses that the client cannot reach or that are on unresponsive peers are omitted, unless there are
-        no others. `subnets` are those of the client's interfaces: empty if unknown, None to skip both
-        filters.
+    def find(self, name: str) -> Sequence[Entry]:
+        """The live entries of an absolute name, ignoring case."""
+        matches = (*self._index.find_name(name), *self._local.index.find_name(name))
+        return without_ambiguous(matches, self._find_address_owners, self._us, self.silent)
+
+    def select(self, entries: Sequence[Entry], subnets: Subnets) -> list[Entry]:
+        """Omit entries that the client cannot reach or that are on unresponsive peers, if there are others.
+
+        `subnets` are those of the client's interfaces; empty if unknown.
         """
-        matches: Sequence[Entry] = (*self._index.find_name(name), *self._local.index.find_name(name))
-        matches = without_ambiguous(matches, self._find_address_owners, self._us, self._silent)
-        if subnets is None:
-            return [entry.address for entry in matches]
+        families: Sequence[Sequence[Entry]] = split_families(entries)
         if subnets:
             # A local network may use the same subnet as the automatic one. It is then impossible to know
             # which of the two the client is on.
             local = self._local.subnets() - {self._default_subnet}
-            matches = [
-                entry
-                for family in split_families(matches)
-                for entry in without_unreachable(
-                    family, subnets, local=local, isolated=self._isolated_subnets
-                )
+            families = [
+                without_unreachable(family, subnets, local=local, isolated=self._isolated_subnets)
+                for family in families
             ]
-        return [entry.address for entry in without_silent(matches, self._silent) or matches]
+        return [entry for family in families for entry in without_silent(family, self.silent) or family]
 
     def _find_address_owners(self, address: int) -> Sequence[Entry]:
         """A local network may reuse addresses of the automatic network without a conflict."""
@@ -128,7 +130,8 @@ class NameTable:
 
     def reverse(self, address: int) -> str | None:
         """The container's own hostname if known, otherwise its first name. Local networks come first."""
-        live = self._local.index.find_address(address) or self._index.find_address(address)
+        entries = self._local.index.find_address(address) or self._index.find_address(address)
+        live = [entry for entry in entries if not entry.hostname.startswith("*.")]
         if not live:
             return None
         return next((entry for entry in live if entry.is_hostname), live[0]).hostname
@@ -143,8 +146,8 @@ class NameTable:
 
     def set_silent(self, names: frozenset[PeerName]) -> None:
         """Set the peers that are currently unresponsive."""
-        if names != self._silent:
-            self._silent = names
+        if names != self.silent:
+            self.silent = names
             self.generation += 1
 
     def set_isolated_subnets(self, subnets: Iterable[Cidr]) -> None:

@@ -1,4 +1,4 @@
-"""What weaveDNS knows about a client: the subnets that it is on, and whether it may use recursion."""
+"""What weaveDNS knows about a client: its interfaces and subnets, and whether it may use recursion."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from weave_cli.host.devices import container_links
 from weave_cli.host.devices.container_links import ContainerLink
 from weave_cli.host.netlink.links import dump_addresses, dump_links
 from weave_cli.net.addresses import Cidr, parse_address
-from weave_cli.router.dns.registry.filters import Subnets
+from weave_cli.router.dns.registry.resolution import UNKNOWN_CLIENT, Client
 
 log = logging.getLogger(__name__)
 
@@ -25,7 +25,11 @@ log = logging.getLogger(__name__)
 _FRESH_S: Final = 0.05
 #: An unknown client is looked up again after this time.
 _UNKNOWN_S: Final = 2.0
+#: For this long after a container is first seen with an interface, its record may still be on the way.
+_NEW_S: Final = 2.0
 _MAX_CLIENTS: Final = 4096
+#: The host ends of all of weave's veth pairs begin with this.
+_VETH_PREFIX: Final = "vethw"
 
 
 class ContainerLinks(Protocol):
@@ -37,14 +41,16 @@ class ContainerLinks(Protocol):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class _Client:
-    link: ContainerLink | None
-    subnets: Subnets
+class _CachedClient:
+    client: Client
     until: float
+    link: ContainerLink | None = None
+    inner_indices: frozenset[int] = frozenset()
+    new_until: float = 0.0
 
 
 class ClientSubnets:
-    """Finds the subnets in which a querying container has interfaces. `find` is thread-safe.
+    """Finds the interfaces and subnets of a querying container. `find` is thread-safe.
 
     Containers query from their own network namespace, even when Docker's embedded DNS forwards for them
     (Docker 20.10 to 28.5). So weaveDNS sees the container's address on one of Docker's bridges. Other
@@ -57,16 +63,18 @@ class ClientSubnets:
         self._links = links
         self._clock = clock
         self._lock = threading.Lock()
-        self._clients: dict[str, _Client] = {}
+        self._clients: dict[str, _CachedClient] = {}
         #: The addresses at the container end of each link, once it has any.
         self._inner: dict[ContainerLink, frozenset[int]] = {}
 
-    def find(self, client: Any) -> Subnets:
-        """The subnets of the container that has this client's address; empty if it is unknown."""
-        client = _ip_of(client)
+    def find(self, client: Any) -> Client:
+        """The container that has this client's address; the same object for as long as nothing changes."""
+        client = client[0]
+        if type(client) is not str:
+            client = _ip_of(client)
         known = self._clients.get(client)
         if known is not None and self._clock() < known.until:
-            return known.subnets
+            return known.client
         with self._lock:
             try:
                 known = self._identify(parse_address(client), known)
@@ -76,30 +84,40 @@ class ClientSubnets:
             if len(self._clients) >= _MAX_CLIENTS:
                 self._clients.clear()
             self._clients[client] = known
-        return known.subnets
+        return known.client
 
-    def _identify(self, address: int, previous: _Client | None) -> _Client:
+    def _identify(self, address: int, previous: _CachedClient | None) -> _CachedClient:
         link = previous.link if previous is not None else None
+        links = None
         if link is None or not self._links.is_index_present(link.index):
-            link = self._find_link(address)
+            previous, links = None, self._links.list_container_links()
+            link = self._find_link(address, links)
         if link is None:
             return self._unknown()
         inner = self._links.read_container_addresses(link.namespace)
         if all(cidr.address != address for cidr in inner.get(link.inner_index, ())):
             return self._unknown()
+        now, indices = self._clock(), frozenset(inner)
+        if previous is not None and previous.inner_indices == indices:
+            interfaces, new_until = previous.client.interfaces, previous.new_until
+        else:
+            interfaces = _list_interfaces(links or self._links.list_container_links(), link.namespace)
+            new_until = now + _NEW_S
         subnets = {cidr.subnet for cidrs in inner.values() for cidr in cidrs}
-        return _Client(
-            link=link,
-            subnets=tuple(sorted(subnets, key=lambda subnet: subnet.network)),
-            until=self._clock() + _FRESH_S,
+        client = Client(
+            tuple(sorted(subnets, key=lambda subnet: subnet.network)), interfaces, now < new_until
+        )
+        if previous is not None and previous.client.is_like(client):
+            client = previous.client
+        return _CachedClient(
+            client=client, until=now + _FRESH_S, link=link, inner_indices=indices, new_until=new_until
         )
 
-    def _unknown(self) -> _Client:
-        return _Client(link=None, subnets=(), until=self._clock() + _UNKNOWN_S)
+    def _unknown(self) -> _CachedClient:
+        return _CachedClient(client=UNKNOWN_CLIENT, until=self._clock() + _UNKNOWN_S)
 
-    def _find_link(self, address: int) -> ContainerLink | None:
+    def _find_link(self, address: int, links: Sequence[ContainerLink]) -> ContainerLink | None:
         """The link with this address at its container end, if it is unique. Known links are not reread."""
-        links = self._links.list_container_links()
         inner = {link: self._inner[link] for link in links if link in self._inner}
         namespaces: dict[int, dict[int, list[Cidr]]] = {}
         for link in links:
@@ -111,6 +129,11 @@ class ClientSubnets:
         self._inner = inner
         matches = [link for link, addresses in inner.items() if address in addresses]
         return matches[0] if len(matches) == 1 else None
+
+
+def _list_interfaces(links: Sequence[ContainerLink], namespace: int) -> tuple[str, ...]:
+    names = (link.name for link in links if link.namespace == namespace)
+    return tuple(name for name in names if name.startswith(_VETH_PREFIX))
 
 
 #: Maximum age of the list of local subnets when it allows a client.

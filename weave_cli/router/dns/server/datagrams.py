@@ -11,7 +11,7 @@ import threading
 from collections.abc import Callable, Iterator
 from typing import Any, Final, Protocol
 
-from weave_cli.router.dns.registry.filters import Subnets
+from weave_cli.router.dns.registry.resolution import Client
 from weave_cli.router.dns.server.responses import (
     DnsResponder,
     NameSource,
@@ -39,7 +39,7 @@ class VersionedNames(NameSource, Protocol):
 
     @property
     def generation(self) -> int:
-        """Changes whenever the results of `lookup` or `reverse` may have changed."""
+        """Changes whenever the results of `resolve` or `reverse` may have changed."""
 
 
 class DatagramLoop:
@@ -51,12 +51,12 @@ class DatagramLoop:
         names: VersionedNames,
         answerer: DnsResponder,
         defer: Callable[[bytes, Any], bytes | None],
-        find_subnets: Callable[[Any], Subnets],
+        find_subnets: Callable[[Any], Client],
         may_recurse: Callable[[Any], bool],
     ) -> None:
         """`defer(query, client)` returns a response, or None if it will be sent later.
 
-        `find_subnets(client)` returns the subnets of the client's interfaces, empty if unknown.
+        `find_subnets(client)` identifies the client.
         """
         self._udp = udp
         self._names = names
@@ -66,8 +66,8 @@ class DatagramLoop:
         self._stopping = threading.Event()
         self._find_subnets = find_subnets
         self._cache: dict[bytes, Iterator[bytes]] = {}
-        #: Responses that depend on the client: by question, then by the client's subnets.
-        self._cache_by_subnets: dict[bytes, dict[Subnets, Iterator[bytes]]] = {}
+        #: Responses that depend on the client: by question, then by client.
+        self._cache_by_client: dict[bytes, dict[Client, Iterator[bytes]]] = {}
         self.cached_bytes = 0
 
     def stop(self) -> None:
@@ -88,7 +88,8 @@ class DatagramLoop:
 
     def _serve(self) -> None:
         receive, send = self._udp.recvfrom, self._udp.sendto
-        find, names = self._cache.get, self._names
+        find, find_by_client, names = self._cache.get, self._cache_by_client.get, self._names
+        find_client = self._find_subnets
         generation: int | None = None
         while True:
             packet, client = receive(_MAX_QUERY)
@@ -96,7 +97,9 @@ class DatagramLoop:
                 # Read before any lookup, so that a later change is noticed with the next packet.
                 generation = names.generation
                 self._clear_cache()
-            bodies = find(packet[2:])
+            bodies = find(question := packet[2:])
+            if bodies is None and (by_client := find_by_client(question)) is not None:
+                bodies = by_client.get(find_client(client))
             try:
                 if bodies is not None:
                     send(packet[:2] + next(bodies), client)
@@ -108,10 +111,7 @@ class DatagramLoop:
                 log.debug("cannot respond to %s: %s", client, error)
 
     def _respond(self, packet: bytes, client: Any) -> bytes | None:
-        """Handle a query that missed the main cache; None if there is nothing to send now."""
-        by_subnets = self._cache_by_subnets.get(packet[2:])
-        if by_subnets is not None and (bodies := by_subnets.get(self._find_subnets(client))) is not None:
-            return packet[:2] + next(bodies)
+        """Handle a query that missed the cache; None if there is nothing to send now."""
         prepared = self._answerer.prepare(
             packet, over_udp=True, find_subnets=lambda: self._find_subnets(client)
         )
@@ -131,13 +131,13 @@ class DatagramLoop:
         if self.cached_bytes + cost > CACHE_LIMIT:
             self._clear_cache()
         if cost <= CACHE_LIMIT:
-            if prepared.subnets is None:
+            if prepared.client is None:
                 self._cache[question] = prepared.bodies
             else:
-                self._cache_by_subnets.setdefault(question, {})[prepared.subnets] = prepared.bodies
+                self._cache_by_client.setdefault(question, {})[prepared.client] = prepared.bodies
             self.cached_bytes += cost
 
     def _clear_cache(self) -> None:
         self._cache.clear()
-        self._cache_by_subnets.clear()
+        self._cache_by_client.clear()
         self.cached_bytes = 0

@@ -17,7 +17,7 @@ from typing import Final, Protocol
 
 from weave_cli.base.errors import UsageError
 from weave_cli.net.addresses import is_address6, parse_address
-from weave_cli.router.dns.registry.filters import Subnets
+from weave_cli.router.dns.registry.resolution import Client, Question, Resolution
 from weave_cli.router.dns.server.queries import (
     AA,
     CD,
@@ -51,6 +51,9 @@ _NOTIMP: Final = 4
 _REFUSED: Final = 5
 _BADVERS: Final = 16
 
+#: The record types for addresses, and whether they are IPv6.
+_IS_IPV6: Final = {TYPE_A: False, TYPE_AAAA: True}
+
 _REVERSE: Final = (b"in-addr", b"arpa")
 _REVERSE6: Final = (b"ip6", b"arpa")
 
@@ -72,10 +75,10 @@ _ROUNDS: Final = 8
 
 
 class NameSource(Protocol):
-    """The names to answer from, such as a NameRegistry."""
+    """The names to answer from, such as a NameResolver."""
 
-    def lookup(self, name: str, subnets: Subnets | None = ()) -> list[int]:
-        """The addresses of an absolute name, ignoring case, for a client in these subnets (None: all)."""
+    def resolve(self, question: Question, find_client: Callable[[], Client]) -> Resolution:
+        """The addresses of a name, ignoring case. Calls `find_client` only if they depend on the client."""
 
     def reverse(self, address: int) -> str | None:
         """A hostname of the address, if it has one."""
@@ -97,8 +100,8 @@ class PreparedResponses:
     bodies: Iterator[bytes]
     size: int
     """Upper bound of the memory used, in bytes."""
-    subnets: Subnets | None = None
-    """The client subnets for which the responses are valid; None for all clients."""
+    client: Client | None = None
+    """The client for which the responses are valid; None for all clients."""
 
 
 class DnsResponder:
@@ -121,7 +124,7 @@ class DnsResponder:
         self._rng = rng
 
     def prepare(
-        self, packet: bytes, *, over_udp: bool, find_subnets: Callable[[], Subnets]
+        self, packet: bytes, *, over_udp: bool, find_subnets: Callable[[], Client]
     ) -> PreparedResponses | Unanswered:
         """Prepare responses to a query. They fit any query that differs only in its ID, until a name changes.
 
@@ -148,7 +151,7 @@ class DnsResponder:
         return self._route(flags & (RD | CD), query, over_udp, find_subnets)
 
     def _route(
-        self, flags: int, query: Query, over_udp: bool, find_subnets: Callable[[], Subnets]
+        self, flags: int, query: Query, over_udp: bool, find_subnets: Callable[[], Client]
     ) -> PreparedResponses | Unanswered:
         """Choose the handler by name and record type."""
         name = tuple(label.lower() for label in query.labels)
@@ -164,24 +167,33 @@ class DnsResponder:
             ):
                 return self._reverse(flags, query, address)
         if len(name) == 1 and query.question_count == 1:
-            if query.record_type in ZONE_TYPES and not self._find_addresses(query):
-                return Unanswered.ASK_UPSTREAM
-            return self._local(flags, query, over_udp, find_subnets)
-        return Unanswered.ASK_UPSTREAM
+            if query.record_type not in ZONE_TYPES:
+                return self._local(flags, query, over_udp, find_subnets)
+        elif query.question_count != 1 or query.record_type not in _IS_IPV6:
+            return Unanswered.ASK_UPSTREAM
+        # An alias may be any name, but it exists only for the clients on its network.
+        resolution = self._resolve(query, find_subnets, is_in_domain=len(name) == 1)
+        if resolution.addresses is None:
+            return Unanswered.WAIT if resolution.is_pending else Unanswered.ASK_UPSTREAM
+        return replace(self._answer(flags, query, over_udp, resolution.addresses), client=resolution.client)
 
     def _local(
-        self, flags: int, query: Query, over_udp: bool, find_subnets: Callable[[], Subnets]
+        self, flags: int, query: Query, over_udp: bool, find_subnets: Callable[[], Client]
     ) -> PreparedResponses | Unanswered:
         """Answer for a name in our domain."""
-        addresses = self._find_addresses(query) if query.question_count == 1 else []
-        if not addresses:
-            if query.question_count == 1 and not self._is_complete():
-                return Unanswered.WAIT
+        if query.question_count != 1:
             return _fixed(_body(flags | RA, _NXDOMAIN, query))
-        subnets, wanted = None, _select(addresses, query.record_type)
-        if len(wanted) > 1:
-            subnets = find_subnets()
-            wanted = _select(self._find_addresses(query, subnets), query.record_type) or wanted
+        resolution = self._resolve(query, find_subnets, is_in_domain=True)
+        if resolution.addresses is not None:
+            prepared = self._answer(flags, query, over_udp, resolution.addresses)
+        elif resolution.is_pending or not self._is_complete():
+            return Unanswered.WAIT
+        else:
+            prepared = _fixed(_body(flags | RA, _NXDOMAIN, query))
+        return prepared if resolution.client is None else replace(prepared, client=resolution.client)
+
+    def _answer(self, flags: int, query: Query, over_udp: bool, wanted: Sequence[int]) -> PreparedResponses:
+        """Answer for a name that exists."""
         if not wanted:
             return _fixed(_body(flags | AA | RA, _NOERROR, query))
         size = 4 if query.record_type == TYPE_A else 16
@@ -196,16 +208,19 @@ class DnsResponder:
             return _body(flags | AA | RA | truncated, _NOERROR, query, chosen)
 
         if len(records) == 1:
-            return replace(_fixed(make_body(records[:fitting])), subnets=subnets)
+            return _fixed(make_body(records[:fitting]))
         cached_bytes = len(head) * len(records) + _ORDERS * len(make_body(records[:fitting]))
-        return PreparedResponses(
-            bodies=_shuffled(make_body, records, fitting, self._rng), size=cached_bytes, subnets=subnets
-        )
+        return PreparedResponses(bodies=_shuffled(make_body, records, fitting, self._rng), size=cached_bytes)
 
-    def _find_addresses(self, query: Query, subnets: Subnets | None = None) -> list[int]:
-        """The addresses of the queried name; a single label is taken to be in our domain."""
-        labels = query.labels if len(query.labels) > 1 else (*query.labels, *self._domain)
-        return self._names.lookup("".join(f"{_label_text(label)}." for label in labels), subnets)
+    def _resolve(self, query: Query, find_client: Callable[[], Client], *, is_in_domain: bool) -> Resolution:
+        """A single label is taken to be in our domain, but matches no wildcard."""
+        is_short = len(query.labels) <= 1
+        labels = (*query.labels, *self._domain) if is_short else query.labels
+        name = "".join(f"{_label_text(label)}." for label in labels)
+        question = Question(
+            name, _IS_IPV6.get(query.record_type), is_in_domain, is_in_domain and not is_short
+        )
+        return self._names.resolve(question, find_client)
 
     def _reverse(self, flags: int, query: Query, address: int | None) -> PreparedResponses | Unanswered:
         """Answer a reverse lookup. `address` is None if the name does not encode a valid one."""
@@ -223,13 +238,6 @@ class DnsResponder:
             return Unanswered.WAIT if is_private and not self._is_complete() else Unanswered.ASK_UPSTREAM
         record = query.wire_name + _RECORD_HEAD.pack(TYPE_PTR, CLASS_IN, self._ttl, len(data)) + data
         return _fixed(_body(flags | AA | RA, _NOERROR, query, [record]))
-
-
-def _select(addresses: Sequence[int], record_type: int) -> list[int]:
-    """The addresses of the family that this record type asks for."""
-    return [
-        address for address in addresses if record_type == (TYPE_AAAA if is_address6(address) else TYPE_A)
-    ]
 
 
 def _read_reverse(labels: Sequence[bytes]) -> int | None:

@@ -7,7 +7,7 @@ import logging
 from collections.abc import Callable
 from typing import Any, Final
 
-from weave_cli.router.dns.registry.filters import Subnets
+from weave_cli.router.dns.registry.resolution import Client
 from weave_cli.router.dns.server.responses import (
     DnsResponder,
     PreparedResponses,
@@ -34,10 +34,10 @@ class StreamService:
         self,
         answerer: DnsResponder,
         upstream: Upstream,
-        find_subnets: Callable[[Any], Subnets],
+        find_subnets: Callable[[Any], Client],
         may_recurse: Callable[[Any], bool],
     ) -> None:
-        """`find_subnets(client)` returns the subnets of the client's interfaces, empty if unknown."""
+        """`find_subnets(client)` identifies the client."""
         self._find_subnets = find_subnets
         self._answerer = answerer
         self._upstream = upstream

@@ -13,6 +13,7 @@ import dns.rdatatype
 
 from tests.fakes.names import FakeNames
 from weave_cli.net.addresses import parse_address
+from weave_cli.router.dns.registry.resolution import Client
 from weave_cli.router.dns.server.responses import DnsResponder, PreparedResponses
 
 MANY_ADDRESSES: list[int] = [parse_address(f"10.40.0.{number}") for number in range(1, 61)]
@@ -41,7 +42,7 @@ def make_answerer(
 
 def response_to(packet: bytes, *, over_udp: bool = True, to: DnsResponder | None = None) -> bytes:
     """The bytes of a response that must come from our own names."""
-    ready = (to or make_answerer()).prepare(packet, over_udp=over_udp, find_subnets=tuple)
+    ready = (to or make_answerer()).prepare(packet, over_udp=over_udp, find_subnets=Client)
     assert isinstance(ready, PreparedResponses)
     return packet[:2] + next(ready.bodies)
 

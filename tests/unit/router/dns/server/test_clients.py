@@ -6,9 +6,14 @@ from dataclasses import dataclass, field
 
 from weave_cli.host.devices.container_links import ContainerLink
 from weave_cli.net.addresses import Cidr, parse_cidr
+from weave_cli.router.dns.registry.resolution import UNKNOWN_CLIENT, Client
 from weave_cli.router.dns.server.clients import ClientSubnets
 
 WEAVE = "10.32.0.0/12"
+
+
+def _name_link(inner: int) -> str:
+    return f"veth{inner}" if inner == 10 else f"vethwl{inner}"
 
 
 @dataclass
@@ -24,7 +29,7 @@ class FakeKernel:
         if self.is_old:
             raise OSError("no such option")
         return [
-            ContainerLink(index=inner + 1, namespace=namespace, inner_index=inner)
+            ContainerLink(index=inner + 1, namespace=namespace, inner_index=inner, name=_name_link(inner))
             for namespace, interfaces in self.containers.items()
             for inner in interfaces
         ]
@@ -38,7 +43,7 @@ class FakeKernel:
 
     def subnets_of(self, client_subnets: ClientSubnets, address: str) -> set[str]:
         self.now += 3
-        return {str(subnet) for subnet in client_subnets.find((address, 4321))}
+        return {str(subnet) for subnet in client_subnets.find((address, 4321)).subnets}
 
 
 def test_container_is_known_by_any_address_while_it_has_it() -> None:
@@ -60,12 +65,29 @@ def test_ambiguous_and_unidentified_clients_are_unknown() -> None:
     client_subnets = ClientSubnets(kernel, lambda: kernel.now)
     assert kernel.subnets_of(client_subnets, "172.19.0.2") == set(), "two have the address"
     assert kernel.subnets_of(client_subnets, "172.17.0.1") == set(), "the host itself"
-    assert client_subnets.find((("172.17.0.1", 4321), [])) == ()
+    assert client_subnets.find((("172.17.0.1", 4321), [])) is UNKNOWN_CLIENT
     kernel.is_old = True
     assert kernel.subnets_of(client_subnets, "172.19.0.9") == set()
     kernel.is_old = False
     del kernel.containers[2]
     assert kernel.subnets_of(client_subnets, "172.19.0.2") == {"172.19.0.0/16"}
+
+
+def test_client_has_its_weave_interfaces_and_is_new_after_each_change() -> None:
+    kernel = FakeKernel({1: {10: "172.19.0.2/16", 12: "10.32.0.1/12"}, 2: {14: "10.32.0.2/12"}})
+    client_subnets = ClientSubnets(kernel, lambda: kernel.now)
+
+    def find_after(seconds: float) -> Client:
+        kernel.now += seconds
+        return client_subnets.find(("172.19.0.2", 1))
+
+    first = find_after(0)
+    assert (first.interfaces, first.is_new) == (("vethwl12",), True)
+    assert find_after(1) is first, "its cached responses stay valid"
+    assert not find_after(2).is_new
+    kernel.containers[1][16] = "10.40.0.2/24"
+    connected = find_after(1)
+    assert (connected.interfaces, connected.is_new) == (("vethwl12", "vethwl16"), True)
 
 
 def test_kernel_lookups_are_cached() -> None:

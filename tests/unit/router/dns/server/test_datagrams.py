@@ -10,7 +10,7 @@ import dns.message
 
 from tests.fakes.names import FakeNames
 from weave_cli.net.addresses import parse_address, parse_cidr
-from weave_cli.router.dns.registry.filters import Subnets
+from weave_cli.router.dns.registry.resolution import UNKNOWN_CLIENT, Client, Question, Resolution
 from weave_cli.router.dns.server.datagrams import CACHE_LIMIT, DatagramLoop
 from weave_cli.router.dns.server.responses import DnsResponder
 
@@ -20,12 +20,14 @@ class CountingNames(FakeNames):
 
     lookups = 0
 
-    def lookup(self, name: str, subnets: Subnets | None = ()) -> list[int]:
+    def resolve(self, question: Question, find_client: Callable[[], Client]) -> Resolution:
         self.lookups += 1
-        addresses = super().lookup(name)
-        return [
-            address for address in addresses if any(address in subnet.network for subnet in subnets or ())
-        ] or addresses
+        addresses = super().resolve(question, find_client).addresses
+        if addresses is None or len(addresses) < 2:
+            return Resolution(addresses)
+        client = find_client()
+        near = [address for address in addresses if any(address in s.network for s in client.subnets)]
+        return Resolution(near or addresses, client)
 
 
 class ScriptedSocket:
@@ -56,7 +58,9 @@ class ScriptedSocket:
 
 
 def run(
-    names: FakeNames, udp: ScriptedSocket, find_subnets: Callable[[int], Subnets] = lambda client: ()
+    names: FakeNames,
+    udp: ScriptedSocket,
+    find_subnets: Callable[[int], Client] = lambda client: UNKNOWN_CLIENT,
 ) -> DatagramLoop:
     """Run a loop over all the packets; a query that would go upstream gets the response `upstream`."""
     answerer = DnsResponder(
@@ -107,17 +111,18 @@ def test_send_and_receive_errors_do_not_stop_the_loop() -> None:
     assert [response[:2] for response in udp.responses] == [web[:2]]
 
 
-def test_cached_responses_depend_on_the_client_subnets() -> None:
-    """Clients 1 and 3 are on one network and client 2 on another; the others are unknown."""
+def test_cached_responses_depend_on_the_client() -> None:
+    """Queries 1 and 3 come from one container and query 2 from another; the other clients are unknown."""
     one, two = parse_address("10.32.0.1"), parse_address("10.40.0.1")
     names = CountingNames(addresses={"web.weave.local.": [one, two]})
-    subnets = {1: "10.32.0.0/16", 2: "10.40.0.0/16", 3: "10.32.0.0/16"}
+    first, second = Client((parse_cidr("10.32.0.0/16"),)), Client((parse_cidr("10.40.0.0/16"),))
+    clients = {1: first, 2: second, 3: first}
     udp = ScriptedSocket([query("web.weave.local.")] * 5)
-    run(names, udp, lambda client: (parse_cidr(subnets[client]),) if client in subnets else ())
+    run(names, udp, lambda client: clients.get(client, UNKNOWN_CLIENT))
     addresses = [
         sorted(str(data) for rrset in dns.message.from_wire(response).answer for data in rrset)
         for response in udp.responses
     ]
     both = ["10.32.0.1", "10.40.0.1"]
     assert addresses == [["10.32.0.1"], ["10.40.0.1"], ["10.32.0.1"], both, both]
-    assert names.lookups == 6, "two for each kind of client"
+    assert names.lookups == 3, "one for each client"

@@ -10,12 +10,14 @@ import dns.rcode
 import pytest
 
 from tests.fakes.directory import AllPeersKnown, NullChannel
+from tests.fakes.names import make_resolver
 from tests.unit.router.dns.server.in_memory import ask, records_of
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import parse_any_address
 from weave_cli.router.dns.registry.gossip import decode_message
 from weave_cli.router.dns.registry.registry import NameRegistry
+from weave_cli.router.dns.registry.resolution import Client
 from weave_cli.router.dns.server.responses import DnsResponder, Unanswered
 
 NOW = 1_700_000_000.0
@@ -38,7 +40,7 @@ def registry() -> NameRegistry:
 
 def make_answerer(registry: NameRegistry) -> DnsResponder:
     return DnsResponder(
-        registry, domain="weave.local.", ttl=1, rng=random.Random(1), is_complete=lambda: True
+        make_resolver(registry), domain="weave.local.", ttl=1, rng=random.Random(1), is_complete=lambda: True
     )
 
 
@@ -63,7 +65,7 @@ def test_each_type_has_its_addresses(
 def test_other_reverse_names_go_upstream(registry: NameRegistry, name: str) -> None:
     query = dns.message.make_query(name, "PTR").to_wire()
     assert (
-        make_answerer(registry).prepare(query, over_udp=True, find_subnets=tuple) is Unanswered.ASK_UPSTREAM
+        make_answerer(registry).prepare(query, over_udp=True, find_subnets=Client) is Unanswered.ASK_UPSTREAM
     )
 
 

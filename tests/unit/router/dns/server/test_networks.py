@@ -7,10 +7,12 @@ import random
 import dns.message
 
 from tests.fakes.directory import FakeDirectory
+from tests.fakes.names import make_resolver
 from tests.unit.router.dns.registry_harness import NOW, OTHER, THIRD, US, entry, make_harness
 from weave_cli.net.addresses import parse_address, parse_cidr
 from weave_cli.router.dns.registry.filters import Subnets
 from weave_cli.router.dns.registry.registry import NameRegistry
+from weave_cli.router.dns.registry.resolution import Client
 from weave_cli.router.dns.server.responses import DnsResponder, PreparedResponses
 
 AUTOMATIC, SHOP = parse_cidr("10.32.0.0/12"), parse_cidr("10.40.1.0/24")
@@ -20,10 +22,10 @@ ON_WEAVE, ON_SHOP = parse_address("10.32.0.5"), parse_address("10.40.1.5")
 def _ask(registry: NameRegistry, name: str, subnets: Subnets) -> list[str]:
     """What a container in these subnets gets from weaveDNS."""
     answerer = DnsResponder(
-        registry, domain="weave.local.", ttl=1, rng=random.Random(1), is_complete=lambda: True
+        make_resolver(registry), domain="weave.local.", ttl=1, rng=random.Random(1), is_complete=lambda: True
     )
     query = dns.message.make_query(name, "A").to_wire()
-    ready = answerer.prepare(query, over_udp=True, find_subnets=lambda: subnets)
+    ready = answerer.prepare(query, over_udp=True, find_subnets=lambda: Client(subnets))
     assert isinstance(ready, PreparedResponses)
     response = dns.message.from_wire(query[:2] + next(ready.bodies))
     return sorted(str(data) for rrset in response.answer for data in rrset)

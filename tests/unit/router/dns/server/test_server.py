@@ -7,6 +7,7 @@ import logging
 import os
 import socket
 import threading
+from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -30,7 +31,7 @@ from tests.unit.router.dns.server.loopback import (
     serving,
 )
 from weave_cli.base.errors import HostError
-from weave_cli.router.dns.registry.filters import Subnets
+from weave_cli.router.dns.registry.resolution import Client, Question, Resolution
 from weave_cli.router.dns.server import streams as dns_streams
 
 
@@ -92,10 +93,10 @@ def test_padded_query_is_read_completely() -> None:
 
 def test_bug_drops_one_query_but_does_not_stop_the_server(caplog: pytest.LogCaptureFixture) -> None:
     class Broken(FakeNames):
-        def lookup(self, name: str, subnets: Subnets | None = ()) -> list[int]:
-            if name.startswith("broken"):
+        def resolve(self, question: Question, find_client: Callable[[], Client]) -> Resolution:
+            if question.name.startswith("broken"):
                 raise RuntimeError("bug")
-            return super().lookup(name, subnets)
+            return super().resolve(question, find_client)
 
     with serving(Broken(addresses={"web.weave.local.": [1]})) as server, client(server) as udp:
         udp.send(dns.message.make_query("broken.weave.local.", "A").to_wire())

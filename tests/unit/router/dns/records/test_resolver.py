@@ -1,0 +1,200 @@
+"""Network-scoped names, health and wildcards, from the query to the response."""
+
+from __future__ import annotations
+
+import random
+
+import dns.message
+import dns.rcode
+import pytest
+
+from tests.fakes.names import make_resolver
+from tests.fakes.records import make_record
+from tests.unit.router.dns.registry_harness import NOW, OTHER, THIRD, US, entry, make_harness
+from tests.unit.router.dns.server.in_memory import records_of
+from weave_cli.base.names import PeerName
+from weave_cli.net.addresses import parse_address, parse_cidr
+from weave_cli.router.dns.records.messages import shared_part
+from weave_cli.router.dns.records.table import RecordTable, StoredRecord
+from weave_cli.router.dns.registry.entries import Entry
+from weave_cli.router.dns.registry.resolution import UNKNOWN_CLIENT, Client
+from weave_cli.router.dns.server.responses import DnsResponder, PreparedResponses, Unanswered
+from weave_cli.router_api.container_records import ContainerRecord, Health
+
+_SUBNETS = (parse_cidr("10.32.0.0/24"),)
+SHOP, BLOG, PLAIN = (Client(_SUBNETS, (name,)) for name in ("in-shop", "in-blog", "in-weave"))
+OFF_WEAVE = Client((parse_cidr("172.17.0.0/16"),))
+
+
+class Names:
+    """A host with a client on each of the networks `shop`, `blog` and `weave`. All use the same subnet."""
+
+    def __init__(self) -> None:
+        self.harness, self.table = make_harness(), RecordTable()
+        self.resolver = make_resolver(self.harness.registry, self.table)
+        self._responder = DnsResponder(
+            self.resolver, domain="weave.local.", ttl=1, rng=random.Random(1), is_complete=lambda: True
+        )
+        for network in ("shop", "blog", "weave"):
+            self.put(make_record(f"in-{network}", "10.32.0.99", network=network), origin=US)
+
+    def put(self, record: ContainerRecord, explicit: str = "", *, origin: PeerName = OTHER) -> None:
+        self.table.put(StoredRecord(origin, record if origin == US else shared_part(record)))
+        if explicit:
+            address, hostname = record.endpoints[0].addresses[0], f"{explicit}.weave.local."
+            self.harness.gossip(
+                Entry(container_id=record.id, origin=origin, address=address, hostname=hostname)
+            )
+
+    def prepare(self, client: Client, name: str, kind: str = "A") -> PreparedResponses | Unanswered:
+        query = dns.message.make_query(name, kind).to_wire()
+        return self._responder.prepare(query, over_udp=True, find_subnets=lambda: client)
+
+    def ask(self, client: Client, name: str, kind: str = "A") -> str:
+        """The sorted addresses, or else the response code or what happens instead of a response."""
+        prepared = self.prepare(client, name, kind)
+        if isinstance(prepared, Unanswered):
+            return prepared.name
+        response = dns.message.from_wire(b"\0\0" + next(prepared.bodies))
+        return " ".join(sorted(records_of(response))) or dns.rcode.to_text(response.rcode())
+
+
+@pytest.fixture
+def names() -> Names:
+    return Names()
+
+
+@pytest.mark.parametrize(
+    ("name", "elsewhere"),
+    [
+        *(
+            (name, "NXDOMAIN")
+            for name in ("db", "DB.weave.local", "shop-db-1", "sql.example.com.weave.local")
+        ),
+        *((name, "ASK_UPSTREAM") for name in ("db.shop", "SQL.example.com", "sql.example.com.shop")),
+    ],
+)
+def test_name_resolves_only_on_its_network(names: Names, name: str, elsewhere: str) -> None:
+    names.put(make_record("shop-db-1", "10.32.0.1 fd00::1", "db", "Sql.example.com"))
+    assert (names.ask(SHOP, name), names.ask(SHOP, name, "AAAA")) == ("10.32.0.1", "fd00::1")
+    assert {names.ask(client, name) for client in (BLOG, PLAIN, OFF_WEAVE, UNKNOWN_CLIENT)} == {elsewhere}
+
+
+def test_full_name_has_the_replicas_of_all_hosts_also_for_the_host(names: Names) -> None:
+    for number, origin in enumerate((US, OTHER, THIRD), 1):
+        names.put(make_record(f"api{number}", f"10.32.0.{number}", "api"), origin=origin)
+    names.put(make_record("other", "10.32.0.4", "api", network="blog"))
+    full = "api.shop.weave.local"
+    assert names.ask(SHOP, full) == names.ask(UNKNOWN_CLIENT, full) == "10.32.0.1 10.32.0.2 10.32.0.3"
+    assert names.ask(BLOG, full) == names.ask(OFF_WEAVE, full) == "NXDOMAIN"
+    assert names.ask(SHOP, full, "AAAA") == names.ask(SHOP, full, "MX") == "NOERROR"
+    assert names.ask(SHOP, "api.shop", "MX") == names.ask(SHOP, "api", "NS") == "ASK_UPSTREAM"
+
+
+def test_explicit_name_wins_unless_isolation_separates_it_from_the_client(names: Names) -> None:
+    names.put(make_record("shop-db", "10.32.0.1", "db"))
+    names.put(make_record("db", "10.32.0.2", network="blog"), "db", origin=THIRD)
+    answers = [names.ask(client, "db") for client in (SHOP, PLAIN, BLOG, OFF_WEAVE, UNKNOWN_CLIENT)]
+    assert answers == ["10.32.0.1", "NXDOMAIN", "10.32.0.2", "10.32.0.2", "10.32.0.2"]
+    names.table.remove(OTHER, "shop-db")
+    assert names.ask(SHOP, "db") == "NXDOMAIN"
+    names.put(make_record("shop-db", "10.32.0.1", "db"))
+    names.harness.registry.add("db.weave.local.", "weave:extern", parse_address("192.0.2.1"), NOW)
+    assert names.ask(SHOP, "db") == "192.0.2.1"
+
+
+def test_name_on_the_automatic_network_is_hidden_only_from_isolated_clients(names: Names) -> None:
+    names.put(make_record("db", network="weave"), "db")
+    both = Client(_SUBNETS, ("in-shop", "in-weave"))
+    unregistered = Client(_SUBNETS, ("in-shop", "attached"))
+    assert [names.ask(client, "db") for client in (PLAIN, both, unregistered)] == ["10.32.0.1"] * 3
+    assert names.ask(SHOP, "db") == "NXDOMAIN"
+
+
+def test_response_is_cached_for_all_clients_only_if_it_is_the_same_for_them(names: Names) -> None:
+    def is_for_all(name: str) -> bool:
+        prepared = names.prepare(BLOG, name)
+        assert isinstance(prepared, PreparedResponses)
+        return prepared.client is None
+
+    generation = names.resolver.generation
+    names.put(make_record("shop-db", "10.32.0.1", "db"))
+    assert names.resolver.generation != generation
+    names.put(make_record("web", "10.32.0.2", network="weave"), "web")
+    assert (is_for_all("db"), is_for_all("web"), is_for_all("unknown")) == (False, False, True)
+    for client in ("in-shop", "in-blog"):
+        names.table.remove(US, client)
+    assert is_for_all("web")
+
+
+@pytest.mark.parametrize("explicit", ["", "api"])
+@pytest.mark.parametrize("health", [Health.STARTING, Health.UNHEALTHY, Health.PAUSED])
+def test_shared_name_omits_containers_that_cannot_serve(names: Names, explicit: str, health: Health) -> None:
+    names.put(make_record("one", "10.32.0.1", "api", health=health), explicit)
+    names.put(make_record("two", "10.32.0.2", "api", health=Health.HEALTHY), explicit, origin=THIRD)
+    names.put(make_record("three", "10.32.0.3", "api"), explicit, origin=THIRD)
+    assert (names.ask(SHOP, "api"), names.ask(SHOP, "one")) == ("10.32.0.2 10.32.0.3", "10.32.0.1")
+    names.harness.registry.set_silent(frozenset({THIRD}))
+    assert names.ask(SHOP, "api") == "10.32.0.1"
+    names.harness.registry.set_silent(frozenset())
+    for name, address in (("two", "10.32.0.2"), ("three", "10.32.0.3")):
+        names.put(make_record(name, address, "api", health=health), origin=THIRD)
+    assert names.ask(SHOP, "api") == "10.32.0.1 10.32.0.2 10.32.0.3"
+
+
+def test_former_record_is_served_only_if_there_is_no_other(names: Names) -> None:
+    names.table.put(StoredRecord(THIRD, shared_part(make_record("one", "10.32.0.1", "api")), is_former=True))
+    assert names.ask(SHOP, "api") == "10.32.0.1"
+    names.put(make_record("two", "10.32.0.2", "api"))
+    assert names.ask(SHOP, "api") == "10.32.0.2"
+
+
+def test_container_on_two_of_the_clients_networks_is_returned_once(names: Names) -> None:
+    first, second = make_record("api", "10.32.0.1"), make_record("api", "10.32.0.2", network="blog")
+    names.put(first._replace(endpoints=first.endpoints + second.endpoints))
+    client = Client(_SUBNETS, ("in-shop", "in-blog"))
+    assert (names.ask(client, "api"), names.ask(client, "api.blog")) == ("10.32.0.1", "10.32.0.2")
+
+
+def test_link_resolves_only_for_the_container_that_has_it(names: Names) -> None:
+    names.put(make_record("db"))
+    names.put(make_record("other", "10.32.0.2", "db", network="blog"))
+    app = make_record("app", "10.32.0.3")
+    names.put(app._replace(endpoints=(app.endpoints[0]._replace(links=(("SQL", "db"),)),)), origin=US)
+    client = Client(_SUBNETS, ("app",))
+    assert names.ask(client, "sql") == names.ask(client, "sql.shop") == "10.32.0.1"
+    assert (names.ask(SHOP, "sql"), names.ask(client, "sql.blog")) == ("NXDOMAIN", "ASK_UPSTREAM")
+
+
+def test_new_client_waits_for_its_record_only_if_that_could_change_the_answer(names: Names) -> None:
+    names.put(make_record("www", "10.32.0.1", "db"), "www")
+    client = Client(_SUBNETS, ("new",), is_new=True)
+    answers = [names.ask(client, name) for name in ("db", "db.shop", "www", "www.example.com", "unknown")]
+    assert answers == ["WAIT", "WAIT", "10.32.0.1", "ASK_UPSTREAM", "NXDOMAIN"]
+    assert names.ask(Client(_SUBNETS, ("new",)), "db") == "NXDOMAIN", "its record never came"
+    names.put(make_record("new", "10.32.0.2"), origin=US)
+    assert names.ask(client, "db") == "10.32.0.1"
+
+
+@pytest.mark.parametrize(
+    ("name", "answer"),
+    [
+        ("a.apps.weave.local", "0.0.0.1"),
+        ("a.b.APPS.weave.local", "0.0.0.1"),
+        ("exact.apps.weave.local", "0.0.0.2"),
+        ("below.exact.apps.weave.local", "NXDOMAIN"),
+        ("alias.apps.weave.local", "10.32.0.1"),
+        ("apps.weave.local", "0.0.0.3"),
+        ("a\\.apps.weave.local", "0.0.0.3"),
+        ("weave.local", "NXDOMAIN"),
+        ("single", "NXDOMAIN"),
+        ("a.apps", "ASK_UPSTREAM"),
+    ],
+)
+def test_wildcard_matches_names_that_do_not_exist(names: Names, name: str, answer: str) -> None:
+    names.harness.gossip(
+        *(entry(n, origin=OTHER, address=a) for a, n in enumerate(("*.apps", "exact.apps", "*"), 1))
+    )
+    names.put(make_record("web", "10.32.0.1", "alias.apps"))
+    assert names.ask(SHOP, name) == answer
+    assert names.resolver.reverse(1) is None

@@ -1,0 +1,1 @@
+"""Container records: network-scoped names and health. See docs/protocol/names.md."""

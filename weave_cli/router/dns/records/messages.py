@@ -1,0 +1,158 @@
+"""The messages of the channel `containers` (docs/protocol/names.md#container-records). No I/O."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Any, Final, NamedTuple
+
+from weave_cli.base.errors import RemoteProtocolError, UsageError
+from weave_cli.base.names import PeerName
+from weave_cli.router.mesh.peers import MAX_PEERS, MAX_VERSION
+from weave_cli.router_api.container_records import ContainerRecord, format_record, parse_record
+
+CHANNEL: Final = "containers"
+
+MAX_RECORD_BYTES: Final = 64 << 10
+#: All records of a host must fit in one message.
+MAX_HOST_BYTES: Final = 2 << 20
+#: Bounds the queue of a neighbour that does not read, and the work for one message.
+MAX_CHANGES: Final = 1 << 15
+_MAX_MESSAGE_BYTES: Final = 2 * MAX_HOST_BYTES
+
+
+class Stamp(NamedTuple):
+    """Identifies a state of one host's records."""
+
+    uid: int
+    """The UID of the host's router, which changes at each start."""
+    version: int
+    """The number of changes since that start."""
+
+
+@dataclass(frozen=True)
+class Update:
+    """The changes of the sender's records from version `since` to `stamp`. Since 0, these are all records."""
+
+    stamp: Stamp
+    since: int
+    changes: Mapping[str, ContainerRecord | None]
+    """By container ID; None for a removal."""
+
+    def merge(self, other: Update) -> Update:
+        if other.stamp.uid != self.stamp.uid or not self.since <= other.since <= self.stamp.version:
+            return other
+        if other.stamp.version <= self.stamp.version:
+            return self
+        merged = Update(other.stamp, self.since, {**self.changes, **other.changes})
+        return merged if len(merged.changes) <= MAX_CHANGES else other
+
+    def split(self) -> Sequence[Update]:
+        """Instead of an oversized update, send only its stamp; the receiver then requests the records."""
+        is_oversized = len(self._encoded) > _MAX_MESSAGE_BYTES
+        return [Update(self.stamp, self.stamp.version, {}) if is_oversized else self]
+
+    def encode(self, now: float) -> bytes:
+        return self._encoded
+
+    @cached_property
+    def _encoded(self) -> bytes:
+        return _encode(
+            {
+                "stamp": self.stamp,
+                "since": self.since,
+                "put": [format_record(record) for record in self.changes.values() if record is not None],
+                "removed": [container for container, record in self.changes.items() if record is None],
+            }
+        )
+
+
+@dataclass(frozen=True)
+class Digest:
+    """The state of each host's records, as far as the sender has them."""
+
+    stamps: Mapping[PeerName, Stamp]
+
+    def merge(self, other: Digest) -> Digest:
+        return other
+
+    def split(self) -> Sequence[Digest]:
+        return [self]
+
+    def encode(self, now: float) -> bytes:
+        return _encode({"digest": [(origin, *stamp) for origin, stamp in self.stamps.items()]})
+
+
+class Request(NamedTuple):
+    """Asks a host for its records, unless their state is `have`."""
+
+    have: Stamp
+
+    def encode(self) -> bytes:
+        return _encode({"have": self.have})
+
+
+def shared_part(record: ContainerRecord) -> ContainerRecord:
+    """Return the record without what has a meaning only on its host."""
+    endpoints = (endpoint for endpoint in record.endpoints if not endpoint.is_local)
+    return record._replace(endpoints=tuple(e._replace(interface="", links=()) for e in endpoints))
+
+
+def measure(record: ContainerRecord) -> int:
+    return len(_encode(format_record(record)))
+
+
+def decode_message(data: bytes) -> Update | Digest | Request | None:
+    """Return None for a kind of message that a later release added. Raises RemoteProtocolError."""
+    if len(data) > _MAX_MESSAGE_BYTES:
+        raise _malformed("too large")
+    try:
+        fields = json.loads(data)
+    except (ValueError, RecursionError) as error:
+        raise _malformed("not valid JSON") from error
+    if not isinstance(fields, dict):
+        raise _malformed("not a JSON object")
+    if "stamp" in fields:
+        return _decode_update(fields)
+    if "have" in fields:
+        return Request(Stamp(*_read_numbers(fields["have"], 2)))
+    if "digest" in fields:
+        rows = [_read_numbers(row, 3) for row in _read_list(fields["digest"], MAX_PEERS)]
+        return Digest({PeerName(origin): Stamp(uid, version) for origin, uid, version in rows})
+    return None
+
+
+def _decode_update(fields: Mapping[str, Any]) -> Update:
+    stamp = Stamp(*_read_numbers(fields["stamp"], 2))
+    (since,) = _read_numbers([fields.get("since")], 1)
+    removed, put = (_read_list(fields.get(key, []), MAX_CHANGES) for key in ("removed", "put"))
+    if since > stamp.version or not all(isinstance(container, str) for container in removed):
+        raise _malformed("invalid update")
+    try:
+        records = [shared_part(parse_record(row)) for row in put]
+    except UsageError as error:
+        raise _malformed("invalid record") from error
+    return Update(stamp, since, {**dict.fromkeys(removed), **{record.id: record for record in records}})
+
+
+def _read_list(value: object, limit: int) -> list[Any]:
+    if not isinstance(value, list) or len(value) > limit:
+        raise _malformed(f"expected a list of at most {limit} items")
+    return value
+
+
+def _read_numbers(value: object, count: int) -> list[int]:
+    numbers = _read_list(value, count)
+    if len(numbers) != count or not all(type(n) is int and 0 <= n <= MAX_VERSION for n in numbers):
+        raise _malformed(f"expected {count} unsigned integers")
+    return numbers
+
+
+def _encode(fields: object) -> bytes:
+    return json.dumps(fields, separators=(",", ":")).encode()
+
+
+def _malformed(reason: str) -> RemoteProtocolError:
+    return RemoteProtocolError(f"malformed message on channel {CHANNEL}: {reason}")

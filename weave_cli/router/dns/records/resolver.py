@@ -1,0 +1,179 @@
+"""Chooses the addresses that a client gets for a name (docs/protocol/names.md#choosing-addresses). No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from typing import NamedTuple, TypeVar
+
+from weave_cli.router.dns.records.table import Member, RecordTable, fold_relative
+from weave_cli.router.dns.registry.entries import Entry
+from weave_cli.router.dns.registry.recovery import RecoveringNames
+from weave_cli.router.dns.registry.registry import NameRegistry
+from weave_cli.router.dns.registry.resolution import Client, Question, Resolution
+from weave_cli.router_api.container_records import EndpointRecord
+
+T = TypeVar("T")
+
+
+class _ClientNetworks(NamedTuple):
+    client: Client
+    endpoints: Sequence[EndpointRecord]
+    is_registered: bool
+    """Each of its weave interfaces is in a record."""
+
+    @property
+    def is_pending(self) -> bool:
+        """Whether its record is probably on the way: a program may query before the plugin has put it."""
+        return self.client.is_new and not self.is_registered
+
+    def is_on(self, network_id: str) -> bool:
+        return any(endpoint.network_id == network_id for endpoint in self.endpoints)
+
+    def can_reach(self, target: EndpointRecord) -> bool:
+        """False only if isolation is known to separate the two; other networks may have a route."""
+        if not self.is_registered or not self.endpoints or self.is_on(target.network_id):
+            return True
+        return not target.is_isolated and not all(endpoint.is_isolated for endpoint in self.endpoints)
+
+
+class _LazyClient:
+    """Identifies the client on first use. A response that did not need it is cached for all clients."""
+
+    def __init__(self, find_client: Callable[[], Client], records: RecordTable) -> None:
+        self._find_client = find_client
+        self._records = records
+        self.networks: _ClientNetworks | None = None
+
+    def get(self) -> _ClientNetworks:
+        if self.networks is None:
+            client = self._find_client()
+            groups = [self._records.find_interface(interface) for interface in client.interfaces]
+            endpoints = [member.endpoint for members in groups for member in members]
+            self.networks = _ClientNetworks(client, endpoints, all(groups))
+        return self.networks
+
+    def conclude(self, addresses: Sequence[int] | None) -> Resolution:
+        if self.networks is None:
+            return Resolution(addresses)
+        return Resolution(addresses, self.networks.client, addresses is None and self.networks.is_pending)
+
+
+class NameResolver:
+    """Combines the explicit names with the container records; can be queried from any thread."""
+
+    def __init__(self, registry: NameRegistry, names: RecoveringNames, records: RecordTable) -> None:
+        """`names` wraps `registry`."""
+        self._registry = registry
+        self._names = names
+        self._records = records
+        self._suffix = "." + fold_relative(registry.domain)
+
+    @property
+    def generation(self) -> int:
+        """Changes whenever a result may have changed."""
+        return self._names.generation + self._records.generation
+
+    def reverse(self, address: int) -> str | None:
+        return self._names.reverse(address)
+
+    def resolve(self, question: Question, find_client: Callable[[], Client]) -> Resolution:
+        """Try explicit names, then network-scoped names, then wildcards."""
+        client, name = _LazyClient(find_client, self._records), fold_relative(question.name)
+        if question.is_in_domain:
+            if entries := self._without_isolated(self._names.find(question.name), client):
+                return client.conclude(self._choose_entries(entries, question, client))
+            name = name.removesuffix(self._suffix)
+        if members := self._find_members(name, client, allows_host=question.is_in_domain):
+            return client.conclude(self._choose_members(members, question))
+        if question.allows_wildcard and not client.conclude(None).is_pending:
+            if entries := self._without_isolated(self._find_wildcard(question.name), client):
+                return client.conclude(self._choose_entries(entries, question, client))
+        return client.conclude(None)
+
+    # Explicit names
+
+    def _find_wildcard(self, name: str) -> Sequence[Entry]:
+        """The wildcard of the closest ancestor that has one, unless a closer ancestor exists (RFC 4592)."""
+        for _, ancestor in _split(fold_relative(name)):
+            if entries := self._names.find(f"*.{ancestor}."):
+                return entries
+            if self._names.find(f"{ancestor}."):
+                break
+        return ()
+
+    def _without_isolated(self, entries: Sequence[Entry], client: _LazyClient) -> list[Entry]:
+        return [entry for entry in entries if self._is_visible(entry, client)]
+
+    def _is_visible(self, entry: Entry, client: _LazyClient) -> bool:
+        record = self._records.find_record(entry.origin, entry.container_id)
+        targets = [e for e in record.endpoints if entry.address in e.addresses] if record else []
+        if not targets or not (self._records.isolated_clients or any(e.is_isolated for e in targets)):
+            return True
+        networks = client.get()
+        if networks.is_pending:
+            return any(entry.address in subnet.network for subnet in networks.client.subnets)
+        return any(map(networks.can_reach, targets))
+
+    def _choose_entries(self, entries: Sequence[Entry], question: Question, client: _LazyClient) -> list[int]:
+        if len(entries) > 1:
+            is_shared = sum(question.wants(entry.address) for entry in entries) > 1
+            subnets = client.get().client.subnets if is_shared else ()
+            entries = _prefer(self._registry.select(entries, subnets), self._is_serving)
+        return [entry.address for entry in entries if question.wants(entry.address)]
+
+    def _is_serving(self, entry: Entry) -> bool:
+        record = self._records.find_record(entry.origin, entry.container_id)
+        return record is None or record.health.is_serving
+
+    # Network-scoped names
+
+    def _find_members(self, name: str, client: _LazyClient, *, allows_host: bool) -> list[Member]:
+        """The containers that have this name, or NAME.NETWORK, on a network of the client."""
+        if members := list(self._follow_links(name, client)):
+            return members
+        members = [m for m in self._records.find_name(name) if client.get().is_on(m.endpoint.network_id)]
+        for short_name, network in _split(name):
+            named = self._records.find_name(short_name)
+            # A container named `www` must not make a new client wait for www.example.com.
+            if named and self._records.has_network(network):
+                networks = client.get()
+                # Hosts may have different names for one network.
+                is_host = allows_host and not networks.client.is_container
+                endpoints = [member.endpoint for member in named] if is_host else networks.endpoints
+                ids = {e.network_id for e in endpoints if fold_relative(e.network_name) == network}
+                members += [member for member in named if member.endpoint.network_id in ids]
+        return members
+
+    def _follow_links(self, name: str, client: _LazyClient) -> Iterator[Member]:
+        for alias, network in ((name, ""), *_split(name)):
+            for _, endpoint in self._records.find_link(alias):
+                is_named = network in ("", fold_relative(endpoint.network_name))
+                if is_named and endpoint.interface in client.get().client.interfaces:
+                    targets = (target for link, target in endpoint.links if fold_relative(link) == alias)
+                    for member in self._records.find_name(fold_relative(next(targets))):
+                        if member.endpoint.network_id == endpoint.network_id:
+                            yield member
+
+    def _choose_members(self, members: Sequence[Member], question: Question) -> list[int]:
+        silent = self._registry.silent
+        members = _prefer(members, lambda m: m.stored.origin not in silent and not m.stored.is_former)
+        members = _prefer(members, lambda member: member.stored.record.health.is_serving)
+        # A container that shares several networks with the client must not get more requests than others.
+        chosen: dict[tuple[int, str], list[int]] = {}
+        for stored, endpoint in members:
+            if addresses := [address for address in endpoint.addresses if question.wants(address)]:
+                chosen.setdefault((stored.origin, stored.record.id), addresses)
+        return [address for addresses in chosen.values() for address in addresses]
+
+
+def _prefer(items: Sequence[T], is_preferred: Callable[[T], bool]) -> Sequence[T]:
+    """The preferred items, or all if there is none."""
+    return [item for item in items if is_preferred(item)] or items
+
+
+def _split(name: str) -> Iterator[tuple[str, str]]:
+    """Each way to split a name in two at a dot, from the left. An escaped dot is part of its label."""
+    labels = name.split(".")
+    for count in range(1, len(labels)):
+        if not labels[count - 1].endswith("\\"):
+            yield ".".join(labels[:count]), ".".join(labels[count:])

@@ -1,0 +1,139 @@
+"""The container records of all hosts, indexed for lookups. No I/O.
+
+One thread changes the table; any thread may use the `find` methods, `has_network` and the counters. Index
+values are tuples that are replaced whole, so readers need no lock.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from typing import NamedTuple
+
+from weave_cli.base.names import PeerName
+from weave_cli.router.dns.registry.entries import fold_name
+from weave_cli.router_api.container_records import ContainerRecord, EndpointRecord
+
+
+class StoredRecord(NamedTuple):
+    origin: PeerName
+    record: ContainerRecord
+    size: int = 0
+    """The length of its encoding; 0 for a former record, which counts towards no limit."""
+    is_former: bool = False
+    """It dates from before a router restart or a disconnection, and has not been confirmed since."""
+
+
+class Member(NamedTuple):
+    """A container on one network."""
+
+    stored: StoredRecord
+    endpoint: EndpointRecord
+
+
+class _MemberIndex:
+    def __init__(self, list_keys: Callable[[EndpointRecord], Iterable[str]]) -> None:
+        self._list_keys = list_keys
+        self.members: dict[str, tuple[Member, ...]] = {}
+
+    def replace(self, old: StoredRecord | None, new: StoredRecord | None) -> None:
+        added = self._group(new)
+        for key in added.keys() | self._group(old).keys():
+            kept = [member for member in self.members.get(key, ()) if member.stored is not old]
+            if members := (*kept, *added.get(key, ())):
+                self.members[key] = members
+            else:
+                del self.members[key]
+
+    def _group(self, stored: StoredRecord | None) -> dict[str, list[Member]]:
+        groups: dict[str, list[Member]] = {}
+        if stored is not None:
+            for endpoint in stored.record.endpoints:
+                member = Member(stored, endpoint)
+                for key in set(self._list_keys(endpoint)) - {""}:
+                    groups.setdefault(key, []).append(member)
+        return groups
+
+
+class RecordTable:
+    """Names passed to the `find` methods are in lower case and have no trailing dot."""
+
+    def __init__(self) -> None:
+        #: Change counter; it is incremented after the change.
+        self.generation = 0
+        #: The sum of the records' sizes.
+        self.size = 0
+        #: The number of this host's endpoints on isolated networks.
+        self.isolated_clients = 0
+        self._records: dict[PeerName, dict[str, StoredRecord]] = {}
+        self._sizes = Counter[PeerName]()
+        self._networks = Counter[str]()
+        self._by_name = _MemberIndex(lambda endpoint: map(fold_relative, endpoint.names))
+        # Only this host's endpoints have an interface and links.
+        self._by_interface = _MemberIndex(lambda endpoint: (endpoint.interface,))
+        self._by_link = _MemberIndex(lambda endpoint: (fold_relative(alias) for alias, _ in endpoint.links))
+
+    def __iter__(self) -> Iterator[StoredRecord]:
+        return (stored for records in self._records.values() for stored in records.values())
+
+    def records_of(self, origin: PeerName) -> Mapping[str, StoredRecord]:
+        """A host's records by container ID."""
+        return self._records.get(origin, {})
+
+    def size_of(self, origin: PeerName) -> int:
+        return self._sizes[origin]
+
+    def find_record(self, origin: PeerName, container: str) -> ContainerRecord | None:
+        stored = self.records_of(origin).get(container)
+        return None if stored is None else stored.record
+
+    def find_name(self, name: str) -> tuple[Member, ...]:
+        return self._by_name.members.get(name, ())
+
+    def find_interface(self, interface: str) -> tuple[Member, ...]:
+        return self._by_interface.members.get(interface, ())
+
+    def find_link(self, alias: str) -> tuple[Member, ...]:
+        """The containers that have a link with this alias."""
+        return self._by_link.members.get(alias, ())
+
+    def has_network(self, name: str) -> bool:
+        return name in self._networks
+
+    def put(self, stored: StoredRecord) -> None:
+        records = self._records.setdefault(stored.origin, {})
+        old = records.get(stored.record.id)
+        if old != stored:
+            records[stored.record.id] = stored
+            self._reindex(old, stored)
+
+    def remove(self, origin: PeerName, container: str) -> None:
+        records = self._records.get(origin, {})
+        if (old := records.pop(container, None)) is not None:
+            self._reindex(old, None)
+            if not records:
+                del self._records[origin], self._sizes[origin]
+
+    def _reindex(self, old: StoredRecord | None, new: StoredRecord | None) -> None:
+        for index in (self._by_name, self._by_interface, self._by_link):
+            index.replace(old, new)
+        for stored, sign in ((new, 1), (old, -1)):
+            if stored is not None:
+                self.size += sign * stored.size
+                self._sizes[stored.origin] += sign * stored.size
+                for endpoint in stored.record.endpoints:
+                    self._count(endpoint, sign)
+        self.generation += 1
+
+    def _count(self, endpoint: EndpointRecord, change: int) -> None:
+        if endpoint.is_isolated and endpoint.interface:
+            self.isolated_clients += change
+        network = fold_relative(endpoint.network_name)
+        self._networks[network] += change
+        if not self._networks[network]:
+            del self._networks[network]
+
+
+def fold_relative(name: str) -> str:
+    """Normalize a name for the table: lower case, without a trailing dot."""
+    return fold_name(name).removesuffix(".")

@@ -1,0 +1,53 @@
+"""The values that the DNS server and the resolver of names exchange."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Final, NamedTuple
+
+from weave_cli.net.addresses import is_address6
+from weave_cli.router.dns.registry.filters import Subnets
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class Client:
+    """The sender of a query. It is a key of the response cache, and compared by identity for speed."""
+
+    subnets: Subnets = ()
+    interfaces: tuple[str, ...] = ()
+    """The host ends of its veth pairs on weave networks."""
+    is_new: bool = False
+    """It has only just been seen with these interfaces."""
+
+    @property
+    def is_container(self) -> bool:
+        return bool(self.subnets)
+
+    def is_like(self, other: Client) -> bool:
+        return (self.subnets, self.interfaces, self.is_new) == (other.subnets, other.interfaces, other.is_new)
+
+
+#: This host, another machine, or a container that cannot be identified.
+UNKNOWN_CLIENT: Final = Client()
+
+
+class Question(NamedTuple):
+    name: str
+    """Absolute, in presentation format."""
+    ipv6: bool | None = False
+    """The family of the wanted addresses; None if the query is for another record type."""
+    is_in_domain: bool = True
+    allows_wildcard: bool = True
+
+    def wants(self, address: int) -> bool:
+        return is_address6(address) == self.ipv6
+
+
+class Resolution(NamedTuple):
+    addresses: Sequence[int] | None
+    """Those of the wanted family; None if the name does not exist for this client."""
+    client: Client | None = None
+    """The client for which the result is valid; None for all clients."""
+    is_pending: bool = False
+    """The client's networks are not known yet, so the name may exist after all."""
