@@ -73,7 +73,7 @@ def _serve_echo(report: Connection) -> None:
     question = bytes.fromhex("123401000001000000000000") + b"\5name0\5weave\5local\0\0\1\0\1"
     prepared = DnsResponder(
         _names(), domain=_DOMAIN, ttl=1, rng=random.Random(0), is_complete=lambda: True
-    ).prepare(question, over_udp=True, find_subnets=Client)
+    ).prepare(question, over_udp=True, find_client=Client)
     assert isinstance(prepared, PreparedResponses)
     body = next(prepared.bodies)
     udp = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)

@@ -30,7 +30,7 @@ def check(data: bytes) -> None:
     answerer = DnsResponder(
         _Names(), domain="weave.local.", ttl=1, rng=random.Random(0), is_complete=lambda: True
     )
-    response = answerer.prepare(packet, over_udp=over_udp, find_subnets=Client)
+    response = answerer.prepare(packet, over_udp=over_udp, find_client=Client)
     if isinstance(response, PreparedResponses):
         body = next(response.bodies)
         reply = parse_query(packet[:2] + body)

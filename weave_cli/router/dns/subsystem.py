@@ -46,12 +46,14 @@ class DnsSubsystem:
             save_name_snapshot(store, entries, clock(), () if names.is_complete() else names.list_missing())
             save_record_snapshot(store, records.export(), clock())
 
+        self.resolver = NameResolver(self.registry, names, records.table)
+        self.is_complete = names.is_complete
         follows_bridge = options.dns_follows_bridge
         recursion = RecursionPolicy(options.dns_allow_recursion, options.docker_bridge)
         self.server = DnsServer(
             listen_address=listen[0],
             port=listen[1],
-            registry=NameResolver(self.registry, names, records.table),
+            registry=self.resolver,
             domain=self.registry.domain,
             ttl=options.dns_ttl,
             resolv_conf=Path(options.resolv_conf),

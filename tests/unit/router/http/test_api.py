@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, cast
@@ -11,6 +12,7 @@ import aiohttp
 import pytest
 
 from tests.fakes.api_router import THEM, US, ApiRouter, running
+from tests.fakes.records import make_record
 from tests.fakes.until import until
 from weave_cli.base.control_socket import TcpChanges
 from weave_cli.base.errors import HostError, StoreError
@@ -23,6 +25,7 @@ from weave_cli.router.http.server import ApiServer, make_application
 from weave_cli.router.ipam.election import InitialRing
 from weave_cli.router.mesh.peers import Peer
 from weave_cli.router.mesh.topology_codec import encode_peers
+from weave_cli.router_api.container_records import format_record
 from weave_cli.router_api.endpoints import INSTANCE_HEADER
 
 
@@ -200,6 +203,22 @@ async def test_odd_nicknames_of_peers_are_escaped(path: Path, nickname: str, sho
             assert shown in await response.text()
         response = await request("GET", "/report", headers={"Accept": "application/json"})
         assert shown in {peer["NickName"] for peer in (await response.json())["Router"]["Peers"]}
+
+
+async def test_container_records_are_put_listed_reported_and_removed(path: Path) -> None:
+    record = format_record(make_record("db")._replace(service="a\x1b]0;title\x07"))
+    async with running(ApiRouter(path)) as request:
+        for text in ("", "{", "[]", *(json.dumps({**record, key: "x"}) for key in ("Health", "ContainerID"))):
+            assert (await request("PUT", "/container/db", data={"record": text})).status == 400
+        assert await (await request("GET", "/container")).text() == "[]\n"
+        assert (await request("PUT", "/container/db", data={"record": json.dumps(record)})).status == 204
+        assert json.loads(await (await request("GET", "/container")).text()) == [record]
+        report = await (await request("GET", "/report", headers={"Accept": "application/json"})).json()
+        origin = report["Router"]["Name"]
+        assert report["DNS"]["Containers"] == [{**record, "Service": r"a\x1b]0;title\x07", "Origin": origin}]
+        for _ in range(2):
+            assert (await request("DELETE", "/container/db")).status == 204
+        assert await (await request("GET", "/container")).text() == "[]\n"
 
 
 async def test_connection_attributes_are_escaped(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -33,7 +33,7 @@ _VETH_PREFIX: Final = "vethw"
 
 
 class ContainerLinks(Protocol):
-    """The kernel queries that ClientSubnets needs; implemented by the module container_links."""
+    """The kernel queries that ClientFinder needs; implemented by the module container_links."""
 
     def list_container_links(self) -> list[ContainerLink]: ...
     def read_container_addresses(self, namespace: int) -> dict[int, list[Cidr]]: ...
@@ -49,7 +49,7 @@ class _CachedClient:
     new_until: float = 0.0
 
 
-class ClientSubnets:
+class ClientFinder:
     """Finds the interfaces and subnets of a querying container. `find` is thread-safe.
 
     Containers query from their own network namespace, even when Docker's embedded DNS forwards for them

@@ -51,12 +51,12 @@ class DatagramLoop:
         names: VersionedNames,
         answerer: DnsResponder,
         defer: Callable[[bytes, Any], bytes | None],
-        find_subnets: Callable[[Any], Client],
+        find_client: Callable[[Any], Client],
         may_recurse: Callable[[Any], bool],
     ) -> None:
         """`defer(query, client)` returns a response, or None if it will be sent later.
 
-        `find_subnets(client)` identifies the client.
+        `find_client(client)` identifies the client.
         """
         self._udp = udp
         self._names = names
@@ -64,7 +64,7 @@ class DatagramLoop:
         self._defer = defer
         self._may_recurse = may_recurse
         self._stopping = threading.Event()
-        self._find_subnets = find_subnets
+        self._find_client = find_client
         self._cache: dict[bytes, Iterator[bytes]] = {}
         #: Responses that depend on the client: by question, then by client.
         self._cache_by_client: dict[bytes, dict[Client, Iterator[bytes]]] = {}
@@ -89,7 +89,7 @@ class DatagramLoop:
     def _serve(self) -> None:
         receive, send = self._udp.recvfrom, self._udp.sendto
         find, find_by_client, names = self._cache.get, self._cache_by_client.get, self._names
-        find_client = self._find_subnets
+        find_client = self._find_client
         generation: int | None = None
         while True:
             packet, client = receive(_MAX_QUERY)
@@ -113,7 +113,7 @@ class DatagramLoop:
     def _respond(self, packet: bytes, client: Any) -> bytes | None:
         """Handle a query that missed the cache; None if there is nothing to send now."""
         prepared = self._answerer.prepare(
-            packet, over_udp=True, find_subnets=lambda: self._find_subnets(client)
+            packet, over_udp=True, find_client=lambda: self._find_client(client)
         )
         match prepared:
             case Unanswered.IGNORE:

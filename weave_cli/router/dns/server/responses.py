@@ -124,11 +124,11 @@ class DnsResponder:
         self._rng = rng
 
     def prepare(
-        self, packet: bytes, *, over_udp: bool, find_subnets: Callable[[], Client]
+        self, packet: bytes, *, over_udp: bool, find_client: Callable[[], Client]
     ) -> PreparedResponses | Unanswered:
         """Prepare responses to a query. They fit any query that differs only in its ID, until a name changes.
 
-        `over_udp` means UDP, where the response is truncated to the client's size limit. `find_subnets` is
+        `over_udp` means UDP, where the response is truncated to the client's size limit. `find_client` is
         called only if the response depends on the client.
         """
         if len(packet) < HEADER_LENGTH:
@@ -148,16 +148,16 @@ class DnsResponder:
             return _fixed(_body(flags & (RD | CD) | RA, _BADVERS, query))
         if not query.question_count:
             return _bare(flags, _SERVFAIL, query.edns)
-        return self._route(flags & (RD | CD), query, over_udp, find_subnets)
+        return self._route(flags & (RD | CD), query, over_udp, find_client)
 
     def _route(
-        self, flags: int, query: Query, over_udp: bool, find_subnets: Callable[[], Client]
+        self, flags: int, query: Query, over_udp: bool, find_client: Callable[[], Client]
     ) -> PreparedResponses | Unanswered:
         """Choose the handler by name and record type."""
         name = tuple(label.lower() for label in query.labels)
         if query.record_type != TYPE_DS:
             if _is_below(name, self._domain):
-                return self._local(flags, query, over_udp, find_subnets)
+                return self._local(flags, query, over_udp, find_client)
             if _is_below(name, _REVERSE):
                 return self._reverse(flags, query, _read_reverse(query.labels))
             if (
@@ -168,22 +168,22 @@ class DnsResponder:
                 return self._reverse(flags, query, address)
         if len(name) == 1 and query.question_count == 1:
             if query.record_type not in ZONE_TYPES:
-                return self._local(flags, query, over_udp, find_subnets)
+                return self._local(flags, query, over_udp, find_client)
         elif query.question_count != 1 or query.record_type not in _IS_IPV6:
             return Unanswered.ASK_UPSTREAM
         # An alias may be any name, but it exists only for the clients on its network.
-        resolution = self._resolve(query, find_subnets, is_in_domain=len(name) == 1)
+        resolution = self._resolve(query, find_client, is_in_domain=len(name) == 1)
         if resolution.addresses is None:
             return Unanswered.WAIT if resolution.is_pending else Unanswered.ASK_UPSTREAM
         return replace(self._answer(flags, query, over_udp, resolution.addresses), client=resolution.client)
 
     def _local(
-        self, flags: int, query: Query, over_udp: bool, find_subnets: Callable[[], Client]
+        self, flags: int, query: Query, over_udp: bool, find_client: Callable[[], Client]
     ) -> PreparedResponses | Unanswered:
         """Answer for a name in our domain."""
         if query.question_count != 1:
             return _fixed(_body(flags | RA, _NXDOMAIN, query))
-        resolution = self._resolve(query, find_subnets, is_in_domain=True)
+        resolution = self._resolve(query, find_client, is_in_domain=True)
         if resolution.addresses is not None:
             prepared = self._answer(flags, query, over_udp, resolution.addresses)
         elif resolution.is_pending or not self._is_complete():

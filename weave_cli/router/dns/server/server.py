@@ -18,7 +18,7 @@ from typing import Any, Final
 
 from weave_cli.host.system.host_names import read_resolv_conf
 from weave_cli.host.system.own_addresses import is_own_address
-from weave_cli.router.dns.server.clients import ClientSubnets
+from weave_cli.router.dns.server.clients import ClientFinder
 from weave_cli.router.dns.server.datagrams import DatagramLoop, VersionedNames
 from weave_cli.router.dns.server.resolv_conf import ResolvConf, parse_nameservers
 from weave_cli.router.dns.server.responses import DnsResponder, PreparedResponses, Unanswered, server_failure
@@ -122,15 +122,13 @@ class _RunningServer:
     ) -> None:
         """`sockets` are the UDP and the TCP socket, bound to `address`."""
         self._answerer = answerer
-        self._find_subnets = find_subnets = ClientSubnets().find
+        self._find_client = find_client = ClientFinder().find
         self._udp, self._tcp = sockets
         self.port: int = self._udp.getsockname()[1]
         self._datagrams = AnyAddressSocket(self._udp) if address == ANY_ADDRESS else self._udp
-        self._udp_loop = DatagramLoop(
-            self._datagrams, names, answerer, self._defer, find_subnets, may_recurse
-        )
+        self._udp_loop = DatagramLoop(self._datagrams, names, answerer, self._defer, find_client, may_recurse)
         self._upstream = upstream
-        self._streams = StreamService(answerer, upstream, find_subnets, may_recurse=may_recurse)
+        self._streams = StreamService(answerer, upstream, find_client, may_recurse=may_recurse)
         self._relays: set[asyncio.Task[None]] = set()
         self._udp_thread = threading.Thread(target=self._udp_loop.run, name="dns-udp", daemon=True)
         self._async_thread = threading.Thread(target=self._run_event_loop, name="dns-tcp", daemon=True)
@@ -176,9 +174,7 @@ class _RunningServer:
 
     async def _relay(self, query: bytes, client: Any) -> None:
         def prepare() -> PreparedResponses | Unanswered:
-            return self._answerer.prepare(
-                query, over_udp=True, find_subnets=lambda: self._find_subnets(client)
-            )
+            return self._answerer.prepare(query, over_udp=True, find_client=lambda: self._find_client(client))
 
         response = await respond_deferred(query, prepare, self._upstream, over_tcp=False)
         try:

@@ -34,11 +34,11 @@ class StreamService:
         self,
         answerer: DnsResponder,
         upstream: Upstream,
-        find_subnets: Callable[[Any], Client],
+        find_client: Callable[[Any], Client],
         may_recurse: Callable[[Any], bool],
     ) -> None:
-        """`find_subnets(client)` identifies the client."""
-        self._find_subnets = find_subnets
+        """`find_client(client)` identifies the client."""
+        self._find_client = find_client
         self._answerer = answerer
         self._upstream = upstream
         self._may_recurse = may_recurse
@@ -83,7 +83,7 @@ class StreamService:
     async def _respond(self, query: bytes, client: Any) -> bytes | None:
         def prepare() -> PreparedResponses | Unanswered:
             return self._answerer.prepare(
-                query, over_udp=False, find_subnets=lambda: self._find_subnets(client)
+                query, over_udp=False, find_client=lambda: self._find_client(client)
             )
 
         match prepared := prepare():

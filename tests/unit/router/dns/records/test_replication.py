@@ -103,7 +103,9 @@ def test_snapshot_is_served_after_a_restart_until_confirmed_or_expired(tmp_path:
     for name in ("kept", "lost"):
         before.records.put(make_record(name), 0)
     save_record_snapshot(store, before.records.export(), 0)
+    store.commit()
     after.records.restore(take_record_snapshot(store, 1), 1)
+    store.commit()
     assert after.list_ids() == ["db", "kept", "lost"] and after.records.table.find_interface("kept")
     assert after.records.list_own() == [] and take_record_snapshot(store, 1) == []
     after.receive(Update(Stamp(2, 2), 0, {}))
@@ -112,5 +114,6 @@ def test_snapshot_is_served_after_a_restart_until_confirmed_or_expired(tmp_path:
     after.records.on_wake(1 + RECOVERY_S)
     assert after.list_ids() == ["kept"]
     save_record_snapshot(store, before.records.export(), 0)
+    store.commit()
     assert take_record_snapshot(store, 3600) == []
     store.close()

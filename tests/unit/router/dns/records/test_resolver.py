@@ -48,7 +48,7 @@ class Names:
 
     def prepare(self, client: Client, name: str, kind: str = "A") -> PreparedResponses | Unanswered:
         query = dns.message.make_query(name, kind).to_wire()
-        return self._responder.prepare(query, over_udp=True, find_subnets=lambda: client)
+        return self._responder.prepare(query, over_udp=True, find_client=lambda: client)
 
     def ask(self, client: Client, name: str, kind: str = "A") -> str:
         """The sorted addresses, or else the response code or what happens instead of a response."""
@@ -88,7 +88,7 @@ def test_full_name_has_the_replicas_of_all_hosts_also_for_the_host(names: Names)
     assert names.ask(SHOP, full) == names.ask(UNKNOWN_CLIENT, full) == "10.32.0.1 10.32.0.2 10.32.0.3"
     assert names.ask(BLOG, full) == names.ask(OFF_WEAVE, full) == "NXDOMAIN"
     assert names.ask(SHOP, full, "AAAA") == names.ask(SHOP, full, "MX") == "NOERROR"
-    assert names.ask(SHOP, "api.shop", "MX") == names.ask(SHOP, "api", "NS") == "ASK_UPSTREAM"
+    assert names.ask(SHOP, "api.shop", "MX") == names.ask(PLAIN, "api", "NS") == "ASK_UPSTREAM"
 
 
 def test_explicit_name_wins_unless_isolation_separates_it_from_the_client(names: Names) -> None:

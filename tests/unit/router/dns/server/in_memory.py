@@ -42,7 +42,7 @@ def make_answerer(
 
 def response_to(packet: bytes, *, over_udp: bool = True, to: DnsResponder | None = None) -> bytes:
     """The bytes of a response that must come from our own names."""
-    ready = (to or make_answerer()).prepare(packet, over_udp=over_udp, find_subnets=Client)
+    ready = (to or make_answerer()).prepare(packet, over_udp=over_udp, find_client=Client)
     assert isinstance(ready, PreparedResponses)
     return packet[:2] + next(ready.bodies)
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from weave_cli.host.devices.container_links import ContainerLink
 from weave_cli.net.addresses import Cidr, parse_cidr
 from weave_cli.router.dns.registry.resolution import UNKNOWN_CLIENT, Client
-from weave_cli.router.dns.server.clients import ClientSubnets
+from weave_cli.router.dns.server.clients import ClientFinder
 
 WEAVE = "10.32.0.0/12"
 
@@ -41,45 +41,45 @@ class FakeKernel:
     def is_index_present(self, index: int) -> bool:
         return any(index - 1 in interfaces for interfaces in self.containers.values())
 
-    def subnets_of(self, client_subnets: ClientSubnets, address: str) -> set[str]:
+    def subnets_of(self, finder: ClientFinder, address: str) -> set[str]:
         self.now += 3
-        return {str(subnet) for subnet in client_subnets.find((address, 4321)).subnets}
+        return {str(subnet) for subnet in finder.find((address, 4321)).subnets}
 
 
 def test_container_is_known_by_any_address_while_it_has_it() -> None:
     kernel = FakeKernel({1: {10: "172.19.0.2/16", 12: "10.32.0.1/12"}, 2: {14: "172.19.0.3/16"}})
-    client_subnets = ClientSubnets(kernel, lambda: kernel.now)
-    assert kernel.subnets_of(client_subnets, "172.19.0.2") == {"172.19.0.0/16", WEAVE}
-    assert kernel.subnets_of(client_subnets, "172.19.0.3") == {"172.19.0.0/16"}
+    finder = ClientFinder(kernel, lambda: kernel.now)
+    assert kernel.subnets_of(finder, "172.19.0.2") == {"172.19.0.0/16", WEAVE}
+    assert kernel.subnets_of(finder, "172.19.0.3") == {"172.19.0.0/16"}
     kernel.containers[2][16] = "10.40.0.2/24"  # docker network connect
-    assert kernel.subnets_of(client_subnets, "172.19.0.3") == {"172.19.0.0/16", "10.40.0.0/24"}
+    assert kernel.subnets_of(finder, "172.19.0.3") == {"172.19.0.0/16", "10.40.0.0/24"}
     # The next container reuses the first one's address and namespace number.
     kernel.containers[1] = {20: "172.19.0.2/16"}
-    assert kernel.subnets_of(client_subnets, "172.19.0.2") == {"172.19.0.0/16"}
+    assert kernel.subnets_of(finder, "172.19.0.2") == {"172.19.0.0/16"}
     del kernel.containers[1]
-    assert kernel.subnets_of(client_subnets, "172.19.0.2") == set()
+    assert kernel.subnets_of(finder, "172.19.0.2") == set()
 
 
 def test_ambiguous_and_unidentified_clients_are_unknown() -> None:
     kernel = FakeKernel({1: {10: "172.19.0.2/16"}, 2: {14: "172.19.0.2/16"}})
-    client_subnets = ClientSubnets(kernel, lambda: kernel.now)
-    assert kernel.subnets_of(client_subnets, "172.19.0.2") == set(), "two have the address"
-    assert kernel.subnets_of(client_subnets, "172.17.0.1") == set(), "the host itself"
-    assert client_subnets.find((("172.17.0.1", 4321), [])) is UNKNOWN_CLIENT
+    finder = ClientFinder(kernel, lambda: kernel.now)
+    assert kernel.subnets_of(finder, "172.19.0.2") == set(), "two have the address"
+    assert kernel.subnets_of(finder, "172.17.0.1") == set(), "the host itself"
+    assert finder.find((("172.17.0.1", 4321), [])) is UNKNOWN_CLIENT
     kernel.is_old = True
-    assert kernel.subnets_of(client_subnets, "172.19.0.9") == set()
+    assert kernel.subnets_of(finder, "172.19.0.9") == set()
     kernel.is_old = False
     del kernel.containers[2]
-    assert kernel.subnets_of(client_subnets, "172.19.0.2") == {"172.19.0.0/16"}
+    assert kernel.subnets_of(finder, "172.19.0.2") == {"172.19.0.0/16"}
 
 
 def test_client_has_its_weave_interfaces_and_is_new_after_each_change() -> None:
     kernel = FakeKernel({1: {10: "172.19.0.2/16", 12: "10.32.0.1/12"}, 2: {14: "10.32.0.2/12"}})
-    client_subnets = ClientSubnets(kernel, lambda: kernel.now)
+    finder = ClientFinder(kernel, lambda: kernel.now)
 
     def find_after(seconds: float) -> Client:
         kernel.now += seconds
-        return client_subnets.find(("172.19.0.2", 1))
+        return finder.find(("172.19.0.2", 1))
 
     first = find_after(0)
     assert (first.interfaces, first.is_new) == (("vethwl12",), True)
@@ -92,8 +92,8 @@ def test_client_has_its_weave_interfaces_and_is_new_after_each_change() -> None:
 
 def test_kernel_lookups_are_cached() -> None:
     kernel = FakeKernel({1: {10: "172.19.0.2/16"}})
-    client_subnets = ClientSubnets(kernel, lambda: kernel.now)
+    finder = ClientFinder(kernel, lambda: kernel.now)
     for _ in range(100):
-        client_subnets.find(("172.19.0.2", 1))
-        client_subnets.find(("172.17.0.1", 1))
+        finder.find(("172.19.0.2", 1))
+        finder.find(("172.17.0.1", 1))
     assert kernel.reads <= 3

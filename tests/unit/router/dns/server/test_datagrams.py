@@ -60,14 +60,14 @@ class ScriptedSocket:
 def run(
     names: FakeNames,
     udp: ScriptedSocket,
-    find_subnets: Callable[[int], Client] = lambda client: UNKNOWN_CLIENT,
+    find_client: Callable[[int], Client] = lambda client: UNKNOWN_CLIENT,
 ) -> DatagramLoop:
     """Run a loop over all the packets; a query that would go upstream gets the response `upstream`."""
     answerer = DnsResponder(
         names, domain="weave.local.", ttl=1, rng=random.Random(1), is_complete=lambda: True
     )
     loop = DatagramLoop(
-        udp, names, answerer, lambda query, client: b"upstream", find_subnets, lambda client: True
+        udp, names, answerer, lambda query, client: b"upstream", find_client, lambda client: True
     )
     udp.at_end = loop.stop
     loop.run()

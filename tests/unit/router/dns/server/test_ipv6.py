@@ -65,7 +65,7 @@ def test_each_type_has_its_addresses(
 def test_other_reverse_names_go_upstream(registry: NameRegistry, name: str) -> None:
     query = dns.message.make_query(name, "PTR").to_wire()
     assert (
-        make_answerer(registry).prepare(query, over_udp=True, find_subnets=Client) is Unanswered.ASK_UPSTREAM
+        make_answerer(registry).prepare(query, over_udp=True, find_client=Client) is Unanswered.ASK_UPSTREAM
     )
 
 

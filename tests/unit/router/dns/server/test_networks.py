@@ -25,7 +25,7 @@ def _ask(registry: NameRegistry, name: str, subnets: Subnets) -> list[str]:
         make_resolver(registry), domain="weave.local.", ttl=1, rng=random.Random(1), is_complete=lambda: True
     )
     query = dns.message.make_query(name, "A").to_wire()
-    ready = answerer.prepare(query, over_udp=True, find_subnets=lambda: Client(subnets))
+    ready = answerer.prepare(query, over_udp=True, find_client=lambda: Client(subnets))
     assert isinstance(ready, PreparedResponses)
     response = dns.message.from_wire(query[:2] + next(ready.bodies))
     return sorted(str(data) for rrset in response.answer for data in rrset)

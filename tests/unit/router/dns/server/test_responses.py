@@ -25,7 +25,7 @@ from weave_cli.router.dns.server.responses import PreparedResponses, Unanswered,
 @pytest.mark.parametrize("vector", load("dns-queries")["vectors"], ids=lambda vector: str(vector["name"]))
 def test_queries_are_answered_as_by_a_go_router(vector: dict[str, Any]) -> None:
     packet = bytes.fromhex(vector["query_hex"])
-    result = make_answerer().prepare(packet, over_udp=vector["transport"] == "udp", find_subnets=Client)
+    result = make_answerer().prepare(packet, over_udp=vector["transport"] == "udp", find_client=Client)
     if vector.get("no_answer"):
         assert result is Unanswered.IGNORE
         return
@@ -70,7 +70,7 @@ def test_duplicate_addresses_make_duplicate_records() -> None:
 def test_each_address_comes_first_about_equally_often() -> None:
     names = FakeNames(addresses={"web.weave.local.": [1, 2, 3]})
     ready = make_answerer(names).prepare(
-        dns.message.make_query("web", "A").to_wire(), over_udp=True, find_subnets=Client
+        dns.message.make_query("web", "A").to_wire(), over_udp=True, find_client=Client
     )
     assert isinstance(ready, PreparedResponses)
     first_counts = Counter(
@@ -105,7 +105,7 @@ def test_dot_inside_a_label_does_not_end_it() -> None:
     names = FakeNames(addresses={"a.b.weave.local.": [1], "a.weave.local.": [2]})
     assert ask("a\\.b.weave.local.", to=make_answerer(names)).rcode() == dns.rcode.NXDOMAIN
     packet = dns.message.make_query("x\\.weave.local.", "A").to_wire()
-    assert make_answerer(names).prepare(packet, over_udp=True, find_subnets=Client) is Unanswered.ASK_UPSTREAM
+    assert make_answerer(names).prepare(packet, over_udp=True, find_client=Client) is Unanswered.ASK_UPSTREAM
 
 
 def test_names_in_utf8_are_found() -> None:
@@ -120,7 +120,7 @@ def test_names_in_utf8_are_found() -> None:
 def test_hostname_that_is_invalid_in_dns_is_forwarded_upstream(hostname: str) -> None:
     names = FakeNames(hostnames={parse_address("10.0.0.1"): hostname})
     packet = dns.message.make_query("1.0.0.10.in-addr.arpa.", "PTR").to_wire()
-    assert make_answerer(names).prepare(packet, over_udp=True, find_subnets=Client) is Unanswered.ASK_UPSTREAM
+    assert make_answerer(names).prepare(packet, over_udp=True, find_client=Client) is Unanswered.ASK_UPSTREAM
 
 
 @pytest.mark.parametrize(
@@ -135,7 +135,7 @@ def test_reverse_names_without_a_valid_address_get_nxdomain(name: str) -> None:
 def test_zone_queries_go_upstream_unless_a_container_has_the_name(kind: str) -> None:
     def result(name: str) -> PreparedResponses | Unanswered:
         return make_answerer().prepare(
-            dns.message.make_query(name, kind).to_wire(), over_udp=True, find_subnets=Client
+            dns.message.make_query(name, kind).to_wire(), over_udp=True, find_client=Client
         )
 
     for name in (".", "com.", "arpa.", "in-addr.arpa.", "8.8.8.8.in-addr.arpa."):
@@ -186,7 +186,7 @@ def test_malformed_queries_get_a_format_error(packet_hex: str) -> None:
 @settings(max_examples=400, deadline=None)
 def test_any_input_gives_a_parseable_response_or_none(packet: bytes) -> None:
     for over_udp in (True, False):
-        result = make_answerer().prepare(packet, over_udp=over_udp, find_subnets=Client)
+        result = make_answerer().prepare(packet, over_udp=over_udp, find_client=Client)
         if isinstance(result, PreparedResponses):
             response = dns.message.from_wire(packet[:2] + next(result.bodies))
             assert response.id == int.from_bytes(packet[:2], "big") and response.flags & dns.flags.QR
