@@ -83,7 +83,8 @@ class NameResolver:
             if entries := self._without_isolated(self._names.find(question.name), client):
                 return client.conclude(self._choose_entries(entries, question, client))
             name = name.removesuffix(self._suffix)
-        if members := self._find_members(name, client, allows_host=question.is_in_domain):
+        members = self._find_members(name, client, allows_host=question.is_in_domain)
+        if members := self._without_ambiguous(members):
             return client.conclude(self._choose_members(members, question))
         if question.allows_wildcard and not client.conclude(None).is_pending:
             if entries := self._without_isolated(self._find_wildcard(question.name), client):
@@ -154,9 +155,28 @@ class NameResolver:
                         if member.endpoint.network_id == endpoint.network_id:
                             yield member
 
+    def _without_ambiguous(self, members: Sequence[Member]) -> list[Member]:
+        """Drop remote containers whose address is also used, on another host, by one without this name."""
+        named = {member.stored.record.id for member in members}
+
+        def is_ambiguous(member: Member) -> bool:
+            # Only this host's endpoints have an interface.
+            return not member.endpoint.interface and any(
+                other.stored.origin != member.stored.origin
+                and other.endpoint.network_id == member.endpoint.network_id
+                and other.stored.record.id not in named
+                and self._is_live(other)
+                for address in member.endpoint.addresses
+                for other in self._records.find_address(address)
+            )
+
+        return [member for member in members if not is_ambiguous(member)]
+
+    def _is_live(self, member: Member) -> bool:
+        return not member.stored.is_former and member.stored.origin not in self._registry.silent
+
     def _choose_members(self, members: Sequence[Member], question: Question) -> list[int]:
-        silent = self._registry.silent
-        members = _prefer(members, lambda m: m.stored.origin not in silent and not m.stored.is_former)
+        members = _prefer(members, self._is_live)
         members = _prefer(members, lambda member: member.stored.record.health.is_serving)
         # A container that shares several networks with the client must not get more requests than others.
         chosen: dict[tuple[int, str], list[int]] = {}

@@ -69,6 +69,7 @@ class RecordTable:
         self._sizes = Counter[PeerName]()
         self._networks = Counter[str]()
         self._by_name = _MemberIndex(lambda endpoint: map(fold_relative, endpoint.names))
+        self._by_address = _MemberIndex(lambda endpoint: map(str, endpoint.addresses))
         # Only this host's endpoints have an interface and links.
         self._by_interface = _MemberIndex(lambda endpoint: (endpoint.interface,))
         self._by_link = _MemberIndex(lambda endpoint: (fold_relative(alias) for alias, _ in endpoint.links))
@@ -89,6 +90,9 @@ class RecordTable:
 
     def find_name(self, name: str) -> tuple[Member, ...]:
         return self._by_name.members.get(name, ())
+
+    def find_address(self, address: int) -> tuple[Member, ...]:
+        return self._by_address.members.get(str(address), ())
 
     def find_interface(self, interface: str) -> tuple[Member, ...]:
         return self._by_interface.members.get(interface, ())
@@ -115,7 +119,7 @@ class RecordTable:
                 del self._records[origin], self._sizes[origin]
 
     def _reindex(self, old: StoredRecord | None, new: StoredRecord | None) -> None:
-        for index in (self._by_name, self._by_interface, self._by_link):
+        for index in (self._by_name, self._by_address, self._by_interface, self._by_link):
             index.replace(old, new)
         for stored, sign in ((new, 1), (old, -1)):
             if stored is not None:

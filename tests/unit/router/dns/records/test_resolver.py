@@ -149,6 +149,14 @@ def test_former_record_is_served_only_if_there_is_no_other(names: Names) -> None
     assert names.ask(SHOP, "api") == "10.32.0.2"
 
 
+def test_address_that_two_hosts_use_on_one_network_is_not_served(names: Names) -> None:
+    names.put(make_record("db"))
+    names.put(make_record("elsewhere", network="blog"), origin=THIRD)
+    assert names.ask(SHOP, "db") == "10.32.0.1"
+    names.put(make_record("web"), origin=US)
+    assert (names.ask(SHOP, "db"), names.ask(SHOP, "web")) == ("NXDOMAIN", "10.32.0.1")
+
+
 def test_container_on_two_of_the_clients_networks_is_returned_once(names: Names) -> None:
     first, second = make_record("api", "10.32.0.1"), make_record("api", "10.32.0.2", network="blog")
     names.put(first._replace(endpoints=first.endpoints + second.endpoints))
