@@ -66,12 +66,16 @@ class NameResolver:
         self._registry = registry
         self._names = names
         self._records = records
+        self._is_recovered = False
         self._suffix = "." + fold_relative(registry.domain)
 
     @property
     def generation(self) -> int:
-        """Changes whenever a result may have changed."""
-        return self._names.generation + self._records.generation
+        """Changes whenever a result may have changed. It is read for every query, so it avoids calls."""
+        if self._is_recovered:
+            return self._registry.generation + self._records.generation
+        self._is_recovered = self._names.is_complete()
+        return -1 - self._names.generation - self._records.generation
 
     def reverse(self, address: int) -> str | None:
         return self._names.reverse(address)

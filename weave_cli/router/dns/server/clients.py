@@ -69,12 +69,12 @@ class ClientFinder:
 
     def find(self, client: Any) -> Client:
         """The container that has this client's address; the same object for as long as nothing changes."""
-        client = client[0]
-        if type(client) is not str:
-            client = _ip_of(client)
-        known = self._clients.get(client)
+        known = self._clients.get(client[0])
         if known is not None and self._clock() < known.until:
             return known.client
+        if not isinstance(client[0], str):
+            return self.find(client[0])
+        client = client[0]
         with self._lock:
             try:
                 known = self._identify(parse_address(client), known)
