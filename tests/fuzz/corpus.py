@@ -27,6 +27,7 @@ PARSERS: Final = (
     "rejections",
     "networks",
     "forward",
+    "internal_dns",
 )
 
 

@@ -100,7 +100,7 @@ class Router:
         self._shared_networks = NetworksSubsystem(
             context,
             datapath,
-            self._dns.registry if self._dns else None,
+            self._dns,
             survey=lambda: survey_blocks(self._inquiries, options.address_range, context.node.nickname_of),
             is_owner_away=lambda: self._ipam is not None and self._ipam.allocator.is_owner_away(),
             on_defined=self._on_network_defined,

@@ -59,6 +59,10 @@ def network(
     that join later. Networks are isolated from each other. A network can be removed once no container on any
     host uses it.
 
+    Containers on an --internal network cannot reach the host, so they query weaveDNS at the first address of
+    the subnet: for 10.48.0.0/24, run them with --dns 10.48.0.0. It answers only with addresses on that
+    network, and forwards nothing. This needs Linux 5.14 or later.
+
     'inspect' prints networks as JSON. 'list' is the same as 'ls', and 'remove' the same as 'rm'.
     """
     if action != "create" and (subnet or ipv6 or internal or opt):

@@ -1,4 +1,4 @@
-"""Builds the parts for `weave network`. They have no sockets or timers to start and stop."""
+"""Builds the parts for `weave network`. They need no start or stop."""
 
 from __future__ import annotations
 
@@ -11,9 +11,10 @@ from weave_cli.host.netlink.routes import list_routes
 from weave_cli.net.addresses import Cidr
 from weave_cli.router.context import RouterContext
 from weave_cli.router.datapath.datapath import DataPath
-from weave_cli.router.dns.registry.registry import NameRegistry
+from weave_cli.router.dns.subsystem import DnsSubsystem
 from weave_cli.router.networks.channel import NetworkChannel
 from weave_cli.router.networks.directory import NetworkDirectory
+from weave_cli.router.networks.internal_dns_sockets import InternalDnsSockets
 from weave_cli.router.networks.placement import SubnetSurvey, list_blocks, overlaps_any
 from weave_cli.router.peers.inquiries import InquiryService
 
@@ -28,16 +29,17 @@ class NetworksSubsystem:
         self,
         context: RouterContext,
         datapath: DataPath,
-        registry: NameRegistry | None,
+        dns: DnsSubsystem | None,
         *,
         survey: Callable[[], Awaitable[SubnetSurvey]],
         is_owner_away: Callable[[], bool],
         on_defined: Callable[[], None],
     ) -> None:
-        """registry: None without weaveDNS. For the callbacks, see NetworkChannel and NetworkDirectory."""
+        """dns: None without weaveDNS. For the callbacks, see NetworkChannel and NetworkDirectory."""
         options = context.options
         self._context = context
-        self._registry = registry
+        self._registry = dns.registry if dns else None
+        self._internal_dns = InternalDnsSockets(context.name, dns, ttl=options.dns_ttl) if dns else None
         self._on_defined = on_defined
         self.channel: NetworkChannel = NetworkChannel(
             context.name,
@@ -67,13 +69,19 @@ class NetworksSubsystem:
     def _definitions_changed(self) -> None:
         self.directory.save()
         self._update_registry()
+        self._update_internal_dns()
         self._on_defined()
+
+    def _update_internal_dns(self) -> None:
+        if self._internal_dns:
+            self._internal_dns.update(self.channel.networks)
 
     def _update_registry(self) -> None:
         if self._registry:
             self._registry.set_isolated_subnets(self.directory.subnets())
 
     def _announce(self, vnis: frozenset[int]) -> None:
+        self._update_internal_dns()
         self.channel.set_ours(vnis, self._context.clock())
         self._context.pump.run()
 
