@@ -54,7 +54,8 @@ def test_forwarding_through_a_host_that_has_no_container_on_the_network(
 
 
 def _check_from_a_laptop(server: LabHost, laptop: LabHost) -> None:
-    with laptop.terminal(f"{_LAPTOP} exec weave forward db.shop.weave.local:7000") as terminal:
+    command = "env --default-signal=INT weave forward db.shop.weave.local:7000"
+    with laptop.terminal(f"{_LAPTOP} {command} & read; kill -INT $!; wait $!") as terminal:
         terminal.wait_for(r"Forwarding 127.0.0.1:7000 to db.shop.weave.local:7000 \(\S+ on network shop\)")
         listeners = laptop.run("ss -Hltn 'sport = 7000' | awk '{print $4}'").split()
         assert set(listeners) - {"[::1]:7000"} == {"127.0.0.1:7000"}
@@ -69,7 +70,7 @@ def _check_from_a_laptop(server: LabHost, laptop: LabHost) -> None:
         terminal.wait_for("no running container has the name|cannot connect to")
         laptop.run("docker rm shop-db")
 
-        terminal.press("\x03")
+        terminal.type("")
         assert terminal.wait_for_end() == 130
         assert "forwarding has stopped" in terminal.seen
     assert has_no_helper(server)

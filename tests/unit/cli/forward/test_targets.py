@@ -33,7 +33,9 @@ def record(container: str, names: str, health: str = "none", **addresses: str) -
                 "Addresses": [address],
                 "Names": names.split(),
                 "Local": False,
+                "Isolated": True,
                 "Interface": "",
+                "Links": {},
             }
             for name, address in addresses.items()
         ],
