@@ -7,6 +7,8 @@ import gc
 import inspect
 import os
 import shutil
+import signal
+from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
 from typing import Final
@@ -93,6 +95,14 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
     reason = _missing_prerequisite(_tier(item))
     if reason:
         pytest.fail(reason, pytrace=False)
+
+
+@pytest.fixture(scope="session")
+def cleanup_on_sigterm() -> Iterator[None]:
+    """Treat SIGTERM like Ctrl-C, so that fixtures still remove their processes and namespaces."""
+    previous = signal.signal(signal.SIGTERM, signal.default_int_handler)
+    yield
+    signal.signal(signal.SIGTERM, previous)
 
 
 def _tier(item: pytest.Item) -> str | None:

@@ -1,4 +1,4 @@
-"""Fixtures of the kernel tier: an underlay of namespaces, and data planes and routers with cleanup."""
+"""Fixtures of the kernel tier: an underlay of namespaces, and data paths and routers with cleanup."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.kernel.routers import Router
 
 
 @pytest.fixture
-def underlay() -> Iterator[Underlay]:
+def underlay(cleanup_on_sigterm: None) -> Iterator[Underlay]:
     created = Underlay()
     yield created
     created.close()
@@ -22,7 +22,7 @@ def underlay() -> Iterator[Underlay]:
 
 @pytest.fixture
 def launch(underlay: Underlay) -> Iterator[Callable[..., DataPathProcess]]:
-    """Start a data plane on a host and wait until it is ready. Stops it before the namespaces are removed."""
+    """Start a data path on a host and wait until it is ready. Stops it before the namespaces are removed."""
     datapaths: list[DataPathProcess] = []
 
     def start(host: Host, **settings: float) -> DataPathProcess:

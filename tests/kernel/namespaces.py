@@ -75,8 +75,12 @@ class Underlay:
         self._namespaces: list[str] = []
         self._host_namespaces: list[str] = []
         self._hosts = 0
-        self.router = self.namespace("r")
-        self.run_in(self.router, "sysctl -qw net.ipv4.ip_forward=1")
+        try:
+            self.router = self.namespace("r")
+            self.run_in(self.router, "sysctl -qw net.ipv4.ip_forward=1")
+        except BaseException:
+            self.close()
+            raise
 
     def namespace(self, name: str) -> str:
         """Create a namespace with its loopback up."""

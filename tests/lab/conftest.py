@@ -6,10 +6,8 @@ parametrises the `engine` fixture itself.
 
 from __future__ import annotations
 
-import signal
 import warnings
 from collections.abc import Callable, Generator, Iterator
-from types import FrameType
 
 import pytest
 
@@ -31,7 +29,9 @@ def pytest_runtest_makereport(
 
 
 @pytest.fixture(scope="session")
-def lab_of(tmp_path_factory: pytest.TempPathFactory, worker_id: str) -> Iterator[Callable[[str], Lab]]:
+def lab_of(
+    tmp_path_factory: pytest.TempPathFactory, worker_id: str, cleanup_on_sigterm: None
+) -> Iterator[Callable[[str], Lab]]:
     """Return the session's lab for an engine version. All labs are closed at exit, even on SIGTERM."""
     labs: dict[str, Lab] = {}
     base = tmp_path_factory.getbasetemp()
@@ -42,16 +42,11 @@ def lab_of(tmp_path_factory: pytest.TempPathFactory, worker_id: str) -> Iterator
             labs[version] = Lab(engines.prepare(version), image_cache=shared)
         return labs[version]
 
-    def terminated(number: int, frame: FrameType | None) -> None:
-        raise KeyboardInterrupt
-
-    before = signal.signal(signal.SIGTERM, terminated)
     try:
         yield find
     finally:
         for lab in labs.values():
             lab.close()
-        signal.signal(signal.SIGTERM, before)
 
 
 @pytest.fixture
