@@ -61,7 +61,7 @@ class Channels:
     def unicast(self, channel: str, destination: PeerName, data: bytes) -> bool:
         """Queue data for one peer; False if there is no route to it or it is the local peer."""
         if not data:
-            # It would crash a Go router's allocator (docs/protocol/mesh.md#what-ends-a-go-router).
+            # It would crash a Go router's allocator (docs/protocol/mesh.md#what-crashes-a-go-router).
             raise LocalProtocolError(f"empty unicast on channel {channel}")
         message = Unicast(channel=channel, source=self._local_peer.name, destination=destination, data=data)
         return self._forward(destination, encode_unicast(message))

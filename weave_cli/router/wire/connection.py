@@ -360,7 +360,7 @@ def check_outgoing(tag: int, payload: bytes, common_overlays: int | None) -> Non
     """Raise LocalProtocolError for a message that a Go router would index without a bounds check.
 
     Compatibility mode is safe, as it has one overlay and no index. The other messages that crash a Go router
-    (docs/protocol/mesh.md#what-ends-a-go-router) are prevented where they are built: duplicate names in
+    (docs/protocol/mesh.md#what-crashes-a-go-router) are prevented where they are built: duplicate names in
     dns/registry/gossip.py, empty unicasts in mesh/channels.py, and taking a peer's ranges in ipam/ring.py.
     """
     if common_overlays is None:
