@@ -27,12 +27,13 @@ from tests.lab.random_steps import (
 from tests.lab.restarts import find_down, find_moved, list_started_together
 from tests.lab.shell import CommandError, Result
 
-#: The plugin reconciles every 3 s instead of every minute.
-_LAUNCH: Final = f"{plugin_hooks(reconcile_interval_s=3)} weave launch {LAUNCH_OPTIONS}"
+#: The plugin reconciles every 12 s instead of every minute. That is also how long it waits before it removes
+#: an orphan, so it must exceed the 10 s that one of Docker's calls may take.
+_LAUNCH: Final = f"{plugin_hooks(reconcile_interval_s=12)} weave launch {LAUNCH_OPTIONS}"
 #: How long hosts may take to settle: after commands, after a disruption, and until leftovers are removed.
 _SETTLE_S: Final = 15.0
 _DISRUPTED_S: Final = 120.0
-_EVENTUAL_S: Final = 60.0
+_EVENTUAL_S: Final = 150.0
 _COMMAND_S: Final = 60.0
 _SHOWN_ROUNDS: Final = 40
 

@@ -28,7 +28,7 @@ from weave_cli.engine.attachments import (
 from weave_cli.engine.client import read_engine_facts
 from weave_cli.engine.facts import CONTAINER_ID
 from weave_cli.host.devices.bridge_addresses import list_addresses_or_warn
-from weave_cli.net.addresses import Cidr, format_address, is_address6
+from weave_cli.net.addresses import Cidr, format_address, is_address6, parse_cidr
 from weave_cli.plugin.ipam.address_keeper import AddressKeeper
 from weave_cli.plugin.ipam.allocations import ReleaseQueue
 from weave_cli.plugin.journal import HeldAddress, Journal
@@ -129,6 +129,7 @@ class Reconciler:
         for entry in held:
             if format_address(entry.address) in known.addresses and entry.address not in addresses:
                 await self._claim_again(entry)
+        await self._reclaim_used(networks, known)
         return Orphans(
             addresses=frozenset(
                 entry for entry in held if format_address(entry.address) not in known.addresses
@@ -197,6 +198,30 @@ class Reconciler:
                     network.name,
                 )
             self._journal.save_network(network.id, config)
+
+    async def _reclaim_used(self, networks: Collection[DockerNetwork], known: ResourcesInUse) -> None:
+        """Take back addresses that were removed as orphans while Docker was slow to create their endpoints.
+
+        The router regards them as free, or as kept for a stopped container, and would give them away.
+        """
+        ours = {network.id for network in networks if network.address_driver in self._drivers}
+        held = {format_address(entry.address) for entry in self._journal.list_held()}
+        used = [
+            parse_cidr(endpoint.cidr)
+            for endpoint_id, address in self._journal.list_endpoint_addresses()
+            if address and address not in held and endpoint_id in known.endpoints
+            if (endpoint := self._journal.read_endpoint(endpoint_id)).network in ours
+        ]
+        for cidr in used:
+            self._journal.save_address(cidr.address, cidr.prefix_len)
+        for cidr in used:
+            try:
+                async with asyncio.timeout(_CLAIM_LIMIT_S), self._releases.paused():
+                    await self._releases.wait_until_released(cidr.address)
+                    await self._router.claim(cidr, ident=format_address(cidr.address))
+                log.warning("claimed %s again: a container uses it", cidr)
+            except (RouterError, TimeoutError) as error:
+                log.error("could not claim %s, which a container uses: %s", cidr, describe_error(error))
 
     async def _claim_again(self, held: HeldAddress) -> None:
         """The router has lost an address that a container uses."""

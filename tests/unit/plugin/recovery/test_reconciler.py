@@ -272,3 +272,25 @@ def test_options_are_read_when_a_container_connects(tmp_path: Path) -> None:
         assert host.journal.find_network("far") == NetworkConfig(driver="weave")
 
     with_host(tmp_path, scenario)
+
+
+@pytest.mark.parametrize("is_kept", [True, False], ids=["kept", "released"])
+def test_address_removed_during_a_slow_start_is_claimed_again(tmp_path: Path, is_kept: bool) -> None:
+    async def scenario(host: Host) -> None:
+        if is_kept:
+            host.journal.keep_address(LIVE, 12)
+        host.journal.keep_address(DEAD, 12)
+        host.engine.add("a", addresses={"net": "10.32.0.1"})
+        host.journal.save_endpoint("net-a", "net", "10.32.0.1/12")
+        # Docker assigns the addresses of this network, so the router must not get them.
+        host.engine.add_network_row("other", "weavemesh", address_driver="default")
+        host.engine.add("b", addresses={"other": "10.32.0.3"})
+        host.journal.save_endpoint("other-b", "other", "10.32.0.3/12")
+        task = await start(host.reconciler())
+        await until(lambda: "10.32.0.1" in host.router.owned)
+        assert list(host.router.owned) == ["10.32.0.1"]
+        assert [entry.address for entry in host.journal.list_held()] == [LIVE]
+        assert [entry.address for entry in host.journal.list_kept()] == [DEAD]
+        task.cancel()
+
+    with_host(tmp_path, scenario)
