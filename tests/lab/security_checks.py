@@ -44,7 +44,7 @@ def check_privileges(deployment: Deployment) -> None:
     host = deployment.members[0]
     privileged = host.run("docker inspect -f '{{.HostConfig.Privileged}}' weave weaveplugin weaveproxy")
     assert privileged.split() == ["false"] * 3
-    status = host.run("grep -E '^(Uid|CapEff)' /proc/$(pgrep -f 'weave_cli[.]router[.]sleeve')/status")
+    status = host.run("grep -E '^(Uid|CapEff)' /proc/$(pgrep -f 'datapath[.]forwarder')/status")
     assert status.split() == ["Uid:", *["65528"] * 4, "CapEff:", "0" * 16]
 
 

@@ -15,7 +15,7 @@ _SCRIPTS: Final = Path(__file__).parents[2] / "completions"
 _TYPED: Final = (
     ("weave attach we", "web-1"),
     ("weave start sl", "sleeper"),
-    ("weave forget 10.", "{two}"),
+    ("weave forget 10.", "{host2}"),
     ("weave dns-lookup web-1.", "web-1.weave.local"),
     ("weave run -d --net we", "-d --net weave"),
     ("weave launch --log-level=deb", "--log-level=debug"),
