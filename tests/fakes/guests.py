@@ -70,7 +70,7 @@ def install(monkeypatch: pytest.MonkeyPatch, module: object) -> FakeGuests:
     guests = FakeGuests()
     for name, function in (
         ("read_guest", guests.read),
-        ("read_guest_of_docker", guests.read_of_docker),
+        ("read_docker_guest_addresses", guests.read_of_docker),
         ("attach_guest", guests.attach),
         ("detach_guest", guests.detach),
         ("restore_guest", guests.restore),

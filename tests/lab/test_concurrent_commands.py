@@ -43,7 +43,9 @@ def test_concurrent_attach_gives_each_container_one_address(host: LabHost) -> No
     assert report(host)["IPAM"]["ActiveIPs"] == _CONTAINERS
     assert orphaned_veths(host) == ""
     errors = host.run("cat /tmp/erred.*")
-    assert all(line.startswith("waiting for 'weave attach' (pid ") for line in errors.splitlines()), errors
+    # The holder is unknown if it exits just as the notice is written.
+    notices = ("waiting for 'weave attach' (pid ", "waiting for another weave command")
+    assert all(line.startswith(notices) for line in errors.splitlines()), errors
 
     # Race attach against detach, and expose against hide: each takes effect or finds nothing to do.
     host.run(

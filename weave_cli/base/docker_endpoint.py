@@ -162,7 +162,8 @@ def _normalize_host(host: str | None) -> str | None:
     scheme, _, rest = url.partition("://")
     authority, slash, path = rest.partition("/")
     name, port = split_host_port(authority)
-    if scheme != "tcp" or port or (":" in name and not authority.startswith("[")):
+    is_malformed = authority.startswith("[") != ("]" in authority) or (":" in name and "]" not in authority)
+    if scheme != "tcp" or port or is_malformed:
         return url
     return f"tcp://{join_host_port(name or 'localhost', _DEFAULT_PORT)}{slash}{path}"
 

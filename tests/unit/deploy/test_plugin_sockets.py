@@ -90,6 +90,6 @@ def test_link_to_a_running_process_is_followed(tmp_path: Path, monkeypatch: pyte
     (processes / "0" / "root").symlink_to(container_root)
     with serve_fallback(directory=container_root):
         assert not is_plugin_listening(directory=docker)
-        monkeypatch.setattr(plugin_sockets, "HOST_PROCESSES", str(processes))
+        monkeypatch.setattr(plugin_sockets, "HOST_PROC_MOUNT", str(processes))
         assert is_plugin_listening(directory=docker)
         assert find_socket_state(docker / "weavemesh.sock") == "answers"

@@ -283,9 +283,9 @@ async def test_copy_is_detected_before_the_api_starts(
 ) -> None:
     original = LoopbackPeer(1)
     arguments = [f"--state-dir={tmp_path}", "--http-addr=127.0.0.1:0", "--no-dns", "--name=7a:00:00:00:00:01"]
-    monkeypatch.setattr(name_guard, "list_outer_addresses", lambda: ["127.0.0.1"])
+    monkeypatch.setattr(name_guard, "list_external_addresses", lambda: ["127.0.0.1"])
     Router(parse_options(arguments))._context.store.close()
-    monkeypatch.setattr(name_guard, "list_outer_addresses", lambda: ["10.9.9.9"])
+    monkeypatch.setattr(name_guard, "list_external_addresses", lambda: ["10.9.9.9"])
     monkeypatch.setattr(name_guard, "is_own_address", lambda _: False)
     copy = Router(parse_options([*arguments, f"--port={original.port}"]))
     refusals: list[str | None] = []

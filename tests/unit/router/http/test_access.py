@@ -93,7 +93,7 @@ def test_host_header_is_checked_only_on_loopback() -> None:
 @pytest.fixture(params=["netlink", "/proc"])
 def owner_lookup(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
     if request.param == "/proc":
-        monkeypatch.setattr("weave_cli.host.system.tcp_owner._ask_kernel", lambda *_: None)
+        monkeypatch.setattr("weave_cli.host.system.tcp_owner._query_kernel", lambda *_: None)
     else:
         monkeypatch.setattr("weave_cli.host.system.tcp_owner._find_row", lambda *_: None)
 

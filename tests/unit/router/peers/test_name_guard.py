@@ -60,7 +60,7 @@ def make_host(tmp_path: Path, clock: Clock, monkeypatch: pytest.MonkeyPatch) -> 
     hosts: list[Host] = []
 
     def make(name: PeerName, uid: int, address: str) -> Host:
-        monkeypatch.setattr(name_guard, "list_outer_addresses", lambda: [address])
+        monkeypatch.setattr(name_guard, "list_external_addresses", lambda: [address])
         directory = tmp_path / str(len(hosts))
         hosts.append(Host(directory, clock, name, uid, address))
         return hosts[-1]
