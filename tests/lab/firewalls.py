@@ -44,6 +44,7 @@ def firewalls_on(host: LabHost) -> Iterator[None]:
         host.run(f"rm -rf {_CONFIGURATION}")
         host.power_off()  # discards all rules and mounts
         host.boot()
+        host.run("weave setup", timeout=300)  # a launch has built an image that includes nft
 
 
 def start_firewalld(host: LabHost) -> None:

@@ -44,7 +44,7 @@ def _wait_until_healthy(host: LabHost) -> None:
 
 def test_failures_are_detected_and_the_suggested_fixes_work(two_hosts: tuple[LabHost, LabHost]) -> None:
     host1, host2 = two_hosts
-    assert host1.sh("weave doctor").status == _OK
+    host1.run("weave setup && weave doctor", timeout=300)
     host1.run("weave launch")
     host2.run("weave launch $HOST1")
     host2.run("weave prime")
