@@ -18,6 +18,8 @@ LOW_MTU: Final = 1280
 #: As in some clouds.
 LOW_UNDERLAY_MTU: Final = 1400
 NETWORK: Final = "shop"
+#: The alias of all containers on NETWORK.
+ALIAS: Final = "store"
 #: Docker 20.10 turns IPv6 off in containers, and any container can be started without that.
 _LINK_LOCAL: Final = "--sysctl net.ipv6.conf.all.disable_ipv6=0"
 
@@ -130,7 +132,10 @@ class Deployment:
 
     def _run_isolated(self, host: LabHost) -> Container:
         until(lambda: NETWORK in networks(host), 30, f"{host.name} has network {NETWORK}")
-        return self._run(host, f"db{host.number}", f"--net={NETWORK} {_LINK_LOCAL} $(weave dns-args)")
+        aliases = f"--network-alias {ALIAS} --network-alias {ALIAS}{host.number}"
+        return self._run(
+            host, f"db{host.number}", f"--net={NETWORK} {aliases} {_LINK_LOCAL} $(weave dns-args)"
+        )
 
     def _run(self, host: LabHost, name: str, options: str) -> Container:
         docker = "docker $(weave config)" if self.config.attach == "proxy" else "docker"

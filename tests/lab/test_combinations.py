@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import re
+from collections.abc import Sequence
 from functools import partial
 from itertools import permutations
 from typing import Final
@@ -15,9 +16,10 @@ from prometheus_client.parser import text_string_to_metric_families
 from tests.lab import security_checks
 from tests.lab.checks import until, wait_for_ping
 from tests.lab.combinations import ALL, QUICK, Configuration
-from tests.lab.deployment import LOW_MTU, LOW_UNDERLAY_MTU, Address, Container, Deployment
+from tests.lab.deployment import ALIAS, LOW_MTU, LOW_UNDERLAY_MTU, NETWORK, Address, Container, Deployment
 from tests.lab.host_snapshot import take_snapshot
 from tests.lab.hosts import Lab, LabHost
+from tests.lab.lookups import look_up, wait_for_answer
 from tests.lab.operations import at_once
 from tests.lab.shell import CommandError
 from tests.sealed_overlay import sealed_overlay
@@ -39,7 +41,7 @@ def test_features_work_together(lab: Lab, config: Configuration) -> None:
     before = [take_snapshot(host) for host in deployment.members]
     deployment.start()
     failures = []
-    for check in (check_traffic, check_doctor, check_status, *security_checks.ALL):
+    for check in (check_traffic, check_names, check_doctor, check_status, *security_checks.ALL):
         try:
             check(deployment)
         except (AssertionError, CommandError) as error:
@@ -70,6 +72,34 @@ def check_path(deployment: Deployment, client: Container, server: Container, fam
         assert target.mtu < LOW_UNDERLAY_MTU
     pid = client.host.run(f"docker inspect -f '{{{{.State.Pid}}}}' {client.name}")
     client.host.run(f"nsenter -n -t {pid} {full_size_ping(target)}")
+
+
+def check_names(deployment: Deployment) -> None:
+    """Aliases resolve only on their network, and shared names leave out a paused container."""
+    for container in deployment.shared:
+        container.host.run(f"weave dns-add {container.name} -h pool.weave.local")
+    check_pause(deployment, deployment.shared, "pool.weave.local")
+    if deployment.isolated and deployment.config.network != "internal":
+        client, server, *_ = deployment.isolated
+        alias = f"{ALIAS}{server.host.number}"
+        wait_for_answer(client.host, client.name, alias, server.weave_address(4).ip)
+        assert not look_up(client.host, deployment.shared[0].name, f"{alias}.weave.local")
+        check_pause(deployment, deployment.isolated, f"{ALIAS}.{NETWORK}.weave.local")
+
+
+def check_pause(deployment: Deployment, containers: Sequence[Container], name: str) -> None:
+    def wait_for(expected: Sequence[Container]) -> None:
+        for family in deployment.container_families:
+            addresses = (container.weave_address(family).ip for container in expected)
+            wait_for_answer(containers[0].host, containers[0].name, name, *addresses, family=family)
+
+    *others, paused = containers
+    wait_for(containers)
+    paused.host.run(f"docker pause {paused.name}")
+    try:
+        wait_for(others)
+    finally:
+        paused.host.run(f"docker unpause {paused.name}")
 
 
 def full_size_ping(target: Address) -> str:
