@@ -189,7 +189,8 @@ class DnsResponder:
         elif resolution.is_pending or not self._is_complete():
             return Unanswered.WAIT
         else:
-            prepared = _fixed(_body(flags | RA, _NXDOMAIN, query))
+            # Without AA, Docker 20.10 tries the next server, which is right only for a single label.
+            prepared = _fixed(_body(flags | RA | (AA if len(query.labels) > 1 else 0), _NXDOMAIN, query))
         return prepared if resolution.client is None else replace(prepared, client=resolution.client)
 
     def _answer(self, flags: int, query: Query, over_udp: bool, wanted: Sequence[int]) -> PreparedResponses:

@@ -38,6 +38,9 @@ def test_queries_are_answered_as_by_a_go_router(vector: dict[str, Any]) -> None:
     if vector["edns_size"]:  # Go routers omit the OPT record
         assert response[10:12] == b"\0\1" and response[-11:].hex() == "00002904d0000000000000"
         response = response[:10] + b"\0\0" + response[12:-11]
+    message = dns.message.from_wire(response)
+    if message.rcode() == dns.rcode.NXDOMAIN and message.flags & dns.flags.AA:  # Go routers never set both
+        response = response[:2] + bytes([response[2] & ~0x04]) + response[3:]
     if expected["answer_count"] <= 1:
         assert response.hex() == vector["response_hex"]
         return
@@ -269,3 +272,13 @@ def test_failure_of_upstream_keeps_question_and_id() -> None:
     response = dns.message.from_wire(server_failure(query.to_wire()))
     assert query.is_response(response)
     assert response.rcode() == dns.rcode.SERVFAIL and response.flags & dns.flags.RA
+
+
+@pytest.mark.parametrize(("name", "is_authoritative"), [("missing.weave.local.", True), ("missing.", False)])
+def test_nxdomain_is_authoritative_only_inside_the_domain(name: str, is_authoritative: bool) -> None:
+    packet = dns.message.make_query(name, "A").to_wire()
+    result = make_answerer().prepare(packet, over_udp=True, find_client=Client)
+    assert isinstance(result, PreparedResponses)
+    response = dns.message.from_wire(packet[:2] + next(result.bodies))
+    assert response.rcode() == dns.rcode.NXDOMAIN
+    assert bool(response.flags & dns.flags.AA) == is_authoritative
