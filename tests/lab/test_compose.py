@@ -1,4 +1,4 @@
-"""The Compose file of docs/networks.md, also on an engine with live-restore."""
+"""A Compose file on the network of docs/networks.md, also on an engine with live-restore."""
 
 from __future__ import annotations
 
@@ -13,6 +13,16 @@ from tests.lab.operations import address, launch_joined
 PAGE = Path(__file__).parents[2] / "docs/networks.md"
 LIVE = "mkdir -p /etc/docker && cat >/etc/docker/daemon.json && kill -HUP $(cat /run/docker.pid)"
 
+SITE = """
+version: "3.5"
+services:
+  web:
+    image: busybox
+    command: httpd -f -p 8000 -h /etc
+    hostname: web.weave.local
+    dns: 172.17.0.1
+    dns_search: weave.local.
+"""
 SHOP = """
 version: "3.7"
 services:
@@ -29,7 +39,7 @@ def read_example() -> str:
 def test_the_compose_file_of_the_documentation(two_hosts: tuple[LabHost, LabHost]) -> None:
     host1, host2 = two_hosts
     launch_joined(two_hosts)
-    host1.run("mkdir -p /tmp/site && cat >/tmp/site/docker-compose.yml", stdin=read_example())
+    host1.run("mkdir -p /tmp/site && cat >/tmp/site/docker-compose.yml", stdin=SITE + read_example())
     host1.run("cd /tmp/site && docker-compose up -d")
     web_ip = host1.run("docker exec site_web_1 ip -o -4 address show ethwe0").split()[3].split("/")[0]
     host1.run("docker run -d --init --name near --net=weave $(weave dns-args) busybox sleep 1d")
