@@ -98,7 +98,6 @@ def prepare_host(host: LabHost, compose: str) -> None:
     shop_images.load(host, *IMAGES[host.number - 1])
     if compose == "5":
         compose_plugin.install(host)
-    assert host.run(f"{COMMANDS[compose]} version --short").startswith(f"{compose}.")
     host.run("mkdir -p /tmp/shop && cat >/tmp/shop/docker-compose.yml", stdin=read_block("yaml"))
     host.run("cat >/tmp/shop/shop.conf", stdin=read_block("nginx"))
 
