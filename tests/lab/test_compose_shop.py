@@ -18,7 +18,7 @@ import pytest
 
 from tests.lab import compose_plugin, shop_images
 from tests.lab.checks import until
-from tests.lab.hosts import LabHost
+from tests.lab.hosts import Lab, LabHost
 from tests.lab.operations import address, at_once, launch_joined, networks
 
 PAGE: Final = (Path(__file__).parents[2] / "docs/compose.md").read_text()
@@ -58,7 +58,7 @@ def hosts(three_hosts: Hosts) -> Iterator[Hosts]:
     ],
     indirect=["engine"],
 )
-def test_the_shop_runs_on_three_hosts(hosts: Hosts, compose: str) -> None:
+def test_the_shop_runs_on_three_hosts(lab: Lab, hosts: Hosts, compose: str) -> None:
     host1, host2, _ = hosts
     at_once(*(partial(prepare_host, host, compose) for host in hosts))
     launch_joined(hosts)
@@ -73,7 +73,7 @@ def test_the_shop_runs_on_three_hosts(hosts: Hosts, compose: str) -> None:
     check_backends(host1, db)
     check_resolvers(replicas, db)
     check_unhealthy_replica(host1, replicas)
-    check_power_loss(host1, replicas)
+    check_power_loss(lab, host1, replicas)
 
     # A stopped service's name goes away on the other hosts.
     host2.run(f"cd /tmp/shop && {COMMANDS[compose]} down", timeout=120)
@@ -187,10 +187,11 @@ def check_unhealthy_replica(host: LabHost, replicas: list[Container]) -> None:
     wait_for_spread(host, replicas)
 
 
-def check_power_loss(host: LabHost, replicas: list[Container]) -> None:
+def check_power_loss(lab: Lab, host: LabHost, replicas: list[Container]) -> None:
     """No request fails: nginx tries another replica until weaveDNS leaves the lost one out."""
     *survivors, lost = replicas
     began = time.monotonic()
+    lab.cut(lost.host)  # or the kernel would close the router's connections, and so notify its peers
     lost.host.power_off()
     slowest = 0.0
 
