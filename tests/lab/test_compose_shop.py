@@ -9,6 +9,7 @@ import re
 import sys
 import time
 from collections.abc import Iterator
+from contextlib import nullcontext
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -16,7 +17,7 @@ from typing import Final
 
 import pytest
 
-from tests.lab import compose_plugin, shop_images
+from tests.lab import compose_plugin, dns_client, shop_images
 from tests.lab.checks import until
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.operations import address, at_once, launch_joined, networks
@@ -77,8 +78,9 @@ def test_the_shop_runs_on_three_hosts(lab: Lab, hosts: Hosts, compose: str) -> N
 
     # A stopped service's name goes away on the other hosts.
     host2.run(f"cd /tmp/shop && {COMMANDS[compose]} down", timeout=120)
-    for resolver in shop_images.RESOLVERS:
-        wait_for_answer(replicas[0], resolver, "db", {"not found"})
+    with dns_client.server(host1, host1.ip, "NXDOMAIN") if asks_fallback(host1) else nullcontext():
+        for resolver in shop_images.RESOLVERS:
+            wait_for_answer(replicas[0], resolver, "db", {"not found"})
     assert "shop" in networks(host2)
 
 
@@ -91,9 +93,14 @@ def read_block(language: str) -> str:
     return PAGE.partition(f"\n```{language}\n")[2].partition("```\n")[0]
 
 
+def asks_fallback(host: LabHost) -> bool:
+    """Docker 20.10 passes an unknown short name on to the next name server, which must then respond."""
+    return host.engine.version == "20.10"
+
+
 def prepare_host(host: LabHost, compose: str) -> None:
     """Give the host its images, Compose and the files, and make weaveDNS its default."""
-    host.run("weave dns-default enable")
+    host.run("weave dns-default enable" + (" --fallback $HOST1" if asks_fallback(host) else ""))
     host.restart_engine()
     shop_images.load(host, *IMAGES[host.number - 1])
     if compose == "5":
@@ -194,16 +201,14 @@ def check_power_loss(lab: Lab, host: LabHost, replicas: list[Container]) -> None
     lab.cut(lost.host)  # or the kernel would close the router's connections, and so notify its peers
     lost.host.power_off()
     slowest = 0.0
-
-    def is_left_out() -> bool:
-        return lost.ip not in look_up(survivors[0], "musl", FULL_NAME)
-
-    while not is_left_out():
+    is_in_dns = True
+    while is_in_dns:
         assert time.monotonic() < began + 120, "the lost replica is still in DNS"
         for _ in replicas:
             sent = time.monotonic()
             request(host)
             slowest = max(slowest, time.monotonic() - sent)
+        is_in_dns = lost.ip in look_up(survivors[0], "musl", FULL_NAME)
     show(f"power loss: slowest request {slowest:.1f} s, out of DNS after {time.monotonic() - began:.1f} s")
     wait_for_answer(survivors[0], "musl", FULL_NAME, {replica.ip for replica in survivors})
     wait_for_spread(host, survivors)
