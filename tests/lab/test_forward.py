@@ -87,4 +87,4 @@ def _check_as_docker_user(server: LabHost, other: LabHost) -> None:
             assert greeting(server, port) == name
         # Leaving the block has sent SIGKILL.
         until(lambda: has_no_helper(server), 30, "Docker has removed both containers")
-    until(lambda: "weave-forward" not in server.run("weave report"), 20, "their names are gone")
+    until(lambda: "weave-forward" not in server.run("weave status dns"), 20, "their names are gone")
