@@ -9,7 +9,6 @@ import re
 import sys
 import time
 from collections.abc import Iterator
-from contextlib import nullcontext
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -17,7 +16,7 @@ from typing import Final
 
 import pytest
 
-from tests.lab import compose_plugin, dns_client, shop_images
+from tests.lab import compose_plugin, shop_images
 from tests.lab.checks import until
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.operations import address, at_once, launch_joined, networks
@@ -78,9 +77,10 @@ def test_the_shop_runs_on_three_hosts(lab: Lab, hosts: Hosts, compose: str) -> N
 
     # A stopped service's name goes away on the other hosts.
     host2.run(f"cd /tmp/shop && {COMMANDS[compose]} down", timeout=120)
-    with dns_client.server(host1, host1.ip, "NXDOMAIN") if asks_fallback(host1) else nullcontext():
-        for resolver in shop_images.RESOLVERS:
-            wait_for_answer(replicas[0], resolver, "db", {"not found"})
+    if asks_fallback(host1):
+        host1.run("python -m tests.lab.dns_client serve $HOST1 NXDOMAIN >/run/fallback.log 2>&1 &")
+    for resolver in shop_images.RESOLVERS:
+        wait_for_answer(replicas[0], resolver, "db", {"not found"})
     assert "shop" in networks(host2)
 
 
