@@ -20,6 +20,14 @@ def no_docker_of_the_user(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> No
     monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path / "no-docker"))
 
 
+@pytest.fixture(autouse=True)
+def resolver_root(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Path:
+    """The directory below which the host's name servers and search domains are read; initially missing."""
+    root = tmp_path / "resolver-root"
+    monkeypatch.setattr("weave_cli.host.system.host_resolver.host_root", lambda: str(root))
+    return root
+
+
 @pytest.fixture
 def heard_signals(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     """Handle signals as a command does, even if a shell started the tests in the background."""

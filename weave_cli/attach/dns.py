@@ -16,7 +16,9 @@ from weave_cli.base.names import DEFAULT_DOMAIN
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.host.netlink.interfaces import find_dns_address
+from weave_cli.host.system.host_resolver import list_search_domains
 from weave_cli.net.addresses import Cidr
+from weave_cli.net.search_domains import make_search_list
 from weave_cli.router_api.endpoints import get_dns_listener
 from weave_cli.router_api.sync import RouterClient, RouterUnreachableError
 
@@ -52,19 +54,19 @@ def make_dns_arguments(run_arguments: Sequence[str], settings: Settings, reporte
     if domain is None:
         return ""
     arguments = [f"--dns={get_dns_address(settings)}"]
-    is_named = "--hostname" in given
-    name = given.get("--name")
-    if name and not is_named:
-        hostname = f"{name}.{domain.rstrip('.')}"
-        if len(hostname) > _MAX_HOSTNAME_LENGTH:
+    name, hostname = given.get("--name"), given.get("--hostname")
+    if name and hostname is None:
+        derived = f"{name}.{domain.rstrip('.')}"
+        if len(derived) > _MAX_HOSTNAME_LENGTH:
             reporter.notice(
                 f"Container name too long to be used as hostname: {name}", NoticeCode.NAME_TOO_LONG
             )
         else:
+            hostname = derived
             arguments.append(f"--hostname={hostname}")
-            is_named = True
     if "--dns-search" not in given:
-        arguments.append("--dns-search=." if is_named else f"--dns-search={domain}")
+        searched = make_search_list(domain, hostname, list_search_domains())
+        arguments += (f"--dns-search={entry}" for entry in searched)
     return " ".join(arguments)
 
 

@@ -1,5 +1,7 @@
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
 
 from tests.fakes.reporter import FakeReporter
@@ -35,6 +37,46 @@ def _settings(address: str) -> Settings:
 def test_dns_arguments_depend_on_docker_run_arguments(arguments: str, expected: str) -> None:
     with serving({"GET /domain": (200, "weave.local.")}) as api:
         assert make_dns_arguments(arguments.split(), _settings(api.address), FakeReporter()) == expected
+
+
+@pytest.mark.parametrize(
+    ("arguments", "resolv_conf", "searched"),
+    [
+        ("", "search lan corp.example.\n", "weave.local. lan corp.example."),
+        ("", "\ufeffsearch lan # old\r\n", "weave.local. lan"),
+        ("", "search old\ndomain lan other\n", "weave.local. lan"),
+        ("", "search Weave.Local lan LAN.\n", "weave.local. lan"),
+        ("", "search * $(id) --privileged a_b 10.1 a..b lan\n", "weave.local. lan"),
+        ("", "search .\n", "weave.local."),
+        ("--name web", "search .\n", "."),
+        ("--name web", "search lan\n", "weave.local. lan"),
+        ("-h web", "search lan\n", "weave.local. lan"),
+        ("-h web.shop.weave.local", "search lan\n", "shop.weave.local weave.local. lan"),
+        ("--dns-search own", "search lan\n", ""),
+    ],
+)
+def test_search_domains_of_the_host_follow_the_weave_domain(
+    arguments: str, resolv_conf: str, searched: str, resolver_root: Path
+) -> None:
+    (resolver_root / "etc").mkdir(parents=True)
+    (resolver_root / "etc/resolv.conf").write_text(resolv_conf)
+    with serving({"GET /domain": (200, "weave.local.")}) as api:
+        words = make_dns_arguments(arguments.split(), _settings(api.address), FakeReporter()).split()
+    assert [word for word in words if not word.startswith("--hostname=")] == [
+        "--dns=127.0.0.1",
+        *(f"--dns-search={domain}" for domain in searched.split()),
+    ]
+
+
+@pytest.mark.parametrize(("daemon_json", "last"), [('{"dns-search": ["docker"]}', "docker"), ("{", "lan")])
+def test_search_domains_of_docker_replace_those_of_the_host(
+    daemon_json: str, last: str, resolver_root: Path
+) -> None:
+    (resolver_root / "etc/docker").mkdir(parents=True)
+    (resolver_root / "etc/resolv.conf").write_text("search lan\n")
+    (resolver_root / "etc/docker/daemon.json").write_text(daemon_json, "utf-16")
+    text = make_dns_arguments([], _settings("127.0.0.1:9"), FakeReporter())
+    assert text.split()[1:] == ["--dns-search=weave.local.", f"--dns-search={last}"]
 
 
 def test_too_long_hostname_is_left_out_with_a_notice() -> None:

@@ -6,7 +6,6 @@
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -20,10 +19,6 @@ _DAEMON_JSON: Final = "/etc/docker/daemon.json"
 
 #: Files in which local caches list the servers that they forward to.
 _UPSTREAM_FILES: Final = ("/run/systemd/resolve/resolv.conf", "/run/NetworkManager/no-stub-resolv.conf")
-
-_LABEL: Final = r"[a-zA-Z0-9](?:[a-zA-Z0-9-]{0,61}[a-zA-Z0-9])?"
-#: What `docker run --dns-search` accepts. It has no character that a shell interprets.
-_DOMAIN: Final = rf"(?=.*[a-zA-Z])(?=.{{1,253}}$){_LABEL}(?:\.{_LABEL})*\.?"
 
 
 def list_name_servers(root: str | None = None) -> list[str]:
@@ -41,11 +36,7 @@ def list_search_domains(root: str | None = None) -> list[str]:
         for keyword, values in _read_lines(_RESOLV_CONF, root):
             if keyword in ("search", "domain"):  # the last of these lines wins
                 domains = values if keyword == "search" else values[:1]
-    return [domain for domain in domains if isinstance(domain, str) and is_search_domain(domain)]
-
-
-def is_search_domain(domain: str) -> bool:
-    return re.fullmatch(_DOMAIN, domain) is not None
+    return [domain for domain in domains if isinstance(domain, str)]
 
 
 def _read_docker_domains(root: str | None) -> list[str]:

@@ -13,6 +13,7 @@ from typing import Any, Final, NamedTuple
 
 from weave_cli.base.names import WAIT_PROGRAM
 from weave_cli.engine.facts import is_wrapped, is_wrapper
+from weave_cli.net.search_domains import make_search_list
 from weave_cli.proxy.rewriting.documents import (
     Document,
     get_field,
@@ -76,6 +77,8 @@ class Resolver(NamedTuple):
     address: str
     domain: str
     """Ends with a dot."""
+    host_domains: tuple[str, ...] = ()
+    """The host's search domains."""
 
 
 class Naming(NamedTuple):
@@ -164,7 +167,7 @@ class Creation:
         hostname = get_text(self.document, "Hostname")
         # As with `-h db`: the hostname has no domain to search.
         is_bare = bool(hostname) and "." not in hostname and not get_text(self.document, "Domainname")
-        set_resolver(self._ensure_host_config(), resolver, is_named=bool(name) and not is_bare)
+        set_resolver(self._ensure_host_config(), resolver, hostname if name and not is_bare else None)
 
     def _derive_name(self, naming: Naming) -> str:
         label = ""
@@ -191,13 +194,14 @@ class Creation:
         return host_config
 
 
-def set_resolver(host_config: Document, resolver: Resolver, *, is_named: bool) -> None:
-    """Add weaveDNS after other name servers; is_named: the hostname has weaveDNS's domain."""
+def set_resolver(host_config: Document, resolver: Resolver, hostname: str | None) -> None:
+    """Add weaveDNS after other name servers. hostname: None unless the container has one with a domain."""
     servers = get_texts(host_config, "Dns") or []
     set_field(host_config, "Dns", [*servers, resolver.address])
     if not get_texts(host_config, "DnsSearch"):
-        # "." means no search list; the resolver then searches the domain of the hostname.
-        set_field(host_config, "DnsSearch", ["." if is_named else resolver.domain])
+        set_field(
+            host_config, "DnsSearch", make_search_list(resolver.domain, hostname, resolver.host_domains)
+        )
 
 
 def restore_host_config(
@@ -218,7 +222,7 @@ def restore_host_config(
     add_mount(host_config, container.directory)
     mode = get_text(host_config, "NetworkMode")
     if resolver is not None and not uses_other_namespace(mode):
-        set_resolver(host_config, resolver, is_named=bool(container.hostname))
+        set_resolver(host_config, resolver, container.hostname or None)
     return mode
 
 

@@ -14,6 +14,7 @@ from weave_cli.base.settings import Settings
 from weave_cli.daemon.tasks import in_thread
 from weave_cli.engine import lookup
 from weave_cli.engine.engine_http import call
+from weave_cli.host.system.host_resolver import list_search_domains
 from weave_cli.proxy.rewriting.creation import ImageFacts, Platform, Resolver, read_image
 from weave_cli.proxy.rewriting.documents import Document, get_text
 from weave_cli.proxy.rewriting.entrypoint import has_wrapper_in_row
@@ -70,7 +71,9 @@ class Queries:
 
     def _find_resolver(self) -> Resolver | None:
         domain = find_domain(self._settings)
-        return None if domain is None else Resolver(address=get_dns_address(self._settings), domain=domain)
+        if domain is None:
+            return None
+        return Resolver(get_dns_address(self._settings), domain, tuple(list_search_domains()))
 
     async def _inspect(
         self, inspect: Callable[[Settings, str], Document | None], name: str

@@ -161,6 +161,13 @@ def test_hostname_and_weavedns_are_set(
     assert document["HostConfig"]["DnsSearch"] == [search]
 
 
+@pytest.mark.parametrize("name", ["", "web"])
+def test_search_domains_of_the_host_are_kept(name: str) -> None:
+    document: Json = {}
+    _creation(document, name=name).use_resolver(_RESOLVER._replace(host_domains=("lan",)), _naming())
+    assert document["HostConfig"]["DnsSearch"] == ["weave.local.", "lan"]
+
+
 def test_user_name_servers_and_search_list_take_precedence() -> None:
     document: Json = {"HostConfig": {"dns": ["8.8.8.8"], "DnsSearch": ["example.com"], "ExtraHosts": ["a:1"]}}
     _creation(document, name="web").use_resolver(_RESOLVER, _naming())
