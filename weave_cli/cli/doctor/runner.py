@@ -20,6 +20,7 @@ from weave_cli.cli.doctor.checks import (
 )
 from weave_cli.cli.doctor.checks.firewall import check_firewall
 from weave_cli.cli.doctor.checks.plugin import check_plugin
+from weave_cli.cli.doctor.checks.resolvers import check_resolvers
 from weave_cli.cli.doctor.context import CheckContext, DockerRequiredError, read_context
 from weave_cli.cli.doctor.findings import Finding, Findings, failure, note
 from weave_cli.cli.doctor.firewall_facts import read_firewall
@@ -41,6 +42,7 @@ CATEGORIES: Final[Mapping[str, Callable[[CheckContext], Iterable[Finding]]]] = {
     "plugin": check_plugin,
     "gateway": docker.check_gateway,
     "containers": containers.check_containers,
+    "dns": check_resolvers,
     "leftovers": leftovers.check_leftovers,
 }
 

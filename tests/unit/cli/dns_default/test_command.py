@@ -1,0 +1,214 @@
+"""`weave dns-default`, and how reset and doctor treat its changes."""
+
+from __future__ import annotations
+
+import errno
+import json
+import os
+from pathlib import Path
+
+import pytest
+
+from tests.fakes.reporter import FakeReporter
+from tests.unit.cli.dns_default.conftest import DockerHost
+from weave_cli.base.plan import execute_plan
+from weave_cli.base.settings import read_settings
+from weave_cli.cli.dns_default import files
+from weave_cli.cli.dns_default.changes import plan_reset
+from weave_cli.cli.dns_default.state import read_docker_dns
+from weave_cli.cli.doctor.checks.resolvers import check_default
+
+_WEAVE = "172.17.0.1"
+_SERVERS = [_WEAVE, "192.0.2.53"]
+
+
+def _diagnose(address: str | None = _WEAVE, *, sees_host: bool = True) -> str:
+    findings = check_default(read_docker_dns(read_settings({})), address, sees_host=sees_host)
+    return "".join(f"{finding.verdict.label}: {finding.message}" for finding in findings)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        None,
+        '{"debug":true}',
+        '{\r\n\t"labels": ["é"],\r\n\t"x": {"dns": [1]}\r\n}\r\n',
+        '{"dns": [ "192.0.2.53" ], "debug": true}',
+        '{"dns": null}',
+    ],
+)
+def test_disable_restores_the_file_exactly(host: DockerHost, text: str | None) -> None:
+    if text is not None:
+        host.config.write_bytes(text.encode())
+    before = host.read_files()
+    assert len(host.run("enable", "--dry-run")["data"]["deeds"]) == 2 and host.read_files() == before
+    assert host.run("enable")["data"]["servers"] == _SERVERS
+    assert json.loads(host.config.read_bytes()) == json.loads(text or "{}") | {"dns": _SERVERS}
+    enabled = host.read_files()
+    assert host.run("enable")["noticeCodes"] == ["nothing-to-do", "restart-needed"]
+    assert len(host.run("disable", "--dry-run")["data"]["deeds"]) == 2 and host.read_files() == enabled
+    host.weave_dns = ("172.29.0.1", 53)
+    assert host.run("enable")["data"]["servers"] == ["172.29.0.1", "192.0.2.53"]
+    disabled = host.run("disable")
+    assert (disabled["data"]["enabled"], disabled["noticeCodes"]) == (False, ["restart-needed"])
+    assert host.read_files() == before
+    assert host.run("disable")["noticeCodes"] == ["nothing-to-do"]
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("text", ["", " \n", "{}", '{"debug": true}'])
+def test_empty_files_and_other_encodings_become_plain_json(
+    host: DockerHost, text: str, encoding: str
+) -> None:
+    host.config.write_text(text, encoding)
+    host.run("enable")
+    assert json.loads(host.config.read_text()) == json.loads(text.strip() or "{}") | {"dns": _SERVERS}
+    host.run("disable")
+    assert json.loads(host.config.read_text()) == json.loads(text.strip() or "{}")
+
+
+@pytest.mark.parametrize(
+    "data",
+    [
+        b'{"a": 1,}',
+        b"[]",
+        b'{"a": NaN}',
+        b'{"dns": "1.1.1.1"}',
+        b'{"dns": [], "dns": []}',
+        b'{"\xed\xa0\x80": 1}',
+    ],
+)
+def test_invalid_file_is_left_alone(host: DockerHost, data: bytes) -> None:
+    host.config.write_bytes(data)
+    before = host.read_files()
+    assert "/etc/docker/daemon.json is invalid" in host.run("enable")["error"]["message"]
+    assert host.read_files() == before
+
+
+def test_link_and_mode_of_the_configured_file_are_kept(host: DockerHost) -> None:
+    target = host.write("/srv/docker.json", "{}\n")
+    target.chmod(0o640)
+    (host.root / "etc/own.json").symlink_to("/srv/docker.json")
+    host.arguments = ("--config-file", "etc/own.json", "--dns-search=lan")
+    assert host.run("enable")["data"]["file"] == "/etc/own.json"
+    assert json.loads(target.read_text()) == {"dns": _SERVERS} and target.stat().st_mode & 0o777 == 0o640
+    host.arguments = ()
+    assert "now reads /etc/docker/daemon.json" in host.run("enable")["error"]["message"]
+    host.arguments = None
+    assert "cannot find the process" in host.run("enable")["error"]["message"]
+    host.run("disable")
+    assert target.read_text() == "{}\n" and not host.config.exists()
+
+
+def test_failed_write_leaves_nothing_behind(host: DockerHost, monkeypatch: pytest.MonkeyPatch) -> None:
+    def replace(source: str, target: Path) -> None:
+        if target == host.config:
+            raise OSError(errno.EBUSY, "Device or resource busy")
+        os.rename(source, target)
+
+    host.config.write_text("{}")
+    before = host.read_files()
+    monkeypatch.setattr(os, "replace", replace)
+    assert "cannot write /etc/docker/daemon.json" in host.run("enable")["error"]["message"]
+    assert host.read_files() == before
+
+
+def test_dns_on_the_command_line_of_dockerd_is_never_duplicated(host: DockerHost) -> None:
+    before = host.read_files()
+    host.arguments = ("--dns", "192.0.2.1")
+    assert f"--dns={_WEAVE} --dns=192.0.2.1" in host.run("enable")["error"]["hint"]
+    host.arguments = (f"--dns={_WEAVE}", "--dns=192.0.2.1")
+    assert host.run("enable")["data"]["enabled"] and host.run("disable")["error"]
+    assert host.read_files() == before
+
+
+@pytest.mark.parametrize(
+    ("listed", "behind_stub", "fallbacks"),
+    [
+        ("127.0.0.53", "192.0.2.1", ["192.0.2.1"]),
+        ("127.0.0.1 ::1", "", []),
+        (f"{_WEAVE} fe80::1%eth0 nonsense 0.0.0.0 192.0.2.2", "192.0.2.1", ["192.0.2.2"]),
+        ("2001:db8::1 192.0.2.1 192.0.2.1 192.0.2.2", "", ["192.0.2.1", "192.0.2.2"]),
+    ],
+)
+def test_fallbacks_are_the_servers_that_containers_reach(
+    host: DockerHost, listed: str, behind_stub: str, fallbacks: list[str]
+) -> None:
+    for path, servers in (("/etc/resolv.conf", listed), ("/run/systemd/resolve/resolv.conf", behind_stub)):
+        host.write(path, "".join(f"nameserver {server}\n" for server in servers.split()))
+    document = host.run("enable")
+    assert document["data"]["servers"] == [_WEAVE, *fallbacks]
+    assert ("--fallback ADDRESS" in document["notices"][0]) == (not fallbacks)
+
+
+def test_former_servers_become_the_fallback_and_chosen_ones_are_remembered(host: DockerHost) -> None:
+    host.config.write_text('{"dns": ["192.0.2.1"]}')
+    document = host.run("enable")
+    assert document["data"]["servers"] == [_WEAVE, "192.0.2.1"] and "used 192.0.2.1" in document["notices"][0]
+    assert host.run("enable", "--no-fallback")["data"]["servers"] == [_WEAVE]
+    host.run("enable", "--fallback=192.0.2.2")
+    assert host.run("enable")["data"]["servers"] == [_WEAVE, "192.0.2.2"]
+    host.run("disable")
+    assert host.config.read_text() == '{"dns": ["192.0.2.1"]}'
+
+
+@pytest.mark.parametrize(
+    "arguments",
+    [
+        "on",
+        "--dry-run",
+        "disable --no-fallback",
+        "enable --fallback=192.0.2.1 --no-fallback",
+        "enable --fallback=192.0.2.1 --fallback=192.0.2.2 --fallback=192.0.2.3",
+        *(
+            f"enable --fallback={server}"
+            for server in ("", "dns.example", "127.0.0.53", "192.0.2.1:53", _WEAVE)
+        ),
+    ],
+)
+def test_bad_arguments_change_nothing(host: DockerHost, arguments: str) -> None:
+    assert host.run(*arguments.split())["error"]["code"] in ("usage", "bad-address")
+    assert not any(host.config.parent.iterdir())
+
+
+@pytest.mark.parametrize("listener", [("127.0.0.1", 53), (_WEAVE, 5353)])
+def test_weavedns_must_be_reachable_for_containers(host: DockerHost, listener: tuple[str, int]) -> None:
+    host.weave_dns = listener
+    assert host.run("enable")["error"]["code"] == "dns-unreachable"
+
+
+def test_reset_keeps_later_edits_and_what_weave_did_not_write(host: DockerHost) -> None:
+    host.run("enable")
+    host.config.write_text(f'{{"dns": ["{_WEAVE}", "192.0.2.9"], "debug": true}}')
+    execute_plan(plan_reset(FakeReporter()))
+    assert host.config.read_text() == '{"dns": ["192.0.2.9"], "debug": true}'
+    host.config.write_text(f'{{"dns": ["{_WEAVE}"], "debug": true}}')
+    assert not list(plan_reset(FakeReporter())) and host.run()["data"]["enabled"]
+    host.run("disable")
+    assert host.config.read_text() == '{"debug": true}'
+
+
+@pytest.mark.parametrize("path", [files.DAEMON_JSON, files.RECORD])
+def test_reset_only_warns_about_a_damaged_file(host: DockerHost, path: str) -> None:
+    host.run("enable")
+    host.write(path, '{"file": 1')
+    before, reporter = host.read_files(), FakeReporter()
+    execute_plan(plan_reset(reporter))
+    assert path in reporter.notices[0] and host.read_files() == before
+
+
+def test_doctor_follows_the_setting(host: DockerHost) -> None:
+    assert _diagnose() == ""
+    host.run("enable")
+    assert _diagnose().startswith("warning: Docker has not been restarted")
+    host.write("/proc/sys/kernel/random/boot_id", "second\n")
+    assert _diagnose().startswith("ok") and not host.run()["data"]["restartNeeded"]
+    assert "moved to 172.29.0.1" in _diagnose("172.29.0.1") and "weaveDNS is off" in _diagnose(None)
+    assert host.run("enable", "--no-fallback")["data"]["restartNeeded"]
+    host.restart_docker()
+    assert _diagnose().startswith("note") and _diagnose(sees_host=False).startswith("warning")
+    host.arguments = ("--dns=192.0.2.1",)
+    assert _diagnose().startswith("failure")
+    host.arguments = ()
+    host.config.write_text("{}")
+    assert "no longer the first" in _diagnose()

@@ -1,0 +1,36 @@
+"""A container without weaveDNS causes a warning only if it evidently needs a weave name."""
+
+from __future__ import annotations
+
+import pytest
+
+from weave_cli.cli.doctor.checks.resolvers import check_clients, read_client
+
+_WEAVE, _LAN, _FORWARDER = "172.17.0.1", "192.0.2.53", "192.0.2.54"
+_URL = "URL=postgres://me@DB.weave.local:5432/x"
+
+
+@pytest.mark.parametrize(
+    ("variable", "host_config", "default", "verdict"),
+    [
+        ("DB=db", {}, _LAN, "note"),
+        ("URL=mydb.weave.local db.weave.local.example", {}, _LAN, "note"),
+        (_URL, {"ExtraHosts": ["db.weave.local:10.32.0.1"]}, _LAN, "note"),
+        (_URL, {}, _LAN, "warning"),
+        (_URL, {"Dns": [_LAN]}, _WEAVE, "warning"),
+        (_URL, {"Dns": [_WEAVE]}, _LAN, ""),
+        (_URL, {}, _WEAVE, ""),
+        (_URL, {}, _FORWARDER, ""),
+    ],
+)
+def test_verdict_depends_on_evidence(
+    variable: str, host_config: dict[str, list[str]], default: str, verdict: str
+) -> None:
+    details = {"Name": "/app", "Config": {"Env": [variable]}, "HostConfig": host_config}
+    client = read_client(details, has_musl=False)
+    findings = list(
+        check_clients([client], _WEAVE, [default], {"db.weave.local"}, lambda server, _: server == _FORWARDER)
+    )
+    assert [finding.verdict.label for finding in findings] == verdict.split()
+    for finding in findings:
+        assert f"dns: {_WEAVE}" in finding.fix and ("dns-default" in finding.fix) == (default != _WEAVE)

@@ -1,0 +1,216 @@
+"""Checks that containers use weaveDNS: Docker's default name servers, and those of each container."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import suppress
+from functools import cache
+from glob import glob
+from typing import Final, NamedTuple
+
+from weave_cli.base.errors import HostError
+from weave_cli.base.host_port import host_of
+from weave_cli.base.names import EXTERN_OWNER
+from weave_cli.base.plurals import format_count
+from weave_cli.cli.dns_default import files
+from weave_cli.cli.dns_default.state import RESTART, DockerDns, read_docker_dns
+from weave_cli.cli.doctor.context import CheckContext
+from weave_cli.cli.doctor.findings import Finding, failure, note, ok, warning
+from weave_cli.engine.facts import Facts, read_networks, read_running
+from weave_cli.engine.lookup import inspect_container, list_container_rows
+from weave_cli.host.netlink.interfaces import find_dns_address
+from weave_cli.host.netlink.netns import read_interfaces
+from weave_cli.host.system.host_resolver import list_name_servers
+from weave_cli.router_api.dns_client import InvalidNameError, InvalidResponseError, resolve_addresses
+from weave_cli.router_api.report.report_states import list_live_names
+from weave_cli.router_api.report.reports import Dns
+
+_ENABLE: Final = f"weave dns-default enable && {RESTART}"
+_PROBE_TIMEOUT_S: Final = 1.0
+_MAX_LISTED: Final = 5
+_NAME: Final = re.compile(r"[a-z0-9_-]+(?:\.[a-z0-9_-]+)*")
+
+
+class Client(NamedTuple):
+    """A running container on a weave network."""
+
+    name: str
+    servers: Sequence[str]
+    """Its own name servers; empty if it has Docker's default."""
+    mentioned: Collection[str]
+    """The possible DNS names in its command and environment, except those in its /etc/hosts."""
+    queries_in_parallel: bool
+    """It uses musl, and Docker's own DNS server is not between it and the name servers."""
+
+
+def check_resolvers(context: CheckContext) -> Iterator[Finding]:
+    report = context.report
+    dns = None if report is None else report.get("DNS")
+    address = None if dns is None else host_of(dns["Address"])
+    if report is None or address == "0.0.0.0":
+        address = find_dns_address(context.settings.docker_bridge)
+    defaults: Sequence[str] = ()
+    try:
+        state = read_docker_dns(context.settings)
+    except HostError as error:
+        yield note("dns.default", f"not checked: {error.message}", fix=error.hint or "")
+    else:
+        is_container = context.router is not None and not context.router.is_service
+        has_plugin = context.plugin is not None and context.plugin.is_running
+        yield from check_default(state, address, sees_host=has_plugin or not is_container)
+        defaults = () if state.needs_restart else state.servers
+    if report is None or dns is None or address is None:
+        return
+    remote = _list_remote_names(dns, report["Router"]["Name"])
+    servers = defaults or list_name_servers()
+    yield from check_clients(list(_list_clients(context)), address, servers, remote, cache(_resolves))
+
+
+def check_default(state: DockerDns, address: str | None, *, sees_host: bool) -> Iterator[Finding]:
+    """address: of weaveDNS; None if it is off. sees_host: the router can read the host's resolv.conf."""
+    code, listed = "dns.default", state.find_weave_dns(address)
+    if listed is None and state.record is None:
+        return
+    if state.flags and state.configured:
+        yield failure(
+            code,
+            f"name servers are set both in {state.file} and with --dns on the command line of dockerd",
+            why="Docker will not start again",
+            fix="Remove --dns from the command line, or run 'weave dns-default disable'.",
+        )
+    elif listed is None:
+        yield warning(
+            code,
+            f"weaveDNS was made the default, but is no longer the first name server in {state.file}",
+            why="containers without --dns cannot resolve weave names once Docker has restarted",
+            fix=f"{_ENABLE}; or weave dns-default disable, which removes {files.RECORD}",
+        )
+    elif address is None:
+        yield warning(
+            code,
+            f"Docker's default name server is {listed}, but weaveDNS is off",
+            why="containers depend on the fallback servers",
+            fix=f"weave dns-default disable && {RESTART}",
+        )
+    elif listed != address:
+        yield warning(
+            code,
+            f"Docker's default name server is {listed}, but weaveDNS has moved to {address}",
+            why="containers may be unable to resolve weave names, and may wait for that server",
+            fix=_ENABLE,
+        )
+    elif state.needs_restart:
+        yield warning(
+            code,
+            "Docker has not been restarted since 'weave dns-default enable'",
+            why="until then, containers without --dns cannot resolve weave names",
+            fix=RESTART,
+        )
+    elif len(state.servers) > 1:
+        yield ok(code, f"weaveDNS is Docker's default name server; fallback: {', '.join(state.servers[1:])}")
+    elif sees_host:
+        yield note(
+            code,
+            "weaveDNS is Docker's only name server",
+            why="containers resolve no names while weave is stopped",
+            fix=f"weave dns-default enable --fallback <address> && {RESTART}",
+        )
+    else:
+        yield warning(
+            code,
+            "weaveDNS is Docker's only name server, and the plugin is not running",
+            why="the router learns the host's name servers from the plugin, so public names may not resolve",
+            fix="weave launch-plugin",
+        )
+
+
+def check_clients(
+    clients: Sequence[Client],
+    address: str,
+    defaults: Sequence[str],
+    remote_names: Collection[str],
+    resolves: Callable[[str, str], bool],
+) -> Iterator[Finding]:
+    """Many containers need no names, so a warning requires evidence: a name that the container is to use.
+
+    defaults: the servers of a container that has none of its own. resolves: whether a server knows a name.
+    """
+    code, others = "dns.containers", []
+    fix = f"Recreate the container with $(weave dns-args), or with 'dns: {address}' in its Compose file."
+    if address not in defaults:
+        fix += f" For all containers without --dns: {_ENABLE}"
+    for client in clients:
+        servers = client.servers or defaults
+        if address in servers:
+            if client.queries_in_parallel and len(servers) > 1:
+                yield note(
+                    "dns.musl",
+                    f"container {client.name} uses musl, which queries {' and '.join(servers)} at once",
+                    why="a weave name does not resolve whenever another server responds before weaveDNS",
+                    fix=f"Recreate the container with --net=weave, or with only --dns={address}.",
+                )
+            continue
+        needed = min((name for name in client.mentioned if name in remote_names), default=None)
+        if needed is None:
+            others.append(client.name)
+        # Its server may forward to weaveDNS.
+        elif not any(resolves(server, needed) for server in servers[:1]):
+            yield warning(
+                code,
+                f"container {client.name} refers to {needed}, but does not use weaveDNS",
+                why="it cannot resolve that name, which is in its command or environment",
+                fix=fix,
+            )
+    if others:
+        names = ", ".join(sorted(others)[:_MAX_LISTED]) + (", ..." if len(others) > _MAX_LISTED else "")
+        yield note(
+            code,
+            f"{format_count(len(others), 'container')} on weave networks without weaveDNS: {names}",
+            why="that matters only for reaching containers on other hosts by name",
+            fix=fix,
+        )
+
+
+def read_client(details: Facts, *, has_musl: bool) -> Client:
+    config, host_config = details["Config"], details["HostConfig"]
+    words = [word for key in ("Entrypoint", "Cmd", "Env") for word in config.get(key) or ()]
+    in_hosts_file = _NAME.findall(" ".join(host_config.get("ExtraHosts") or ()).lower())
+    return Client(
+        name=details["Name"].removeprefix("/"),
+        servers=host_config.get("Dns") or (),
+        mentioned=set(_NAME.findall(" ".join(words).lower())).difference(in_hosts_file),
+        queries_in_parallel=has_musl and set(read_networks(details)) == {"bridge"},
+    )
+
+
+def _list_remote_names(dns: Dns, own_peer: str) -> set[str]:
+    """Return the names without a container on this host; Docker's own DNS server may know the others."""
+    names, local = set(), set()
+    for entry in list_live_names(dns):
+        name = entry["Hostname"].lower().rstrip(".")
+        names.add(name)
+        if entry["Origin"] == own_peer and entry["ContainerID"] != EXTERN_OWNER:
+            local.add(name)
+    return names - local
+
+
+def _list_clients(context: CheckContext) -> Iterator[Client]:
+    for row in list_container_rows(context.docker):
+        details = inspect_container(context.docker, row["Id"])
+        container = read_running(details)
+        if details is None or container is None or not container.has_own_network:
+            continue
+        with suppress(ProcessLookupError):
+            if any(link.is_guest for link in read_interfaces(container.pid)):
+                has_musl = bool(glob(f"/proc/{container.pid}/root/lib/ld-musl-*"))
+                yield read_client(details, has_musl=has_musl)
+
+
+def _resolves(server: str, name: str) -> bool:
+    try:
+        return any(
+            resolve_addresses(name, server, timeout_s=_PROBE_TIMEOUT_S, ipv6=ipv6) for ipv6 in (False, True)
+        )
+    except (OSError, InvalidNameError, InvalidResponseError):
+        return False
