@@ -26,6 +26,7 @@ PARSERS: Final = (
     "inquiry",
     "rejections",
     "networks",
+    "daemon_json",
     "forward",
     "internal_dns",
 )

@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import suppress
 from functools import cache
 from glob import glob
+from ipaddress import IPv4Interface
 from typing import Final, NamedTuple
 
 from weave_cli.base.errors import HostError
@@ -19,6 +20,7 @@ from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, failure, note, ok, warning
 from weave_cli.engine.facts import Facts, read_networks, read_running
 from weave_cli.engine.lookup import inspect_container, list_container_rows
+from weave_cli.engine.networks import inspect_network
 from weave_cli.host.netlink.interfaces import find_dns_address
 from weave_cli.host.netlink.netns import read_interfaces
 from weave_cli.host.system.host_resolver import list_name_servers
@@ -42,6 +44,8 @@ class Client(NamedTuple):
     """The possible DNS names in its command and environment, except those in its /etc/hosts."""
     queries_in_parallel: bool
     """It uses musl, and Docker's own DNS server is not between it and the name servers."""
+    internal_servers: Sequence[str]
+    """If all its networks are internal, the addresses of weaveDNS on them; it cannot reach the host."""
 
 
 def check_resolvers(context: CheckContext) -> Iterator[Finding]:
@@ -142,6 +146,15 @@ def check_clients(
         fix += f" For all containers without --dns: {_ENABLE}"
     for client in clients:
         servers = client.servers or defaults
+        if client.internal_servers:
+            if set(servers).isdisjoint(client.internal_servers):
+                yield note(
+                    code,
+                    f"container {client.name} is only on internal networks, and does not use weaveDNS there",
+                    why="that matters only for reaching containers on other hosts by name",
+                    fix=f"Recreate the container with --dns={client.internal_servers[0]}.",
+                )
+            continue
         if address in servers:
             if client.queries_in_parallel and len(servers) > 1:
                 yield note(
@@ -172,7 +185,7 @@ def check_clients(
         )
 
 
-def read_client(details: Facts, *, has_musl: bool) -> Client:
+def read_client(details: Facts, *, has_musl: bool, is_internal: bool) -> Client:
     config, host_config = details["Config"], details["HostConfig"]
     words = [word for key in ("Entrypoint", "Cmd", "Env") for word in config.get(key) or ()]
     in_hosts_file = _NAME.findall(" ".join(host_config.get("ExtraHosts") or ()).lower())
@@ -181,6 +194,11 @@ def read_client(details: Facts, *, has_musl: bool) -> Client:
         servers=host_config.get("Dns") or (),
         mentioned=set(_NAME.findall(" ".join(words).lower())).difference(in_hosts_file),
         queries_in_parallel=has_musl and set(read_networks(details)) == {"bridge"},
+        internal_servers=[
+            str(IPv4Interface((entry["IPAddress"], entry["IPPrefixLen"])).network.network_address)
+            for entry in read_networks(details).values()
+            if is_internal and entry.get("IPAddress")
+        ],
     )
 
 
@@ -196,6 +214,10 @@ def _list_remote_names(dns: Dns, own_peer: str) -> set[str]:
 
 
 def _list_clients(context: CheckContext) -> Iterator[Client]:
+    @cache
+    def is_internal(network_id: str) -> bool:
+        return bool(network_id and (inspect_network(context.docker, network_id) or {}).get("Internal"))
+
     for row in list_container_rows(context.docker):
         details = inspect_container(context.docker, row["Id"])
         container = read_running(details)
@@ -204,7 +226,8 @@ def _list_clients(context: CheckContext) -> Iterator[Client]:
         with suppress(ProcessLookupError):
             if any(link.is_guest for link in read_interfaces(container.pid)):
                 has_musl = bool(glob(f"/proc/{container.pid}/root/lib/ld-musl-*"))
-                yield read_client(details, has_musl=has_musl)
+                networks = [endpoint.network_id for endpoint in container.endpoints]
+                yield read_client(details, has_musl=has_musl, is_internal=all(map(is_internal, networks)))
 
 
 def _resolves(server: str, name: str) -> bool:

@@ -27,10 +27,25 @@ def test_verdict_depends_on_evidence(
     variable: str, host_config: dict[str, list[str]], default: str, verdict: str
 ) -> None:
     details = {"Name": "/app", "Config": {"Env": [variable]}, "HostConfig": host_config}
-    client = read_client(details, has_musl=False)
+    client = read_client(details, has_musl=False, is_internal=False)
     findings = list(
         check_clients([client], _WEAVE, [default], {"db.weave.local"}, lambda server, _: server == _FORWARDER)
     )
     assert [finding.verdict.label for finding in findings] == verdict.split()
     for finding in findings:
         assert f"dns: {_WEAVE}" in finding.fix and ("dns-default" in finding.fix) == (default != _WEAVE)
+
+
+@pytest.mark.parametrize(("servers", "count"), [([], 1), ([_WEAVE], 1), (["10.48.0.0"], 0)])
+def test_internal_network_has_its_own_address_for_weavedns(servers: list[str], count: int) -> None:
+    details = {
+        "Name": "/app",
+        "Config": {"Env": [_URL]},
+        "HostConfig": {"Dns": servers},
+        "NetworkSettings": {"Networks": {"db": {"IPAddress": "10.48.0.7", "IPPrefixLen": 24}}},
+    }
+    client = read_client(details, has_musl=False, is_internal=True)
+    findings = check_clients([client], _WEAVE, [_WEAVE], {"db.weave.local"}, lambda *_: False)
+    assert [(finding.verdict.label, finding.fix.split()[-1]) for finding in findings] == count * [
+        ("note", "--dns=10.48.0.0.")
+    ]
