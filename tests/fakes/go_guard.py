@@ -1,7 +1,7 @@
 """Checks all messages of a simulated mesh for anything that would crash a Go router.
 
-See docs/protocol/mesh.md#what-crashes-a-go-router. One guard sees every message, so it can verify that only the
-owner of a ring entry raises its version or gives it away. Takeovers are the exception; the test declares
+See docs/protocol/mesh.md#what-crashes-a-go-router. One guard sees every message, so it can verify that only
+the owner of a ring entry raises its version or gives it away. Takeovers are the exception; the test declares
 them.
 """
 
