@@ -17,7 +17,7 @@ SERVER: Final = _SUBNET.address
 CLIENT: Final = SERVER + 9
 _OTHER: Final = parse_address("10.32.0.1")
 _SERVER_MAC, _CLIENT_MAC = b"\2\0\0\0\0\1", b"\2\0\0\0\0\2"
-_NAMES: Final = {
+_NAMES: Final[dict[str, list[int]]] = {
     "db.weave.local.": [SERVER + 2],
     "both.weave.local.": [SERVER + 3, _OTHER],
     "elsewhere.weave.local.": [_OTHER],

@@ -11,7 +11,7 @@ _HERE = Path(__file__).parent
 
 
 def test_sigterm_removes_namespaces_and_processes() -> None:
-    command = [sys.executable, "-m", "pytest", "-qs", "-pno:cacheprovider", _HERE / "waits_for_signal.py"]
+    command = [sys.executable, "-m", "pytest", "-qs", "-pno:cacheprovider", f"{_HERE}/waits_for_signal.py"]
     with subprocess.Popen(command, cwd=_HERE.parents[1], stdout=subprocess.PIPE, text=True) as run:
         assert run.stdout is not None
         try:
