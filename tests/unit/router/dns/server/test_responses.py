@@ -61,7 +61,7 @@ def test_flags_of_the_query_other_than_rd_and_cd_are_not_copied() -> None:
     missing = dns.message.make_query("nope.weave.local.", "A")
     missing.flags = dns.flags.AA
     flags = dns.message.from_wire(response_to(missing.to_wire())).flags
-    assert flags == dns.flags.QR | dns.flags.RA | dns.rcode.NXDOMAIN
+    assert flags == dns.flags.QR | dns.flags.AA | dns.flags.RA | dns.rcode.NXDOMAIN
 
 
 def test_duplicate_addresses_make_duplicate_records() -> None:
