@@ -274,7 +274,7 @@ def test_network_with_the_vni_of_another_is_rejected(router: Routers) -> None:
     one.host.run(f"ip link set {RED.bridge} alias orange")
     one.host.run(f"ip link del {RED.vxlan}")
     status, text = one.ask("PUT", "/realm/red")
-    assert (status, "same number" in text) == (400, True)
+    assert (status, "same VNI" in text) == (400, True)
 
 
 def test_idle_isolated_network_is_removed(underlay: Underlay) -> None:
