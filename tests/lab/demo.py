@@ -28,12 +28,12 @@ def main(arguments: list[str]) -> int:
     try:
         with Lab(engines.prepare(chosen)) as lab:
             show(*lab.hosts(2))
-        echo("\nThe container on the other host answered, by name. Both hosts are removed again.")
+        echo("\nThe container on the other host responded by name. Both hosts have been removed.")
         return 0
     except (CommandError, EngineUnavailableError, AssertionError) as error:
         echo(f"\nThe demo failed: {error}")
     except KeyboardInterrupt:
-        echo("\nInterrupted; everything is removed again.")
+        echo("\nInterrupted; everything has been removed.")
     return 1
 
 
@@ -47,7 +47,8 @@ def show(*hosts: LabHost) -> str:
 def example(address: str) -> list[tuple[str, str]]:
     """README.md's first example, for a host1 with this address: host name and command of each line."""
     readme = (Path(__file__).resolve().parents[2] / "README.md").read_text()
-    commands = re.findall(r"^(host\d)\$ (.+)$", readme.replace(_HOST1, address), re.MULTILINE)
+    block = next((block for block in readme.split("```") if "host1$ " in block), "")
+    commands = re.findall(r"^(host\d)\$ (.+)$", block.replace(_HOST1, address), re.MULTILINE)
     assert commands, "README.md shows no example"
     return commands
 
