@@ -36,6 +36,8 @@ class Option(NamedTuple):
     limits: tuple[int, int | None] | None = None
     """Makes the value an integer, with the minimum and maximum that `weave launch` accepts."""
     choices: Sequence[str] | None = None
+    bare: str | None = None
+    """Makes the value, a duration, optional in `weave launch`, which passes on this one if none is given."""
     repeatable: bool = False
     """The value is a tuple. For internal options only."""
     aliases: tuple[str, ...] = ()
