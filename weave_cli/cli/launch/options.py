@@ -12,6 +12,7 @@ from typing import Any, Final
 
 import click
 
+from weave_cli.base.durations import looks_like_duration
 from weave_cli.cli.framework.arguments import OptionalValue
 from weave_cli.cli.framework.options import Function, duration_option, parsed_by
 from weave_cli.cli.framework.suggestions import complete_from, weave_networks
@@ -52,6 +53,8 @@ def _make_click_option(option: Option) -> _Decorator:
         details["callback"] = parsed_by(normalize)
     else:
         details["callback"] = lambda _context, _parameter, text: None if text is None else normalize(text)
+    if option.bare:
+        details.update(cls=OptionalValue, bare=option.bare, takes=looks_like_duration)
     return click.option(
         option.flag,
         metavar=option.metavar,

@@ -83,10 +83,9 @@ def make_application(
         application.add_routes(AddressRoutes(router.addresses).routes())
     if router.names is not None:
         application.add_routes(NameRoutes(router.names).routes())
-    instance = router.instance
 
     async def add_instance_header(_request: web.Request, response: web.StreamResponse) -> None:
-        response.headers[INSTANCE_HEADER] = instance
+        response.headers[INSTANCE_HEADER] = router.instance
 
     application.on_response_prepare.append(add_instance_header)
     return application
