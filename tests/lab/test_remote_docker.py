@@ -12,6 +12,7 @@ import pytest
 from tests.lab.certificates import MAKE_CERTIFICATES
 from tests.lab.checks import until
 from tests.lab.hosts import AS_DOCKER_USER, LabHost
+from tests.lab.remote_docker import has_no_helper, listening
 
 PASSWORD: Final = "corr3ct-h0rse"
 #: A fake ssh that connects to the engine as the remote command would.
@@ -19,18 +20,6 @@ _SSH: Final = """#!/bin/sh
 case "$*" in *"-l me "*"-- far docker system dial-stdio") ;; *) exit 255 ;; esac
 exec docker -H tcp://$HOST1:2375 system dial-stdio
 """
-_SOCKET: Final = ("-H", "unix:///var/run/docker.sock")
-
-
-@contextmanager
-def listening(host: LabHost, *options: str) -> Iterator[None]:
-    """Make the host's engine listen on TCP as well."""
-    host.stop_engine()
-    host.start_engine(*_SOCKET, *options)
-    try:
-        yield
-    finally:
-        host.restart_engine()
 
 
 @pytest.fixture
@@ -71,10 +60,6 @@ def inspected(host: LabHost) -> Iterator[list[str]]:
     finally:
         host.run("rm /run/look; sleep 0.5")
         seen.append(host.run("cat /run/inspected"))
-
-
-def has_no_helper(host: LabHost) -> bool:
-    return host.run("docker ps -aq --filter label=works.weave.component=helper") == ""
 
 
 def test_every_command_acts_on_the_remote_host(behind_tls: tuple[LabHost, LabHost, str]) -> None:
