@@ -13,7 +13,7 @@ from typing import Any, ClassVar
 import requests
 from docker.errors import APIError, NotFound
 
-from tests.fakes.docker_engine import FakeEngine, FakePlugin
+from tests.fakes.docker_engine import FakeEngine, FakeImage, FakePlugin
 from weave_cli.engine.client import Docker
 
 
@@ -31,7 +31,9 @@ class FakeSdkClient:
 
     def __init__(self, engine: FakeEngine) -> None:
         self.api = _Api(engine)
-        self.images = SimpleNamespace(get=engine.get_image)
+        self.images = SimpleNamespace(
+            get=engine.get_image, list=lambda filters: engine.list_images({"label": [filters["label"]]})
+        )
 
     def query(self, path: str, action: str) -> tuple[int, Any]:
         return self.api.engine.get(path)
@@ -131,6 +133,26 @@ class _Api:
         container = self.engine.get_container(key)
         del self.engine.containers[container.name]
         self.engine.calls.append(f"remove {container.name}")
+
+    def import_image_from_stream(
+        self, stream: Iterator[bytes], *, repository: str, tag: str, changes: list[str]
+    ) -> str:
+        image = FakeImage(
+            "sha256:new", f"{repository}:{tag}", {}, changes=changes, size=sum(map(len, stream))
+        )
+        if self.engine.import_error:
+            result = {"error": self.engine.import_error}
+        else:
+            for previous in self.engine.list_images({"reference": [image.name]}):
+                previous.name = ""
+            self.engine.images.append(image)
+            result = {"status": image.id}
+        return "".join(json.dumps(line) + "\r\n" for line in ({"status": "Importing"}, result))
+
+    def remove_image(self, key: str) -> None:
+        if any(container.image == key for container in self.engine.containers.values()):
+            raise refusal("conflict: image is being used", 409)
+        self.engine.images.remove(self.engine.get_image(key))
 
     def create_volume(self, name: str, *, labels: Mapping[str, str]) -> dict[str, Any]:
         self.engine.volumes.add(name)

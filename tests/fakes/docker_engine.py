@@ -18,6 +18,7 @@ from urllib.parse import parse_qs, unquote
 
 from docker.errors import ImageNotFound, NotFound
 
+from tests.fakes.docker_objects import FakeContainer, FakeImage, FakeNetwork, FakePlugin
 from weave_cli import __version__
 from weave_cli.base.errors import DockerError
 from weave_cli.base.names import CONTENT_LABEL, LABEL
@@ -27,141 +28,10 @@ from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.client import Docker
 from weave_cli.engine.events import Event
 
+__all__ = ["FakeContainer", "FakeDocker", "FakeEngine", "FakeImage", "FakeNetwork", "FakePlugin"]
+
 P = ParamSpec("P")
 T = TypeVar("T")
-
-
-@dataclass
-class FakeContainer:
-    id: str
-    name: str
-    image: str = "busybox"
-    entrypoint: tuple[str, ...] = ()
-    command: list[str] = field(default_factory=list)
-    labels: dict[str, str] = field(default_factory=dict)
-    host_config: dict[str, Any] = field(default_factory=dict)
-    status: str = "created"
-    is_being_started: bool = False
-    """It has endpoints, but is not running yet."""
-    pid: int = 0
-    restart_count: int = 0
-    error: str = ""
-    """Why its last start failed."""
-    log: str = ""
-    environment: dict[str, str] = field(default_factory=dict)
-    files: dict[str, tuple[int, bytes]] = field(default_factory=dict)
-    """Files copied into it: mode and content by path."""
-    hostname: str = ""
-    domainname: str = ""
-    created_at: float = 0.0
-    finished_at: str = "0001-01-01T00:00:00Z"
-    hosts_path: str = ""
-    stop_timeout_s: int | None = None
-    addresses: dict[str, str] = field(default_factory=dict)
-    """Its address by network ID; shown only while it has endpoints."""
-    configured: dict[str, str] = field(default_factory=dict)
-    """Addresses from `docker run --ip`, by network ID."""
-    aliases: tuple[str, ...] = ()
-    dns_names: tuple[str, ...] = ()
-    links: tuple[str, ...] = ()
-    health: str = ""
-    is_paused: bool = False
-
-    @property
-    def is_running(self) -> bool:
-        return self.status == "running"
-
-    @is_running.setter
-    def is_running(self, is_running: bool) -> None:
-        self.status = "running" if is_running else "exited"
-
-    def to_row(self) -> dict[str, Any]:
-        """Its row in `docker ps`."""
-        return {
-            "Id": self.id,
-            "Names": [f"/{self.name}"],
-            "Command": " ".join((*self.entrypoint, *self.command)),
-            "State": self.status,
-            "Created": self.created_at,
-            "HostConfig": self.host_config,
-            "NetworkSettings": self._network_settings(),
-        }
-
-    def to_details(self) -> dict[str, Any]:
-        """Its output of `docker inspect`."""
-        return {
-            "Id": self.id,
-            "Name": f"/{self.name}",
-            "Image": "sha256:0",
-            "RestartCount": self.restart_count,
-            "HostsPath": self.hosts_path,
-            "State": {
-                "Status": self.status,
-                "Running": self.is_running,
-                "Restarting": self.status == "restarting",
-                "Pid": 0 if self.status == "exited" else self.pid,
-                "Paused": self.is_paused,
-                **({"Health": {"Status": self.health}} if self.health else {}),
-                "Error": self.error,
-                "FinishedAt": self.finished_at,
-            },
-            "Config": {
-                "Hostname": self.hostname,
-                "Domainname": self.domainname,
-                "Image": self.image,
-                "Labels": self.labels,
-                "Cmd": self.command,
-                "Entrypoint": list(self.entrypoint) or None,
-            },
-            "HostConfig": {"NetworkMode": "default", "Links": None, **self.host_config},
-            "NetworkSettings": self._network_settings(),
-        }
-
-    def _network_settings(self) -> dict[str, Any]:
-        has_endpoints = self.is_running or self.is_being_started
-        fixed = {network: {"IPv4Address": address} for network, address in self.configured.items()}
-        return {
-            "Networks": {
-                f"name-of-{network}": {
-                    "NetworkID": network,
-                    "EndpointID": f"{network}-{self.name}" if has_endpoints else "",
-                    "IPAddress": address if has_endpoints else "",
-                    "IPPrefixLen": 12,
-                    "Aliases": list(self.aliases) or None,
-                    "DNSNames": list(self.dns_names) or None,
-                    "Links": list(self.links) or None,
-                    "IPAMConfig": fixed.get(network),
-                }
-                for network, address in self.addresses.items()
-            }
-        }
-
-
-@dataclass
-class FakeNetwork:
-    """A view of one of `FakeEngine.network_rows`. `attached` maps endpoint keys to container names."""
-
-    id: str
-    name: str
-    driver: str
-    attached: dict[str, str]
-
-
-@dataclass
-class FakePlugin:
-    """A managed plugin: its config.json, and the paths in its root file system."""
-
-    id: str
-    config: dict[str, Any]
-    files: tuple[str, ...] = ()
-    is_enabled: bool = False
-
-
-@dataclass
-class FakeImage:
-    id: str
-    name: str = ""
-    labels: dict[str, str] = field(default_factory=lambda: {CONTENT_LABEL: content_id()})
 
 
 @dataclass
@@ -195,6 +65,9 @@ class FakeEngine:
     """Errors for the next container starts."""
     on_start: Callable[[FakeContainer], None] | None = None
     """Called after a container has started."""
+    on_read: Callable[[str], None] = lambda _: None
+    """Called with the path of each GET request, before the response is built."""
+    import_error: str = ""
 
     @property
     def client(self) -> Docker:
@@ -276,6 +149,13 @@ class FakeEngine:
                 return image
         raise ImageNotFound(f"No such image: {reference}")
 
+    def list_images(self, filters: Mapping[str, list[str]]) -> list[FakeImage]:
+        return [
+            image
+            for image in self.images
+            if image.name in filters.get("reference", [image.name]) and _has_labels(image.labels, filters)
+        ]
+
     def get_plugin(self, name: str) -> FakePlugin:
         if name not in self.plugins:
             raise NotFound(f"plugin {name} not found")
@@ -291,9 +171,10 @@ class FakeEngine:
     def read(self, target: str) -> Any:
         """The document at a path, which may have a query. Raises NotFound."""
         path, _, query = target.partition("?")
+        self.on_read(path)
         match [unquote(part) for part in path.split("/")[1:]]:
             case ["containers", "json"]:
-                return self._list_containers(parse_qs(query))
+                return self._list_containers(query)
             case ["containers", key, "json"]:
                 self.queries.append(f"inspect {key[-2:]}")
                 return self.get_container(key).to_details()
@@ -302,6 +183,8 @@ class FakeEngine:
                 return list(self.network_rows)
             case ["networks", key]:
                 return self._inspect_network(self.get_network(key))
+            case ["images", "json"]:
+                return [{"Id": image.id} for image in self.list_images(_read_filters(query))]
             case ["images", *name, "json"] if name:
                 image = self.get_image("/".join(name))
                 return {"Id": image.id, "Config": {"Labels": image.labels}}
@@ -316,16 +199,16 @@ class FakeEngine:
                 }
         raise NotFound("page not found")
 
-    def _list_containers(self, query: Mapping[str, list[str]]) -> list[dict[str, Any]]:
+    def _list_containers(self, query: str) -> list[dict[str, Any]]:
         self.queries.append("list containers")
-        filters: dict[str, list[str]] = json.loads(query.get("filters", ["{}"])[0])
+        filters = _read_filters(query)
         return [
             container.to_row()
             for container in self.containers.values()
-            if container.is_running or "all" in query
+            if container.is_running or "all" in parse_qs(query)
             if container.id in filters.get("id", [container.id])
             if container.status in filters.get("status", [container.status])
-            if set(filters.get("label", ())) <= {*container.labels, *map("=".join, container.labels.items())}
+            if _has_labels(container.labels, filters)
         ]
 
     def _inspect_network(self, network: FakeNetwork) -> dict[str, Any]:
@@ -345,6 +228,14 @@ class FakeEngine:
                 "Mounts": [{"Source": mount["source"]} for mount in plugin.config["mounts"]],
             },
         }
+
+
+def _read_filters(query: str) -> dict[str, list[str]]:
+    return dict(json.loads(parse_qs(query).get("filters", ["{}"])[0]))
+
+
+def _has_labels(labels: Mapping[str, str], filters: Mapping[str, list[str]]) -> bool:
+    return set(filters.get("label", ())) <= {*labels, *map("=".join, labels.items())}
 
 
 class FakeDocker(AsyncDockerClient):

@@ -1,9 +1,14 @@
-"""An in-memory fake of the routes of the router's HTTP API that daemons use."""
+"""The fake router: canned responses, and an in-memory model of the routes that daemons use.
+
+Tests run it in their event loop with `running_router`, or in a thread with `router_http.serving`.
+Tests of the API itself use the real one, in `api_router.py`.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import json
+import ssl
 import uuid
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
@@ -17,6 +22,8 @@ from weave_cli.router_api.error_reasons import ERROR_HEADER, Reason, format_erro
 from weave_cli.router_api.responses import AllocatorState
 
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
+#: Status and body, optionally followed by the reason and the owner for the error header.
+CannedResponse = tuple[int, str] | tuple[int, str, Reason, str]
 
 OWN_NAME = "7a:00:00:00:00:01"
 OWN_ORIGIN = 0x7A0000000001
@@ -51,18 +58,27 @@ class FakeRouterApi:
         self.records: dict[str, ContainerRecord] = {}
         self.keeps_records = True
         """False for routers of 0.2.0 and earlier."""
+        self.answers: dict[str, CannedResponse] = {}
+        """By `METHOD TARGET`; they take precedence over the model."""
         self.requests: list[str] = []
+        """`METHOD TARGET` of each request."""
+        self.asked: list[tuple[str, str]] = []
+        """`METHOD TARGET` and body of each request."""
+        self.accepts: list[str | None] = []
+        """The Accept header of each request."""
         self.instance = ""
         self.address = ""
         self._runner: web.AppRunner | None = None
         self._port = 0
 
-    async def start(self) -> None:
+    async def start(self, tls: ssl.SSLContext | None = None) -> None:
         """Listen on loopback, on the same port each time, as a new process of the router."""
         self.instance = uuid.uuid4().hex
-        self._runner = web.AppRunner(self._application(), handler_cancellation=True, shutdown_timeout=0.1)
+        application = web.Application(middlewares=[self._respond])
+        application.add_routes(self._routes())
+        self._runner = web.AppRunner(application, handler_cancellation=True, shutdown_timeout=0.1)
         await self._runner.setup()
-        site = web.TCPSite(self._runner, "127.0.0.1", self._port)
+        site = web.TCPSite(self._runner, "127.0.0.1", self._port, ssl_context=tls)
         await site.start()
         self._port = self._runner.addresses[0][1]
         self.address = f"127.0.0.1:{self._port}"
@@ -90,36 +106,35 @@ class FakeRouterApi:
             if owner == container
         )
 
-    def _application(self) -> web.Application:
-        application = web.Application(middlewares=[self._record_request])
-        application.add_routes(
-            [
-                web.get("/ipinfo/defaultsubnet", self._default_subnet),
-                web.get("/ip", self._owned),
-                web.post("/ip/{id}", self._allocate),
-                web.post("/ip/{id}/{ip}/{prefix}", self._allocate),
-                web.put("/ip/{id}/{ip}/{prefix}", self._claim),
-                web.delete("/ip/{id}", self._delete),
-                web.get("/domain", self._domain),
-                web.get("/name", self._names),
-                web.put("/name/{container}/{ip}", self._add_name),
-                web.delete("/name/{container}", self._remove_names),
-                web.delete("/name/{container}/{ip}", self._remove_names),
-                web.get("/container", self._container),
-                web.put("/container/{id}", self._container),
-                web.delete("/container/{id}", self._container),
-                web.get("/report", self._report),
-                web.get("/ipinfo/status", self._allocator_status),
-            ]
-        )
-        return application
+    def _routes(self) -> list[web.RouteDef]:
+        return [
+            web.get("/ipinfo/defaultsubnet", self._default_subnet),
+            web.get("/ip", self._owned),
+            web.post("/ip/{id}", self._allocate),
+            web.post("/ip/{id}/{ip}/{prefix}", self._allocate),
+            web.put("/ip/{id}/{ip}/{prefix}", self._claim),
+            web.delete("/ip/{id}", self._delete),
+            web.get("/domain", self._domain),
+            web.get("/name", self._names),
+            web.put("/name/{container}/{ip}", self._add_name),
+            web.delete("/name/{container}", self._remove_names),
+            web.delete("/name/{container}/{ip}", self._remove_names),
+            web.get("/container", self._container),
+            web.put("/container/{id}", self._container),
+            web.delete("/container/{id}", self._container),
+            web.get("/report", self._report),
+            web.get("/ipinfo/status", self._allocator_status),
+        ]
 
     @web.middleware
-    async def _record_request(self, request: web.Request, handler: Handler) -> web.StreamResponse:
-        self.requests.append(f"{request.method} {request.path_qs}")
+    async def _respond(self, request: web.Request, handler: Handler) -> web.StreamResponse:
+        line = f"{request.method} {request.raw_path}"
+        self.requests.append(line)
+        self.asked.append((line, await request.text()))
+        self.accepts.append(request.headers.get("Accept"))
         response: web.StreamResponse
         try:
-            response = await handler(request)
+            response = _build_response(self.answers[line]) if line in self.answers else await handler(request)
         except web.HTTPNotFound:
             response = web.Response(status=404, text="404 page not found\n")
         response.headers[INSTANCE_HEADER] = self.instance
@@ -243,10 +258,13 @@ class FakeRouterApi:
         return format_address(cidr.address) if ident == "_" else ident
 
 
+def _build_response(canned: CannedResponse) -> web.Response:
+    headers = {ERROR_HEADER: format_error_header(*canned[2:])} if len(canned) == 4 else {}
+    return web.Response(status=canned[0], text=canned[1], headers=headers)
+
+
 def _error(text: str, reason: Reason, owner: str = "") -> web.Response:
-    return web.Response(
-        status=400, text=f"{text}\n", headers={ERROR_HEADER: format_error_header(reason, owner)}
-    )
+    return _build_response((400, f"{text}\n", reason, owner))
 
 
 @asynccontextmanager

@@ -36,29 +36,23 @@ if held.type == socket.SOCK_STREAM:
 signal.pause()
 """
 
-#: A fake engine on /run/fake.sock. Its arguments are the version and the API version.
+#: The fake engine on /run/fake/docker.sock. Its arguments are the repository, version and API version.
 _FAKE_ENGINE: Final = """
-import http.server, json, socketserver, sys
-class Engine(http.server.BaseHTTPRequestHandler):
-    def do_GET(self):
-        facts = {"Version": sys.argv[1], "ApiVersion": sys.argv[2]}
-        body = b"OK" if self.path.endswith("_ping") else json.dumps(facts).encode()
-        self.send_response(200)
-        self.send_header("Content-Length", str(len(body)))
-        self.end_headers()
-        self.wfile.write(body)
-    def log_message(self, *_):
-        pass
-socketserver.UnixStreamServer("/run/fake.sock", Engine).serve_forever()
+import pathlib, signal, sys
+sys.path.insert(0, sys.argv[1])
+from tests.fakes.docker_api import running_docker
+with running_docker(pathlib.Path("/run/fake")) as api:
+    api.responses["/version"] = {"Version": sys.argv[2], "ApiVersion": sys.argv[3]}
+    signal.pause()
 """
 
-#: A server on /run/fake.sock that is not Docker.
+#: A server on /run/fake/docker.sock that is not Docker.
 _NO_ENGINE: Final = """
 import socketserver
 class Babbler(socketserver.StreamRequestHandler):
     def handle(self):
         self.wfile.write(b"220 mail.example ESMTP\\r\\n")
-socketserver.UnixStreamServer("/run/fake.sock", Babbler).serve_forever()
+socketserver.UnixStreamServer("/run/fake/docker.sock", Babbler).serve_forever()
 """
 
 
@@ -126,17 +120,21 @@ def test_invalid_docker_host_is_reported(host: LabHost, where: str) -> None:
 @pytest.mark.parametrize(
     ("engine_script", "message"),
     [
-        (f"{shlex.quote(_FAKE_ENGINE)} 19.03.15 1.40", "Docker Engine 19.03.15 is too old"),
-        (f"{shlex.quote(_FAKE_ENGINE)} 1.11.2 1.23", "Docker Engine at unix:///run/fake.sock is too old: "),
-        (shlex.quote(_NO_ENGINE), "cannot reach Docker at unix:///run/fake.sock: "),
+        (f"{shlex.quote(_FAKE_ENGINE)} {_REPOSITORY} 19.03.15 1.40", "Docker Engine 19.03.15 is too old"),
+        (
+            f"{shlex.quote(_FAKE_ENGINE)} {_REPOSITORY} 1.11.2 1.23",
+            "Docker Engine at unix:///run/fake/docker.sock is too old: ",
+        ),
+        (shlex.quote(_NO_ENGINE), "cannot reach Docker at unix:///run/fake/docker.sock: "),
     ],
     ids=["19.03", "1.11", "no engine"],
 )
 def test_unsupported_engine_is_reported(host: LabHost, engine_script: str, message: str) -> None:
-    with _running(host, f"python3 -c {engine_script}", "test -S /run/fake.sock"):
+    host.run("mkdir /run/fake")
+    with _running(host, f"python -c {engine_script}", "test -S /run/fake/docker.sock"):
         for command in ("launch", "reset"):
-            assert_refused(host.sh(f"DOCKER_HOST=unix:///run/fake.sock weave {command}"), message)
-    host.run("rm /run/fake.sock")
+            assert_refused(host.sh(f"DOCKER_HOST=unix:///run/fake/docker.sock weave {command}"), message)
+    host.run("rm -r /run/fake")
     _assert_no_leftovers(host)
 
 

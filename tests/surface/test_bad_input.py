@@ -8,17 +8,16 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Any
 
 import click
 import pytest
 
 from tests.documents import read_document
+from tests.fakes.docker_engine import FakeEngine
 from tests.fakes.router_http import CannedRouterApi
 from weave_cli.cli import root
 from weave_cli.cli.registry import COMMANDS, HIDDEN
 from weave_cli.cli.root import weave
-from weave_cli.engine import lookup
 
 Captured = pytest.CaptureFixture[str]
 
@@ -174,29 +173,6 @@ def isolated(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setenv("DOCKER_BRIDGE", "lo")
 
 
-@pytest.fixture
-def router_container(monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
-    """Docker's description of the router's container; empty if there is none."""
-    details: dict[str, Any] = {}
-
-    def call(_: object, __: str, path: str, *___: object) -> tuple[int, Any]:
-        return (200, details) if details and path == "/containers/weave/json" else (404, {"message": "none"})
-
-    monkeypatch.setattr(lookup, "call", call)
-    return details
-
-
-def _set_state(details: dict[str, Any], status: str) -> None:
-    details |= {
-        "Id": "f00d",
-        "Name": "/weave",
-        "State": {"Status": status, "Pid": 0, "Running": False, "Restarting": status == "restarting"},
-        "Config": {"Labels": {"works.weave": "0.1.0"}},
-        "HostConfig": {},
-        "Image": "sha256:0",
-    }
-
-
 @pytest.mark.parametrize("line", _INVALID)
 def test_invalid_arguments_are_refused(line: str, capsys: Captured) -> None:
     prefix, code = _INVALID[line]
@@ -236,10 +212,10 @@ def test_error_is_json_regardless_of_option_position(line: str, code: str, capsy
 )
 @pytest.mark.parametrize("line", _ROUTER_COMMANDS)
 def test_missing_router_is_reported_like_the_original_script(
-    router_container: dict[str, Any], capsys: Captured, line: str, state: str | None, message: str, code: str
+    served_engine: FakeEngine, capsys: Captured, line: str, state: str | None, message: str, code: str
 ) -> None:
     if state is not None:
-        _set_state(router_container, state)
+        served_engine.add_ours("weave", status=state)
     status = _ROUTER_COMMANDS[line] if state == "exited" else 1
     assert root.run(line.split()) == status
     output = capsys.readouterr()

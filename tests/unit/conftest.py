@@ -9,6 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.fakes.docker_api import running_docker
+from tests.fakes.docker_engine import FakeEngine
 from tests.fakes.router_http import CannedRouterApi, serving
 from weave_cli.base import interrupts
 
@@ -58,3 +60,11 @@ def api(monkeypatch: pytest.MonkeyPatch) -> Iterator[CannedRouterApi]:
     with serving({}) as served:
         monkeypatch.setenv("WEAVE_HTTP_ADDR", served.address)
         yield served
+
+
+@pytest.fixture
+def served_engine(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[FakeEngine]:
+    """A fake Docker engine, at the address that commands use."""
+    with running_docker(tmp_path) as served:
+        monkeypatch.setenv("DOCKER_HOST", f"unix://{served.path}")
+        yield served.engine

@@ -3,26 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-from typing import Any, cast
+import json
+from collections.abc import Awaitable, Callable
+from typing import Any
 
 from tests.fakes.docker_engine import FakeDocker, FakeEngine
+from tests.fakes.router_api import FakeRouterApi, running_router
 from weave_cli.plugin.docker_networks import MeshWideNetworks
 from weave_cli.router_api.aio import AsyncRouterClient
-
-
-class Engine(FakeEngine):
-    def names(self) -> set[str]:
-        return {network["Name"] for network in self.network_rows}
-
-
-class Router:
-    """A fake client that returns rows in the API's format."""
-
-    def __init__(self) -> None:
-        self.rows: list[dict[str, Any]] = []
-
-    async def list_network_entries(self) -> list[dict[str, Any]]:
-        return self.rows
 
 
 def row(name: str, version: int = 1, **changes: Any) -> dict[str, Any]:
@@ -40,58 +28,64 @@ def row(name: str, version: int = 1, **changes: Any) -> dict[str, Any]:
 
 
 class Host:
-    def __init__(self) -> None:
-        self.engine, self.router = Engine(), Router()
-        self.docker = FakeDocker(self.engine)
-        self.shared = MeshWideNetworks(self.docker, cast(AsyncRouterClient, self.router))
+    def __init__(self, router: FakeRouterApi, client: AsyncRouterClient) -> None:
+        self.engine, self.router = FakeEngine(), router
+        self.shared = MeshWideNetworks(FakeDocker(self.engine), client)
 
-    def sync(self) -> None:
-        asyncio.run(self.shared.sync())
+    async def sync(self, entry: dict[str, Any]) -> None:
+        """Synchronize while the router lists this one network."""
+        self.router.answers["GET /network"] = (200, json.dumps([entry]))
+        await self.shared.sync()
+
+    def names(self) -> set[str]:
+        return {network["Name"] for network in self.engine.network_rows}
 
 
-def test_networks_follow_the_routers_list() -> None:
-    host = Host()
-    host.router.rows = [row("shop")]
-    host.sync()
+def with_host(scenario: Callable[[Host], Awaitable[None]]) -> Callable[[], None]:
+    async def run() -> None:
+        async with running_router() as router, AsyncRouterClient(router.address) as client:
+            await scenario(Host(router, client))
+
+    return lambda: asyncio.run(run())
+
+
+@with_host
+async def test_networks_follow_the_routers_list(host: Host) -> None:
+    await host.sync(row("shop"))
     (network,) = host.engine.network_rows
     assert (network["Driver"], network["IPAM"]["Driver"]) == ("weave", "weave")
     assert network["Options"] == {"works.weave.multicast": "true", "works.weave.network": "name:shop"}
     assert network["Labels"]["works.weave.network"] == "shop"
     host.engine.queries.clear()
-    host.sync()
+    await host.sync(row("shop"))
     assert host.engine.queries == [], "nothing changed, so Docker is not called"
-    host.router.rows = [row("shop", 2, removed=True)]
-    host.sync()
+    await host.sync(row("shop", 2, removed=True))
     assert host.engine.network_rows == []
 
 
-def test_foreign_network_of_the_same_name_is_kept() -> None:
-    host = Host()
+@with_host
+async def test_foreign_network_of_the_same_name_is_kept(host: Host) -> None:
     host.engine.add_network_row("shop", "bridge")
-    for rows in ([row("shop")], [row("shop", 2, removed=True)]):
-        host.router.rows = rows
-        host.sync()
-        assert host.engine.names() == {"shop"}
+    for entry in (row("shop"), row("shop", 2, removed=True)):
+        await host.sync(entry)
+        assert host.names() == {"shop"}
 
 
-def test_recreated_network_is_recreated_here() -> None:
-    host = Host()
-    host.router.rows = [row("shop")]
-    host.sync()
-    host.router.rows = [row("shop", 3, subnet="10.33.9.0/24")]
+@with_host
+async def test_recreated_network_is_recreated_here(host: Host) -> None:
+    await host.sync(row("shop"))
     for _ in range(2):
-        host.sync()
+        await host.sync(row("shop", 3, subnet="10.33.9.0/24"))
     (network,) = host.engine.network_rows
     assert network["IPAM"]["Config"][0]["Subnet"] == "10.33.9.0/24"
 
 
-def test_docker_is_checked_again_after_an_outage() -> None:
-    host = Host()
-    host.router.rows = [row("shop")]
-    host.sync()
+@with_host
+async def test_docker_is_checked_again_after_an_outage(host: Host) -> None:
+    await host.sync(row("shop"))
     host.engine.network_rows.clear()
-    host.sync()
+    await host.sync(row("shop"))
     assert host.engine.network_rows == []
     host.shared.check_again()
-    host.sync()
-    assert host.engine.names() == {"shop"}
+    await host.sync(row("shop"))
+    assert host.names() == {"shop"}

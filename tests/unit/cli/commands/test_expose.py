@@ -1,14 +1,14 @@
 from __future__ import annotations
 
-from contextlib import nullcontext
+import os
 from pathlib import Path
 
 import pytest
 
+from tests.fakes.docker_engine import FakeEngine
 from tests.fakes.reporter import FakeReporter
 from tests.fakes.router_http import CannedRouterApi
-from weave_cli.attach import address_claims
-from weave_cli.base import lock
+from weave_cli.base import host_files
 from weave_cli.base.errors import RouterError, UsageError
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import read_settings
@@ -49,16 +49,13 @@ class Bridge(command.HostBridge):
 
 
 @pytest.fixture
-def bridge(monkeypatch: pytest.MonkeyPatch) -> Bridge:
+def bridge(served_engine: FakeEngine, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Bridge:
+    """The bridge of a host that has no router container, no routes, and its files in `tmp_path`."""
     bridge = Bridge()
+    (tmp_path / "run").mkdir()
+    monkeypatch.setattr(host_files, "host_root", lambda: str(tmp_path))
+    monkeypatch.setattr(preflight, "list_routes", tuple)
     monkeypatch.setattr(command, "HostBridge", lambda _: bridge)
-    monkeypatch.setattr(lock, "owner_lock", lambda *_: nullcontext())
-    monkeypatch.setattr(preflight, "find_overlap", lambda *_: None)
-    for module in (lock, address_claims):
-        monkeypatch.setattr(module, "host_lock", lambda _: nullcontext())
-    for module in (command, address_claims):
-        monkeypatch.setattr(module, "is_router_down", lambda _: True)
-        monkeypatch.setattr(module, "explain_unreachable", lambda error, _: error)
     return bridge
 
 
@@ -87,7 +84,7 @@ def expose(
     address: str, arguments: str = "", fqdn: str | None = None, *, masquerades: bool = True
 ) -> list[str]:
     specs, _ = split_address_specs(arguments.split())
-    settings = read_settings({"WEAVE_HTTP_ADDR": address})
+    settings = read_settings({**os.environ, "WEAVE_HTTP_ADDR": address})
     return list(
         map(str, command.add_addresses(settings, specs, FakeReporter(), fqdn=fqdn, masquerades=masquerades))
     )
@@ -95,7 +92,7 @@ def expose(
 
 def hide(address: str, arguments: str = "", reporter: FakeReporter | None = None) -> list[str]:
     specs, _ = split_address_specs(arguments.split())
-    settings = read_settings({"WEAVE_HTTP_ADDR": address})
+    settings = read_settings({**os.environ, "WEAVE_HTTP_ADDR": address})
     return list(map(str, command.remove_addresses(settings, specs, reporter or FakeReporter())))
 
 

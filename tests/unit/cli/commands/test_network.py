@@ -5,10 +5,10 @@ from __future__ import annotations
 import json
 import signal
 from contextlib import nullcontext
-from types import SimpleNamespace
 
 import pytest
 
+from tests.fakes.docker_engine import FakeEngine
 from tests.fakes.reporter import FakeReporter
 from tests.fakes.router_http import CannedRouterApi
 from weave_cli.base.interrupts import FINISHED, NOTHING
@@ -16,7 +16,6 @@ from weave_cli.base.names import SHARED_LABEL
 from weave_cli.base.settings import read_settings
 from weave_cli.cli import root
 from weave_cli.cli.commands import network
-from weave_cli.engine import attachments, client
 
 Output = pytest.CaptureFixture[str]
 
@@ -44,40 +43,41 @@ def test_inspect_prints_json_and_fails_for_unknown_names(api: CannedRouterApi, c
     assert root.run(["network", "inspect", "shop"]) == 0
 
 
-class Engine:
-    """A Docker whose network list reflects the router's change on the third poll."""
-
-    def __init__(self) -> None:
-        self.had_shop = False
-        self.polls = 0
-        self.interrupts_at_poll = 0
-
-    def list_networks(self, _: object) -> list[SimpleNamespace]:
-        self.polls += 1
-        if self.polls == self.interrupts_at_poll:
-            signal.raise_signal(signal.SIGINT)
-        has_shop = self.had_shop if self.polls < 3 else not self.had_shop
-        return [SimpleNamespace(name="shop", labels={SHARED_LABEL: "shop"})] * has_shop
-
-
 @pytest.fixture
-def engine(api: CannedRouterApi, heard_signals: None, monkeypatch: pytest.MonkeyPatch) -> Engine:
-    fake = Engine()
+def engine(api: CannedRouterApi, heard_signals: None, monkeypatch: pytest.MonkeyPatch) -> FakeEngine:
+    fake = FakeEngine()
     api.answers = {"GET /network": _LISTED, "PUT /network/shop": (200, ""), "DELETE /network/shop": (200, "")}
     monkeypatch.setattr(
-        network, "docker_session", lambda: nullcontext((None, read_settings(), FakeReporter()))
+        network, "docker_session", lambda: nullcontext((fake.client, read_settings(), FakeReporter()))
     )
     monkeypatch.setattr(network, "_POLL_S", 0.001)
-    monkeypatch.setattr(client, "read_engine_facts", lambda _: SimpleNamespace(has_cluster_store=False))
-    monkeypatch.setattr(attachments, "list_driver_networks", fake.list_networks)
     return fake
+
+
+def _change_at_third_poll(engine: FakeEngine, *, has_shop: bool = False, interrupted_poll: int = 0) -> None:
+    """Create or remove the network as the plugin would, and send SIGINT during one of the polls."""
+
+    def set_shop(exists: bool) -> None:
+        engine.network_rows.clear()
+        if exists:
+            engine.add_network_row("shop", "weave", labels={SHARED_LABEL: "shop"})
+
+    def on_read(path: str) -> None:
+        if path == "/networks":
+            poll = len(engine.queries) + 1
+            if poll == interrupted_poll:
+                signal.raise_signal(signal.SIGINT)
+            set_shop(has_shop if poll < 3 else not has_shop)
+
+    engine.on_read = on_read
 
 
 @pytest.mark.parametrize(("default_subnet", "is_warned"), [("10.32.0.0/11", True), ("10.32.0.0/12", False)])
 def test_create_warns_if_the_subnet_overlaps_with_the_default_network(
-    engine: Engine, api: CannedRouterApi, capsys: Output, default_subnet: str, is_warned: bool
+    engine: FakeEngine, api: CannedRouterApi, capsys: Output, default_subnet: str, is_warned: bool
 ) -> None:
     api.answers["GET /ipinfo/defaultsubnet"] = (200, default_subnet)
+    _change_at_third_poll(engine)
     assert root.run(["network", "create", "shop"]) == 0
     out, err = capsys.readouterr()
     assert (out, "overlap" in err) == ("10.48.0.0/24\n", is_warned)
@@ -85,18 +85,18 @@ def test_create_warns_if_the_subnet_overlaps_with_the_default_network(
 
 @pytest.mark.parametrize(("action", "method"), [("create", "PUT"), ("rm", "DELETE"), ("remove", "DELETE")])
 def test_change_is_finished_before_an_interrupt(
-    engine: Engine, api: CannedRouterApi, capsys: Output, action: str, method: str
+    engine: FakeEngine, api: CannedRouterApi, capsys: Output, action: str, method: str
 ) -> None:
-    engine.had_shop, engine.interrupts_at_poll = action != "create", 2
+    _change_at_third_poll(engine, has_shop=action != "create", interrupted_poll=2)
     assert root.run(["network", action, "shop"]) == 130
     assert FINISHED in capsys.readouterr().err
-    assert (api.asked, engine.polls) == ([(f"{method} /network/shop", "")], 3)
+    assert (api.asked, len(engine.queries)) == ([(f"{method} /network/shop", "")], 3)
 
 
 def test_interrupt_before_the_request_creates_nothing(
-    engine: Engine, api: CannedRouterApi, capsys: Output
+    engine: FakeEngine, api: CannedRouterApi, capsys: Output
 ) -> None:
-    engine.interrupts_at_poll = 1
+    _change_at_third_poll(engine, interrupted_poll=1)
     assert root.run(["network", "create", "shop"]) == 130
     assert NOTHING in capsys.readouterr().err and not api.asked
 

@@ -1,18 +1,12 @@
 from __future__ import annotations
 
-import json
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field
 from pathlib import Path
-from types import SimpleNamespace
-from typing import cast
 
 import pytest
-from docker.errors import ImageNotFound
 
-from tests.fakes.docker_client import refusal
+from tests.fakes.docker_engine import FakeEngine, FakeImage
 from weave_cli.base.errors import DockerError
-from weave_cli.base.names import image_name
+from weave_cli.base.names import CONTENT_LABEL, image_name
 from weave_cli.deploy.image import builder, recipe
 from weave_cli.deploy.image.builder import (
     build_image,
@@ -23,85 +17,40 @@ from weave_cli.deploy.image.builder import (
 )
 from weave_cli.deploy.image.collect import FileTree
 from weave_cli.deploy.image.recipe import CONTENT_FILE
-from weave_cli.engine.client import Docker
-
-
-@dataclass
-class FakeImages:
-    """Fakes the SDK's `client.images` and `client.api`."""
-
-    images: dict[str, SimpleNamespace] = field(default_factory=dict)
-    """By name and by ID."""
-    removed: list[str] = field(default_factory=list)
-    changes: list[str] = field(default_factory=list)
-    received: int = 0
-    in_use: bool = False
-    error: str | None = None
-    tagged: list[tuple[str, ...]] = field(default_factory=list)
-    tree: FileTree = field(default_factory=FileTree)
-    """The files that go into the image."""
-
-    @property
-    def client(self) -> Docker:
-        return cast(Docker, SimpleNamespace(images=self, api=self))
-
-    def add(self, content: str, *other_names: str) -> None:
-        """Add the image of an earlier launch. `other_names` are the tags left once it has lost our name."""
-        image = SimpleNamespace(
-            id="sha256:old", labels={"works.weave.content": content}, tags=list(other_names)
-        )
-        self.images[image_name()] = self.images[image.id] = image
-
-    def get(self, name: str) -> SimpleNamespace:
-        if name not in self.images:
-            raise ImageNotFound(f"No such image: {name}")
-        return self.images[name]
-
-    def find_id(self, name: str) -> str | None:
-        return str(self.images[name].id) if name in self.images else None
-
-    def import_image_from_stream(
-        self, stream: Iterator[bytes], repository: str, tag: str, changes: list[str]
-    ) -> str:
-        self.received = sum(map(len, stream))
-        self.changes = changes
-        lines = [{"status": "Importing"}, {"error": self.error} if self.error else {"status": "sha256:new"}]
-        return "".join(json.dumps(line) + "\r\n" for line in lines)
-
-    def remove_image(self, image: str) -> None:
-        if self.in_use:
-            raise refusal("conflict: image is being used", 409)
-        self.removed.append(image)
-
-    def list(self, filters: dict[str, str]) -> Sequence[SimpleNamespace]:  # the SDK's name
-        key, _, value = filters["label"].partition("=")
-        return [image for image in self.images.values() if image.labels.get(key) == value]
 
 
 @pytest.fixture
-def engine(monkeypatch: pytest.MonkeyPatch) -> FakeImages:
-    """An engine without our image, and a small installation."""
-    tree = FileTree(environment={"PATH": "/weave/bin:/bin", "PYTHONHOME": "/home/$x"})
+def tree() -> FileTree:
+    """The files of a small installation."""
+    return FileTree(environment={"PATH": "/weave/bin:/bin", "PYTHONHOME": "/home/$x"})
+
+
+@pytest.fixture
+def engine(tree: FileTree, monkeypatch: pytest.MonkeyPatch) -> FakeEngine:
+    """An engine without images."""
     monkeypatch.setattr(builder, "collect_tree", lambda: tree)
     monkeypatch.setattr(builder, "content_id", lambda: "c0ffee")
-    engine = FakeImages(tree=tree)
-    monkeypatch.setattr(builder, "find_image_id", lambda _, name: engine.find_id(name))
-    return engine
+    return FakeEngine(images=[])
 
 
-def test_image_is_missing_stale_or_current(engine: FakeImages) -> None:
+def set_image(engine: FakeEngine, content: str, *other_names: str) -> FakeImage:
+    """Give the engine the image of an earlier launch."""
+    engine.images = [FakeImage("sha256:old", image_name(), {CONTENT_LABEL: content}, other_names)]
+    return engine.images[0]
+
+
+def test_image_is_missing_stale_or_current(engine: FakeEngine) -> None:
     assert find_image(engine.client) == "missing"
-    engine.add("of another installation")
+    set_image(engine, "of another installation")
     assert find_image(engine.client) == "stale"
-    engine.add("c0ffee")
+    set_image(engine, "c0ffee")
     assert find_image(engine.client) == "current"
 
 
-def test_image_with_a_replaced_library_is_aged(engine: FakeImages, tmp_path: Path) -> None:
+def test_image_with_a_replaced_library_is_aged(engine: FakeEngine, tmp_path: Path) -> None:
     library = tmp_path / "libssl.so"
     library.write_text("1")
-    engine.add("c0ffee")
-    image = next(iter(engine.images.values()))
+    image = set_image(engine, "c0ffee")
     image.labels[recipe.LIBRARIES_LABEL] = recipe.describe_libraries([library])
     assert find_image(engine.client) == "current"
     library.write_text("12")
@@ -109,23 +58,20 @@ def test_image_with_a_replaced_library_is_aged(engine: FakeImages, tmp_path: Pat
     assert not restore_image(engine.client)
 
 
-def test_image_of_this_installation_is_retagged(engine: FakeImages) -> None:
-    engine.add("of another installation")
+def test_image_of_this_installation_is_retagged(engine: FakeEngine) -> None:
+    set_image(engine, "of another installation")
     assert not restore_image(engine.client)
-    engine.images["sha256:ours"] = SimpleNamespace(
-        id="sha256:ours",
-        labels={"works.weave.content": "c0ffee"},
-        tag=lambda *name: engine.tagged.append(name),
-    )
+    ours = FakeImage("sha256:ours", labels={CONTENT_LABEL: "c0ffee"})
+    engine.images.append(ours)
     assert restore_image(engine.client)
-    assert engine.tagged == [tuple(image_name().split(":"))]
+    assert ours.tags == [image_name()]
 
 
 def test_image_contains_its_content_digest(
-    engine: FakeImages, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+    engine: FakeEngine, tree: FileTree, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     build_image(engine.client, lambda text: None)
-    assert engine.tree.texts == {CONTENT_FILE: "c0ffee\n"}
+    assert tree.texts == {CONTENT_FILE: "c0ffee\n"}
     monkeypatch.setattr(recipe, "CONTENT_FILE", str(tmp_path / "content"))
     (tmp_path / "content").write_text("c0ffee\n")
     assert recipe.content_id() == "c0ffee"
@@ -133,35 +79,36 @@ def test_image_contains_its_content_digest(
         build_image(engine.client, lambda text: None)
 
 
-def test_image_is_imported_with_environment_and_label(engine: FakeImages) -> None:
+def test_image_is_imported_with_environment_and_label(engine: FakeEngine) -> None:
     assert build_image(engine.client, lambda text: None) == "sha256:new"
-    assert engine.received > 1024
-    assert "LABEL works.weave.content=c0ffee" in engine.changes
-    assert 'ENV PATH="/weave/bin:/bin"' in engine.changes
-    assert r'ENV PYTHONHOME="/home/\$x"' in engine.changes
-    assert engine.removed == []
+    (image,) = engine.images
+    assert image.size > 1024
+    assert "LABEL works.weave.content=c0ffee" in image.changes
+    assert 'ENV PATH="/weave/bin:/bin"' in image.changes
+    assert r'ENV PYTHONHOME="/home/\$x"' in image.changes
 
 
 @pytest.mark.parametrize(
-    ("other_names", "in_use", "removed"),
-    [((), False, ["sha256:old"]), ((), True, []), (("weave-cli:yesterday",), False, [])],
+    ("other_names", "in_use", "is_kept"),
+    [((), False, False), ((), True, True), (("weave-cli:yesterday",), False, True)],
     ids=["unused", "in use", "with another name"],
 )
 def test_previous_image_is_removed_unless_used_or_tagged(
-    engine: FakeImages, other_names: tuple[str, ...], in_use: bool, removed: list[str]
+    engine: FakeEngine, other_names: tuple[str, ...], in_use: bool, is_kept: bool
 ) -> None:
-    engine.add("of another installation", *other_names)
-    engine.in_use = in_use
+    old = set_image(engine, "of another installation", *other_names)
+    if in_use:
+        engine.add("user", image=old.id)
     assert build_image(engine.client, lambda text: None) == "sha256:new"
-    assert engine.removed == removed
+    assert (old in engine.images) == is_kept
 
 
-def test_failed_import_keeps_the_previous_image(engine: FakeImages) -> None:
-    engine.add("of another installation")
-    engine.error = "no space left on device"
+def test_failed_import_keeps_the_previous_image(engine: FakeEngine) -> None:
+    old = set_image(engine, "of another installation")
+    engine.import_error = "no space left on device"
     with pytest.raises(DockerError, match="no space left on device"):
         build_image(engine.client, lambda text: None)
-    assert engine.removed == []
+    assert engine.images == [old]
 
 
 def test_empty_response_is_an_error() -> None:

@@ -1,50 +1,39 @@
-"""Detection of locked containers, against a socket that responds like Docker."""
+"""Detection of locked containers."""
 
 from __future__ import annotations
 
 import http.client
 import socket
-import socketserver
 import threading
-import time
-from contextlib import suppress
 from pathlib import Path
 
 import pytest
 
+from tests.fakes.docker_engine import FakeEngine
 from weave_cli.base.errors import DockerError
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.plugin.ipam import start_detection
 from weave_cli.plugin.ipam.start_detection import find_locked
 
 
-class _Engine(socketserver.ThreadingUnixStreamServer):
-    """Responds immediately, unless the container's name begins with `locked`."""
+def test_finds_containers_whose_inspect_blocks(served_engine: FakeEngine) -> None:
+    unlocked, responded = threading.Event(), threading.Event()
 
-    daemon_threads = True
-    block_on_close = False
+    def on_read(path: str) -> None:
+        if path.startswith("/containers/locked"):
+            unlocked.wait(20)
+            responded.set()
 
-
-class _Handler(socketserver.StreamRequestHandler):
-    def handle(self) -> None:
-        if b"/containers/locked" in self.rfile.readline():
-            time.sleep(3)
-        with suppress(BrokenPipeError):
-            self.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}")
-
-
-def test_finds_containers_whose_inspect_blocks(tmp_path: Path) -> None:
-    path = str(tmp_path / "docker.sock")
-    settings = read_settings({"DOCKER_HOST": f"unix://{path}"})
-    with _Engine(path, _Handler) as engine:
-        threading.Thread(target=engine.serve_forever, daemon=True).start()
-        assert find_locked(settings, [], 1) == frozenset()
-        assert find_locked(settings, ["one", "two"], 10) == frozenset()
-        began = time.monotonic()
-        assert find_locked(settings, ["one", "locked1", "two"], 10) == {"locked1"}
-        assert time.monotonic() - began < 3  # it did not wait for the response
-        assert find_locked(settings, ["locked1", "locked2", "one"], 0.5) == {"locked1", "locked2"}
-        engine.shutdown()
+    served_engine.on_read = on_read
+    served_engine.add("one")
+    served_engine.add("two")
+    settings = read_settings()
+    assert find_locked(settings, [], 1) == frozenset()
+    assert find_locked(settings, ["one", "two"], 10) == frozenset()
+    assert find_locked(settings, ["one", "locked1", "two"], 30) == {"locked1"}
+    assert find_locked(settings, ["locked1", "locked2", "one"], 0.5) == {"locked1", "locked2"}
+    assert not responded.is_set(), "it did not wait for the responses"
+    unlocked.set()
 
 
 def test_unresponsive_engine_is_an_error(tmp_path: Path) -> None:
