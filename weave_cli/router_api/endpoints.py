@@ -214,8 +214,8 @@ def leave() -> Call[None]:
     return Call(method="DELETE", path="/peer", read=responses.check_present)
 
 
-def take_over(peer: str) -> Call[str]:
-    """Take over the address ranges of a dead peer, by nickname or peer name. Returns the router's summary.
+def take_over(peer: str) -> Call[tuple[str, int | None]]:
+    """Take over the address ranges of a dead peer, by nickname or peer name.
 
     Raises RouterError for a peer that is alive.
     """

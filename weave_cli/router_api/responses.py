@@ -150,9 +150,11 @@ def read_json(response: Response) -> Any:
         raise RouterError(f"the router's response is not valid JSON: {text[:40]!r}") from error
 
 
-def read_takeover(response: Response) -> str:
+def read_takeover(response: Response) -> tuple[str, int | None]:
+    """Return the body, and the number of addresses with which it starts; None without an allocator."""
     check(response, refused=Code.TAKEOVER_REFUSED)
-    return response.text.strip()
+    count = response.text.partition(" ")[0]
+    return response.text.strip(), int(count) if count.isdecimal() else None
 
 
 def read_rejoin_result(response: Response) -> RejoinResult:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import time
 from collections.abc import Sequence
 from contextlib import suppress
@@ -14,7 +13,7 @@ import click
 from weave_cli.base.error_codes import ExitStatus, NoticeCode
 from weave_cli.base.errors import RouterError, UsageError
 from weave_cli.base.host_files import on_host
-from weave_cli.base.host_port import split_host_port
+from weave_cli.base.host_port import parse_host_port, split_host_port
 from weave_cli.base.settings import read_settings
 from weave_cli.cli.framework.command import command
 from weave_cli.cli.framework.location import Needs
@@ -24,13 +23,11 @@ from weave_cli.cli.framework.suggestions import complete_from, known_targets, ne
 from weave_cli.cli.output.result import describe_error
 from weave_cli.deploy.router_call import call_router
 from weave_cli.net.addresses import normalize_ip
+from weave_cli.router_api.error_reasons import RequestRefusedError
 
 #: The plugin checks the host's /etc/hosts every 2 s and copies changes for the router.
 _HOSTS_FILE_TIMEOUT_S: Final = 5.0
 _POLL_S: Final = 0.5
-
-#: Weave Net's error text for a peer name that does not resolve.
-_NOT_FOUND: Final = re.compile(r"lookup ([^:\s]+): .*")
 
 
 @command("connect", needs=Needs.SOCKETS)
@@ -48,8 +45,8 @@ def connect(*, replace: bool, peers: tuple[str, ...]) -> None:
     while True:
         try:
             return call_router(lambda api: api.connect(peers, replace=replace), read_settings())
-        except RouterError as error:
-            if time.monotonic() > deadline or not _is_waiting_for_hosts_file(error.message):
+        except RequestRefusedError:
+            if time.monotonic() > deadline or not _is_waiting_for_hosts_file(peers):
                 raise
         time.sleep(_POLL_S)
 
@@ -106,14 +103,14 @@ def rmpeer(*, peers: tuple[str, ...], dry_run: bool) -> int:
     statuses = [ExitStatus.SUCCESS]
     for peer in peers:
         try:
-            message = call_router(partial(RouterClient.take_over, peer=peer), settings)
+            message, count = call_router(partial(RouterClient.take_over, peer=peer), settings)
         except RouterError as error:
             output.fail(error)
             statuses.append(ExitStatus.FAILURE)
             takeovers.append({"peer": peer, "message": None, "error": describe_error(error)})
         else:
             output.show(message)
-            if message.startswith("0 "):  # Weave Net's "N IPs taken over from PEER"
+            if count == 0:
                 reason = f"no other host named {peer} owns addresses; see 'weave status ipam'."
                 statuses.append(report_no_effect(reason))
             takeovers.append({"peer": peer, "message": message, "error": None})
@@ -148,15 +145,18 @@ def _report_unknown_peer(text: str) -> None:
     get_output().notice(text, NoticeCode.NOTHING_TO_DO)
 
 
-def _is_waiting_for_hosts_file(message: str) -> bool:
-    """Whether all names that the router failed to resolve are in the host's /etc/hosts."""
-    missing = [_NOT_FOUND.fullmatch(line) for line in message.splitlines()]
+def _is_waiting_for_hosts_file(peers: Sequence[str]) -> bool:
+    """Whether all peers that the router refused are valid, with names from the host's /etc/hosts."""
+    from weave_cli.deploy.status import read_report
+
+    refused = set(peers).difference(read_report(read_settings())["Router"]["Targets"] or ())
     try:
+        names = {parse_host_port(peer.lower(), default_port=0)[0] for peer in refused}
         lines = on_host("/etc/hosts").read_text("utf-8", errors="replace").lower().splitlines()
-    except OSError:
+    except (UsageError, OSError):
         return False
     known = {name for line in lines for name in line.partition("#")[0].split()[1:]}
-    return bool(missing) and all(match and match[1].lower() in known for match in missing)
+    return bool(names) and names <= known
 
 
 def find_target(peer: str, targets: Sequence[str], port: int) -> str | None:

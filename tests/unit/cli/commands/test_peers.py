@@ -8,13 +8,15 @@ from tests.fakes.router_http import CannedRouterApi
 from weave_cli.cli import root
 from weave_cli.cli.commands import peers
 from weave_cli.cli.commands.peers import find_target
+from weave_cli.deploy import status
 
 _UNKNOWN = "lookup host2: Temporary failure in name resolution\n"
 
 
 @pytest.fixture
 def hosts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """The host's /etc/hosts, which has host2."""
+    """The host's /etc/hosts, which has host2. The router has accepted only the target 192.0.2.9."""
+    monkeypatch.setattr(status, "read_report", lambda _: {"Router": {"Targets": ["192.0.2.9"]}})
     path = tmp_path / "hosts"
     path.write_text("127.0.0.1 localhost\n192.0.2.2 host2.lan Host2 # not host3\n")
     monkeypatch.setattr(peers, "on_host", lambda _: path)
@@ -29,23 +31,17 @@ def test_connect_waits_until_the_router_knows_the_hosts_file(
 
     api.answers["POST /connect"] = (400, _UNKNOWN)
     monkeypatch.setattr("time.sleep", sleep)
-    assert root.run(["connect", "host2"]) == 0
-    assert [body for _, body in api.asked] == ["peer=host2", "peer=host2"]
+    assert root.run(["connect", "host2", "192.0.2.9"]) == 0
+    assert [body for _, body in api.asked] == ["peer=host2&peer=192.0.2.9"] * 2
 
 
-@pytest.mark.parametrize(
-    "response",
-    [
-        "lookup host3: Name or service not known\n",
-        f'{_UNKNOWN}invalid peer name "x:", should be host[:port]\n',
-    ],
-)
+@pytest.mark.parametrize("peers", [["host3"], ["host2", "x:"], ["host2:99999"]])
 def test_other_errors_are_reported_immediately(
-    hosts: Path, api: CannedRouterApi, response: str, capsys: pytest.CaptureFixture[str]
+    hosts: Path, api: CannedRouterApi, peers: list[str], capsys: pytest.CaptureFixture[str]
 ) -> None:
-    api.answers["POST /connect"] = (400, response)
-    assert root.run(["connect", "host2"]) == 1
-    assert capsys.readouterr().err == response
+    api.answers["POST /connect"] = (400, _UNKNOWN)
+    assert root.run(["connect", *peers]) == 1
+    assert capsys.readouterr().err == _UNKNOWN
     assert len(api.asked) == 1
 
 
