@@ -102,7 +102,7 @@ SWARM_SOCKET: Final = "weave-swarm.sock"
 MULTICAST_OPTION: Final = "works.weave.multicast"
 ISOLATED_OPTION: Final = "works.weave.isolated"
 SHARED_KEY_OPTION: Final = "works.weave.network"
-#: The IPv6 subnet of a `weave network`. It is a driver option because 0.2.0 forwards options unchanged.
+#: The IPv6 subnet of a `weave network`. It is a driver option, which early builds of 0.2.0 forward unchanged.
 IPV6_OPTION: Final = "works.weave.ipv6-subnet"
 MTU_OPTION: Final = "com.docker.network.driver.mtu"
 

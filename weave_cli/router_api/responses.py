@@ -160,7 +160,7 @@ def read_takeover(response: Response) -> tuple[str, int | None]:
 def read_rejoin_result(response: Response) -> RejoinResult:
     if response.status == 404:
         raise RouterError(
-            "the running router is version 0.2.0 or earlier, which does not support rejoin",
+            "the running router does not support rejoin, which early builds of 0.2.0 lack",
             hint="Upgrade it with 'weave stop' and 'weave launch'.",
         )
     text = read_text(response).strip()

@@ -43,7 +43,7 @@ def find_control_socket(address: str) -> str | None:
     container sees the router's state directory, and the host's /run as the directory of Docker's socket.
     All other clients see the host's file system.
     """
-    # Routers of 0.2.0 have only the second path.
+    # Early builds of 0.2.0 have only the second path.
     host_paths = control_socket(address, ROUTER_DIRECTORY), control_socket(address)
     candidates = (
         control_socket(address, STATE_DIRECTORY),
