@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import json
+import sysconfig
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final
@@ -32,13 +33,22 @@ def upgraded(host: LabHost) -> Iterator[LabHost]:
     host.replace()  # it has other images now
 
 
-def _install_release(host: LabHost, commit: str) -> None:
+def _install_release(host: LabHost, commit: str, directory: str = _DIRECTORY) -> None:
     archive = base64.b64encode(read_git("archive", commit, "weave_cli")).decode()
-    host.run(f"mkdir {_DIRECTORY} && base64 -d | tar -x -C {_DIRECTORY}", stdin=archive)
+    host.run(f"mkdir -p {directory} && base64 -d | tar -x -C {directory}", stdin=archive)
 
 
-def _install_copy(host: LabHost) -> None:
-    host.run(f"mkdir {_DIRECTORY} && cp -r {Path(weave_cli.__file__).parent} {_DIRECTORY}")
+def _install_copy(host: LabHost, directory: str = _DIRECTORY) -> None:
+    package = Path(weave_cli.__file__).parent
+    host.run(f"mkdir -p {directory} && rm -rf {directory}/weave_cli && cp -r {package} {directory}")
+
+
+def _create_environment(host: LabHost) -> str:
+    """Create a virtual environment with weave's dependencies only. Returns its site-packages."""
+    host.run(f"python -m venv --without-pip {_DIRECTORY}")
+    packages = host.run(f"echo {_DIRECTORY}/lib/python*/site-packages")
+    host.run(f"echo {sysconfig.get_path('purelib')} >{packages}/dependencies.pth")
+    return packages
 
 
 def _read_versions(host: LabHost, weave: str = "weave") -> Any:
@@ -152,13 +162,48 @@ def test_another_build_of_this_version_is_recognized(upgraded: LabHost) -> None:
     assert _read_versions(host, _OTHER)["outdated"] == []
 
 
-def test_services_are_outdated_until_they_restart(upgraded: LabHost) -> None:
-    host = upgraded
+@pytest.mark.parametrize("reboots", [False, pytest.param(True, marks=pytest.mark.night)])
+def test_services_are_upgraded_in_place(upgraded: LabHost, reboots: bool) -> None:
+    """The files are replaced under the running services, as pipx and the Debian package do it."""
+    host, weave = upgraded, f"{_DIRECTORY}/bin/python -m weave_cli"
     boot_with_systemd(host)
-    host.run("weave launch && weave install-service", timeout=180)
-    assert _read_versions(host)["outdated"] == []
-    _install_copy(host)
-    assert _read_versions(host, _OTHER)["outdated"] == _ALL
-    restarted = host.sh(f"{_OTHER} install-service", timeout=120)
-    assert restarted.status == 0 and "than this command: proxy." in restarted.stderr
-    assert _read_versions(host, _OTHER)["outdated"] == ["proxy"]
+    packages = _create_environment(host)
+    _install_release(host, RELEASES[-1], packages)
+    password = write_password(host, "secret")
+    host.run(f"{weave} launch --nickname old {password} && {weave} install-service", timeout=_BUILD_S)
+    host.run(f"{_RUN} --name kept --restart=always --net=weave busybox sleep 1d")
+    host.run(f"{_RUN} --name resting --net=weave busybox sleep 1d")
+    addresses = {name: address(host, name) for name in ("kept", "resting")}
+    host.run(f"docker stop resting && {weave} network create shop")
+    host.run(f"{weave} dns-add 10.9.9.9 -h outside.weave.local")
+    old = report(host)
+
+    _install_copy(host, packages)
+    versions = _read_versions(host, weave)
+    assert (versions["router"], versions["outdated"]) == (old["Version"], _ALL)
+    host.run(f"{_RUN} --name between --restart=always --net=weave busybox sleep 1d")
+    addresses["between"] = address(host, "between")
+    if reboots:  # the release's units start the new code
+        host.power_off()
+        host.boot()
+        until(
+            lambda: host.sh("docker exec kept true && docker exec between true").status == 0, 60, "they run"
+        )
+        # Docker before 29 does not say which of them asks for an address; see docs/reboots.md.
+        addresses |= {name: address(host, name) for name in ("kept", "between")}
+    else:
+        restarted = host.sh(f"{weave} install-service", timeout=_BUILD_S)
+        assert restarted.status == 0 and "than this command: proxy." in restarted.stderr
+    versions = _read_versions(host, weave)
+    assert (versions["router"], versions["outdated"]) == (weave_cli.__version__, ["proxy"])
+
+    new = report(host)["Router"]
+    assert (new["Name"], new["NickName"], new["Encryption"]) == (old["Router"]["Name"], "old", True)
+    assert "shop" in host.run(f"{weave} network ls")
+    host.run(f"{_RUN} --name new --net=weave busybox sleep 1d && docker start resting")
+    assert {name: address(host, name) for name in addresses} == addresses
+    assert len({address(host, "new"), *addresses.values()}) == 4
+    expected = {("outside", "10.9.9.9"), *addresses.items()}
+    until(lambda: expected <= _list_names(host), 30, "the router has all names")
+    assert all(ping(host, "new", target) for target in addresses.values())
+    host.run(f"{weave} stop-proxy && {weave} launch-proxy && {weave} doctor --wait 30s", timeout=_BUILD_S)
