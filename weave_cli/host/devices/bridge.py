@@ -11,12 +11,16 @@ from weave_cli.base.errors import HostError
 from weave_cli.base.names import BRIDGE
 from weave_cli.host.devices.arp import announce
 from weave_cli.host.netlink.links import (
+    IFLA_ADDRESS,
+    IFLA_MTU,
     Link,
     add_address,
+    create_link,
     find_link,
     get_link,
+    kernel_errors,
     list_addresses,
-    netlink_call,
+    pack_mac,
     remove_address,
     set_link,
 )
@@ -56,10 +60,10 @@ def ensure_bridge(mac: str, mtu: int, network: Network = AUTOMATIC) -> Link:
         # Set the MAC address and MTU at creation, because a container that starts now takes its MTU from the
         # bridge. The kernel keeps a bridge's MTU only if it is changed afterwards; otherwise it follows the
         # ports, and is 1500 without any. So start one byte lower, which is harmless.
-        with netlink_call(f"create the bridge {name}") as netlink:
-            netlink.link("add", ifname=name, kind="bridge", address=mac, mtu=mtu - 1)
+        with kernel_errors(f"create the bridge {name}"):
+            create_link(name, "bridge", {IFLA_ADDRESS: pack_mac(mac), IFLA_MTU: mtu - 1})
     link = get_link(name)
-    set_link(link, f"set up the bridge {name}", address=mac, mtu=mtu, state="up", ifalias=key or link.alias)
+    set_link(link, f"set up the bridge {name}", mac=mac, mtu=mtu, alias=key or None, up=True)
     return get_link(name)
 
 

@@ -23,15 +23,17 @@ from weave_cli.host.netlink.links import (
     dump_links,
     find_link,
     get_link,
+    kernel_errors,
     list_links,
-    netlink_call,
     parse_link,
+    set_port,
 )
 from weave_cli.host.netlink.netlink_socket import NEWLINK, open_events, split_messages
 from weave_cli.net.networks import find_network
 
 _RTNLGRP_LINK: Final = 1
-_MDB_RTR_TYPE_PERM: Final = 2
+_LEARNING, _UNICAST_FLOOD, _MULTICAST_ROUTER = 8, 9, 25  # IFLA_BRPORT_* from linux/if_link.h
+_MDB_RTR_TYPE_PERM: Final = b"\2"
 #: The largest MTU of TAP and VXLAN devices, less room for tunnel headers.
 _MAX_MTU: Final = 65_000
 #: A virtual machine on a TAP device sends packets of this size, whatever the device's MTU on the host.
@@ -42,21 +44,20 @@ NO_ISOLATED_PORTS: Final = "this kernel has no isolated bridge ports"
 ISOLATED_PORTS_ADVICE: Final = "Use Linux 4.19 or newer."
 
 
-def isolate_port(device: Link, **options: int) -> None:
-    """Run `bridge link set dev DEVICE isolated on` with these options, and guard the port.
+def isolate_port(device: Link, *, learns: bool = True) -> None:
+    """Run `bridge link set dev DEVICE isolated on`, and guard the port.
 
     Frames that enter through one isolated port never leave through another. Both overlays are ports of each
-    bridge, so without isolation one would forward the other's frames to all peers, in a loop. Raises
-    HostError.
+    bridge, so without isolation one would forward the other's frames to all peers, in a loop. A port
+    that does not learn gets the frames for all unknown addresses. Raises HostError.
     """
-    from pyroute2.netlink.exceptions import NetlinkError
-
-    with netlink_call(f"isolate the bridge port {device.name}") as netlink:
-        netlink.brport("set", index=device.index, isolated=1, **options)
+    options = {} if learns else {_LEARNING: b"\0", _UNICAST_FLOOD: b"\1"}
+    with kernel_errors(f"isolate the bridge port {device.name}"):
+        set_port(device.index, {ISOLATED: b"\1", **options})
         # Once a bridge sees a querier, it sends multicast only to ports with members, and membership reports
         # travel only towards the querier. Neighbour discovery would then fail on the other uplinks.
-        with suppress(NetlinkError):  # a kernel without snooping
-            netlink.brport("set", index=device.index, multicast_router=_MDB_RTR_TYPE_PERM)
+        with suppress(OSError):  # a kernel without snooping
+            set_port(device.index, {_MULTICAST_ROUTER: _MDB_RTR_TYPE_PERM})
     port = get_link(device.name)
     guard_port(port)
     # Older kernels silently ignore unknown options.

@@ -20,14 +20,7 @@ from typing import Final, Literal, NamedTuple
 
 from weave_cli.base.names import VXLAN_DEVICE
 from weave_cli.host.netlink.ip_sockets import pack_ip, unpack_ip
-from weave_cli.host.netlink.links import (
-    find_link,
-    get_link,
-    kernel_error,
-    kernel_errors,
-    netlink_call,
-    pack_mac,
-)
+from weave_cli.host.netlink.links import find_link, get_link, kernel_error, kernel_errors, pack_mac, set_port
 from weave_cli.host.netlink.netlink_socket import (
     APPEND,
     CREATE,
@@ -56,6 +49,7 @@ log = logging.getLogger(__name__)
 # From linux/neighbour.h and rtnetlink.h.
 NDA_DST, NDA_LLADDR, _NDA_CACHEINFO, _NDA_IFINDEX, _NDA_MASTER = 1, 2, 3, 8, 9
 _NTF_SELF, _NTF_MASTER, _NTF_EXT_LEARNED = 0x02, 0x04, 0x10
+_IFLA_BRPORT_FLUSH: Final = 24
 _NUD_REACHABLE, _NUD_NOARP, _NUD_PERMANENT = 0x02, 0x40, 0x80
 _RTNLGRP_NEIGH: Final = 3
 
@@ -105,8 +99,8 @@ def reconcile_fdb(wanted: Forwarding, device: str) -> None:
         else:
             _add(index, change)
     if any(change.verb == "del" for change in changes):
-        with netlink_call(f"flush the bridge's entries for {device}") as netlink:
-            netlink.brport("set", index=index, flush=True)
+        with kernel_errors(f"flush the bridge's entries for {device}"):
+            set_port(index, {_IFLA_BRPORT_FLUSH: b""})
 
 
 def extend_fdb(entries: frozenset[FdbEntry], device: str) -> None:

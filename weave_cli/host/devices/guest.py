@@ -6,7 +6,6 @@ Names and settings match Weave Net. Uses neither Docker nor the router.
 from __future__ import annotations
 
 import errno
-import socket
 import time
 from collections.abc import Collection, Sequence
 from contextlib import suppress
@@ -14,32 +13,34 @@ from typing import Final
 
 from weave_cli.base.names import GUEST_LINK, GUEST_LINK_PREFIX, HOST_LINK_PREFIX, READY_SYSCTL
 from weave_cli.host.devices.arp import announce
+from weave_cli.host.devices.port_guard import HAIRPIN
 from weave_cli.host.devices.veth import create_endpoint_veth
 from weave_cli.host.netlink.links import (
+    IFLA_IFNAME,
     add_address,
-    dump,
+    encode_link,
     find_link,
     get_link,
     kernel_errors,
     list_addresses,
     list_addresses6,
-    netlink_call,
-    open_netlink,
     remove_address,
     remove_link,
     set_link,
+    set_port,
 )
-from weave_cli.host.netlink.netlink_socket import read_attributes
+from weave_cli.host.netlink.netlink_socket import NEWLINK, read_attributes, request
 from weave_cli.host.netlink.netns import call_in_namespace, read_interfaces
+from weave_cli.host.netlink.routes import ensure_device_route
 from weave_cli.host.system.sysctls import ensure_interface_sysctls, read_sysctl, set_sysctls
 from weave_cli.net.addresses import Cidr, Cidr6
 from weave_cli.net.ipv6 import list_derived_addresses
 
 _CARRIER_LIMIT_S: Final = 1.0
 _CARRIER_POLL_S: Final = 0.001
-_IFLA_BRPORT_STATE, _FORWARDING = 1, b"\3"  # from linux/if_link.h and if_bridge.h
+_IFLA_NET_NS_PID, _IFLA_BRPORT_STATE, _FORWARDING = 19, 1, b"\3"  # from linux/if_link.h and if_bridge.h
 
-_MULTICAST: Final = "224.0.0.0/4"
+_MULTICAST: Final = Cidr(0xE0000000, 4)  # 224.0.0.0/4
 
 
 def read_guest(pid: int, *, with_ipv6: bool = False) -> tuple[Cidr, ...] | None:
@@ -118,13 +119,12 @@ def restore_guest(pid: int, before: tuple[Cidr, ...] | None) -> None:
 def _connect(pid: int, mac: str | None) -> None:
     host_end, guest_end = f"{HOST_LINK_PREFIX}{pid}", f"{GUEST_LINK_PREFIX}{pid}"
     create_endpoint_veth(host_end, guest_end, mac=mac)
-    with open_netlink() as netlink:
-        guest = get_link(guest_end)
-        with kernel_errors(f"move {guest_end} into the network namespace of process {pid}"):
-            netlink.link("set", index=guest.index, net_ns_pid=pid, ifname=GUEST_LINK)
-        with kernel_errors(f"set up {host_end}"):
-            # Hairpin mode: lets a container reach itself through an address that the host translates.
-            netlink.brport("set", index=get_link(host_end).index, mode=1)
+    guest = get_link(guest_end)
+    with kernel_errors(f"move {guest_end} into the network namespace of process {pid}"):
+        request(NEWLINK, encode_link({_IFLA_NET_NS_PID: pid, IFLA_IFNAME: GUEST_LINK}, index=guest.index))
+    with kernel_errors(f"set up {host_end}"):
+        # Hairpin mode: lets a container reach itself through an address that the host translates.
+        set_port(get_link(host_end).index, {HAIRPIN: b"\1"})
 
 
 def _set_up(cidrs: Sequence[Cidr]) -> list[Cidr]:
@@ -132,7 +132,7 @@ def _set_up(cidrs: Sequence[Cidr]) -> list[Cidr]:
     ensure_interface_sysctls(GUEST_LINK, ipv6=any(isinstance(cidr, Cidr6) for cidr in cidrs))
     link = get_link(GUEST_LINK)
     added = [cidr for cidr in cidrs if add_address(link, cidr)]
-    set_link(link, f"bring up {GUEST_LINK}", state="up")
+    set_link(link, f"bring up {GUEST_LINK}", up=True)
     return added
 
 
@@ -154,12 +154,8 @@ def _wait_for_carrier(name: str) -> None:
 
 def _ensure_multicast_route() -> None:
     """Add the route unless another device has one."""
-    with netlink_call(f"add the multicast route through {GUEST_LINK}", {errno.EEXIST: None}) as netlink:
-        routes = dump(lambda: netlink.route("dump", family=socket.AF_INET))
-        if all(f"{route.get_attr('RTA_DST')}/{route['dst_len']}" != _MULTICAST for route in routes):
-            # `ip route` omits the protocol `boot`, so the line matches the one that scripts expect from Weave
-            # Net.
-            netlink.route("add", dst=_MULTICAST, oif=get_link(GUEST_LINK).index, scope="link", proto="boot")
+    with kernel_errors(f"add the multicast route through {GUEST_LINK}", {errno.EEXIST: None}):
+        ensure_device_route(_MULTICAST, get_link(GUEST_LINK).index)
 
 
 def _remove(cidrs: Collection[Cidr]) -> None:

@@ -73,8 +73,8 @@ def ensure_tap_port(
     try:
         set_link(device, f"set up the TAP device {name}", mtu=mtu, master=get_bridge(bridge).index)
         if leads_to_peers:
-            isolate_port(device, learning=0, unicast_flood=1)
-        set_link(device, f"set up the TAP device {name}", state="up")
+            isolate_port(device, learns=False)
+        set_link(device, f"set up the TAP device {name}", up=True)
     except HostError:
         # The forwarder closes a network's device shortly after the network is removed.
         if find_link(name) is not None:

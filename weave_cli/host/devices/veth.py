@@ -1,8 +1,4 @@
-"""Veth pairs between a weave bridge and a container. The caller moves the guest end into the container.
-
-A container's start waits for its pair, so it is created with a few raw netlink requests instead of pyroute2.
-`join_bridges` needs a thread without a running event loop.
-"""
+"""Veth pairs between a weave bridge and a container. The caller moves the guest end into the container."""
 
 from __future__ import annotations
 
@@ -122,7 +118,7 @@ def join_bridges(host_name: str, guest_name: str, other: str) -> bool:
         set_link(host, f"set up {host_name}", mtu=mtu)
         set_link(guest, f"add {guest_name} to {other}", mtu=mtu, master=other_bridge.index)
         guard_foreign_port(guest)
-        set_link(guest, f"bring up {guest_name}", state="up")
+        set_link(guest, f"bring up {guest_name}", up=True)
     except BaseException:
         remove_link(host_name)
         raise

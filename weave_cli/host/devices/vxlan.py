@@ -12,22 +12,30 @@ address family, so hosts that are reached over IPv6 need a second one, with `loc
 
 from __future__ import annotations
 
-from typing import Any, Final, NamedTuple
+import struct
+from typing import Final, NamedTuple
 
 from weave_cli.base.names import VXLAN_DEVICE
 from weave_cli.host.devices.bridge import get_bridge
 from weave_cli.host.devices.bridge_ports import isolate_port
 from weave_cli.host.devices.wireguard import TunnelSettings
+from weave_cli.host.netlink.ip_sockets import pack_ip, unpack_ip
 from weave_cli.host.netlink.links import (
+    IFLA_ADDRESS,
+    IFLA_MTU,
     Link,
     bring_up_on_port,
+    create_link,
     find_link,
     get_link,
+    kernel_errors,
     list_links,
-    netlink_call,
+    pack_mac,
+    read_link_options,
     remove_link,
     set_link,
 )
+from weave_cli.host.netlink.netlink_socket import encode_attributes, read_number
 from weave_cli.net.addresses import is_ipv6
 from weave_cli.net.networks import AUTOMATIC, VXLAN6_PREFIX, VXLAN_PREFIX, Network
 from weave_cli.net.overlays import WIREGUARD_OVERHEAD
@@ -41,6 +49,9 @@ _MAX_ENTRIES: Final = 65_536
 _PRIVILEGED_PORTS: Final = (768, 1024)
 #: The kernel chooses.
 _ANY_PORTS: Final = (0, 0)
+# IFLA_VXLAN_* from linux/if_link.h.
+_ID, _LOCAL, _LEARNING, _LIMIT, _PORT_RANGE, _PORT, _LOCAL6 = 1, 4, 7, 9, 10, 15, 17
+_PORT_PAIR: Final = struct.Struct("!HH")
 
 
 class _Config(NamedTuple):
@@ -87,7 +98,7 @@ def ensure_vxlan(
     if old is None:
         _create(name, mac, mtu, wanted, ipv6=ipv6)
     device = get_link(name)
-    set_link(device, f"set up the VXLAN device {name}", address=mac, mtu=mtu, master=master.index)
+    set_link(device, f"set up the VXLAN device {name}", mac=mac, mtu=mtu, master=master.index)
     isolate_port(device)
     bring_up_on_port(device, f"the VXLAN device {name}", udp_port)
     return get_link(name)
@@ -102,34 +113,27 @@ def remove_vxlan_devices(*, except_port: int) -> None:
 
 
 def _read_config(link: Link) -> _Config:
-    with netlink_call(f"read the VXLAN device {link.name}") as netlink:
-        (message,) = netlink.link("get", index=link.index)
-    data: Any = message.get_attr("IFLA_LINKINFO").get_attr("IFLA_INFO_DATA")
-    ports = data.get_attr("IFLA_VXLAN_PORT_RANGE")
+    with kernel_errors(f"read the VXLAN device {link.name}"):
+        options = read_link_options(link)
+    local = options.get(_LOCAL) or options.get(_LOCAL6)
     return _Config(
-        vni=data.get_attr("IFLA_VXLAN_ID"),
-        udp_port=data.get_attr("IFLA_VXLAN_PORT"),
-        local=data.get_attr("IFLA_VXLAN_LOCAL") or data.get_attr("IFLA_VXLAN_LOCAL6"),
-        source_ports=(ports["low"], ports["high"]),
-        learns=bool(data.get_attr("IFLA_VXLAN_LEARNING")),
+        vni=read_number(options[_ID]),
+        udp_port=int.from_bytes(options[_PORT], "big"),
+        local=unpack_ip(local) if local else None,
+        source_ports=_PORT_PAIR.unpack(options[_PORT_RANGE]),
+        learns=bool(read_number(options[_LEARNING])),
     )
 
 
 def _create(name: str, mac: str, mtu: int, config: _Config, *, ipv6: bool) -> None:
-    local = {"vxlan_local": config.local} if config.local else {}
-    if ipv6:
-        local = {"vxlan_local6": config.local or "::"}
-    with netlink_call(f"create the VXLAN device {name} on UDP port {config.udp_port}") as netlink:
-        netlink.link(
-            "add",
-            ifname=name,
-            kind="vxlan",
-            address=mac,
-            mtu=mtu,
-            vxlan_id=config.vni,
-            vxlan_port=config.udp_port,
-            vxlan_port_range={"low": config.source_ports[0], "high": config.source_ports[1]},
-            vxlan_learning=1,
-            vxlan_limit=_MAX_ENTRIES,
-            **local,
-        )
+    options: dict[int, bytes | int] = {
+        _ID: config.vni,
+        _PORT: config.udp_port.to_bytes(2, "big"),
+        _PORT_RANGE: _PORT_PAIR.pack(*config.source_ports),
+        _LEARNING: b"\1",
+        _LIMIT: _MAX_ENTRIES,
+    }
+    if ipv6 or config.local:
+        options[_LOCAL6 if ipv6 else _LOCAL] = pack_ip(config.local or "::")
+    with kernel_errors(f"create the VXLAN device {name} on UDP port {config.udp_port}"):
+        create_link(name, "vxlan", {IFLA_ADDRESS: pack_mac(mac), IFLA_MTU: mtu}, encode_attributes(options))

@@ -23,17 +23,18 @@ from weave_cli.host.netlink.links import (
     Link,
     add_address,
     bring_up_on_port,
+    create_link,
     dump,
     find_link,
     get_link,
     kernel_errors,
     list_addresses,
-    netlink_call,
     open_netlink,
     remove_address,
     remove_link,
     set_link,
 )
+from weave_cli.host.netlink.netlink_socket import GETRULE, ROUTE, list_objects, read_attributes, read_number
 from weave_cli.net.addresses import Cidr, format_address, parse_address
 from weave_cli.net.overlays import TUNNEL_SUBNET, TunnelPeer
 
@@ -48,6 +49,7 @@ _LAST_METRIC: Final = 0xFFFF
 #: Our routes and rules claim to be the kernel's, because systemd-networkd removes all others when it starts.
 _PROTO_KERNEL: Final = 2
 _AF_INET: Final = 2
+_FRA_TABLE: Final = 15  # from linux/fib_rules.h
 
 #: Seconds between keepalives, which hold NAT mappings open while no router is running.
 _KEEPALIVE_S: Final = 25
@@ -117,13 +119,20 @@ def read_tunnel_port() -> int | None:
 
 def remove_tunnel() -> bool:
     """Remove the device, its keys and its routes. Returns False if there was no device."""
-    with open_netlink() as netlink:
-        with kernel_errors("remove the tunnel's routes"):
-            for rule in list(_our_rules(_list_rules(netlink))):
-                netlink.rule("del", **rule)
-                dump(lambda: netlink.flush_routes(family=_AF_INET, table=_TABLE))
-        link = find_link(TUNNEL_DEVICE)
-        return link is not None and link.kind == "wireguard" and remove_link(link.name)
+    with kernel_errors("remove the tunnel's routes", {errno.EOPNOTSUPP: None}):
+        if _has_rules():
+            with open_netlink() as netlink:
+                for rule in list(_our_rules(_list_rules(netlink))):
+                    netlink.rule("del", **rule)
+                    dump(lambda: netlink.flush_routes(family=_AF_INET, table=_TABLE))
+    link = find_link(TUNNEL_DEVICE)
+    return link is not None and link.kind == "wireguard" and remove_link(link.name)
+
+
+def _has_rules() -> bool:
+    """Hosts without a tunnel never import pyroute2. A rule has the same header as a route."""
+    rules = list_objects(GETRULE, ROUTE.pack(_AF_INET, 0, 0, 0, 0, 0))
+    return any(read_number(read_attributes(rule[ROUTE.size :]).get(_FRA_TABLE)) == _TABLE for rule in rules)
 
 
 def reconcile_peers(wanted: Mapping[str, TunnelPeer | None]) -> None:
@@ -180,8 +189,8 @@ def _set_peer(wireguard: WireGuard, address: str, peer: TunnelPeer, present: _Pr
 def _create() -> None:
     hint = "Load its module with `modprobe wireguard`, or use Linux 5.6 or later."
     missing = WireGuardUnsupportedError("this kernel has no WireGuard", hint=hint)
-    with netlink_call(f"create the WireGuard device {TUNNEL_DEVICE}", {errno.EOPNOTSUPP: missing}) as netlink:
-        netlink.link("add", ifname=TUNNEL_DEVICE, kind="wireguard")
+    with kernel_errors(f"create the WireGuard device {TUNNEL_DEVICE}", {errno.EOPNOTSUPP: missing}):
+        create_link(TUNNEL_DEVICE, "wireguard", {})
 
 
 def _ensure_address(link: Link, address: str) -> None:

@@ -14,6 +14,7 @@ from weave_cli.host.firewall.probe_results import DroppingChain, is_iptables_tab
 from weave_cli.host.netlink.ip_sockets import pack_ip
 from weave_cli.host.netlink.netlink_socket import (
     MAX_DATAGRAM_SIZE,
+    list_objects,
     open_events,
     read_attributes,
     read_text,
@@ -33,6 +34,10 @@ _DOCKER_TABLE: Final = "docker-bridges"
 DOCKER_BRIDGE_CHAIN: Final = "filter-forward-out__"
 
 NETLINK_NETFILTER, NFNLGRP_NFTABLES, _NFNLGRP_NFTRACE = 12, 7, 9
+_GET_CHAINS: Final = 10 << 8 | 4  # NFNL_SUBSYS_NFTABLES, NFT_MSG_GETCHAIN
+# From `enum nft_chain_attributes` and `enum nft_hook_attributes`.
+_CHAIN_TABLE, _CHAIN_NAME, _CHAIN_HOOK, _CHAIN_TYPE, _HOOK_NUMBER = 1, 3, 4, 7, 1
+_NO_HOOK: Final = -1
 _OWN_TABLE: Final = "weave-trace"
 _TRACE_PRIORITY: Final = -450  # before everything, including defragmentation at -400
 # From `enum nft_trace_attributes`.
@@ -56,47 +61,39 @@ class BaseChain(NamedTuple):
 
 def list_base_chains() -> list[BaseChain]:
     """Return this namespace's base chains, except Docker's. Empty if the kernel lacks nftables."""
-    return [
-        BaseChain(
-            family=FAMILIES.get(chain["nfgen_family"], ""),
-            table=chain.get_attr("NFTA_CHAIN_TABLE"),
-            name=chain.get_attr("NFTA_CHAIN_NAME"),
-            kind=chain.get_attr("NFTA_CHAIN_TYPE"),
-            hook=chain.get_attr("NFTA_CHAIN_HOOK").get_attr("NFTA_HOOK_HOOKNUM"),
-        )
-        for chain in _read_chains()
-        if chain.get_attr("NFTA_CHAIN_HOOK") is not None
-        and chain.get_attr("NFTA_CHAIN_TABLE") != _DOCKER_TABLE
-    ]
+    return [chain for chain in _read_chains() if chain.hook != _NO_HOOK and chain.table != _DOCKER_TABLE]
 
 
 def has_docker_table(family: str) -> bool:
     """Whether Docker has its own table in this family, such as `ip6`."""
-    return any(
-        chain.get_attr("NFTA_CHAIN_TABLE") == _DOCKER_TABLE and FAMILIES.get(chain["nfgen_family"]) == family
-        for chain in _read_chains()
-    )
+    return any(chain.table == _DOCKER_TABLE and chain.family == family for chain in _read_chains())
 
 
 def list_docker_bridges() -> list[str]:
     """Return the bridges of Docker's networks if Docker uses nftables rather than iptables."""
     return [
-        chain.get_attr("NFTA_CHAIN_NAME").removeprefix(DOCKER_BRIDGE_CHAIN)
+        chain.name.removeprefix(DOCKER_BRIDGE_CHAIN)
         for chain in _read_chains()
-        if chain.get_attr("NFTA_CHAIN_TABLE") == _DOCKER_TABLE
-        and chain.get_attr("NFTA_CHAIN_NAME").startswith(DOCKER_BRIDGE_CHAIN)
+        if chain.table == _DOCKER_TABLE and chain.name.startswith(DOCKER_BRIDGE_CHAIN)
     ]
 
 
-def _read_chains() -> list[Any]:
-    from pyroute2.netlink.exceptions import NetlinkError
-    from pyroute2.nftables.main import NFTables
-
+def _read_chains() -> Iterator[BaseChain]:
+    """Yield all chains, including those without a hook."""
     try:
-        with NFTables(nfgen_family=0) as nft:
-            return list(nft.get_chains())
-    except (NetlinkError, OSError):
-        return []
+        bodies = list_objects(_GET_CHAINS, bytes(4), NETLINK_NETFILTER)
+    except OSError:
+        return
+    for body in bodies:
+        attributes = read_attributes(body[4:])  # after struct nfgenmsg
+        hook = read_attributes(attributes.get(_CHAIN_HOOK, b"")).get(_HOOK_NUMBER)
+        yield BaseChain(
+            family=FAMILIES.get(body[0], ""),
+            table=read_text(attributes.get(_CHAIN_TABLE)),
+            name=read_text(attributes.get(_CHAIN_NAME)),
+            kind=read_text(attributes.get(_CHAIN_TYPE)),
+            hook=_NO_HOOK if hook is None else int.from_bytes(hook, "big"),
+        )
 
 
 def has_foreign_filter() -> bool:

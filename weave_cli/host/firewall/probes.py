@@ -98,7 +98,7 @@ def _set_up_endpoint(local: _Endpoint, remote: _Endpoint, prefix_len: int) -> No
 def _set_up(device: str, address: str, prefix_len: int) -> int:
     link = get_link(device)
     add_address(link, parse_any_cidr(f"{address}/{prefix_len}"))
-    set_link(link, f"bring up {device}", state="up")
+    set_link(link, f"bring up {device}", up=True)
     return link.index
 
 

@@ -1,7 +1,7 @@
 """Read and change network devices and their addresses, like `ip link` and `ip address`.
 
-Errors are HostErrors that name the failed action. Changes go through pyroute2, which is imported on first
-use. It does not work in a thread with a running event loop, so daemons use another thread.
+Errors are HostErrors that name the failed action. `open_netlink` imports pyroute2, which only WireGuard and
+firewall probes need. It does not work in a thread with a running event loop.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ from __future__ import annotations
 import errno
 import os
 import socket
+import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -18,11 +19,18 @@ from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
 from weave_cli.host.netlink.netlink_socket import (
     ADDRESS,
+    CREATE,
+    DELADDR,
     DELLINK,
+    EXCLUSIVE,
     GETADDR,
     GETLINK,
     LINK,
     MAX_DUMPS,
+    NESTED,
+    NEWADDR,
+    NEWLINK,
+    SETLINK,
     encode_attributes,
     list_objects,
     read_attributes,
@@ -37,7 +45,7 @@ if TYPE_CHECKING:
 
 # From linux/if_link.h, if_addr.h and if.h.
 IFLA_ADDRESS, IFLA_IFNAME, IFLA_MTU, IFLA_MASTER, IFLA_LINKINFO, IFLA_IFALIAS = 1, 3, 4, 10, 18, 20
-_IFLA_LINK, _IFLA_OPERSTATE, _IFLA_EXT_MASK, _IFLA_LINK_NETNSID = 5, 16, 29, 37
+_IFLA_LINK, _IFLA_PROTINFO, _IFLA_OPERSTATE, _IFLA_EXT_MASK, _IFLA_LINK_NETNSID = 5, 12, 16, 29, 37
 IFLA_INFO_KIND, IFLA_INFO_DATA, _IFLA_INFO_SLAVE_DATA = 1, 2, 5
 _IFA_ADDRESS, _IFA_LOCAL, _IFA_TARGET_NETNSID = 1, 2, 10
 _IFA_F_NODAD: Final = 2
@@ -104,12 +112,10 @@ def kernel_errors(action: str, overrides: Mapping[int, HostError | None] | None 
     except Exception as error:
         if isinstance(error, OSError):
             code = error.errno or errno.ETIMEDOUT
-        else:
-            from pyroute2.netlink.exceptions import NetlinkError
-
-            if not isinstance(error, NetlinkError):
-                raise
+        elif "pyroute2" in sys.modules and isinstance(error, sys.modules["pyroute2"].NetlinkError):
             code = error.code
+        else:
+            raise
         if (translated := (overrides or {}).get(code, kernel_error(action, code))) is not None:
             raise translated from error
 
@@ -166,14 +172,56 @@ def dump_links(*, must_be_consistent: bool = False) -> list[Link]:
     return sorted(map(parse_link, bodies), key=lambda link: link.index)
 
 
-def set_link(link: Link, action: str, **wanted: int | str) -> None:
+def create_link(name: str, kind: str, attributes: Mapping[int, bytes | int], options: bytes = b"") -> None:
+    """Create a device, like `ip link add`. `options` are the attributes for its kind. Raises OSError."""
+    info = encode_attributes(
+        {IFLA_INFO_KIND: kind, **({IFLA_INFO_DATA | NESTED: options} if options else {})}
+    )
+    request(
+        NEWLINK,
+        encode_link({IFLA_IFNAME: name, **attributes, IFLA_LINKINFO | NESTED: info}),
+        CREATE | EXCLUSIVE,
+    )
+
+
+def read_link_options(link: Link) -> dict[int, bytes]:
+    """Return the attributes for the device's kind. Raises OSError."""
+    attributes = read_attributes(request(GETLINK, encode_link({}, index=link.index))[LINK.size :])
+    return read_attributes(read_attributes(attributes[IFLA_LINKINFO])[IFLA_INFO_DATA])
+
+
+def set_link(
+    link: Link,
+    action: str,
+    *,
+    mac: str | None = None,
+    mtu: int | None = None,
+    master: int | None = None,
+    alias: str | None = None,
+    up: bool = False,
+) -> None:
     """Apply the settings that differ, one at a time, like `ip link set`."""
-    state = "up" if link.is_up else "down"
-    present = dict(address=link.mac, mtu=link.mtu, master=link.master, ifalias=link.alias, state=state)
-    if changes := [{key: value} for key, value in wanted.items() if value != present.get(key)]:
-        with netlink_call(action) as netlink:
-            for change in changes:
-                netlink.link("set", index=link.index, **change)
+    changes: dict[int, bytes | str | int] = {}
+    if mac is not None and mac != link.mac:
+        changes[IFLA_ADDRESS] = pack_mac(mac)
+    for kind, wanted, present in (
+        (IFLA_MTU, mtu, link.mtu),
+        (IFLA_MASTER, master, link.master),
+        (IFLA_IFALIAS, alias, link.alias),
+    ):
+        if wanted is not None and wanted != present:
+            changes[kind] = wanted
+    with kernel_errors(action):
+        for kind, value in changes.items():
+            request(NEWLINK, encode_link({kind: value}, index=link.index))
+        if up and not link.is_up:
+            request(NEWLINK, encode_link({}, IFF_UP, index=link.index))
+
+
+def set_port(index: int, options: Mapping[int, bytes]) -> None:
+    """Set IFLA_BRPORT_* attributes of a bridge port, like `bridge link set`. Raises OSError."""
+    attributes = encode_attributes({_IFLA_PROTINFO | NESTED: encode_attributes(options)})
+    request(SETLINK, LINK.pack(socket.AF_BRIDGE, 0, index, 0, 0) + attributes)
 
 
 def bring_up_on_port(link: Link, description: str, udp_port: int) -> None:
@@ -184,8 +232,8 @@ def bring_up_on_port(link: Link, description: str, udp_port: int) -> None:
         code=Code.KERNEL,
     )
     if not link.is_up:
-        with netlink_call(f"bring up {description}", {errno.EADDRINUSE: in_use}) as netlink:
-            netlink.link("set", index=link.index, state="up")
+        with kernel_errors(f"bring up {description}", {errno.EADDRINUSE: in_use}):
+            request(NEWLINK, encode_link({}, IFF_UP, index=link.index))
 
 
 def remove_link(name: str) -> bool:
@@ -197,8 +245,8 @@ def remove_link(name: str) -> bool:
     return response is not None
 
 
-def encode_link(attributes: Mapping[int, bytes | str | int], flags: int = 0) -> bytes:
-    return LINK.pack(0, 0, 0, flags, flags) + encode_attributes(attributes)
+def encode_link(attributes: Mapping[int, bytes | str | int], flags: int = 0, *, index: int = 0) -> bytes:
+    return LINK.pack(0, 0, index, flags, flags) + encode_attributes(attributes)
 
 
 def parse_link(body: bytes) -> Link:
@@ -262,20 +310,26 @@ def list_addresses6(link: Link) -> list[Cidr]:
 
 def add_address(link: Link, cidr: Cidr) -> bool:
     """Returns False if the device already has it."""
-    return _change_address("add", link, cidr, f"add address {cidr} to {link.name}", errno.EEXIST)
+    return _change_address(NEWADDR, link, cidr, f"add address {cidr} to {link.name}", errno.EEXIST)
 
 
 def remove_address(link: Link, cidr: Cidr) -> bool:
     """Returns False if the device does not have it."""
-    return _change_address("del", link, cidr, f"remove address {cidr} from {link.name}", errno.EADDRNOTAVAIL)
+    return _change_address(
+        DELADDR, link, cidr, f"remove address {cidr} from {link.name}", errno.EADDRNOTAVAIL
+    )
 
 
-def _change_address(verb: str, link: Link, cidr: Cidr, action: str, ignored_errno: int) -> bool:
-    has_changed = False
+def _change_address(kind: int, link: Link, cidr: Cidr, action: str, ignored_errno: int) -> bool:
     # Our addresses are unique, so skip duplicate address detection, which takes a second.
-    flags = _IFA_F_NODAD if isinstance(cidr, Cidr6) else 0
-    with netlink_call(action, {ignored_errno: None}) as netlink:
-        address = str(cidr).partition("/")[0]
-        netlink.addr(verb, index=link.index, address=address, prefixlen=cidr.prefix_len, flags=flags)
-        has_changed = True
-    return has_changed
+    family, size, flags = (
+        (socket.AF_INET6, 16, _IFA_F_NODAD) if isinstance(cidr, Cidr6) else (socket.AF_INET, 4, 0)
+    )
+    attributes = encode_attributes(
+        dict.fromkeys((_IFA_LOCAL, _IFA_ADDRESS), cidr.address.to_bytes(size, "big"))
+    )
+    body = ADDRESS.pack(family, cidr.prefix_len, flags, _SCOPE_GLOBAL, link.index) + attributes
+    response = None
+    with kernel_errors(action, {ignored_errno: None}):
+        response = request(kind, body, CREATE | EXCLUSIVE if kind == NEWADDR else 0)
+    return response is not None

@@ -1,13 +1,14 @@
-"""Raw netlink for hot paths: pyroute2 takes 0.15 s to import, and 0.7 ms per message.
+"""Raw netlink: pyroute2 takes 0.2 s and 8 MB to import, and 0.7 ms per message.
 
 All functions work in the calling thread's network namespace, and raise OSError. Messages are laid out as in
 linux/netlink.h, rtnetlink.h, if_addr.h and neighbour.h, in native byte order:
 
-    nlmsghdr      length u32, type u16, flags u16, sequence u32, port u32; then one of the next four
+    nlmsghdr      length u32, type u16, flags u16, sequence u32, port u32; then one of the next five
     nlmsgerr      negated errno i32, 0 for success
     ifinfomsg     family u8, pad u8, type u16, index i32, flags u32, change u32
     ifaddrmsg     family u8, prefix length u8, flags u8, scope u8, index u32
     ndmsg         family u8, pad u8 and u16, index i32, state u16, flags u8, type u8
+    rtmsg         family, prefix length, source length, TOS, table, protocol, scope, type: u8; flags u32
     attributes    length u16, type u16, value, padding to 4 bytes; some contain attributes
 """
 
@@ -26,11 +27,13 @@ HEADER: Final = struct.Struct("=IHHII")
 LINK: Final = struct.Struct("=BxHiII")
 ADDRESS: Final = struct.Struct("=BBBBI")
 NEIGHBOUR: Final = struct.Struct("=BxxxiHBB")
+ROUTE: Final = struct.Struct("=BBxxBBBB4x")
 _ATTRIBUTE: Final = struct.Struct("=HH")
 
 # Message types and flags.
 _ERROR, _DONE = 2, 3
-NEWLINK, DELLINK, GETLINK, GETADDR, NEWNEIGH, DELNEIGH, GETNEIGH = 16, 17, 18, 22, 28, 29, 30
+NEWLINK, DELLINK, GETLINK, SETLINK, NEWADDR, DELADDR, GETADDR = 16, 17, 18, 19, 20, 21, 22
+NEWROUTE, GETROUTE, NEWNEIGH, DELNEIGH, GETNEIGH, GETRULE = 24, 26, 28, 29, 30, 34
 _REQUEST, _ACKNOWLEDGE, _DUMP_INTERRUPTED, _DUMP = 0x1, 0x4, 0x10, 0x300
 REPLACE, EXCLUSIVE, CREATE, APPEND = 0x100, 0x200, 0x400, 0x800
 # Bits of an attribute's type.

@@ -11,10 +11,8 @@ from weave_cli.attach.registrar.router_monitor import RouterMonitor
 from weave_cli.base.errors import WeaveError
 from weave_cli.base.settings import Settings
 from weave_cli.daemon.proxy_options import RewritingOptions
-from weave_cli.daemon.tasks import in_thread
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.events import ContainerEvent, Event
-from weave_cli.host.netlink.links import open_netlink
 from weave_cli.proxy.http.exchange import Exchange, Rewriter, Target
 from weave_cli.proxy.registrar import ProxyRegistrar
 from weave_cli.proxy.rewriting.attacher import Attacher
@@ -68,7 +66,6 @@ class ContainerRewriter(Rewriter):
         return None
 
     async def run(self) -> None:
-        await in_thread(_warm_up, "load")
         async with asyncio.TaskGroup() as group:
             group.create_task(self._registrar.run())
             group.create_task(self._monitor.run())
@@ -108,9 +105,3 @@ class ContainerRewriter(Rewriter):
             self._attacher.on_end(event.container_id, event.exit_status)
         elif event.action == "destroy":
             self._attacher.on_removal(event.container_id)
-
-
-def _warm_up() -> None:
-    """The first netlink call takes 0.15 s for imports; do that before a container starts."""
-    with open_netlink():
-        pass
