@@ -11,6 +11,10 @@ _UNITS_S: Final = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0}
 _PART: Final = re.compile(r"([0-9]+(?:\.[0-9]+)?)(ms|s|m|h)")
 _BARE: Final = re.compile(r"[0-9]+(?:\.[0-9]+)?")
 
+#: Limits of `--ephemeral`.
+MIN_LEASE_S: Final = 10
+MAX_LEASE_S: Final = 7 * 86400
+
 
 def looks_like_duration(text: str) -> bool:
     return bool(_BARE.fullmatch(text) or re.fullmatch(f"(?:{_PART.pattern})+", text))
@@ -23,6 +27,14 @@ def parse_duration(text: str) -> float:
     if _BARE.fullmatch(text):
         return float(text)
     return sum(float(number) * _UNITS_S[unit] for number, unit in _PART.findall(text))
+
+
+def parse_lease(text: str) -> int:
+    """Return the value of `--ephemeral` in seconds. Raises UsageError."""
+    seconds = parse_duration(text)
+    if not MIN_LEASE_S <= seconds <= MAX_LEASE_S:
+        raise UsageError(f"duration out of range: {text}", hint="Use a value from 10s to 168h.")
+    return round(seconds)
 
 
 def format_duration(seconds: float) -> str:

@@ -64,6 +64,8 @@ def _resolve_allocation(values: dict[str, Any]) -> None:
     if address_range is None:
         if subnet is not None:
             raise UsageError("--ipalloc-default-subnet needs an --ipalloc-range")
+        if values.get("lease_s"):
+            raise UsageError("--ephemeral needs an --ipalloc-range")
         if init or count:
             raise UsageError("--ipalloc-init needs an --ipalloc-range")
     elif subnet is None:

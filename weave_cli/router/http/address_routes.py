@@ -87,7 +87,7 @@ class AddressRoutes:
 
     async def take_over(self, request: web.Request) -> web.Response:
         peer = request.match_info["id"]
-        return text_response(f"{self._addresses.take_over(peer)} IPs taken over from {peer}\n")
+        return text_response(f"{await self._addresses.remove_peer(peer)} IPs taken over from {peer}\n")
 
     def _subnet(self, request: web.Request) -> Cidr:
         return (

@@ -7,6 +7,7 @@ text. See docs/protocol/addresses.md.
 
 from __future__ import annotations
 
+import copy
 import logging
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
@@ -71,6 +72,9 @@ class Allocations:
     def cidrs_of(self, ident: str) -> list[Cidr]:
         holding = self._holdings.get(ident)
         return list(holding.cidrs) if holding else []
+
+    def is_container(self, ident: str) -> bool:
+        return self._holdings[ident].is_container
 
     def add(self, ident: str, cidr: Cidr, is_container: bool) -> None:
         owner = owner_name(ident, cidr.address)
@@ -215,6 +219,24 @@ class AddressPool:
             self._count_and_save()
         return donation
 
+    def plan_donations(
+        self, requests: Iterable[tuple[PeerName, Range]], jump: int
+    ) -> tuple[Ring | None, list[tuple[PeerName, Range]]]:
+        """Return the entries that these donations would change, and the requests that must be denied."""
+        ring, space, denied = Ring(self.whole, self.ring.entries), copy.deepcopy(self._space), []
+        for requester, wanted in requests:
+            if (donation := space.choose_donation(wanted)) is None:
+                denied.append((requester, wanted))
+            else:
+                space.take(donation)
+                ring.grant(donation, requester, jump=jump)
+        unchanged = set(self.ring.entries)
+        changed = [entry for entry in ring.entries if entry not in unchanged]
+        return Ring(self.whole, changed) if changed else None, denied
+
+    def has_free(self, part: Range) -> bool:
+        return self._space.count_free(part) > 0
+
     def merge(self, theirs: Ring) -> RingChange:
         """Merge a received ring into ours. On a conflict, raise RemoteProtocolError and change nothing."""
         merged = merge_rings(self.ring, theirs, self._us, self.has_allocations, accepts_loss=True)
@@ -229,7 +251,7 @@ class AddressPool:
             raise address_conflict(f"incoming ring takes {used[0]} away, where addresses are in use")
         self.ring = merged.ring
         for part in lost:
-            log.warning("another peer now owns %s; none of its addresses was in use here", part)
+            log.info("another peer now owns %s; none of its addresses was in use here", part)
             self._space.take(part)
         for part in gained:
             self._gain(part)
@@ -245,22 +267,28 @@ class AddressPool:
             self._takeover = takeover = None
         return takeover
 
-    def accept_takeover(self) -> None:
-        """Give up the ranges that other peers took over, including the addresses in use there."""
+    def accept_takeover(self) -> list[tuple[str, Cidr, bool]]:
+        """Give up the ranges that other peers took over, including the addresses in use there.
+
+        Returns these addresses, each between its owner and whether that is a container.
+        """
         takeover, self._takeover = self._takeover, None
         if takeover is None:
-            return
+            return []
+        lost = []
         self.ring = merge_rings(
             self.ring, takeover.ring, self._us, self.has_allocations, accepts_loss=True
         ).ring
         for ident, cidrs in self.allocations.all().items():
             for cidr in cidrs:
                 if not self._may_be_used(cidr.address):
+                    lost.append((ident, cidr, self.allocations.is_container(ident)))
                     self.allocations.remove(ident, cidr)
         self._space = FreeSpace()
         for part in self.ring.owned_by(self._us):
             self._gain(part)
         self._count_and_save()
+        return lost
 
     def take_over(self, peer: PeerName) -> int:
         """Make everything that a dead peer owns ours; returns the number of addresses gained."""

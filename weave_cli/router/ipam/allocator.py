@@ -15,6 +15,7 @@ from weave_cli.base.names import UNKNOWN_PEER, PeerName
 from weave_cli.net.addresses import Cidr, Range, format_address
 from weave_cli.router.ipam.address_pool import owner_name
 from weave_cli.router.ipam.operations import Outcome, PendingAllocation, PendingClaim
+from weave_cli.router.ipam.ring import Ring
 from weave_cli.router.ipam.ring_peer import RingPeer
 
 
@@ -58,7 +59,9 @@ class Allocator(RingPeer):
         """
         if self._has_left:
             self._operations.abort(request)
-        elif self._admit(request, not self._pool.allocations.find(ident, subnet.network)):
+        elif self._admit(
+            request, not (self._pool.allocations.find(ident, subnet.network) and self.may_allocate())
+        ):
             self._operations.allocate(PendingAllocation(request, ident, subnet, is_container, offset), now)
             self._schedule_retry(now)
 
@@ -74,10 +77,16 @@ class Allocator(RingPeer):
         is_local_only: bool = False,
     ) -> None:
         """Allocate this address to an owner."""
+        pending = PendingClaim(request, ident, cidr, is_container, no_error_on_unknown, is_local_only)
+        is_new = self._pool.allocations.owner_of(cidr.address) is None
+        if not self.may_allocate():
+            # Even an address that is recorded here may have been given away.
+            is_new = cidr.address in self._pool.whole and (
+                pending.starts_use or (is_new and not no_error_on_unknown)
+            )
         if self._has_left:
             self._operations.abort(request)
-        elif self._admit(request, self._pool.allocations.owner_of(cidr.address) is None):
-            pending = PendingClaim(request, ident, cidr, is_container, no_error_on_unknown, is_local_only)
+        elif self._admit(request, is_new):
             self._operations.claim(pending, now)
             self._schedule_retry(now)
 
@@ -156,7 +165,9 @@ class Allocator(RingPeer):
         self._has_left = True
         self._operations.cancel_all()
         self._election.end()
-        if self._pool.has_ring and may_hand_over:
+        if self.lease and self.lease.is_ephemeral:
+            self.lease.leave(now)
+        elif self._pool.has_ring and may_hand_over:
             heir = self._nicknames.choose_heir(self._pool.ring.owners(), self._directory.is_known)
             self._pool.hand_over(heir)
             if heir is not None:
@@ -168,6 +179,8 @@ class Allocator(RingPeer):
         Raises RouterError if the peer is in the mesh: its addresses may be in use, and a Go router that
         loses unused ranges this way crashes (docs/protocol/addresses.md#merging-rings). Also raises if the
         peer is running but cannot connect; find_refusal returns the reason, or an empty string.
+
+        The ranges of an ephemeral peer are gained later, when its voters have agreed.
         """
         peer = self._nicknames.find(name_or_nickname, self._directory.is_known)
         if peer is None or peer == self._us or self._has_left:
@@ -182,14 +195,51 @@ class Allocator(RingPeer):
                 f"{self.label(peer)} is running and its addresses may be in use, but it cannot connect:"
                 f" {refusal}"
             )
+        if self.lease and self.lease.remove(peer, now):
+            return 0
         gained = self._pool.take_over(peer)
         if gained:
             self._broadcast()
             self._operations.on_gained(now)
         return gained
 
+    # For leases.py
+
+    def plan_grants(self, requests: Iterable[tuple[PeerName, Range]], jump: int, now: float) -> Ring | None:
+        """The change to the ring that serves these space requests. Those that it cannot serve are denied."""
+        change, denied = self._pool.plan_donations(requests, jump)
+        for requester, wanted in denied:
+            if not self._pool.has_free(wanted):  # otherwise it asks again, and the new owner decides
+                self._deny(wanted, requester, now)
+        return change
+
+    def plan_handover(self, jump: int) -> Ring | None:
+        heir = self._nicknames.choose_heir(self._pool.ring.owners(), self._directory.is_known)
+        return None if heir is None else self._pool.ring.plan_transfer(self._us, heir, jump)
+
+    def apply_change(self, change: Ring, now: float) -> None:
+        self.merge(change, now)
+        self._broadcast()
+
+    def resume(self, now: float) -> None:
+        """Retry the requests that waited for the voters."""
+        self._operations.retry(now)
+
+    def request_share(self) -> None:
+        """Ask for space although no address is needed."""
+        donors = self._pool.ring.donors_for(self._pool.whole, self._us)
+        reachable = [donor for donor in donors if self._directory.is_known(donor)]
+        if reachable and not self._has_left:
+            (donor,) = self._rng.choices(reachable, [donors[donor] for donor in reachable])
+            self.ask_for_space(donor, self._pool.whole)
+
+    # Results
+
     def next_event(self) -> Outcome | None:
         return self._operations.next_event()
+
+    def count_owned(self) -> int:
+        return sum(part.size for part in self._pool.ring.owned_by(self._us))
 
     def other_owners(self) -> set[PeerName]:
         """The other peers that own addresses, except those that left without an heir."""

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.names import PeerName, format_peer_name
 from weave_cli.net.addresses import Cidr, Range
 from weave_cli.router.ipam.address_pool import OwnedAddresses, SavedState
 from weave_cli.router.ipam.ring import VERSIONS_AHEAD, Entry, Ring, later_version
@@ -20,13 +20,14 @@ from weave_cli.router.store.database import SAVE_TEXT, Statement, Store
 log = logging.getLogger(__name__)
 
 _GENERATION_KEY: Final = "share_generation"
+_LEASE_KEY: Final = "lease"
 
 #: The whole range, the peers that first divided it, and the ranges that this host owns.
 Share = tuple[Range, tuple[PeerName, ...], list[Range]]
 
 
 class SqliteJournal:
-    """Implements Journal. `Store.commit` writes its changes, in one transaction with all others.
+    """Implements Journal and LeaseStore. `Store.commit` writes its changes together with all others.
 
     Create at most one per Store. Raises StoreError.
     """
@@ -103,6 +104,17 @@ class SqliteJournal:
 
     def remove_owned(self, cidr: Cidr) -> None:
         self._store.queue("DELETE FROM owned WHERE address = ?", cidr.address)
+
+    def load_leases(self) -> list[bytes]:
+        rows = self._store.query("SELECT value FROM meta WHERE key LIKE ?", f"{_LEASE_KEY} %")
+        return [bytes.fromhex(value) for (value,) in rows]
+
+    def save_lease(self, host: PeerName, data: bytes | None) -> None:
+        key = f"{_LEASE_KEY} {format_peer_name(host)}"
+        if data is None:
+            self._store.queue("DELETE FROM meta WHERE key = ?", key)
+        else:
+            self._store.save_text(key, data.hex())
 
     def before_commit(self) -> Sequence[Statement]:
         if self._ring is None:

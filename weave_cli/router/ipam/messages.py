@@ -25,13 +25,13 @@ _CLAIMS: Final = StructOf(
     "NodeClaims", (("Promise", _PROPOSAL), ("Accepted", _PROPOSAL), ("AcceptedVal", _ACCEPTED))
 )
 _ENTRY: Final = StructOf("entry", (("Token", UINT), ("Peer", UINT), ("Version", UINT), ("Free", UINT)))
-_RING: Final = StructOf(
+RING: Final = StructOf(
     "Ring",
     (("Start", UINT), ("End", UINT), ("Peer", UINT), ("Entries", SliceOf(_ENTRY)), ("Seeds", SliceOf(UINT))),
 )
 _STATE: Final = StructOf(
     "gossipState",
-    (("Now", INT), ("Nicknames", MapOf(UINT, STRING)), ("Paxos", MapOf(_NODE_ID, _CLAIMS)), ("Ring", _RING)),
+    (("Now", INT), ("Nicknames", MapOf(UINT, STRING)), ("Paxos", MapOf(_NODE_ID, _CLAIMS)), ("Ring", RING)),
     optional=frozenset({"Paxos", "Ring"}),
 )
 _RANGE: Final = StructOf("Range", (("Start", UINT), ("End", UINT)))
@@ -64,16 +64,7 @@ def encode_state(state: State) -> bytes:
             (_encode_node(node), _encode_claims(claims)) for node, claims in state.paxos.items()
         ]
     if state.ring is not None:
-        value["Ring"] = {
-            "Start": state.ring.whole.start,
-            "End": state.ring.whole.end,
-            "Peer": state.sender,
-            "Entries": [
-                {"Token": entry.token, "Peer": entry.peer, "Version": entry.version, "Free": entry.free}
-                for entry in state.ring.entries
-            ],
-            "Seeds": list(state.ring.seeds),
-        }
+        value["Ring"] = encode_ring(state.ring, state.sender)
     return encode_stream((_STATE, value))
 
 
@@ -84,12 +75,12 @@ def decode_state(data: bytes) -> State:
     paxos = value["Paxos"]
     return State(
         now=value["Now"],
-        sender=_decode_peer(ring["Peer"]) if ring else PeerName(0),
-        nicknames={_decode_peer(name): nickname for name, nickname in (value["Nicknames"] or {}).items()},
+        sender=decode_peer(ring["Peer"]) if ring else PeerName(0),
+        nicknames={decode_peer(name): nickname for name, nickname in (value["Nicknames"] or {}).items()},
         paxos=None
         if paxos is None
         else {_decode_node(node): _decode_claims(claims) for node, claims in paxos},
-        ring=None if ring is None else _decode_ring(ring),
+        ring=None if ring is None else decode_ring(ring),
     )
 
 
@@ -107,12 +98,25 @@ def decode_range(data: bytes) -> Range:
     return part
 
 
-def _decode_ring(value: dict[str, Any]) -> Ring:
+def encode_ring(ring: Ring, sender: PeerName) -> dict[str, Any]:
+    return {
+        "Start": ring.whole.start,
+        "End": ring.whole.end,
+        "Peer": sender,
+        "Entries": [
+            {"Token": entry.token, "Peer": entry.peer, "Version": entry.version, "Free": entry.free}
+            for entry in ring.entries
+        ],
+        "Seeds": list(ring.seeds),
+    }
+
+
+def decode_ring(value: dict[str, Any]) -> Ring:
     whole = Range(_decode_address(value["Start"]), _decode_address(value["End"]))
     entries = [
         Entry(
             token=_decode_address(entry["Token"]),
-            peer=_decode_peer(entry["Peer"]),
+            peer=decode_peer(entry["Peer"]),
             version=_decode_uint32(entry["Version"]),
             free=_decode_uint32(entry["Free"]),
         )
@@ -120,7 +124,7 @@ def _decode_ring(value: dict[str, Any]) -> Ring:
     ]
     if whole.start >= whole.end:
         raise RemoteProtocolError(f"ring over the empty range {whole.start}-{whole.end}")
-    return Ring(whole, entries, map(_decode_peer, value["Seeds"]))
+    return Ring(whole, entries, map(decode_peer, value["Seeds"]))
 
 
 def _encode_node(node: NodeId) -> dict[str, Any]:
@@ -140,7 +144,7 @@ def _encode_claims(claims: Claims) -> dict[str, Any]:
 
 
 def _decode_node(value: dict[str, Any]) -> NodeId:
-    return NodeId(_decode_peer(value["Name"]), value["UID"])
+    return NodeId(decode_peer(value["Name"]), value["UID"])
 
 
 def _decode_proposal(value: dict[str, Any]) -> ProposalId:
@@ -155,12 +159,12 @@ def _decode_claims(value: dict[str, Any]) -> Claims:
     return Claims(
         _decode_proposal(value["Promise"]),
         _decode_proposal(value["Accepted"]),
-        frozenset(map(_decode_peer, accepted["Value"])),
+        frozenset(map(decode_peer, accepted["Value"])),
         _decode_proposal(accepted["Origin"]),
     )
 
 
-def _decode_peer(number: int) -> PeerName:
+def decode_peer(number: int) -> PeerName:
     if number >= 1 << 48:
         raise RemoteProtocolError(f"peer name of more than 6 bytes: {number:#x}")
     return PeerName(number)

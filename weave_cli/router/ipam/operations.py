@@ -9,6 +9,7 @@ from __future__ import annotations
 import logging
 import random
 from collections import deque
+from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
@@ -88,6 +89,11 @@ class PendingClaim:
     denied_by: PeerName | None = None
     failed_attempts: int = 0
 
+    @property
+    def starts_use(self) -> bool:
+        """False if the address is in use already, or is only kept for a stopped container."""
+        return not self.no_error_on_unknown and not (self.is_container and is_anonymous_owner(self.ident))
+
 
 class Operations:
     """All pending operations, and the outcomes of finished ones."""
@@ -139,6 +145,12 @@ class Operations:
                 ]
             self.claims.append(pending)
 
+    def reclaim(self, lost: Iterable[tuple[str, Cidr, bool]]) -> None:
+        """Queue claims for addresses that are in use here, but in ranges that were taken over."""
+        for ident, cidr, is_container in lost:
+            is_kept = cidr.address in self._spare if is_anonymous_owner(ident) else is_container
+            self.claims.append(PendingClaim(None, ident, cidr, is_kept, no_error_on_unknown=True))
+
     def release_spare(self, wanted: Range) -> None:
         """Release a spare address if exactly that address is requested, since no other one can be used."""
         owner = self._pool.allocations.owner_of(wanted.start)
@@ -187,7 +199,7 @@ class Operations:
 
     def tick(self, now: float) -> None:
         """Called every few seconds: repeat space requests that were denied or not answered."""
-        if not self.is_paused:
+        if not self.is_paused and self._messenger.may_allocate():
             self.allocations = [
                 pending for pending in self.allocations if not self._use_free(pending, takes_reserved=True)
             ]
@@ -204,7 +216,7 @@ class Operations:
     def on_denied(self, part: Range, source: PeerName) -> None:
         """Handle a peer's denial of a space request."""
         for claim in self.claims:
-            if Range(claim.cidr.address, claim.cidr.address + 1) == part:
+            if Range(claim.cidr.address, claim.cidr.address + 1) == part and claim.asked == source:
                 claim.denied_by = source
         for subnet in {pending.subnet for pending in self.allocations if pending.subnet.network == part}:
             self._awaited.discard(subnet)
@@ -219,6 +231,8 @@ class Operations:
         self.claims = [claim for claim in self.claims if claim not in denied]
         for claim in denied:
             self._refuse_owned_by_peer(claim, source)
+            if claim.no_error_on_unknown:
+                self._messenger.on_address_lost(claim.ident, claim.cidr)
 
     def retry(self, now: float) -> None:
         """Try all pending operations again, oldest first within each kind."""
@@ -239,11 +253,13 @@ class Operations:
 
     def _try_allocation(self, pending: PendingAllocation, now: float) -> bool:
         """Return True if the allocation is finished."""
+        if self._pool.has_ring and not self._messenger.may_allocate():
+            return False
         existing = self._pool.allocations.find(pending.ident, pending.subnet.network)
         if existing:
             self._events.append(Succeeded(pending.request, existing[0]))
             return True
-        if not self._has_ring(now) or self.is_paused:
+        if not self._has_ring(now) or self.is_paused or not self._messenger.may_allocate():
             return False
         if self._use_free(pending):
             return True
@@ -290,13 +306,16 @@ class Operations:
         pool, cidr = self._pool, pending.cidr
         is_inside = cidr.address in pool.whole
         holder = pool.allocations.owner_of(cidr.address)
+        if is_inside and pool.has_ring and pending.starts_use and not self._messenger.may_allocate():
+            return False
         if holder is not None:
             if pending.ident == ANONYMOUS_OWNER or holder == owner_name(pending.ident, cidr.address):
                 return self._claimed(pending)
             return self._refuse_in_use(pending, holder, is_inside=is_inside)
         if is_inside and not self._has_ring(now):
             return self._succeed_early(pending)
-        if is_inside and self.is_paused and not pending.no_error_on_unknown:
+        is_paused = self.is_paused or not self._messenger.may_allocate()
+        if is_inside and is_paused and not pending.no_error_on_unknown:
             return False
         owner = pool.owner_of(cidr.address)
         if is_inside and owner != self._us:

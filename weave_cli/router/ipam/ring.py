@@ -145,6 +145,23 @@ class Ring:
             self.entries[index] = replace(entry, peer=heir, version=version)
         return ranges
 
+    def plan_transfer(self, giver: PeerName, heir: PeerName, jump: int) -> Ring | None:
+        """The entries that `transfer` would change, as a ring to merge; None if there are none."""
+        entries = [
+            Entry(token=entry.token, peer=heir, version=later_version(entry.version, jump))
+            for entry in self.entries
+            if entry.peer == giver
+        ]
+        return Ring(self.whole, entries) if entries else None
+
+    def lacks(self, change: Ring) -> bool:
+        """Whether this ring is divided, and older than any of the entries of a change to it."""
+        versions = {entry.token: entry.version for entry in self.entries}
+        is_applicable = bool(versions) and change.whole == self.whole
+        return is_applicable and any(
+            entry.version > versions.get(entry.token, -1) for entry in change.entries
+        )
+
     def report_free(self, us: PeerName, count_free: Callable[[Range], int]) -> bool:
         """Update the number of free addresses in our own entries; True if anything changed."""
         changed = False

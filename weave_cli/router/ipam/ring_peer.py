@@ -9,12 +9,12 @@ from __future__ import annotations
 import logging
 import random
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Final
+from typing import Final, Protocol
 
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import UNKNOWN_PEER, PeerName
+from weave_cli.base.names import UNKNOWN_PEER, PeerName, format_peer_name
 from weave_cli.net.addresses import Cidr, Range
-from weave_cli.router.ipam.address_pool import AddressPool, Journal, SavedState
+from weave_cli.router.ipam.address_pool import AddressPool, Journal, RingChange, SavedState
 from weave_cli.router.ipam.election import Election, InitialRing, NodeId
 from weave_cli.router.ipam.messages import (
     CurrentState,
@@ -34,6 +34,30 @@ log = logging.getLogger(__name__)
 
 #: Interval between retries of pending operations.
 RETRY_INTERVAL_S: Final = 5.0
+
+
+class LeaseGuard(Protocol):
+    """The allocator's view of leases.py. While a host is ephemeral, voters decide who gets its addresses."""
+
+    was_ephemeral: bool
+    """Whether this host has been ephemeral since the router started. If so, it rejoins by itself."""
+
+    @property
+    def is_ephemeral(self) -> bool: ...
+    @property
+    def is_busy(self) -> bool: ...
+    def may_allocate(self) -> bool: ...
+    def refusal(self) -> str | None: ...
+    def request_grant(self, wanted: Range, requester: PeerName, now: float) -> bool:
+        """Queue a space request; False if the voters are out of reach."""
+
+    def leave(self, now: float) -> None: ...
+    def remove(self, host: PeerName, now: float) -> bool:
+        """Begin a takeover; False if the host is not ephemeral. Raises RouterError."""
+
+    def wake(self, now: float) -> None: ...
+    def ranges_lost(self) -> None: ...
+    def address_lost(self, owner: str, cidr: Cidr) -> None: ...
 
 
 class RingPeer(Gossiper):
@@ -69,6 +93,7 @@ class RingPeer(Gossiper):
         self._operations = Operations(name, self._pool, self, rng)
         self._rng = rng
         self._has_left = False
+        self.lease: LeaseGuard | None = None
         #: The last state sent and its encoding, cached because a broadcast encodes once per neighbour.
         self._encoded: tuple[State, bytes] | None = None
         self._retry_at: float | None = None
@@ -80,8 +105,21 @@ class RingPeer(Gossiper):
         """Why allocation is blocked on this host; None if it is not."""
         takeover = self._pool.takeover
         if (refusal := self._refusal()) is not None or takeover is None:
-            return refusal
+            return refusal or (self.lease.refusal() if self.lease else None)
         return f"{self.label(takeover.owner)} has taken over addresses of this host: run 'weave rejoin' here"
+
+    @property
+    def ring(self) -> Ring:
+        return self._pool.ring
+
+    def may_allocate(self) -> bool:
+        """False while requests must wait for this host's voters."""
+        return self.lease is None or self.lease.may_allocate()
+
+    def on_address_lost(self, owner: str, cidr: Cidr) -> None:
+        """Another peer has denied the claim of an address that is in use here."""
+        if self.lease and self.lease.was_ephemeral:
+            self.lease.address_lost(owner, cidr)
 
     def wait_for_peer(self, deadline: float) -> None:
         """Neither divide the range nor allocate before a peer has sent its state, or until the deadline.
@@ -175,6 +213,9 @@ class RingPeer(Gossiper):
     def label(self, peer: PeerName | None) -> str:
         return self._nicknames.label(peer)
 
+    def name_of(self, peer: PeerName) -> str:
+        return self._nicknames.of(peer) or format_peer_name(peer)
+
     def _refuse_pending_if_blocked(self) -> None:
         if (reason := self.blocked_reason()) is not None:
             self._operations.refuse_allocations(reason)
@@ -183,7 +224,7 @@ class RingPeer(Gossiper):
         """See docs/protocol/addresses.md#reactions-to-a-state-message."""
         self._nicknames.learn(state.nicknames)
         if state.ring is not None:
-            self._merge(state, now)
+            self.merge(state.ring, now)
         elif self._pool.has_ring:
             if sender is not None and sender != self._us:
                 self._unicast(sender, UnicastKind.RING_UPDATE, self.encode_state(now))
@@ -202,16 +243,27 @@ class RingPeer(Gossiper):
         self._refuse_pending_if_blocked()
         self._operations.retry(now)
 
-    def _merge(self, state: State, now: float) -> None:
-        assert state.ring is not None
+    def merge(self, ring: Ring, now: float) -> None:
+        """Merge a received ring. Raises RemoteProtocolError."""
         was_allocating = self.blocked_reason() is None
         try:
-            change = self._pool.merge(state.ring)
+            change = self._pool.merge(ring)
+        except RemoteProtocolError:
+            if not (self.lease and self.lease.was_ephemeral and (takeover := self._pool.takeover)):
+                raise
+            log.warning("%s has taken over addresses of this host: claiming them", self.label(takeover.owner))
+            lost = self._pool.accept_takeover()
+            self._operations.reclaim(() if self._has_left else lost)
+            self._schedule_retry(now)
+            self.lease.ranges_lost()
+            change = RingChange(updated=True, gained=0)
         finally:
             if was_allocating and (reason := self.blocked_reason()) is not None:
                 log.warning("address allocation is blocked: %s", reason)
         if change.updated:
             self._election.end()
+            if self.lease:
+                self.lease.wake(now)
             self.peers_forgotten([name for name in self._nicknames if not self._directory.is_known(name)])
         if change.gained:
             self._operations.on_gained(now)
@@ -246,14 +298,20 @@ class RingPeer(Gossiper):
         if not self._pool.has_ring or requester == self._us:
             return
         self._operations.release_spare(wanted)
-        donation = self._pool.donate(wanted, requester)
-        if donation is None:
-            self._unicast(requester, UnicastKind.SPACE_DENIED, encode_range(wanted))
+        if self.lease and self.lease.is_ephemeral and self._pool.has_free(wanted):
+            # The denial of a single address would mean that it is in use.
+            if not self.lease.request_grant(wanted, requester, now) and wanted.size > 1:
+                self._deny(wanted, requester, now)
+        elif (donation := self._pool.donate(wanted, requester)) is None:
+            self._deny(wanted, requester, now)
         else:
             log.info("granting %s to %s", donation, self.label(requester))
-        self._unicast(requester, UnicastKind.RING_UPDATE, self.encode_state(now))
-        if donation is not None:
+            self._unicast(requester, UnicastKind.RING_UPDATE, self.encode_state(now))
             self._broadcast()
+
+    def _deny(self, wanted: Range, requester: PeerName, now: float) -> None:
+        self._unicast(requester, UnicastKind.SPACE_DENIED, encode_range(wanted))
+        self._unicast(requester, UnicastKind.RING_UPDATE, self.encode_state(now))
 
     def _broadcast(self) -> None:
         self.channel.broadcast(CurrentState(self.encode_state))

@@ -13,7 +13,10 @@ import asyncio
 import itertools
 import logging
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
+from typing import Final
 
+from weave_cli.base.errors import RouterError, StoreError
 from weave_cli.base.names import ANONYMOUS_OWNER, PeerName
 from weave_cli.net.addresses import Address, Cidr, Range, format_address, parse_address
 from weave_cli.router.ipam.address_pool import owner_name
@@ -25,6 +28,9 @@ from weave_cli.router.networks.placement import SubnetOffsets, shift
 from weave_cli.router_api.error_reasons import RequestRefusedError
 
 log = logging.getLogger(__name__)
+
+_VOTE_POLL_S: Final = 0.05
+_VOTE_POLLS: Final = 80
 
 
 class AllocatorService:
@@ -162,6 +168,29 @@ class AllocatorService:
         gained = self._allocator.take_over(peer, self._clock(), find_refusal=self._find_refusal)
         self._pump()
         return gained
+
+    async def remove_peer(self, peer: str) -> int:
+        """Like `take_over`, but for an ephemeral peer, wait for its voters. They may choose another heir."""
+        before = self._allocator.count_owned()
+        gained = self.take_over(peer)
+        if not await self._wait_for_voters():
+            raise RouterError(f"the other hosts have not yet agreed to remove {peer}: see 'weave status'")
+        return gained or max(0, self._allocator.count_owned() - before)
+
+    async def leave(self) -> None:
+        """Hand over our ranges. Without a majority, those of an ephemeral host are taken over later."""
+        self._allocator.leave(self._clock())
+        with suppress(StoreError):
+            self._pump()
+        await self._wait_for_voters()
+
+    async def _wait_for_voters(self) -> bool:
+        lease = self._allocator.lease
+        for _ in range(_VOTE_POLLS):
+            if lease is None or not lease.is_busy:
+                return True
+            await asyncio.sleep(_VOTE_POLL_S)
+        return False
 
     def deliver(self) -> None:
         """Pass the allocator's outcomes to the pending requests."""

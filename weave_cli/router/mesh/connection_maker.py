@@ -242,9 +242,14 @@ class ConnectionMaker:
         """Direct targets as the user gave them, in that order."""
         return tuple(self._direct)
 
-    def unconnected_targets(self) -> tuple[str, ...]:
+    def unconnected_targets(self, hosts: Collection[PeerName | str] = ()) -> tuple[str, ...]:
         unmet = find_unconnected(self._direct.values(), list(self._local_peer.connections), self._port)
-        return tuple(target.text for target in unmet if self._identify(target) != self._local_peer.name)
+        return tuple(
+            target.text
+            for target in unmet
+            if (remote := self._identify(target)) != self._local_peer.name
+            if not hosts or any(host in hosts for host in (remote, *map(host_of, target.addresses)))
+        )
 
     def count_hosts(self, texts: Iterable[str]) -> int:
         """Count the other hosts among these direct targets; a host may have several names.

@@ -381,9 +381,9 @@ class MeshNode:
     def direct_targets(self) -> tuple[str, ...]:
         return self._maker.direct_targets()
 
-    def unconnected_targets(self) -> tuple[str, ...]:
-        """Direct targets without a connection, except this host."""
-        return self._maker.unconnected_targets()
+    def unconnected_targets(self, *hosts: PeerName | str) -> tuple[str, ...]:
+        """Direct targets without a connection, except this host. hosts: filter by peer name or IP."""
+        return self._maker.unconnected_targets(hosts)
 
     def count_hosts(self, texts: Iterable[str]) -> int:
         """Count the other hosts among these direct targets, as far as they are identified."""

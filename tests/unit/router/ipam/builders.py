@@ -26,6 +26,12 @@ class FakeMessenger:
     asked: list[tuple[PeerName, Range]] = field(default_factory=list)
     elections: int = 0
 
+    def may_allocate(self) -> bool:
+        return True
+
+    def on_address_lost(self, owner: str, cidr: Cidr) -> None:
+        pass
+
     def begin_election(self, now: float) -> None:
         self.elections += 1
 

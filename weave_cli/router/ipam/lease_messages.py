@@ -1,0 +1,155 @@
+"""Messages of the gossip channel `leases` (docs/protocol/leases.md)."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from enum import IntEnum
+from typing import Any, Final, Self
+
+from weave_cli.base.durations import MAX_LEASE_S, MIN_LEASE_S
+from weave_cli.base.errors import RemoteProtocolError
+from weave_cli.base.names import UNKNOWN_PEER, PeerName
+from weave_cli.router.ipam.messages import RING, decode_peer, decode_ring, encode_ring
+from weave_cli.router.ipam.ring import Ring
+from weave_cli.router.wire.gob_decode import decode_stream
+from weave_cli.router.wire.gob_encode import encode_stream
+from weave_cli.router.wire.gob_types import BOOL, UINT, SliceOf, StructOf
+
+CHANNEL: Final = "leases"
+
+_BALLOT: Final = StructOf("Ballot", (("Round", UINT), ("Proposer", UINT)))
+_MESSAGE: Final = StructOf(
+    "LeaseMessage",
+    (
+        *(("Kind", UINT), ("Host", UINT), ("Ballot", _BALLOT), ("Accepted", _BALLOT), ("Stamp", UINT)),
+        *(("Seconds", UINT), ("Voters", SliceOf(UINT)), ("Former", SliceOf(UINT)), ("Left", BOOL)),
+        *(("Change", RING), ("Ring", RING), ("Flag", BOOL)),
+    ),
+    optional=frozenset({"Change", "Ring"}),
+)
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class Ballot:
+    """Orders the proposals for one host's lease."""
+
+    round: int = 0
+    proposer: PeerName = UNKNOWN_PEER
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Lease:
+    """The value that the voters of an ephemeral host agree on."""
+
+    seconds: int = 0
+    """0 once the host is permanent or has left."""
+    voters: frozenset[PeerName] = frozenset()
+    former: frozenset[PeerName] = frozenset()
+    """The previous voters while they are being replaced. Both groups must agree."""
+    has_left: bool = False
+    change: Ring | None = None
+    """Ring entries that give addresses of the host to others. They take effect once the lease is chosen."""
+
+
+class Kind(IntEnum):
+    """The two phases of Paxos, and the response to an outdated ballot."""
+
+    PREPARE = 0
+    PROMISE = 1
+    ACCEPT = 2
+    ACCEPTED = 3
+    REJECT = 4
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Message:
+    """A request about the lease of `host`, or a response."""
+
+    kind: Kind
+    host: PeerName
+    ballot: Ballot
+    lease: Lease = Lease()
+    accepted: Ballot = Ballot()
+    """The ballot with which the sender accepted `lease`."""
+    stamp_ms: int = 0
+    """The requester's uptime, which the response repeats."""
+    ring: Ring | None = None
+    flag: bool = False
+    """In PREPARE: the request comes from `weave rmpeer`. In ACCEPTED: the sender is permanent."""
+
+
+def encode_message(message: Message) -> bytes:
+    lease = message.lease
+    value: dict[str, Any] = {
+        "Kind": int(message.kind),
+        "Host": message.host,
+        "Ballot": {"Round": message.ballot.round, "Proposer": message.ballot.proposer},
+        "Accepted": {"Round": message.accepted.round, "Proposer": message.accepted.proposer},
+        "Stamp": message.stamp_ms,
+        "Seconds": lease.seconds,
+        "Voters": sorted(lease.voters),
+        "Former": sorted(lease.former),
+        "Left": lease.has_left,
+        "Flag": message.flag,
+    }
+    for field, ring in (("Change", lease.change), ("Ring", message.ring)):
+        if ring is not None and not ring.is_empty:
+            value[field] = encode_ring(ring, UNKNOWN_PEER)
+    return encode_stream((_MESSAGE, value))
+
+
+def decode_message(data: bytes) -> Message:
+    """Raises RemoteProtocolError."""
+    (value,) = decode_stream(data, _MESSAGE)
+    if value["Kind"] > max(Kind):
+        raise RemoteProtocolError(f"lease message of unknown kind {value['Kind']}")
+    if value["Seconds"] and not MIN_LEASE_S <= value["Seconds"] <= MAX_LEASE_S:
+        raise RemoteProtocolError(f"lease of {value['Seconds']} s")
+    return Message(
+        kind=Kind(value["Kind"]),
+        host=decode_peer(value["Host"]),
+        ballot=_decode_ballot(value["Ballot"]),
+        accepted=_decode_ballot(value["Accepted"]),
+        stamp_ms=value["Stamp"],
+        lease=Lease(
+            seconds=value["Seconds"],
+            voters=frozenset(map(decode_peer, value["Voters"])),
+            former=frozenset(map(decode_peer, value["Former"])),
+            has_left=value["Left"],
+            change=_decode_entries(value["Change"]),
+        ),
+        ring=_decode_entries(value["Ring"]),
+        flag=value["Flag"],
+    )
+
+
+def _decode_ballot(value: dict[str, Any]) -> Ballot:
+    if value["Round"] >= 1 << 63:  # no higher round could be encoded
+        raise RemoteProtocolError(f"lease round {value['Round']} is too high")
+    return Ballot(value["Round"], decode_peer(value["Proposer"]))
+
+
+def _decode_entries(value: dict[str, Any] | None) -> Ring | None:
+    if value is None or not value["Entries"]:
+        return None
+    ring = decode_ring(value)
+    ring.check()
+    return ring
+
+
+@dataclass(frozen=True, slots=True)
+class Requests:
+    """Implements GossipData: one proposer's latest encoded request for each host."""
+
+    by_host: Mapping[PeerName, bytes]
+
+    def merge(self, other: Self) -> Self:
+        return type(self)({**self.by_host, **other.by_host})
+
+    def split(self) -> list[Self]:
+        return [type(self)({host: data}) for host, data in self.by_host.items()]
+
+    def encode(self, now: float) -> bytes:
+        (data,) = self.by_host.values()
+        return data

@@ -1,0 +1,366 @@
+"""Ephemeral hosts: keeps this host's lease, and takes over the addresses of hosts whose leases expire.
+
+No I/O. A host allocates for half of its lease after a renewal, and its voters wait for all of it, so the
+clocks need not agree. See docs/protocol/leases.md.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Set
+from dataclasses import dataclass, replace
+from typing import Final, Protocol
+
+from weave_cli.base.errors import RouterError
+from weave_cli.base.names import PeerName
+from weave_cli.net.addresses import Cidr, Range
+from weave_cli.router.ipam.allocator import Allocator
+from weave_cli.router.ipam.lease_messages import Ballot, Lease
+from weave_cli.router.ipam.lease_peer import LeasePeer, Round
+from weave_cli.router.ipam.lease_table import LeaseStore, Record, renewal_gap_s
+
+log = logging.getLogger(__name__)
+
+_TICK_S: Final = 1.0
+#: After the start, requests wait this long for the voters. The plugin's time limit is a little longer.
+_START_S: Final = 7.0
+#: After a new connection, the lease is announced with every tick for this long, while routes appear.
+_ANNOUNCE_S: Final = 5.0
+#: Each voter leaves this much time to those with lower names, so that proposals rarely compete.
+_TURN_S: Final = 3.0
+#: How long the record of a removed host is kept, and its vote counts.
+_RETENTION_S: Final = 3600.0
+#: A change must win over the versions that its host reaches while it is cut off and still allocates.
+_VERSION_JUMP: Final = 1000
+_VERSIONS_PER_S: Final = 10
+
+
+class LeaseListener(Protocol):
+    """The calls must not run the pump."""
+
+    def on_removing(self, host: PeerName) -> None:
+        """An ephemeral host is gone and owns nothing. It is still in `Leases.hosts`."""
+
+    def on_lapsed(self, missing: Set[PeerName]) -> None:
+        """This host has not reached these voters in time. Repeated while that lasts."""
+
+    def on_rejoined(self) -> None:
+        """This host allocates again, or has given up addresses."""
+
+    def on_address_lost(self, owner: str, cidr: Cidr) -> None:
+        """An address that is in use here is also in use on the host that now owns it."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LeaseView:
+    """has_majority: enough voters are reachable to remove the host or, if it is this one, to renew."""
+
+    host: PeerName
+    seconds: int
+    remaining_s: int
+    has_majority: bool
+
+
+class Leases(LeasePeer):
+    """Implements the allocator's LeaseGuard, and installs itself there."""
+
+    def __init__(
+        self,
+        *,
+        name: PeerName,
+        seconds: int,
+        allocator: Allocator,
+        store: LeaseStore,
+        uptime: Callable[[], float],
+        is_known: Callable[[PeerName], bool],
+        is_reachable: Callable[[PeerName], bool],
+        is_refused: Callable[[PeerName], bool],
+        listener: LeaseListener,
+    ) -> None:
+        """seconds: this host's lease; 0 if it is permanent. is_reachable: a peer is known and responds.
+        is_refused: it is running, but cannot connect.
+        """
+        super().__init__(name, allocator, store, uptime, is_reachable)
+        self._seconds = seconds
+        self._is_known = is_known
+        self._is_refused = is_refused
+        self._listener = listener
+        self.was_ephemeral = self.is_ephemeral
+        self._started_at = self._announce_until = uptime()
+        self._valid_until = self._share_requested_at = float("-inf")
+        self._has_lapsed = self._is_leaving = False
+        self._chosen = Ballot()
+        #: Space requests that wait for our next proposal.
+        self._requests: dict[tuple[PeerName, Range], None] = {}
+        self._wake_at: float | None = 0.0
+        allocator.lease = self
+
+    # LeaseGuard
+
+    @property
+    def is_ephemeral(self) -> bool:
+        """Also after a launch without the option, until the voters have accepted the withdrawal."""
+        record = self._table.records.get(self._us)
+        return self._seconds > 0 or (record is not None and not record.is_closed)
+
+    def may_allocate(self) -> bool:
+        return not self.is_ephemeral or (self._is_valid() and not self._is_pending(self._own_lease()))
+
+    def refusal(self) -> str | None:
+        is_starting = self._uptime() < self._started_at + _START_S
+        if not self.is_ephemeral or self._is_valid() or is_starting or self._allocator.ring.is_empty:
+            return None
+        return (
+            "this ephemeral host has lost contact with the majority, which may take over its addresses:"
+            f" waiting for {', '.join(sorted(map(self._allocator.name_of, self._list_missing())))}"
+        )
+
+    def request_grant(self, wanted: Range, requester: PeerName, now: float) -> bool:
+        if self._is_valid():
+            self._requests[requester, wanted] = None
+            self.wake(now)
+        return self._is_valid()
+
+    def address_lost(self, owner: str, cidr: Cidr) -> None:
+        self._listener.on_address_lost(owner, cidr)
+
+    def ranges_lost(self) -> None:
+        self._listener.on_rejoined()
+
+    def leave(self, now: float) -> None:
+        self._is_leaving = True
+        self.wake(now)
+
+    def remove(self, host: PeerName, now: float) -> bool:
+        table = self._table
+        if not table.is_ephemeral(host) or self._is_reachable(host):
+            return False
+        lease = table.records[host].lease
+        missing = table.count_voters(lease.voters | lease.former) - self._list_reachable(lease)
+        permanent = [self._allocator.name_of(voter) for voter in missing if not table.is_ephemeral(voter)]
+        if permanent and not self._has_quorum(host):
+            raise RouterError(
+                f"{self._allocator.label(host)} is ephemeral, and unreachable hosts may have taken over its"
+                f" addresses: first connect or remove {', '.join(sorted(permanent))}"
+            )
+        self._forced.add(host)
+        self._begin(host, now)
+        self.wake(now)
+        return True
+
+    # State
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether the voters have yet to accept `leave` or `remove`."""
+        return bool(self._forced) or (self._is_leaving and self.is_ephemeral)
+
+    def hosts(self) -> set[PeerName]:
+        """The other ephemeral hosts that have not been removed."""
+        records = self._table.records.items()
+        return {host for host, record in records if host != self._us and _is_open(record)}
+
+    def view(self) -> list[LeaseView]:
+        uptime, sees_majority = self._uptime(), self._table.sees_majority()
+        return [
+            LeaseView(
+                host=host,
+                seconds=record.lease.seconds,
+                remaining_s=record.lease.seconds
+                if host == self._us
+                else max(0, int(record.remaining_s(uptime))),
+                has_majority=self.refusal() is None
+                if host == self._us
+                else sees_majority and self._has_quorum(host),
+            )
+            for host, record in sorted(self._table.records.items())
+            if not record.is_closed and (record.lease.seconds or host == self._us)
+        ]
+
+    # Timers
+
+    def complete_state(self, now: float) -> None:
+        """Called for each new neighbour."""
+        if self.is_ephemeral:
+            self._announce_until = self._uptime() + _ANNOUNCE_S
+            self.wake(now)
+
+    def periodic_state(self, neighbour: PeerName, now: float) -> None:
+        return None
+
+    def wake(self, now: float) -> None:
+        self._wake_at = now
+
+    def next_wake(self) -> float | None:
+        return self._wake_at
+
+    def set_back(self, by_s: float) -> None:
+        if self._wake_at is not None:
+            self._wake_at -= by_s
+
+    def on_wake(self, now: float) -> None:
+        if self._wake_at is None or now < self._wake_at:
+            return
+        is_active = self.is_ephemeral or self._rounds or self._forced or self.hosts()
+        self._wake_at = now + _TICK_S if is_active else None
+        self._renew(now)
+        owners, sees_majority = self._table.owners(), self._table.sees_majority()
+        for host, record in list(self._table.records.items()):
+            if host != self._us:
+                if not sees_majority:  # so that an outage of the whole network removes no host
+                    record.heard_at = self._uptime()
+                self._watch(host, record, now, is_owner=host in owners)
+        self._request_share(owners)
+
+    # Our own lease
+
+    def _own_lease(self) -> Lease:
+        record = self._table.records.get(self._us)
+        return Lease() if record is None else record.lease
+
+    def _list_missing(self) -> set[PeerName]:
+        lease = self._own_lease()
+        voters = self._table.count_voters(lease.voters | lease.former) - {self._us}
+        return voters - self._list_reachable(lease) or voters
+
+    def _is_valid(self) -> bool:
+        return self._uptime() < self._valid_until
+
+    def _renew(self, now: float) -> None:
+        current, uptime = self._rounds.get(self._us), self._uptime()
+        if current is None and not self.is_ephemeral:
+            return
+        self.was_ephemeral |= self.is_ephemeral
+        if current is None or (current.is_chosen and self._has_news(current.lease)):
+            self._begin(self._us, now)
+        else:
+            gap_s = renewal_gap_s(current.lease)
+            is_fresh = self._valid_until - current.lease.seconds / 2 + gap_s > uptime >= self._announce_until
+            if not (current.is_chosen and is_fresh) and uptime - current.sent_at >= _TICK_S / 2:
+                self._send(self._us, now)
+        if (refusal := self.refusal()) is not None:
+            if not self._has_lapsed:
+                log.warning("address allocation is blocked: %s", refusal)
+            self._has_lapsed = True
+            self._listener.on_lapsed(self._list_missing())
+
+    def _has_news(self, lease: Lease) -> bool:
+        return bool(self._requests) or replace(lease, change=None) != self._follow(lease, is_chosen=True)
+
+    def _follow(self, lease: Lease, *, is_chosen: bool) -> Lease:
+        """Our next lease. Voters are replaced in two steps, so that any two majorities share a voter."""
+        voters, former = lease.voters, frozenset() if is_chosen else lease.former
+        if not former and (wanted := self._choose_voters(voters)) != voters:
+            voters, former = wanted, voters
+        seconds = 0 if self._is_leaving else self._seconds
+        return Lease(seconds=seconds, voters=voters, former=former, has_left=self._is_leaving)
+
+    def _choose_voters(self, voters: frozenset[PeerName]) -> frozenset[PeerName]:
+        """The permanent owners that can vote; without any, the ephemeral ones, including this host."""
+        table = self._table
+        if not (owners := table.owners()):
+            return voters
+        present = {owner for owner in owners - {self._us} if owner in voters or self._is_reachable(owner)}
+        ephemeral = set(filter(table.is_ephemeral, present))
+        return frozenset(((present - ephemeral) & (voters | self._permanent)) or {self._us, *ephemeral})
+
+    def _request_share(self, owners: set[PeerName]) -> None:
+        """Only owners vote: the ring shows when one of them has left."""
+        should_vote = self._us in self._own_lease().voters if self.is_ephemeral else bool(self.hosts())
+        if (
+            should_vote
+            and owners
+            and self._us not in owners
+            and self._uptime() > self._share_requested_at + _TURN_S
+        ):
+            self._share_requested_at = self._uptime()
+            self._allocator.request_share()
+
+    # The leases of other hosts
+
+    def _watch(self, host: PeerName, record: Record, now: float, *, is_owner: bool) -> None:
+        uptime, lease = self._uptime(), record.lease
+        if self._is_reachable(host) or (self._is_refused(host) and host not in self._forced):
+            self._rounds.pop(host, None)
+            self._forced.discard(host)
+            if lease.seconds and uptime > max(record.heard_at, record.busy_at) + 3 * renewal_gap_s(lease):
+                record.busy_at = uptime
+                self._reject(host, host)  # it may have lost its data, and must withdraw the lease
+        elif host in self._rounds:
+            if uptime - self._rounds[host].sent_at >= _TICK_S / 2:
+                self._send(host, now)
+        elif host in self._forced:
+            self._begin(host, now)
+        elif (remaining_s := record.remaining_s(uptime)) > 0:
+            return
+        elif is_owner:
+            # Also for a host that was removed before: it may have been granted more behind a partition.
+            turn = sum(voter < self._us for voter in self._list_reachable(lease))
+            idle_s = min(-remaining_s, uptime - record.busy_at - _TURN_S)
+            is_due = lease.seconds or self._is_pending(lease)
+            if is_due and self._us in lease.voters and idle_s >= turn * _TURN_S and not self._is_leaving:
+                self._begin(host, now)
+        elif _is_open(record) and not self._is_known(host):
+            log.info("ephemeral host %s was removed", self._allocator.label(host))
+            self._listener.on_removing(host)
+            self._table.close(host)
+        elif remaining_s < -_RETENTION_S:
+            self._table.delete(host)
+
+    def _list_reachable(self, lease: Lease) -> set[PeerName]:
+        return set(filter(self._is_reachable, lease.voters | lease.former))
+
+    def _has_quorum(self, host: PeerName) -> bool:
+        lease = self._table.records[host].lease
+        return self._table.is_quorum(host, lease, self._list_reachable(lease))
+
+    # Rounds
+
+    def _is_decided(self, host: PeerName, current: Round, votes: set[PeerName]) -> bool:
+        """If most voters are destroyed, `weave rmpeer` needs only those that are left."""
+        is_forced = host in self._forced and votes >= self._list_reachable(current.lease)
+        return is_forced or super()._is_decided(host, current, votes)
+
+    def _propose(self, host: PeerName, current: Round, now: float) -> Lease:
+        allocator, lease = self._allocator, replace(current.lease, change=None)
+        if host == self._us:
+            lease = self._follow(lease, is_chosen=current.accepted == self._chosen)
+            requests, self._requests = list(self._requests), {}
+            if self._is_leaving:
+                return replace(lease, change=allocator.plan_handover(_VERSION_JUMP))
+            return replace(lease, change=allocator.plan_grants(requests, _VERSION_JUMP, now))
+        change = allocator.ring.plan_transfer(host, self._us, _VERSION_JUMP + _VERSIONS_PER_S * lease.seconds)
+        if host in self._forced:
+            return replace(lease, seconds=0, has_left=True, change=change)
+        return replace(lease, change=change) if lease.seconds else lease
+
+    def _on_chosen(self, host: PeerName, current: Round, sent_at: float, now: float) -> None:
+        lease, is_new, current.is_chosen = current.lease, not current.is_chosen, True
+        if host != self._us:
+            del self._rounds[host]
+            if lease.has_left:
+                self._forced.discard(host)
+            elif lease.change is not None:
+                log.warning("taking over the addresses of ephemeral host %s", self._allocator.label(host))
+            self.wake(now)
+            return
+        was_valid, self._chosen = self._is_valid(), current.ballot
+        self._valid_until = (
+            sent_at + lease.seconds / 2 if is_new else max(self._valid_until, sent_at + lease.seconds / 2)
+        )
+        if not lease.seconds and (self._is_leaving or not self._seconds):
+            self._seconds = 0
+            del self._rounds[host]
+            self._table.close(host)
+        if self._has_lapsed and self.refusal() is None:
+            log.info("a majority is reachable again: allocating addresses")
+            self._has_lapsed = False
+        if is_new or not was_valid:
+            self._allocator.resume(now)
+            self.wake(now)
+        if not was_valid:
+            self._listener.on_rejoined()
+
+
+def _is_open(record: Record) -> bool:
+    return not record.is_closed and (record.lease.seconds > 0 or record.lease.has_left)
