@@ -9,6 +9,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from weave_cli.base.control_socket import TcpChanges
+from weave_cli.base.durations import parse_lease
 from weave_cli.base.errors import UsageError
 from weave_cli.base.host_port import parse_host_port, split_host_port
 from weave_cli.base.names import (
@@ -148,6 +149,14 @@ class RouterOptions(DaemonOptions):
         "How hosts first divide the range: consensus[=N], seed=NAME,... or observer (default consensus)",
         normalize=lambda text: str(parse_ipam_init(text)) if text else None,
         prefixes_errors=False,  # they have Weave Net's text
+    )
+    lease_s: int = option(
+        "--ephemeral",
+        "[TIME]",
+        "Let the other hosts remove this one after it has been unreachable for TIME (default 10m)",
+        default=0,
+        bare="10m",
+        parse=parse_lease,
     )
     ipv6: bool = switch("--ipv6", "Also assign IPv6 addresses to containers")
     ipv6_subnet: Cidr6 | None = option(

@@ -64,6 +64,7 @@ _PLUGIN_MISSING: Final = re.compile(
             rf"{_CALL}{STARTS_LATER}",
             # The container can start after the rejoin.
             rf"{_CALL}this host \S+ is a copy of .*: run 'weave rejoin' here",
+            rf"{_CALL}.*this ephemeral host has lost contact with the majority",
         )
     )
 )

@@ -32,6 +32,7 @@ from weave_cli.router.echo.responder import Responder, responder_label
 from weave_cli.router.http.subsystem import ApiSubsystem
 from weave_cli.router.identity import choose_name, keep_shared_range
 from weave_cli.router.ipam.journal import SqliteJournal
+from weave_cli.router.ipam.lease_messages import CHANNEL as LEASE_CHANNEL
 from weave_cli.router.ipam.messages import CHANNEL as ADDRESS_CHANNEL
 from weave_cli.router.ipam.subsystem import IpamSubsystem
 from weave_cli.router.mesh.ipv6_notice import CHANNEL as IPV6_CHANNEL
@@ -76,7 +77,6 @@ class Router:
         journal = SqliteJournal(store)
         self._context = context = self._make_context(options, store, journal)
         options = context.options
-        self.instance = str(context.uid)
         self.is_ready = False
         self.ipv6_subnets = Ipv6Subnets(
             is_on=options.ipv6 or options.ipv6_subnet is not None,
@@ -93,7 +93,7 @@ class Router:
             context,
             introduction,
             self._datapath,
-            list_owners=lambda: self._ipam.allocator.other_owners() if self._ipam else (),
+            list_owners=lambda: self._ipam.list_watched() if self._ipam else (),
             on_forgotten=self._on_forgotten,
             on_silence_change=self._on_silence_change,
         )
@@ -109,7 +109,12 @@ class Router:
         if options.address_range is not None and options.default_subnet is not None:
             channel = self._shared_networks.channel
             self._ipam = IpamSubsystem(
-                context, journal, self._peers, list_networks=lambda: channel.networks.values()
+                context,
+                journal,
+                self._peers,
+                exposures=self._datapath.exposures,
+                names=self._dns.service if self._dns else None,
+                list_networks=lambda: channel.networks.values(),
             )
 
         self.addresses = self._ipam.service if self._ipam else None
@@ -176,7 +181,9 @@ class Router:
         if self._ipam:
             self._ipam.allocator.learn_nicknames(contacts.nicknames())
             node.open_channel(ADDRESS_CHANNEL, self._ipam.allocator)
+            node.open_channel(LEASE_CHANNEL, self._ipam.leases)
             pump.add_timer_source(self._ipam.allocator)
+            pump.add_timer_source(self._ipam.leases)
         if self._dns:
             node.open_channel(NAME_CHANNEL, self._dns.registry)
             node.open_channel(NAME_CHANNEL6, self._dns.registry.ipv6)
@@ -245,6 +252,10 @@ class Router:
 
     # RouterService
 
+    @property
+    def instance(self) -> str:
+        return str(self._context.uid + (self._ipam.effects.rejoins if self._ipam else 0))
+
     def report(self) -> Report:
         context, peers = self._context, self._peers
         return make_report(
@@ -260,6 +271,7 @@ class Router:
                 is_encrypted=peers.runner.is_encrypted,
                 round_trip_us=peers.runner.round_trip_us,
                 allocator=self._ipam.allocator if self._ipam else None,
+                leases=self._ipam.leases if self._ipam else None,
                 registry=self._dns.registry if self._dns else None,
                 dns_server=self._dns.server if self._dns else None,
                 containers=self._dns.records.table if self._dns else (),
@@ -304,8 +316,7 @@ class Router:
 
     async def leave(self) -> None:
         if self._ipam:
-            self._ipam.allocator.leave(self._context.clock())
-            self._context.pump.run()
+            await self._ipam.service.leave()
             await asyncio.sleep(_LAST_GOSSIP_S)
 
     # Callbacks of the subsystems
@@ -329,6 +340,8 @@ class Router:
 
     def _on_silence_change(self, silent: frozenset[PeerName]) -> None:
         self._peers.contacts.set_silent(silent)
+        if self._ipam:
+            self._ipam.silent = silent
         if self._dns:
             self._dns.registry.set_silent(silent)
         if self._datapath.ipv6.is_in_use:  # otherwise a short outage could move an IPv4 mesh to IPv6

@@ -20,6 +20,7 @@ from weave_cli.router.dns.records.table import StoredRecord
 from weave_cli.router.dns.registry.registry import NameRegistry
 from weave_cli.router.dns.server.server import DnsServer
 from weave_cli.router.ipam.allocator import Allocator
+from weave_cli.router.ipam.leases import Leases
 from weave_cli.router.ipam.ring import as_cidr
 from weave_cli.router.mesh.dial_schedule import TargetStatus
 from weave_cli.router.mesh.name_conflicts import NameConflict
@@ -61,6 +62,7 @@ class ReportSources:
     allocator: Allocator | None
     registry: NameRegistry | None
     dns_server: DnsServer | None
+    leases: Leases | None = None
     containers: Iterable[StoredRecord] = ()
     name_conflicts: Sequence[NameConflict] = ()
     unreachable: Sequence[peer_contacts.UnreachablePeer] = ()
@@ -81,6 +83,8 @@ def make_report(sources: ReportSources) -> Report:
     }
     if sources.allocator:
         report["IPAM"] = report_addresses(sources.allocator)
+        if sources.leases:
+            _add_leases(report["IPAM"], sources.leases)
     if sources.registry and sources.dns_server:
         report["DNS"] = _dns(sources.registry, sources.dns_server)
         report["DNS"]["Containers"] = _list_containers(sources.containers)
@@ -286,6 +290,21 @@ def report_addresses(allocator: Allocator) -> Ipam:
     if (refusal := allocator.blocked_reason()) is not None:
         report["Refusal"] = escape_line(refusal)
     return report
+
+
+def _add_leases(report: Ipam, leases: Leases) -> None:
+    if views := leases.view():
+        report["Leases"] = [
+            {
+                "Name": format_peer_name(view.host),
+                "Seconds": view.seconds,
+                "RemainingSeconds": view.remaining_s,
+                "HasMajority": view.has_majority,
+            }
+            for view in views
+        ]
+    if (refusal := leases.refusal()) and report.get("Refusal") == escape_line(refusal):
+        report["HasLapsed"] = True
 
 
 def _dns(registry: NameRegistry, server: DnsServer) -> Dns:

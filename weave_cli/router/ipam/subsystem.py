@@ -3,12 +3,18 @@
 from __future__ import annotations
 
 import random
+import time
 from collections.abc import Callable, Iterable
 
+from weave_cli.base.names import PeerName
 from weave_cli.router.context import RouterContext
+from weave_cli.router.datapath.exposures import ExposureManager
+from weave_cli.router.dns.service import NameRecordService
 from weave_cli.router.ipam.allocator import Allocator
 from weave_cli.router.ipam.election import InitialRing
+from weave_cli.router.ipam.ephemeral import LeaseEffects
 from weave_cli.router.ipam.journal import SqliteJournal
+from weave_cli.router.ipam.leases import Leases
 from weave_cli.router.ipam.service import AllocatorService
 from weave_cli.router.networks.definitions import Definition
 from weave_cli.router.peers.name_history import joins_existing_mesh
@@ -24,6 +30,8 @@ class IpamSubsystem:
         journal: SqliteJournal,
         peers: PeersSubsystem,
         *,
+        exposures: ExposureManager,
+        names: NameRecordService | None,
         list_networks: Callable[[], Iterable[Definition]],
     ) -> None:
         options = context.options
@@ -49,6 +57,20 @@ class IpamSubsystem:
             list_targets=peers.targets.wanted,
             count_hosts=context.node.count_hosts,
         )
+        self.silent: frozenset[PeerName] = frozenset()
+        """The neighbours that do not respond."""
+        self.effects = LeaseEffects(context, peers, exposures, names)
+        self.leases = Leases(
+            name=context.name,
+            seconds=options.lease_s,
+            allocator=self.allocator,
+            store=journal,
+            uptime=lambda: time.clock_gettime(time.CLOCK_BOOTTIME),
+            is_known=context.node.is_known,
+            is_reachable=lambda name: context.node.is_known(name) and name not in self.silent,
+            is_refused=lambda name: bool(peers.contacts.find_refusal(name)),
+            listener=self.effects,
+        )
         self.service = AllocatorService(
             self.allocator,
             context.clock,
@@ -56,6 +78,10 @@ class IpamSubsystem:
             list_networks=list_networks,
             find_refusal=peers.contacts.find_refusal,
         )
+
+    def list_watched(self) -> set[PeerName]:
+        """The peers that are reported while they are unreachable."""
+        return self.allocator.other_owners() | self.leases.hosts()
 
     async def start(self) -> None:
         await self.service.recovery.start(is_new_database=self._journal.is_new)

@@ -235,6 +235,18 @@ class PendingClaim(TypedDict):
     CIDR: PendingCidr
 
 
+class Lease(TypedDict):
+    """An ephemeral host."""
+
+    Name: str
+    Seconds: int
+    """The value of its `--ephemeral`."""
+    RemainingSeconds: int
+    """The time until its removal, unless it is heard from."""
+    HasMajority: bool
+    """Whether enough hosts are reachable to remove it or, if it is this host, to keep it."""
+
+
 class Ipam(TypedDict):
     """The allocator's part of a report."""
 
@@ -248,6 +260,9 @@ class Ipam(TypedDict):
     PendingAllocates: list[str] | None
     Refusal: NotRequired[str]
     """Why this host allocates no addresses."""
+    HasLapsed: NotRequired[bool]
+    """The reason is that it is ephemeral, and has lost contact with the majority."""
+    Leases: NotRequired[list[Lease]]
 
 
 class DnsEntry(TypedDict):

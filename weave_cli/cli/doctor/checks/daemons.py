@@ -12,6 +12,7 @@ from weave_cli.deploy.proxy_beacon import find_proxy
 from weave_cli.engine.facts import OurContainer
 from weave_cli.engine.managed_spec import ManagedPlugin
 from weave_cli.router_api.report.host_states import list_hosts
+from weave_cli.router_api.report.leases import describe_removal, find_lease
 from weave_cli.router_api.report.report_states import (
     RingState,
     describe_storage,
@@ -117,6 +118,14 @@ def check_managed(plugin: ManagedPlugin, *, is_ready: bool) -> Iterator[Finding]
 def check_allocator(ipam: Ipam, *, may_run: Container[str] = ()) -> Iterator[Finding]:
     """`may_run` names peers that are unreachable because of a refusal, which connections.py reports."""
     state, code = find_ring_state(ipam), "daemons.addresses"
+    if "Refusal" in ipam and ipam.get("HasLapsed"):
+        yield failure(
+            code,
+            f"no addresses are allocated: {ipam['Refusal']}",
+            why="they could be duplicates",
+            fix="Reconnect these hosts; or, for each that is permanently gone: weave rmpeer HOST",
+        )
+        return
     if "Refusal" in ipam:
         # This may be why other peers are unreachable, so do not suggest 'weave rmpeer'.
         yield failure(
@@ -143,13 +152,16 @@ def check_allocator(ipam: Ipam, *, may_run: Container[str] = ()) -> Iterator[Fin
     owners = list_owners(ipam, "")
     for owner in (owner for owner in owners if not owner.is_reachable):
         takeover = f"weave rmpeer {identify_owner(owner, owners)}"
+        fix = f"Start it again; or, if it is permanently gone, on one host only: {takeover}"
+        if owner.name in may_run:
+            fix = "Fix the refused connection; its containers may still use these addresses."
+        elif lease := find_lease(ipam, owner.name):
+            fix = f"Wait: {describe_removal(lease)}."
         yield warning(
             "daemons.unreachable-owner",
             f"{owner.nickname or owner.name} owns addresses but is unreachable",
             why="other hosts cannot use them",
-            fix="Fix the refused connection; its containers may still use these addresses."
-            if owner.name in may_run
-            else f"Start it again; or, if it is permanently gone, on one host only: {takeover}",
+            fix=fix,
         )
 
 
