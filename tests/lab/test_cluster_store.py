@@ -73,7 +73,7 @@ def test_networks_are_global_and_isolated(cluster: TwoHosts) -> None:
         wait_for_ping(host2, f"{network}2", f"{network}1")
         wait_for_ping(host1, f"{network}1", f"{network}2")
         _wait_for_names(host2, f"{network}1", addresses[network])
-    assert resolves(host2, "red2", "green1.weave.local") is None, "it is on another isolated network"
+    assert resolves(host2, "red2", "green1.weave.local") == addresses["green"]
     for network in sorted(wanted):
         for other in sorted(wanted - {network}):
             assert not ping(host1, f"{network}1", others[other], timeout=1)

@@ -39,13 +39,14 @@ def test_each_network_has_its_own_names(two_hosts: tuple[LabHost, LabHost]) -> N
     near = start(two, "shopper", f"--net=shop --network-alias=api {_DNS}")
     start(two, "blogger", f"--net=blog {_DNS}")
 
-    # The container that is named db has an explicit name, too, but not for the other network.
+    # The container that is named db has an explicit name, too, but the other network has its own db.
     wait_for(two, "shopper", "db", shop_db)
     wait_for(two, "blogger", "db", blog_db)
     for name in ("db.", "db.shop.", "sql.example.com.", "sql.example.com.weave.local."):
         assert lookup(two, "shopper", name) == [shop_db], name
-    for name in ("db.shop.weave.local.", "sql.example.com.weave.local.", "api1"):
+    for name in ("db.shop.weave.local.", "sql.example.com.weave.local.", "api"):
         assert lookup(two, "blogger", name) == ["NXDOMAIN"], name
+    wait_for(two, "blogger", "api1.weave.local.", far)  # explicit, and no name of its own network
     first_query = two.run(f"docker run --rm --net=blog {_DNS} busybox nslookup -type=a db.")
     assert blog_db in first_query and shop_db not in first_query
 

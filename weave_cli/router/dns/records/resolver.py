@@ -84,15 +84,15 @@ class NameResolver:
         """Try explicit names, then network-scoped names, then wildcards."""
         client, name = _LazyClient(find_client, self._records), fold_relative(question.name)
         if question.is_in_domain:
-            if entries := self._without_isolated(self._names.find(question.name), client):
-                return client.conclude(self._choose_entries(entries, question, client))
             name = name.removesuffix(self._suffix)
+            if entries := [e for e in self._names.find(question.name) if self._is_visible(e, name, client)]:
+                return client.conclude(self._choose_entries(entries, question, client))
         members = self._find_members(name, client, allows_host=question.is_in_domain)
         if members := self._without_ambiguous(members):
             return client.conclude(self._choose_members(members, question))
         if question.allows_wildcard and not client.conclude(None).is_pending:
-            if entries := self._without_isolated(self._find_wildcard(question.name), client):
-                return client.conclude(self._choose_entries(entries, question, client))
+            if wildcard := self._find_wildcard(question.name):
+                return client.conclude(self._choose_entries(wildcard, question, client))
         return client.conclude(None)
 
     # Explicit names
@@ -106,18 +106,19 @@ class NameResolver:
                 break
         return ()
 
-    def _without_isolated(self, entries: Sequence[Entry], client: _LazyClient) -> list[Entry]:
-        return [entry for entry in entries if self._is_visible(entry, client)]
-
-    def _is_visible(self, entry: Entry, client: _LazyClient) -> bool:
+    def _is_visible(self, entry: Entry, name: str, client: _LazyClient) -> bool:
+        """False for another project's `db`: the client cannot reach it, and has or had a `db` of its own."""
         record = self._records.find_record(entry.origin, entry.container_id)
         targets = [e for e in record.endpoints if entry.address in e.addresses] if record else []
         if not targets or not (self._records.isolated_clients or any(e.is_isolated for e in targets)):
             return True
+        owners = self._records.find_networks(name) | self._records.find_networks(name + self._suffix)
+        if owners <= {target.network_id for target in targets}:
+            return True
         networks = client.get()
         if networks.is_pending:
             return any(entry.address in subnet.network for subnet in networks.client.subnets)
-        return any(map(networks.can_reach, targets))
+        return any(map(networks.can_reach, targets)) or not any(map(networks.is_on, owners))
 
     def _choose_entries(self, entries: Sequence[Entry], question: Question, client: _LazyClient) -> list[int]:
         if len(entries) > 1:

@@ -8,11 +8,16 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from typing import NamedTuple
+from itertools import islice
+from typing import Final, NamedTuple
 
 from weave_cli.base.names import PeerName
 from weave_cli.router.dns.registry.entries import fold_name
 from weave_cli.router_api.container_records import ContainerRecord, EndpointRecord
+
+#: The networks of this many names are remembered after their containers have stopped.
+MAX_FORMER_NAMES: Final = 4096
+_MAX_FORMER_NETWORKS: Final = 64
 
 
 class StoredRecord(NamedTuple):
@@ -68,6 +73,7 @@ class RecordTable:
         self._records: dict[PeerName, dict[str, StoredRecord]] = {}
         self._sizes = Counter[PeerName]()
         self._networks = Counter[str]()
+        self._former_networks: dict[str, frozenset[str]] = {}
         self._by_name = _MemberIndex(lambda endpoint: map(fold_relative, endpoint.names))
         self._by_address = _MemberIndex(lambda endpoint: map(str, endpoint.addresses))
         # Only this host's endpoints have an interface and links.
@@ -90,6 +96,11 @@ class RecordTable:
 
     def find_name(self, name: str) -> tuple[Member, ...]:
         return self._by_name.members.get(name, ())
+
+    def find_networks(self, name: str) -> set[str]:
+        """The IDs of the networks on which a container has this name, or has had it."""
+        current = {member.endpoint.network_id for member in self.find_name(name)}
+        return current.union(self._former_networks.get(name, ()))
 
     def find_address(self, address: int) -> tuple[Member, ...]:
         return self._by_address.members.get(str(address), ())
@@ -119,6 +130,8 @@ class RecordTable:
                 del self._records[origin], self._sizes[origin]
 
     def _reindex(self, old: StoredRecord | None, new: StoredRecord | None) -> None:
+        if old is not None:
+            self._remember(old.record)
         for index in (self._by_name, self._by_address, self._by_interface, self._by_link):
             index.replace(old, new)
         for stored, sign in ((new, 1), (old, -1)):
@@ -128,6 +141,15 @@ class RecordTable:
                 for endpoint in stored.record.endpoints:
                     self._count(endpoint, sign)
         self.generation += 1
+
+    def _remember(self, record: ContainerRecord) -> None:
+        former = self._former_networks
+        for endpoint in record.endpoints:
+            for name in map(fold_relative, endpoint.names):
+                networks = former.pop(name, frozenset())  # reinserted at the end, as the newest
+                former[name] = frozenset((endpoint.network_id, *islice(networks, _MAX_FORMER_NETWORKS - 1)))
+        for name in list(islice(former, max(len(former) - MAX_FORMER_NAMES, 0))):
+            del former[name]
 
     def _count(self, endpoint: EndpointRecord, change: int) -> None:
         if endpoint.is_isolated and endpoint.interface:

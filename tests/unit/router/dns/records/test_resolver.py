@@ -15,7 +15,7 @@ from tests.unit.router.dns.server.in_memory import records_of
 from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import parse_address, parse_cidr
 from weave_cli.router.dns.records.messages import shared_part
-from weave_cli.router.dns.records.table import RecordTable, StoredRecord
+from weave_cli.router.dns.records.table import MAX_FORMER_NAMES, RecordTable, StoredRecord
 from weave_cli.router.dns.registry.entries import Entry
 from weave_cli.router.dns.registry.resolution import UNKNOWN_CLIENT, Client
 from weave_cli.router.dns.server.responses import DnsResponder, PreparedResponses, Unanswered
@@ -91,11 +91,32 @@ def test_full_name_has_the_replicas_of_all_hosts_also_for_the_host(names: Names)
     assert names.ask(SHOP, "api.shop", "MX") == names.ask(PLAIN, "api", "NS") == "ASK_UPSTREAM"
 
 
-def test_explicit_name_wins_unless_isolation_separates_it_from_the_client(names: Names) -> None:
+def test_explicit_name_resolves_for_all_networks(names: Names) -> None:
+    names.put(make_record("db", network="blog"), "db")
+    for name in ("db", "db.weave.local"):
+        assert {names.ask(client, name) for client in (SHOP, BLOG, PLAIN, OFF_WEAVE)} == {"10.32.0.1"}
+
+
+def test_projects_with_the_same_host_name_never_get_each_others_address(names: Names) -> None:
+    names.put(make_record("blog-db", "10.32.0.2", "db.weave.local", network="blog"), "db")
+    names.put(make_record("shop-db", "10.32.0.1", "db.weave.local"))
+    names.table.remove(OTHER, "shop-db")
+    assert [names.ask(client, "db") for client in (SHOP, BLOG)] == ["NXDOMAIN", "10.32.0.2"]
+
+
+def test_only_the_latest_names_of_stopped_containers_are_remembered() -> None:
+    table = RecordTable()
+    for name in ("db", "cache", "db", *map(str, range(MAX_FORMER_NAMES - 1))):
+        table.put(StoredRecord(OTHER, make_record(name)))
+        table.remove(OTHER, name)
+    assert table.find_networks("db") and not table.find_networks("cache")
+
+
+def test_explicit_name_wins_unless_it_is_another_projects(names: Names) -> None:
     names.put(make_record("shop-db", "10.32.0.1", "db"))
     names.put(make_record("db", "10.32.0.2", network="blog"), "db", origin=THIRD)
     answers = [names.ask(client, "db") for client in (SHOP, PLAIN, BLOG, OFF_WEAVE, UNKNOWN_CLIENT)]
-    assert answers == ["10.32.0.1", "NXDOMAIN", "10.32.0.2", "10.32.0.2", "10.32.0.2"]
+    assert answers == ["10.32.0.1", *["10.32.0.2"] * 4]
     names.table.remove(OTHER, "shop-db")
     assert names.ask(SHOP, "db") == "NXDOMAIN"
     names.put(make_record("shop-db", "10.32.0.1", "db"))
@@ -105,10 +126,11 @@ def test_explicit_name_wins_unless_isolation_separates_it_from_the_client(names:
 
 def test_name_on_the_automatic_network_is_hidden_only_from_isolated_clients(names: Names) -> None:
     names.put(make_record("db", network="weave"), "db")
+    names.put(make_record("shop-db", "10.32.0.2", "db"))
     both = Client(_SUBNETS, ("in-shop", "in-weave"))
     unregistered = Client(_SUBNETS, ("in-shop", "attached"))
     assert [names.ask(client, "db") for client in (PLAIN, both, unregistered)] == ["10.32.0.1"] * 3
-    assert names.ask(SHOP, "db") == "NXDOMAIN"
+    assert names.ask(SHOP, "db") == "10.32.0.2"
 
 
 def test_response_is_cached_for_all_clients_only_if_it_is_the_same_for_them(names: Names) -> None:
@@ -121,6 +143,8 @@ def test_response_is_cached_for_all_clients_only_if_it_is_the_same_for_them(name
     names.put(make_record("shop-db", "10.32.0.1", "db"))
     assert names.resolver.generation != generation
     names.put(make_record("web", "10.32.0.2", network="weave"), "web")
+    assert is_for_all("web")
+    names.put(make_record("shop-web", "10.32.0.3", "web"))
     assert (is_for_all("db"), is_for_all("web"), is_for_all("unknown")) == (False, False, True)
     for client in ("in-shop", "in-blog"):
         names.table.remove(US, client)
