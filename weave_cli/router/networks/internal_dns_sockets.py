@@ -109,10 +109,9 @@ class InternalDnsSockets:
         return _Listener(sock, InternalDnsHost(mac, subnet, responder, find_interface))
 
     def _find_interface(self, network: str, address: int) -> str | None:
-        for stored in self._dns.records.table.records_of(self._us).values():
-            for endpoint in stored.record.endpoints:
-                if endpoint.network_name == network and address in endpoint.addresses:
-                    return endpoint.interface
+        for stored, endpoint in self._dns.records.table.find_address(address):
+            if stored.origin == self._us and endpoint.network_name == network:
+                return endpoint.interface
         return None
 
 
