@@ -9,6 +9,7 @@ import pytest
 from tests.lab import busybox
 from tests.lab.checks import wait_for_ping
 from tests.lab.hosts import LabHost
+from tests.lab.matrix import on_engines
 from tests.lab.operations import address
 
 
@@ -25,6 +26,7 @@ def mapping(host: LabHost) -> Iterator[LabHost]:
     host.replace()
 
 
+@on_engines("20.10", night=("28.5",))
 def test_containers_with_mapped_users_get_their_network(mapping: LabHost) -> None:
     mapping.run("WEAVE_PASSWORD=corr3ct-h0rse weave launch", timeout=200)
     assert "enabled" in mapping.run("weave status | grep Encryption")
@@ -38,6 +40,7 @@ def test_containers_with_mapped_users_get_their_network(mapping: LabHost) -> Non
 
     assert mapping.run("docker exec proxied cat /proc/self/uid_map").split()[1] != "0", "users are mapped"
     assert mapping.run(f"{through} --rm --user 1000 busybox hostname -i").startswith("10.32.")
+    assert mapping.run("docker run --rm --net=weave busybox hostname -i").startswith("10.32.")
     assert "proxied.weave.local" in mapping.run("docker exec proxied cat /etc/hosts")
     user = "setpriv --reuid=1000 --regid=1000 --groups=$(stat -c %g /var/run/docker.sock)"
     lacks_root = f"{user} --inh-caps=+dac_read_search --ambient-caps=+dac_read_search"
