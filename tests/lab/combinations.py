@@ -6,26 +6,30 @@ tests/unit/lab/test_combinations.py finds no missing pair.
 
 from __future__ import annotations
 
-from typing import Final, Literal, NamedTuple
+from typing import Any, Final, Literal, NamedTuple
 
 
 class Configuration(NamedTuple):
     """How a mesh is launched and used."""
 
     engine: Literal["20.10", "28.5"]
-    ipv6: bool
-    """Containers have IPv6 addresses."""
     underlay: Literal["ipv4", "ipv6", "dual"]
     encryption: Literal["none", "password", "trusted"]
     """trusted: a password, two hosts that trust each other, and a third that is not trusted."""
     network: Literal["automatic", "isolated", "internal"]
     """The kind of network that is used besides the automatic one."""
-    expose: bool
     bind: Literal["all", "address", "family"]
     """`--host`: not given, the host's address, or the wildcard address of one family."""
     mtu: Literal["default", "option", "underlay"]
     """What lowers the MTU: WEAVE_MTU, or the link between the hosts."""
     attach: Literal["plugin", "proxy", "attach"]
+    ipv6: bool = False
+    """Containers have IPv6 addresses."""
+    expose: bool = False
+    dns_default: bool = False
+    """Containers get weaveDNS from `weave dns-default` instead of `weave dns-args`."""
+    forward: bool = False
+    """`weave forward` is checked."""
 
     @property
     def families(self) -> tuple[int, ...]:
@@ -52,27 +56,35 @@ class Configuration(NamedTuple):
         return "-".join([self.engine, *(changed or ["default"])])
 
 
-DEFAULT: Final = Configuration("20.10", False, "ipv4", "none", "automatic", False, "all", "default", "plugin")
+DEFAULT: Final = Configuration("20.10", "ipv4", "none", "automatic", "all", "default", "plugin")
+
+
+def _parse(table: str) -> tuple[Configuration, ...]:
+    """Each line has the settings without a default in their order, then the names of those that are on."""
+    count = len(Configuration._fields) - len(Configuration._field_defaults)
+    rows: list[list[Any]] = [line.split() for line in table.strip().splitlines()]
+    on: Any = True
+    return tuple(Configuration(*row[:count])._replace(**dict.fromkeys(row[count:], on)) for row in rows)
+
 
 #: `make test` runs these.
-QUICK: Final = (
-    DEFAULT,
-    Configuration("20.10", True, "ipv6", "password", "isolated", True, "all", "default", "plugin"),
-    Configuration("28.5", True, "dual", "none", "internal", True, "family", "default", "proxy"),
-    Configuration("28.5", True, "dual", "trusted", "internal", False, "all", "default", "attach"),
-)
+QUICK: Final = _parse("""
+20.10 ipv6 password isolated  all     default  plugin ipv6 expose dns_default forward
+28.5  dual none     internal  family  default  proxy  ipv6 expose
+""")
 
 #: `make night` runs these.
-ALL: Final = (
-    *QUICK,
-    Configuration("20.10", False, "ipv4", "password", "internal", True, "all", "underlay", "attach"),
-    Configuration("20.10", False, "dual", "password", "isolated", False, "all", "option", "proxy"),
-    Configuration("20.10", True, "ipv6", "password", "internal", False, "address", "option", "plugin"),
-    Configuration("20.10", True, "ipv6", "trusted", "automatic", False, "family", "underlay", "proxy"),
-    Configuration("28.5", False, "ipv4", "trusted", "automatic", True, "address", "default", "proxy"),
-    Configuration("28.5", False, "ipv6", "none", "automatic", False, "family", "option", "attach"),
-    Configuration("28.5", True, "ipv4", "trusted", "isolated", True, "family", "option", "plugin"),
-    Configuration("28.5", True, "dual", "none", "isolated", False, "address", "underlay", "attach"),
-    Configuration("28.5", True, "dual", "password", "automatic", True, "family", "underlay", "plugin"),
-    DEFAULT._replace(engine="28.5"),
-)
+ALL: Final = QUICK + _parse("""
+20.10 ipv4 none     automatic all     default  plugin
+20.10 ipv4 password internal  all     underlay attach expose dns_default forward
+20.10 dual password isolated  all     option   proxy  forward
+20.10 ipv6 password internal  address option   plugin ipv6
+20.10 ipv6 trusted  automatic family  underlay proxy  ipv6 dns_default forward
+28.5  dual trusted  internal  all     default  attach ipv6
+28.5  ipv4 trusted  automatic address default  proxy  expose dns_default
+28.5  ipv6 none     automatic family  option   attach dns_default forward
+28.5  ipv4 trusted  isolated  family  option   plugin ipv6 expose
+28.5  dual none     isolated  address underlay attach ipv6 forward
+28.5  dual password automatic family  underlay plugin ipv6 expose dns_default
+28.5  ipv4 none     automatic all     default  plugin
+""")

@@ -73,6 +73,7 @@ class Deployment:
         self.members = lab.hosts(3 if config.encryption == "trusted" else 2)
         self.outsider = lab.host(len(self.members) + 1)
         self.container_families = (4, 6) if config.ipv6 else (4,)
+        self._dns_args = "" if config.dns_default else "$(weave dns-args)"
         self.shared: list[Container] = []
         """The containers on the automatic network, in the order of `members`."""
         self.isolated: list[Container] = []
@@ -88,6 +89,8 @@ class Deployment:
 
     def start(self) -> None:
         first, *others = self.members
+        if self.config.dns_default:
+            at_once(*(partial(self._make_dns_default, host) for host in self.members))
         self._launch(first, "")
         at_once(*(partial(self._launch, host, f"--wait {self.address(first)}") for host in others))
         for host in self.members:
@@ -103,6 +106,17 @@ class Deployment:
     def run_bystander(self) -> Container:
         """Start another container on the first host's automatic network, with link-local addresses."""
         return self._run(self.members[0], "bystander", f"--net=weave {_LINK_LOCAL}")
+
+    def close(self) -> None:
+        """Undo what the lab's cleanup does not. Docker keeps its default name server until it restarts."""
+        if self.config.dns_default:
+            for host in self.members:
+                host.run("weave reset --force", timeout=180)
+                host.restart_engine()
+
+    def _make_dns_default(self, host: LabHost) -> None:
+        host.run("weave dns-default enable --no-fallback")
+        host.restart_engine()
 
     def _launch(self, host: LabHost, peers: str) -> None:
         config = self.config
@@ -125,17 +139,20 @@ class Deployment:
         if self.config.attach == "proxy":
             return self._run(host, name, "")
         if self.config.attach == "plugin":
-            return self._run(host, name, "--net=weave $(weave dns-args)")
-        container = self._run(host, name, f"-h {name}.weave.local $(weave dns-args)")
+            return self._run(host, name, f"--net=weave {self._dns_args}")
+        container = self._run(host, name, f"-h {name}.weave.local {self._dns_args}")
         host.run(f"weave attach {name}")
         return container
 
     def _run_isolated(self, host: LabHost) -> Container:
         until(lambda: NETWORK in networks(host), 30, f"{host.name} has network {NETWORK}")
         aliases = f"--network-alias {ALIAS} --network-alias {ALIAS}{host.number}"
-        return self._run(
-            host, f"db{host.number}", f"--net={NETWORK} {aliases} {_LINK_LOCAL} $(weave dns-args)"
-        )
+        dns_args = self._dns_args
+        if self.config.network == "internal":
+            pools = json.loads(host.run(f"docker network inspect {NETWORK}"))[0]["IPAM"]["Config"]
+            (subnet,) = (pool["Subnet"] for pool in pools if ":" not in pool["Subnet"])
+            dns_args = f"--dns={subnet.partition('/')[0]}"
+        return self._run(host, f"db{host.number}", f"--net={NETWORK} {aliases} {_LINK_LOCAL} {dns_args}")
 
     def _run(self, host: LabHost, name: str, options: str) -> Container:
         docker = "docker $(weave config)" if self.config.attach == "proxy" else "docker"

@@ -5,7 +5,9 @@ from __future__ import annotations
 import json
 import os
 import re
-from collections.abc import Sequence
+import socket
+from collections.abc import Iterator, Sequence
+from contextlib import closing
 from functools import partial
 from itertools import permutations
 from typing import Final
@@ -22,6 +24,7 @@ from tests.lab.hosts import Lab, LabHost
 from tests.lab.lookups import look_up, wait_for_answer
 from tests.lab.operations import at_once
 from tests.lab.shell import CommandError
+from tests.lab.test_remote_docker import has_no_helper
 from tests.sealed_overlay import sealed_overlay
 
 _SELECTED: Final = ALL if os.environ.get("WEAVE_LAB_COMBINATIONS") == "all" else QUICK
@@ -31,17 +34,29 @@ _PAGES: Final = ("", "targets", "connections", "peers", "dns", "ipam", "topology
 _COMMANDS: Final = (*(f"status {page}" for page in _PAGES), "ps", "network ls", "report", "version")
 
 
+@pytest.fixture
+def deployment(lab: Lab, config: Configuration) -> Iterator[Deployment]:
+    with closing(Deployment(lab, config)) as deployment:
+        yield deployment
+
+
 @pytest.mark.parametrize(
     ("engine", "config"),
     [pytest.param(config.engine, config, id=config.label) for config in _SELECTED],
     indirect=["engine"],
 )
-def test_features_work_together(lab: Lab, config: Configuration) -> None:
-    deployment = Deployment(lab, config)
+def test_features_work_together(deployment: Deployment) -> None:
     before = [take_snapshot(host) for host in deployment.members]
     deployment.start()
     failures = []
-    for check in (check_traffic, check_names, check_doctor, check_status, *security_checks.ALL):
+    for check in (
+        check_traffic,
+        check_names,
+        check_forward,
+        check_doctor,
+        check_status,
+        *security_checks.ALL,
+    ):
         try:
             check(deployment)
         except (AssertionError, CommandError) as error:
@@ -64,8 +79,7 @@ def check_traffic(deployment: Deployment) -> None:
 
 def check_path(deployment: Deployment, client: Container, server: Container, family: int) -> None:
     config, target = deployment.config, server.weave_address(family)
-    has_dns = config.network != "internal" or client in deployment.shared
-    wait_for_ping(client.host, client.name, f"-{family} {server.name if has_dns else target.ip}")
+    wait_for_ping(client.host, client.name, f"-{family} {server.name}")
     if config.mtu == "option":
         assert target.mtu == LOW_MTU
     elif config.mtu == "underlay":
@@ -79,7 +93,7 @@ def check_names(deployment: Deployment) -> None:
     for container in deployment.shared:
         container.host.run(f"weave dns-add {container.name} -h pool.weave.local")
     check_pause(deployment, deployment.shared, "pool.weave.local")
-    if deployment.isolated and deployment.config.network != "internal":
+    if deployment.isolated:
         client, server, *_ = deployment.isolated
         alias = f"{ALIAS}{server.host.number}"
         wait_for_answer(client.host, client.name, alias, server.weave_address(4).ip)
@@ -100,6 +114,24 @@ def check_pause(deployment: Deployment, containers: Sequence[Container], name: s
         wait_for(others)
     finally:
         paused.host.run(f"docker unpause {paused.name}")
+
+
+def check_forward(deployment: Deployment) -> None:
+    """The first host reaches a port of the last host's container, by name."""
+    if not deployment.config.forward:
+        return
+    host, server = deployment.members[0], (deployment.isolated or deployment.shared)[-1]
+    with server.namespace.socket(socket.AF_INET, socket.SOCK_STREAM) as listener:
+        listener.bind(("", 7000))
+        listener.listen()
+        listener.settimeout(30)
+        with host.terminal(f"exec weave forward {server.name}:7000") as terminal:
+            terminal.wait_for("Forwarding")
+            host.run("echo hello >/dev/tcp/127.0.0.1/7000")
+            with listener.accept()[0] as connection:
+                connection.settimeout(30)
+                assert connection.recv(100) == b"hello\n"
+    until(partial(has_no_helper, host), 30, "Docker has removed the helper containers")
 
 
 def full_size_ping(target: Address) -> str:

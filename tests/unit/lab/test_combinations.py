@@ -10,6 +10,7 @@ from tests.lab.combinations import ALL, Configuration
 
 def test_every_pair_of_settings_occurs() -> None:
     values = {name: get_args(hint) or (False, True) for name, hint in get_type_hints(Configuration).items()}
+    assert all(value in values[name] for row in ALL for name, value in row._asdict().items())
     missing = [
         {first: left, second: right}
         for first, second in combinations(values, 2)
