@@ -58,13 +58,13 @@ def _start(routers: Sequence[Node]) -> Figures:
             node.start_router()
         for node in routers[begin : begin + _STARTS_AT_ONCE]:
             node.wait_until_ready()
-    return {"start, CPU of each, s": _cpu_seconds(routers) / len(routers)}
+    return {"start, CPU of each, s": cpu_seconds(routers) / len(routers)}
 
 
 def _connect(routers: Sequence[Node], *, is_one_by_one: bool) -> Figures:
     first, *others = routers
     count = len(routers)
-    before, start_time = _cpu_seconds(routers), time.perf_counter()
+    before, start_time = cpu_seconds(routers), time.perf_counter()
     connect = endpoints.connect([first.address], replace=False)
     if is_one_by_one:
         for number, node in enumerate(others, 1):
@@ -77,7 +77,7 @@ def _connect(routers: Sequence[Node], *, is_one_by_one: bool) -> Figures:
     known_s = time.perf_counter() - start_time
     print(f"{count} know each other after {known_s:.1f} s", file=sys.stderr)
     _wait_for_all(routers, _full_mesh(count))
-    full_s, spent_s = time.perf_counter() - start_time, _cpu_seconds(routers) - before
+    full_s, spent_s = time.perf_counter() - start_time, cpu_seconds(routers) - before
     return {
         "all peers known, s": known_s,
         "full mesh, s": full_s,
@@ -111,9 +111,9 @@ def _register(routers: Sequence[Node]) -> Figures:
 
 def _measure_idle(routers: Sequence[Node], idle_s: float) -> Figures:
     time.sleep(min(_SETTLE_S, idle_s))
-    before, start_time = _cpu_seconds(routers), time.perf_counter()
+    before, start_time = cpu_seconds(routers), time.perf_counter()
     time.sleep(idle_s)
-    share = (_cpu_seconds(routers) - before) / (time.perf_counter() - start_time)
+    share = (cpu_seconds(routers) - before) / (time.perf_counter() - start_time)
     return {
         "idle, CPU of each, %": share * 100 / len(routers),
         "memory of each, MB": statistics.median(map(_memory_mb, routers)),
@@ -171,9 +171,9 @@ def _wait_for_all(routers: Sequence[Node], text: str) -> None:
 def _wait_until_idle(routers: Sequence[Node]) -> None:
     """Wait until the routers are idle after the last step, for at most 15 s."""
     for _ in range(60):
-        before = _cpu_seconds(routers)
+        before = cpu_seconds(routers)
         time.sleep(0.25)
-        if _cpu_seconds(routers) - before < 0.25 * (0.1 + 0.0075 * len(routers)):
+        if cpu_seconds(routers) - before < 0.25 * (0.1 + 0.0075 * len(routers)):
             return
 
 
@@ -197,7 +197,7 @@ def _wait_for_name(resolvers: Sequence[socket.socket], name: str) -> None:
             time.sleep(0.001)
 
 
-def _cpu_seconds(routers: Sequence[Node]) -> float:
+def cpu_seconds(routers: Sequence[Node]) -> float:
     """Sum the CPU time of all threads. schedstat has nanoseconds; /proc/PID/stat only has 10 ms ticks."""
     total = 0
     for pid in (pid for node in routers for pid in node.router_pids):

@@ -13,7 +13,7 @@ from collections.abc import Callable, Collection, Mapping
 from weave_cli.base.names import PeerName
 from weave_cli.daemon.tasks import Tasks
 from weave_cli.host.network import HostNetwork, release_ports
-from weave_cli.net.networks import Network
+from weave_cli.net.networks import AUTOMATIC, Network
 from weave_cli.router.datapath.host_upkeep import HostUpkeep, follow_guest_mtus
 from weave_cli.router.datapath.isolated_networks import IsolatedNetworkManager
 from weave_cli.router.datapath.overlay.interface import PORT_FEATURE
@@ -22,6 +22,7 @@ from weave_cli.router.datapath.port_upkeep import keep_ports_guarded
 from weave_cli.router.datapath.settings import DataPathSettings, make_network_config
 from weave_cli.router.datapath.sleeve.connection import sleeve_features
 from weave_cli.router.datapath.vxlan.reasons import Obstacle
+from weave_cli.router.datapath.vxlan.traffic import TrafficMonitor
 from weave_cli.router_api.report.reports import FallbackCode
 
 log = logging.getLogger(__name__)
@@ -49,6 +50,9 @@ class DataPath:
             tunnel=settings.tunnel,
             has_vxlan6=lambda: self.upkeep.network.vxlan6_index is not None,
             source=config.source,
+        )
+        self._traffic = TrafficMonitor(
+            self.connections.vxlan.ends, self._list_vxlan_devices, self._check_path
         )
         #: Why this host must not use IPv6; empty if it may.
         self.ipv6_error = ""
@@ -115,6 +119,7 @@ class DataPath:
             self._tasks.begin(follow_guest_mtus(lambda: self.mtu)),
             self._tasks.begin(keep_ports_guarded()),
             self._tasks.begin(self.isolated_networks.repair_forever()),
+            self._tasks.begin(self._traffic.run()),
         )
 
     def use_ipv6(self) -> None:
@@ -125,6 +130,7 @@ class DataPath:
     async def _on_ipv6_ready(self, network: HostNetwork) -> None:
         await self.isolated_networks.repair()
         await self.connections.resume(network)
+        self._traffic.on_devices_changed()
 
     async def close(self) -> None:
         """Close sockets and timers. Devices, entries and rules stay, so containers stay connected."""
@@ -136,7 +142,18 @@ class DataPath:
         await self.connections.kernel.close()
         await self.connections.sleeve.close()
 
+    def _list_vxlan_devices(self) -> list[str]:
+        networks = (AUTOMATIC, *self.isolated_networks.isolated_networks)
+        has_vxlan6 = self.upkeep.network.vxlan6_index is not None
+        return [each.vxlan for each in networks] + [each.vxlan6 for each in networks if has_vxlan6]
+
+    def _check_path(self, conn_id: int) -> None:
+        """Without a working sleeve, leaving VXLAN early would only close the connection."""
+        if (sleeve := self.connections.sleeve.overlays.get(conn_id)) and sleeve.is_working:
+            self.connections.vxlan.drive(conn_id, lambda overlay, now: overlay.check(now))
+
     async def _apply_isolated_networks(self, isolated_networks: frozenset[Network]) -> None:
+        self._traffic.on_devices_changed()
         await self.connections.kernel.set_networks(isolated_networks)
         await self.connections.sleeve.taps.set_networks(isolated_networks, self.mtu)
         self._on_isolated_networks(frozenset(network.vni for network in isolated_networks))

@@ -335,8 +335,8 @@ class VxlanConnection:
         self._report_state()
         self._send_large(now)
 
-    def _hold(self, now: float) -> None:
-        reason = reasons.describe_silence(
+    def _hold(self, now: float, reason: str = "") -> None:
+        reason = reason or reasons.describe_silence(
             self.neighbour,
             silence_s=now - self._good_at,
             heard_ago_s=None if self._heard_at is None else now - self._heard_at,

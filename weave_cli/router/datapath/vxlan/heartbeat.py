@@ -20,6 +20,9 @@ SUB_TAG_ACKNOWLEDGED: Final = 0
 SUB_TAG_LOSES_LARGE: Final = 1
 #: Sub tag 2 is SUB_TAG_KEY in wireguard.py.
 SUB_TAG_INTERVAL: Final = 3
+SUB_TAG_ECHO_REQUEST: Final = 4
+SUB_TAG_ECHO_REPLY: Final = 5
+SUB_TAG_HELD: Final = 6
 
 _VERSION: Final = 1
 _BODY: Final = struct.Struct(">BBQ6s6sI")

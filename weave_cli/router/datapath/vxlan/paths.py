@@ -25,7 +25,7 @@ from weave_cli.net.networks import AUTOMATIC
 from weave_cli.net.overlays import IPV6_OVERHEAD
 from weave_cli.router.datapath.connection import Connection
 from weave_cli.router.datapath.overlay.heartbeat_pace import CHECK_S, MIN_INTERVAL_S, HeartbeatPace, Latency
-from weave_cli.router.datapath.overlay.interface import Held
+from weave_cli.router.datapath.overlay.interface import Held, Neighbour
 from weave_cli.router.datapath.overlay.vni_header import VXLAN_HEADER
 from weave_cli.router.datapath.paths import Paths
 from weave_cli.router.datapath.vxlan.connection import HeartbeatReady, VxlanConnection
@@ -36,6 +36,7 @@ from weave_cli.router.datapath.vxlan.heartbeat import (
     HeartbeatKind,
     decode_heartbeat,
 )
+from weave_cli.router.datapath.vxlan.path_check import CheckedConnection
 
 #: With up to this many neighbours, heartbeats are sent together. With more, they are spread over time.
 _MAX_SENT_TOGETHER: Final = 10
@@ -43,7 +44,7 @@ _MAX_SENT_TOGETHER: Final = 10
 _RELAY_RATE_FACTOR: Final = 4
 
 
-class VxlanPaths(Paths[VxlanConnection]):
+class VxlanPaths(Paths[CheckedConnection]):
     """The VXLAN side of all connections. `on_event(conn_id, event)` gets all events except heartbeats."""
 
     def __init__(
@@ -60,6 +61,8 @@ class VxlanPaths(Paths[VxlanConnection]):
         self._report = on_event
         self._probes: dict[int, PathProbe] = {}
         self._socket: HeartbeatSocket | None = None
+        #: The neighbours with the addresses that VXLAN sends to, which may be inside the tunnel.
+        self.ends: dict[int, Neighbour] = {}
         self._by_uid: dict[int, int] = {}
         self._pace = HeartbeatPace()
         self._interval_s = MIN_INTERVAL_S
@@ -86,7 +89,7 @@ class VxlanPaths(Paths[VxlanConnection]):
         end, source = connection.vxlan_end, connection.tunnel.address if connection.tunnel else self.source
         self._mtu = mtu
         self._probes[end.conn_id] = PathProbe(end.address, end.udp_port, source=source)
-        self.overlays[end.conn_id] = VxlanConnection(
+        self.overlays[end.conn_id] = CheckedConnection(
             connection.neighbour,
             us=self._us,
             mtu=mtu,
@@ -94,6 +97,7 @@ class VxlanPaths(Paths[VxlanConnection]):
             overlay=connection.kernel_overlay,
             latency=self._latency,
         )
+        self.ends[end.conn_id] = end
         self._by_uid[end.uid] = end.conn_id
         self._ask_for_interval(end.conn_id)
         self._update_interval()
@@ -114,6 +118,7 @@ class VxlanPaths(Paths[VxlanConnection]):
         if (overlay := self.overlays.get(conn_id)) and self._by_uid.get(overlay.neighbour.uid) == conn_id:
             del self._by_uid[overlay.neighbour.uid]
         super().release(conn_id)
+        self.ends.pop(conn_id, None)
         asyncio.get_running_loop().call_soon(self._update_interval)
         if probe := self._probes.pop(conn_id, None):
             probe.close()

@@ -48,9 +48,17 @@ def describe_silence(
     `silence_s` is the time since both directions worked, `heard_ago_s` the age of the neighbour's last
     heartbeat, and `error` the last network error for one of ours.
     """
+    is_outbound = heard_ago_s is not None and heard_ago_s < max(silence_s - 4, silence_s / 2)
+    return describe_loss(neighbour, silence_s, error, is_outbound=is_outbound)
+
+
+def describe_loss(
+    neighbour: Neighbour, silence_s: float, error: str | None = None, *, is_outbound: bool = False
+) -> str:
+    """Why a path is held, if the direction is known."""
     address, port = neighbour.address, neighbour.udp_port
     detail = f" ({address} answered: {error})" if error else ""
-    if heard_ago_s is not None and heard_ago_s < max(silence_s - 4, silence_s / 2):
+    if is_outbound:
         return (
             f"our heartbeats to UDP port {port} of {neighbour.label} did not arrive for {silence_s:.0f} s"
             f"{detail}: is the port blocked at {address}?"

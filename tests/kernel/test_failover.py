@@ -1,0 +1,59 @@
+"""Traffic makes real routers leave a broken VXLAN path. tests/bench/bench_failover.py measures how soon."""
+
+from __future__ import annotations
+
+import os
+import signal
+import sys
+from collections.abc import Mapping, Sequence
+from contextlib import ExitStack
+from pathlib import Path
+
+from tests.kernel import large_mesh_router
+from tests.kernel.datapath_traffic import exchange, stream
+from tests.kernel.namespaces import Underlay
+from tests.kernel.passwords import connections, logs_of
+from tests.kernel.programs import eventually
+from tests.kernel.routers import Router
+
+
+class _LargeMeshRouter(Router):
+    def run(self, command: Sequence[str], environment: Mapping[str, str] | None = None) -> None:
+        super().run([sys.executable, "-P", large_mesh_router.__file__, *command[3:]], environment)
+
+
+def test_paths_with_traffic_are_left_when_they_break_but_not_when_a_router_stalls(
+    underlay: Underlay, tmp_path: Path
+) -> None:
+    routers = [_LargeMeshRouter(underlay.host(), tmp_path / name) for name in ("one", "two", "three")]
+    one, two, three = routers
+
+    def wait_for_vxlan(*counts: int) -> None:
+        eventually(
+            lambda: tuple(connections(router).count(" vxlan ") for router in routers) == counts,
+            lambda: logs_of(*routers),
+        )
+
+    with ExitStack() as stack:
+        for router in routers:
+            router.start(one.host.address)
+            stack.callback(router.kill)
+        wait_for_vxlan(2, 2, 2)
+        client, server = (router.host.container(router.ask("PUT", "/realm/red")[1]) for router in (one, two))
+        with stream(client, server, "10.32.2.1") as running:
+            os.kill(two.pid, signal.SIGSTOP)
+            underlay.run_in(client, "ping -c 4 10.32.2.1")
+            os.kill(two.pid, signal.SIGCONT)
+            wait_for_vxlan(2, 2, 2)
+            assert "from vxlan to" not in one.log() + two.log()
+
+            two.host.block_udp(6784)
+            eventually(lambda: " sleeve " in connections(one) and " sleeve " in connections(two), one.log)
+            running.wait_for_progress()
+
+        # New traffic on a path that broke while idle: host3 sends nothing but ARP requests.
+        client, server = three.host.container(), two.host.container()
+        exchange(client, server, "10.32.2.2", sizes=(100,))
+        wait_for_vxlan(1, 0, 1)
+        assert "our heartbeats to UDP port 6784 of host2 did not arrive" in connections(three)
+        assert "no heartbeats through UDP port 6784 from host3" in connections(two)
