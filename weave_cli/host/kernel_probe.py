@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from typing import Final
 
 from weave_cli.base.errors import HostError
@@ -24,27 +25,17 @@ _MTU: Final = 1400
 
 def probe_kernel() -> dict[str, str | None]:
     """Map bridge, veth, vxlan, tap and rules to the reason why each cannot be created, or None if it can."""
-    backend, missing = _find_backend()
     probes: dict[str, Callable[[], object]] = {
         "bridge": lambda: ensure_bridge(_MAC, _MTU),
         "veth": lambda: create_endpoint_veth("probe-host", "probe-guest"),
         "vxlan": lambda: ensure_vxlan(_MAC, _MTU, MESH_PORT + 1),
         "tap": lambda: os.close(open_tap(name="probe-tap", control=str(on_host(TUN_CONTROL)))),
-        "rules": lambda: apply_rules(backend, FirewallFacts()),
     }
-    return call_in_new_namespace(
-        lambda: {
-            name: missing if name == "rules" and missing else _run_probe(probe)
-            for name, probe in probes.items()
-        }
-    )
-
-
-def _find_backend() -> tuple[str, str | None]:
-    """Return the iptables program, and an error message if it is missing."""
     with suppress(HostError):
-        return find_backend(), None
-    return "iptables", "iptables is not installed"
+        probes["rules"] = partial(apply_rules, find_backend(), FirewallFacts())
+    results = call_in_new_namespace(lambda: {name: _run_probe(probe) for name, probe in probes.items()})
+    results.setdefault("rules", "iptables is not installed")
+    return results
 
 
 def _run_probe(probe: Callable[[], object]) -> str | None:

@@ -6,7 +6,6 @@ Unlike the router's and plugin's databases, this cannot be lost or become stale 
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterator
 from contextlib import suppress
 from typing import NamedTuple
 
@@ -33,7 +32,18 @@ class BridgeAddress(NamedTuple):
 
 def list_bridge_addresses() -> list[BridgeAddress]:
     """Return the addresses on the automatic and isolated networks. Raises OSError."""
-    return list(_read())
+    links = dump_links()
+    bridges = {link.index: link.name for link in links if link.kind == "bridge" and find_network(link.name)}
+    addresses: list[BridgeAddress] = []
+    for index, cidrs in dump_addresses(with_ipv6=True).items():
+        if index in bridges:
+            addresses += (BridgeAddress(cidr, bridges[index], "") for cidr in cidrs)
+    for link in links:
+        if link.master in bridges and link.is_guest and link.namespace is not None:
+            with suppress(OSError):  # the container has just exited
+                cidrs = read_container_addresses(link.namespace).get(link.peer, [])
+                addresses += (BridgeAddress(cidr, bridges[link.master], link.name) for cidr in cidrs)
+    return addresses
 
 
 def list_addresses_or_warn() -> list[BridgeAddress]:
@@ -43,16 +53,3 @@ def list_addresses_or_warn() -> list[BridgeAddress]:
     except OSError as error:
         log.warning("cannot check which addresses are in use: %s", error)
         return []
-
-
-def _read() -> Iterator[BridgeAddress]:
-    links = dump_links()
-    bridges = {link.index: link.name for link in links if link.kind == "bridge" and find_network(link.name)}
-    for index, cidrs in dump_addresses(with_ipv6=True).items():
-        if index in bridges:
-            yield from (BridgeAddress(cidr, bridges[index], "") for cidr in cidrs)
-    for link in links:
-        if link.master in bridges and link.is_guest and link.namespace is not None:
-            with suppress(OSError):  # the container has just exited
-                cidrs = read_container_addresses(link.namespace).get(link.peer, [])
-                yield from (BridgeAddress(cidr, bridges[link.master], link.name) for cidr in cidrs)

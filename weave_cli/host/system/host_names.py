@@ -38,15 +38,10 @@ def read_resolv_conf(path: str, lists_router: Callable[[str], bool]) -> str | No
     """Return the text of the host's resolv.conf, given the router's option value; None if there is none."""
     if not Path(path).is_relative_to(HOST_FILES):
         return read_host_file(path, Path("/"))
-    return choose_resolv_conf(_copy_of(_RESOLV_CONF, _COPIES), Path(_RESOLV_CONF), lists_router)
-
-
-def choose_resolv_conf(published: Path, own: Path, lists_router: Callable[[str], bool]) -> str | None:
-    """Return the text of the newer file, unless Docker did not copy the container's `own` from the host.
-
-    After `weave dns-default enable`, it lists the router itself and the fallback servers.
-    """
-    text = read_newest((published, own))
+    published = _copy_of(_RESOLV_CONF, _COPIES)
+    text = read_newest((published, Path(_RESOLV_CONF)))
+    # After `weave dns-default enable`, Docker does not copy the container's file from the host: it lists the
+    # router itself and the fallback servers.
     return (_read(published) or text) if text is not None and lists_router(text) else text
 
 

@@ -21,48 +21,47 @@ _DAEMON_JSON: Final = "/etc/docker/daemon.json"
 _UPSTREAM_FILES: Final = ("/run/systemd/resolve/resolv.conf", "/run/NetworkManager/no-stub-resolv.conf")
 
 
-def list_name_servers(root: str | None = None) -> list[str]:
-    """Return the host's name servers. A cache on the loopback address is followed by those that it asks."""
-    servers = _list_servers(_RESOLV_CONF, root)
+def list_name_servers() -> list[str]:
+    """Return the host's name servers. A cache on the loopback address is followed by its upstream servers."""
+    servers = _list_servers(_RESOLV_CONF)
     if all(server.startswith("127.") or server == "::1" for server in servers):
-        servers += next(filter(None, (_list_servers(path, root) for path in _UPSTREAM_FILES)), [])
+        servers += next(filter(None, map(_list_servers, _UPSTREAM_FILES)), [])
     return servers
 
 
-def list_search_domains(root: str | None = None) -> list[str]:
+def list_search_domains() -> list[str]:
     """Return the search domains that Docker gives to a container without `--dns-search`."""
-    domains = _read_docker_domains(root)
+    domains = _read_docker_domains()
     if not domains:
-        for keyword, values in _read_lines(_RESOLV_CONF, root):
+        for keyword, values in _read_lines(_RESOLV_CONF):
             if keyword in ("search", "domain"):  # the last of these lines wins
                 domains = values if keyword == "search" else values[:1]
     return [domain for domain in domains if isinstance(domain, str)]
 
 
-def _read_docker_domains(root: str | None) -> list[str]:
+def _read_docker_domains() -> list[str]:
     with suppress(ValueError, RecursionError):
-        match json.loads(_read_text(_DAEMON_JSON, root)):
+        match json.loads(_read_text(_DAEMON_JSON)):
             case {"dns-search": list(domains)}:
                 return domains
     return []
 
 
-def _list_servers(path: str, root: str | None) -> list[str]:
-    return [values[0] for keyword, values in _read_lines(path, root) if keyword == "nameserver"]
+def _list_servers(path: str) -> list[str]:
+    return [values[0] for keyword, values in _read_lines(path) if keyword == "nameserver"]
 
 
-def _read_lines(path: str, root: str | None) -> Iterator[tuple[str, list[str]]]:
-    for line in _read_text(path, root).splitlines():
+def _read_lines(path: str) -> Iterator[tuple[str, list[str]]]:
+    for line in _read_text(path).splitlines():
         words = line.partition("#")[0].partition(";")[0].split()
         if len(words) > 1:
             yield words[0], words[1:]
 
 
-def _read_text(path: str, root: str | None) -> str:
+def _read_text(path: str) -> str:
     """Return the text of a host file; empty if it cannot be read."""
-    if root is None:
-        # The plugin's container, which runs commands for remote users, has /etc and /run as mounts.
-        root = str(HOST_FILES) if (HOST_FILES / "run").is_dir() else host_root() or "/"
+    # The plugin's container, which runs commands for remote users, has /etc and /run as mounts.
+    root = str(HOST_FILES) if (HOST_FILES / "run").is_dir() else host_root() or "/"
     try:
         data = Path(root, follow_links(path, root).lstrip("/")).read_bytes()
     except OSError:

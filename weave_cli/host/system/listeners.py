@@ -21,12 +21,13 @@ INVISIBLE_OWNER: Final = "a process that is not visible from here"
 _LOCAL, _STATE, _INODE = 1, 3, 9
 _LISTEN_STATES: Final = {"tcp": "0A", "udp": "07"}
 
+_PROC: Final = Path("/proc")
 _ANY_V6: Final = "0" * 32
 V4_MAPPED: Final = "0000000000000000FFFF0000"
 
 
 def find_listener(
-    protocol: Literal["tcp", "udp"], port: int, address: str | None = None, *, proc: Path = Path("/proc")
+    protocol: Literal["tcp", "udp"], port: int, address: str | None = None, *, proc: Path = _PROC
 ) -> str | None:
     """Describe the listening process, like `dnsmasq (pid 812)`; None if the port is free.
 
@@ -50,14 +51,12 @@ class Owner:
         return f"{self.name} (pid {self.pid})"
 
 
-def find_owner(
-    protocol: Literal["tcp", "udp"], port: int, address: str | None = None, *, proc: Path = Path("/proc")
-) -> Owner | None:
+def find_owner(protocol: Literal["tcp", "udp"], port: int, address: str | None = None) -> Owner | None:
     """Return the listening process; None if there is none or it is not visible."""
-    return find_socket_owner(set(_listening_inodes(protocol, port, address, proc)), proc)
+    return find_socket_owner(set(_listening_inodes(protocol, port, address, _PROC)))
 
 
-def read_sockets(protocol: str, proc: Path) -> Iterator[list[str]]:
+def read_sockets(protocol: str, proc: Path = _PROC) -> Iterator[list[str]]:
     """Yield the columns of each IPv4 and IPv6 socket."""
     for table in (protocol, f"{protocol}6"):
         with suppress(OSError):  # IPv6 is off
@@ -90,19 +89,13 @@ def format_as_in_proc(ip: str) -> str:
     return "".join(f"{word:08X}" for word in memoryview(pack_ip(ip)).cast("I"))
 
 
-def find_socket_owner(inodes: set[str], proc: Path) -> Owner | None:
+def find_socket_owner(inodes: set[str], proc: Path = _PROC) -> Owner | None:
     """Return the first process that has one of the sockets open; None if no such process is visible."""
     if not inodes:
         return None
     wanted = {f"socket:[{inode}]" for inode in inodes}
-    for directory in sorted((entry for entry in proc.iterdir() if entry.name.isdigit()), key=_pid):
-        try:
-            if any(str(link.readlink()) in wanted for link in (directory / "fd").iterdir()):
-                return Owner((directory / "comm").read_text().strip(), _pid(directory))
-        except OSError:  # exited, or not accessible
-            continue
+    for pid in sorted(int(entry.name) for entry in proc.iterdir() if entry.name.isdigit()):
+        with suppress(OSError):  # exited, or not accessible
+            if any(str(link.readlink()) in wanted for link in (proc / f"{pid}/fd").iterdir()):
+                return Owner((proc / f"{pid}/comm").read_text().strip(), pid)
     return None
-
-
-def _pid(directory: Path) -> int:
-    return int(directory.name)

@@ -13,7 +13,6 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_files import on_host
 
@@ -81,7 +80,6 @@ def configure() -> None:
             raise HostError(
                 f"cannot configure {manager.service} to ignore weave's interfaces: {error}",
                 hint=f"Write {manager.file} manually, then run: {manager.reload}\n{manager.text}",
-                code=Code.HOST,
             ) from error
         _reload(manager)
 
@@ -110,7 +108,6 @@ def remove_files() -> None:
             raise HostError(
                 f"cannot remove {manager.file}: {error}",
                 hint=f"Remove it manually, then run: {manager.reload}",
-                code=Code.HOST,
             ) from error
         _reload(manager)
 
@@ -128,5 +125,4 @@ def _reload(manager: _Manager) -> None:
         raise HostError(
             f"cannot reload {manager.service} after changing {manager.file}: {error}",
             hint=f"Run: {manager.reload}",
-            code=Code.HOST,
         ) from error

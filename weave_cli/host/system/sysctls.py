@@ -13,16 +13,10 @@ from weave_cli.net.networks import AUTOMATIC, Network
 log = logging.getLogger(__name__)
 
 _PROC_SYS_NET: Final = Path("/proc/sys/net")
-
+_MOUNT: Final = Path(SYSCTL_NET_MOUNT)
 _IPV6_ROUTES: Final = Path("/proc/thread-self/net/ipv6_route")
 #: From linux/ipv6_route.h: the route came from a router advertisement.
 _RTF_ADDRCONF: Final = 0x00040000
-
-
-def sysctl_root() -> Path:
-    """Return the writable /proc/sys/net of this host."""
-    mounted = Path(SYSCTL_NET_MOUNT)
-    return mounted if mounted.is_dir() else _PROC_SYS_NET
 
 
 def ensure_sysctls(network: Network = AUTOMATIC, *, root: Path | None = None) -> list[str]:
@@ -47,7 +41,7 @@ def ensure_sysctls(network: Network = AUTOMATIC, *, root: Path | None = None) ->
 
 def set_sysctls(wanted: Mapping[str, str], *, root: Path | None = None) -> list[str]:
     """Set sysctls, given as paths under /proc/sys/net, and return those that could not be set."""
-    base = root if root is not None else sysctl_root()
+    base = root or (_MOUNT if _MOUNT.is_dir() else _PROC_SYS_NET)
     return [name for name, value in wanted.items() if not _ensure(base / name, value)]
 
 

@@ -30,20 +30,20 @@ def check_systemd() -> None:
         )
 
 
-def read_unit(name: str, *, directory: Path = UNITS) -> str | None:
+def read_unit(name: str) -> str | None:
     """Return the text of a unit in /etc, or None."""
     try:
-        return on_host(directory / name).read_text()
+        return on_host(UNITS / name).read_text()
     except FileNotFoundError:
         return None
 
 
-def write_units(units: Mapping[str, str], *, directory: Path = UNITS) -> bool:
+def write_units(units: Mapping[str, str]) -> bool:
     """Write the files atomically; returns whether anything has changed."""
     changed = False
     for name, text in units.items():
-        path = directory / name
-        if read_unit(name, directory=directory) == text:
+        path = UNITS / name
+        if read_unit(name) == text:
             continue
         path.parent.mkdir(parents=True, exist_ok=True)
         new = path.with_name(f".{path.name}.new")
@@ -53,12 +53,12 @@ def write_units(units: Mapping[str, str], *, directory: Path = UNITS) -> bool:
     return changed
 
 
-def remove_units(*names: str, directory: Path = UNITS) -> None:
+def remove_units(*names: str) -> None:
     """Remove units, and drop-in directories that become empty."""
     for name in names:
-        path = directory / name
+        path = UNITS / name
         path.unlink(missing_ok=True)
-        if path.parent != directory and path.parent.is_dir() and not any(path.parent.iterdir()):
+        if path.parent != UNITS and path.parent.is_dir() and not any(path.parent.iterdir()):
             path.parent.rmdir()
 
 
@@ -76,7 +76,6 @@ def control(*arguments: str) -> str:
 
 
 def read_properties(unit: str, *properties: str) -> dict[str, str]:
-    """Return properties from `systemctl show`."""
     output = control("show", f"--property={','.join(properties)}", unit)
     return dict(line.split("=", 1) for line in output.splitlines() if "=" in line)
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import socket
 import struct
 from contextlib import suppress
-from pathlib import Path
 from typing import Final
 
 from weave_cli.host.netlink.ip_sockets import family_of, pack_ip
@@ -32,9 +31,7 @@ _RESPONSE: Final = struct.Struct("=4x48x12xII")
 _LOCAL, _UID, _INODE = 1, 7, 9
 
 
-def find_tcp_owner(
-    client: tuple[str, int], server: tuple[str, int], *, proc: Path = Path("/proc")
-) -> int | None:
+def find_tcp_owner(client: tuple[str, int], server: tuple[str, int]) -> int | None:
     """Return the user ID of a TCP client; None if it is not on this host or has closed the connection.
 
     `client` and `server` are the addresses as the server's socket reports them.
@@ -42,14 +39,14 @@ def find_tcp_owner(
     if response := _query_kernel(client, server):
         uid, inode = response
         return uid if inode else None  # a closed socket appears to belong to root
-    row = _find_row((_format_endpoint(*client), _format_endpoint(*server)), proc)
+    row = _find_row(client, server)
     return None if row is None else int(row[_UID])
 
 
-def find_tcp_program(client: tuple[str, int], *, proc: Path = Path("/proc")) -> Owner | None:
+def find_tcp_program(client: tuple[str, int]) -> Owner | None:
     """Return the process of a TCP client; None if it is not visible or has closed the connection."""
-    row = _find_row((_format_endpoint(*client),), proc)
-    return None if row is None else find_socket_owner({row[_INODE]}, proc)
+    row = _find_row(client)
+    return None if row is None else find_socket_owner({row[_INODE]})
 
 
 def _query_kernel(client: tuple[str, int], server: tuple[str, int]) -> tuple[int, int] | None:
@@ -62,15 +59,12 @@ def _query_kernel(client: tuple[str, int], server: tuple[str, int]) -> tuple[int
     return None
 
 
-def _find_row(endpoints: tuple[str, ...], proc: Path) -> list[str] | None:
+def _find_row(*endpoints: tuple[str, int]) -> list[str] | None:
     """Return the columns of the socket with this local address and, if given, this remote address."""
-    wanted = [[f"{prefix}{endpoint}" for endpoint in endpoints] for prefix in ("", V4_MAPPED)]
-    for columns in read_sockets("tcp", proc):
+    texts = [f"{format_as_in_proc(address)}:{port:04X}" for address, port in endpoints]
+    wanted = [texts, [V4_MAPPED + text for text in texts]]
+    for columns in read_sockets("tcp"):
         # A closed socket has no inode, and appears to belong to root.
         if columns[_LOCAL : _LOCAL + len(endpoints)] in wanted and columns[_INODE] != "0":
             return columns
     return None
-
-
-def _format_endpoint(address: str, port: int) -> str:
-    return f"{format_as_in_proc(address)}:{port:04X}"

@@ -57,9 +57,8 @@ def is_served_by_root(sock: socket.socket) -> bool:
 
 def _peer_credentials(sock: socket.socket) -> tuple[int, int]:
     """Return the PID and user ID of the other end of a connection."""
-    pid, uid, _ = _CREDENTIALS.unpack(
-        sock.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
-    )
+    credentials = sock.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
+    pid, uid, _ = _CREDENTIALS.unpack(credentials)
     return pid, uid
 
 
@@ -92,14 +91,14 @@ def find_server(path: str) -> Server | None:
     if user != 0 or listener == 0:  # 0: outside our PID namespace
         return None
     try:
-        return read_server(_find_activated_server(path) if listener == _SYSTEMD else listener)
+        return _read_server(_find_activated_server(path) if listener == _SYSTEMD else listener)
     except (OSError, ValueError, IndexError):
         return None
 
 
-def read_server(pid: int, *, proc: Path = Path("/proc")) -> Server:
+def _read_server(pid: int) -> Server:
     """Raises OSError if the process does not exist or is not accessible."""
-    directory = proc / str(pid)
+    directory = Path(f"/proc/{pid}")
     if directory.stat().st_uid != 0:
         raise PermissionError(f"process {pid} does not belong to root")
     variables = _split((directory / "environ").read_bytes())
@@ -108,11 +107,7 @@ def read_server(pid: int, *, proc: Path = Path("/proc")) -> Server:
     return Server(
         pid=pid,
         arguments=tuple(_split((directory / "cmdline").read_bytes())),
-        environment={
-            name: value
-            for name, equals, value in (variable.partition("=") for variable in variables)
-            if equals
-        },
+        environment=dict(variable.split("=", 1) for variable in variables if "=" in variable),
         directory=os.readlink(directory / "cwd"),
         age_s=time.clock_gettime(time.CLOCK_BOOTTIME) - ticks / os.sysconf("SC_CLK_TCK"),
     )
@@ -124,8 +119,7 @@ def _split(data: bytes) -> list[str]:
 
 def _find_activated_server(path: str) -> int:
     """Return the process that shares systemd's listening socket; systemd itself if there is none."""
-    real = real_host_path(path)
-    sockets = {name for name in _listening_at(real) if name in _sockets_of(_SYSTEMD)}
+    sockets = _sockets_of(_SYSTEMD).intersection(_listening_at(real_host_path(path)))
     for entry in Path("/proc").iterdir():
         if entry.name.isdigit() and int(entry.name) != _SYSTEMD and sockets & _sockets_of(int(entry.name)):
             return int(entry.name)
