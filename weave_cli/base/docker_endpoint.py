@@ -1,7 +1,7 @@
 """Find the Docker engine to use, by the same rules as the Docker CLI. Does not connect to it.
 
-In order of precedence: DOCKER_CLIENT_ARGS, DOCKER_HOST, DOCKER_CONTEXT, and the context selected with `docker
-context use`.
+In order of precedence: DOCKER_CLIENT_ARGS, DOCKER_HOST, DOCKER_CONTEXT, and the context selected with
+`docker context use`.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 import os
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Final
@@ -66,12 +66,10 @@ class Endpoint:
 
     @property
     def is_socket(self) -> bool:
-        """Whether the engine is reached through a local unix socket."""
         return self.host is None or self.host.startswith("unix://")
 
     @property
     def is_ssh(self) -> bool:
-        """Whether the engine is reached through ssh."""
         return self.host is not None and self.host.startswith("ssh://")
 
 
@@ -97,7 +95,7 @@ def find_endpoint(environment: Mapping[str, str]) -> Endpoint:
 
     Raises UsageError for invalid options or files, and for an unknown context.
     """
-    options = _parse_options(split_client_arguments(environment.get("DOCKER_CLIENT_ARGS", "")))
+    options = _parse_options(environment)
     if "host" in options and "context" in options:
         raise UsageError(
             "DOCKER_CLIENT_ARGS specifies both a host and a context",
@@ -122,22 +120,24 @@ def find_endpoint(environment: Mapping[str, str]) -> Endpoint:
 def find_config_warning(environment: Mapping[str, str]) -> str | None:
     """Return why Docker's config.json is wholly or partly ignored; None if it is valid or absent."""
     try:
-        options = _parse_options(split_client_arguments(environment.get("DOCKER_CLIENT_ARGS", "")))
+        options = _parse_options(environment)
     except UsageError:
         return None  # commands that use Docker report that as an error
     return read_client_config(_find_config_directory(options, environment))[1]
 
 
-def _parse_options(arguments: Sequence[str]) -> dict[str, str]:
-    """Parse global options of the Docker CLI into a mapping by our keys."""
+def _parse_options(environment: Mapping[str, str]) -> dict[str, str]:
+    """Parse the Docker CLI's global options in DOCKER_CLIENT_ARGS into a mapping by our keys."""
     options: dict[str, str] = {}
-    rest = iter(arguments)
+    rest = iter(split_client_arguments(environment.get("DOCKER_CLIENT_ARGS", "")))
     for argument in rest:
         option, equals, value = argument.partition("=")
         if option in _FLAGS:
             options[_FLAGS[option]] = "yes" if not equals or value.lower() in ("true", "1", "t") else ""
         elif option in _VALUE_OPTIONS:
-            options[_VALUE_OPTIONS[option]] = value if equals else _take_value(rest, option)
+            if (given := value if equals else next(rest, None)) is None:
+                raise _invalid(f"{option} needs a value")
+            options[_VALUE_OPTIONS[option]] = given
         elif option[:2] in _VALUE_OPTIONS and not option.startswith("--"):  # -Htcp://...
             options[_VALUE_OPTIONS[option[:2]]] = argument[2:].removeprefix("=")
         else:
@@ -146,19 +146,11 @@ def _parse_options(arguments: Sequence[str]) -> dict[str, str]:
     return options
 
 
-def _take_value(rest: Iterator[str], option: str) -> str:
-    value = next(rest, None)
-    if value is None:
-        raise _invalid(f"{option} needs a value")
-    return value
-
-
 def _normalize_host(host: str | None) -> str | None:
     """Add the default scheme, host and port, as the Docker CLI does."""
     if host is None or host.startswith("/"):
         return host
-    url = host if "://" in host else f"tcp://{host}"
-    url = _remove_credentials(url)
+    url = _remove_credentials(host if "://" in host else f"tcp://{host}")
     scheme, _, rest = url.partition("://")
     authority, slash, path = rest.partition("/")
     name, port = split_host_port(authority)
@@ -183,9 +175,8 @@ def _remove_credentials(url: str) -> str:
 
 def _find_config_directory(options: Mapping[str, str], environment: Mapping[str, str]) -> Path | None:
     """Return Docker's configuration directory; None if it is not specified and HOME is unset."""
-    directory_option = options.get("config") or environment.get("DOCKER_CONFIG")
-    if directory_option:
-        return Path(directory_option)
+    if directory := options.get("config") or environment.get("DOCKER_CONFIG"):
+        return Path(directory)
     home = environment.get("HOME")
     return Path(home, ".docker") if home else None
 
@@ -222,10 +213,8 @@ def _find_tls(
     verifies = bool(options.get("verify", environment.get("DOCKER_TLS_VERIFY", "")))
     if not (verifies or "verify" in options or options.get("tls", environment.get("DOCKER_TLS", ""))):
         return None
-    directory_option = environment.get("DOCKER_CERT_PATH")
-    defaults = _find_tls_files(
-        Path(directory_option) if directory_option else config_directory, verifies=verifies
-    )
+    directory = environment.get("DOCKER_CERT_PATH")
+    defaults = _find_tls_files(Path(directory) if directory else config_directory, verifies=verifies)
     return replace(
         defaults,
         ca=options.get("ca") or defaults.ca,
@@ -267,11 +256,9 @@ def read_client_config(directory: Path | None) -> tuple[dict[str, Any], str | No
     warning = None
     for key, (expected, description) in _KEYS.items():
         value = values.get(key.lower())
-        if value is None:
-            continue
         if isinstance(value, expected):
             config[key] = value
-        else:
+        elif value is not None:
             warning = _warn(f"{key} in {path}", f"it is not {description}")
     return config, warning
 
@@ -293,8 +280,7 @@ def find_headers(config: Mapping[str, Any], environment: Mapping[str, str]) -> H
 
     DOCKER_CUSTOM_HEADERS overrides those in the file. Raises UsageError if it is invalid.
     """
-    variable = environment.get(_HEADERS_VARIABLE)
-    if variable:
+    if variable := environment.get(_HEADERS_VARIABLE):
         return _parse_headers(variable)
     headers = config.get("HttpHeaders", {})
     return tuple((name, value) for name, value in headers.items() if name and isinstance(value, str))

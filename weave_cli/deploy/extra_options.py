@@ -155,14 +155,11 @@ def parse_extra_options(variable: str, text: str) -> ExtraOptions:
         except (ValueError, OverflowError) as error:
             raise _invalid_value(variable, f"{option}={value}", str(error)) from error
         host_config[key] = [*host_config.get(key, ()), *parsed] if isinstance(parsed, list) else parsed
-    environment, labels = (
-        _parse_pairs(host_config.pop("environment", ())),
-        _parse_pairs(host_config.pop("labels", ())),
+    environment, labels, log_options = (
+        {name: value for name, _, value in (pair.partition("=") for pair in host_config.pop(key, ()))}
+        for key in ("environment", "labels", "log options")
     )
-    driver, log_options = (
-        host_config.pop("log driver", None),
-        _parse_pairs(host_config.pop("log options", ())),
-    )
+    driver = host_config.pop("log driver", None)
     if driver is not None or log_options:
         host_config["LogConfig"] = {"Type": driver or "json-file", "Config": log_options}
     return ExtraOptions(
@@ -183,15 +180,7 @@ def resolve_variables(environment: Mapping[str, str]) -> dict[str, str]:
 def add_to_host_config(host_config: dict[str, Any], extra: ExtraOptions) -> None:
     """Merge the user's options into `host_config`: lists are extended, other values are replaced."""
     for key, value in extra.host_config.items():
-        if isinstance(value, list):
-            host_config[key] = [*(host_config.get(key) or ()), *value]
-        else:
-            host_config[key] = value
-
-
-def _parse_pairs(texts: list[str] | tuple[str, ...]) -> dict[str, str]:
-    split = [text.partition("=") for text in texts]
-    return {name: value for name, _, value in split}
+        host_config[key] = [*(host_config.get(key) or ()), *value] if isinstance(value, list) else value
 
 
 def _invalid_value(variable: str, argument: str, reason: str) -> UsageError:

@@ -20,12 +20,12 @@ from weave_cli.base.reporter import Reporter
 _SPEC_DIRECTORY: Final = Path("/etc/docker/plugins")
 
 
-def install_failfast_spec(reporter: Reporter, *, directory: Path | None = None) -> None:
+def install_failfast_spec(reporter: Reporter) -> None:
     """Write the spec files that make Docker fail fast, unless the host has its own.
 
     If /etc is read-only, warn and continue.
     """
-    directory = on_host(_SPEC_DIRECTORY) if directory is None else directory
+    directory = on_host(_SPEC_DIRECTORY)
     try:
         directory.mkdir(parents=True, exist_ok=True)
         for driver in (MESH_DRIVER, GLOBAL_DRIVER):
@@ -41,16 +41,15 @@ def install_failfast_spec(reporter: Reporter, *, directory: Path | None = None) 
         )
 
 
-def remove_failfast_spec(*, directory: Path | None = None) -> None:
-    for path in list_failfast_specs(directory=directory):
+def remove_failfast_spec() -> None:
+    for path in list_failfast_specs():
         path.unlink(missing_ok=True)
 
 
-def list_failfast_specs(*, directory: Path | None = None) -> list[Path]:
+def list_failfast_specs() -> list[Path]:
     """Return the spec files that weave wrote."""
-    directory = on_host(_SPEC_DIRECTORY) if directory is None else directory
-    paths = [(driver, directory / f"{driver}.json") for driver in (MESH_DRIVER, GLOBAL_DRIVER)]
-    return [path for driver, path in paths if path.is_file() and path.read_text() == _format_spec(driver)]
+    paths = [on_host(_SPEC_DIRECTORY) / f"{driver}.json" for driver in (MESH_DRIVER, GLOBAL_DRIVER)]
+    return [path for path in paths if path.is_file() and path.read_text() == _format_spec(path.stem)]
 
 
 def _format_spec(driver: str) -> str:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import socket
 from collections.abc import Iterable
+from contextlib import suppress
 from typing import Final
 
 from weave_cli.base.errors import DockerError, UsageError
@@ -19,7 +20,6 @@ from weave_cli.net.proxy_listeners import advertise, parse_listen_address
 
 _TIMEOUT_S: Final = 2.0
 _MAX_BYTES: Final = 65536
-_LISTEN_OPTION: Final = "-H="
 
 
 def find_proxy() -> tuple[str, ...] | None:
@@ -51,7 +51,7 @@ def points_to_proxy(settings: Settings) -> bool:
 
 
 def find_older_proxy(settings: Settings) -> tuple[str, ...] | None:
-    """Return the addresses of a proxy of version 0.1.0, which has no beacon, from its container's command."""
+    """Return the addresses of a proxy of 0.1.0, whose beacon is elsewhere, from its container's command."""
     from weave_cli.engine import lookup
 
     try:
@@ -60,21 +60,15 @@ def find_older_proxy(settings: Settings) -> tuple[str, ...] | None:
         return None
     if proxy is None or not (proxy.is_ours and proxy.is_running):
         return None
-    options = (
-        argument.removeprefix(_LISTEN_OPTION)
-        for argument in proxy.command
-        if argument.startswith(_LISTEN_OPTION)
-    )
+    options = [argument.removeprefix("-H=") for argument in proxy.command if argument.startswith("-H=")]
     return _parse_addresses(sorted(options, key=lambda option: option.startswith("unix:")))
 
 
 def _parse_addresses(texts: Iterable[str]) -> tuple[str, ...] | None:
     addresses = []
     for text in texts:
-        try:
+        with suppress(UsageError):
             address = str(parse_listen_address(text))
-        except UsageError:
-            continue
-        if is_plain_word(address.replace("[", "").replace("]", "")):
-            addresses.append(address)
+            if is_plain_word(address.replace("[", "").replace("]", "")):
+                addresses.append(address)
     return tuple(addresses) or None

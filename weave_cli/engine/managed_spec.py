@@ -1,10 +1,5 @@
 """The managed plugin's config.json, as Docker defines it.
 
-    {"description": .., "entrypoint": ["python", "-m", "weave_cli.plugin", "--managed", ..],
-     "interface": {"types": ["docker.networkdriver/1.0"], "socket": "weave-swarm.sock"},
-     "network": {"type": "host"}, "linux": {"capabilities": ["CAP_NET_ADMIN", "CAP_NET_RAW"]},
-     "env": [{"name": .., "value": ..}], "mounts": [{"source": .., "destination": .., "type": "bind", ..}]}
-
 Docker stores nothing else, so two variables record what the plugin was created from.
 """
 

@@ -12,7 +12,7 @@ import socket
 import subprocess
 import tempfile
 import weakref
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from typing import IO, Final
 from urllib.parse import unquote, urlsplit
 
@@ -32,7 +32,8 @@ def connect_by_ssh(address: str) -> socket.socket:
     """
     command = ssh_command(address)
     local, remote = socket.socketpair()
-    with remote, tempfile.TemporaryFile() as stderr:
+    with remote, tempfile.TemporaryFile() as stderr, ExitStack() as on_error:
+        on_error.callback(local.close)
         try:
             process = subprocess.Popen(
                 command,
@@ -42,7 +43,6 @@ def connect_by_ssh(address: str) -> socket.socket:
                 start_new_session=True,  # otherwise Ctrl-C would kill ssh while it is still needed
             )
         except OSError as error:
-            local.close()
             raise OSError(error.errno, f"cannot run ssh: {error.strerror}") from error
         weakref.finalize(local, _terminate, process)
         remote.close()
@@ -50,7 +50,6 @@ def connect_by_ssh(address: str) -> socket.socket:
         try:
             _ping_docker(local)
         except TimeoutError as error:
-            local.close()
             raise TimeoutError(errno.ETIMEDOUT, "ssh did not connect in time") from error
         except ConnectionError as error:
             local.close()
@@ -58,9 +57,7 @@ def connect_by_ssh(address: str) -> socket.socket:
                 process.wait(_EXIT_TIMEOUT_S)  # its error output may be incomplete
             reason = _last_line(stderr) or f"ssh exited with status {process.returncode}"
             raise ConnectionError(errno.ECONNABORTED, reason) from error
-        except BaseException:
-            local.close()
-            raise
+        on_error.pop_all()
     return local
 
 

@@ -22,8 +22,8 @@ _BYTE = r"(0|[1-9]\d{0,2})"
 _DOTTED_QUAD = re.compile(rf"{_BYTE}\.{_BYTE}\.{_BYTE}\.{_BYTE}", re.ASCII)
 
 # These match arguments that look like addresses. Validation comes later.
-_LIKE_AN_ADDRESS = re.compile(r"\d{1,3}(\.\d{1,3}){3}", re.ASCII)
-_LIKE_ANY_ADDRESS = re.compile(rf"{_LIKE_AN_ADDRESS.pattern}|[0-9A-Fa-f]*:[0-9A-Fa-f:.]*", re.ASCII)
+_IPV4_SHAPE = re.compile(r"\d{1,3}(\.\d{1,3}){3}", re.ASCII)
+_IP_SHAPE = re.compile(rf"{_IPV4_SHAPE.pattern}|[0-9A-Fa-f]*:[0-9A-Fa-f:.]*", re.ASCII)
 _ADDRESS_SPEC = re.compile(r"(ip:|net:)?\d{1,3}(\.\d{1,3}){3}/\d{1,2}|net:default", re.ASCII)
 
 # A valid container name or ID. Any other argument must be meant as an address.
@@ -85,7 +85,6 @@ class Cidr:
 
     @property
     def network(self) -> Range:
-        """All addresses of this CIDR's network."""
         size = 1 << (self.BITS - self.prefix_len)
         start = self.address & ~(size - 1)
         return Range(start, start + size)
@@ -185,12 +184,10 @@ def parse_any_cidr(text: str) -> Cidr:
 def parse_cidr(text: str) -> Cidr:
     """Parse `a.b.c.d/n`. Raises UsageError."""
     address_text, slash, prefix_text = text.partition("/")
-    if not slash or not re.fullmatch(r"\d{1,2}", prefix_text, re.ASCII) or int(prefix_text) > 32:
-        raise UsageError(f"invalid CIDR address: {text}", code=Code.BAD_ADDRESS)
-    try:
-        return Cidr(parse_address(address_text), int(prefix_text))
-    except UsageError:
-        raise UsageError(f"invalid CIDR address: {text}", code=Code.BAD_ADDRESS) from None
+    if slash and re.fullmatch(r"\d{1,2}", prefix_text, re.ASCII) and int(prefix_text) <= 32:
+        with suppress(UsageError):
+            return Cidr(parse_address(address_text), int(prefix_text))
+    raise UsageError(f"invalid CIDR address: {text}", code=Code.BAD_ADDRESS)
 
 
 def parse_subnet(text: str) -> Cidr:
@@ -243,7 +240,7 @@ _SPECIAL: Final = (
 def check_assignable(specs: Iterable[AddressSpec]) -> None:
     """Raise UsageError for a fixed address that cannot be assigned to a container or host.
 
-    Commands that remove addresses must skip this check, because 0.1.0 and 0.2.0 could assign such addresses.
+    Commands that remove addresses skip this check: 0.1.0 and early builds of 0.2.0 could assign them.
     """
     for spec in specs:
         if isinstance(spec, Fixed) and (kind := _find_special(spec.cidr)) is not None:
@@ -284,7 +281,7 @@ def is_address_spec(argument: str) -> bool:
 def explain_invalid_address(argument: str) -> str | None:
     """Return a hint for an argument that looks like a malformed address spec; None for others."""
     kind, colon, rest = argument.rpartition(":")
-    if kind in ("", "ip", "net") and _LIKE_AN_ADDRESS.fullmatch(rest):
+    if kind in ("", "ip", "net") and _IPV4_SHAPE.fullmatch(rest):
         return f"Add a prefix length, as in {kind}{colon}{rest}/24."
     if not _CONTAINER.fullmatch(argument):
         return "Valid forms are 10.2.1.1/24, net:10.2.1.0/24 and net:default."
@@ -293,7 +290,7 @@ def explain_invalid_address(argument: str) -> str | None:
 
 def split_addresses(arguments: Sequence[str]) -> tuple[tuple[Address, ...], tuple[str, ...]]:
     """Split arguments into the leading IP addresses and the rest."""
-    count = _count_leading(_LIKE_ANY_ADDRESS, arguments)
+    count = _count_leading(_IP_SHAPE, arguments)
     return tuple(parse_any_address(argument) for argument in arguments[:count]), tuple(arguments[count:])
 
 
@@ -312,7 +309,6 @@ def _parse_address_spec(argument: str) -> AddressSpec:
 
 
 def is_in_subnets(address: str, subnets: Iterable[Cidr]) -> bool:
-    """Whether the IP address is in one of the subnets."""
     ipv6 = is_ipv6(address)
     number = parse_address6(address) if ipv6 else parse_address(address)
     return any(number in subnet.network for subnet in subnets if isinstance(subnet, Cidr6) == ipv6)

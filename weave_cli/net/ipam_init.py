@@ -72,12 +72,10 @@ def _parse_count(text: str) -> int:
 
 def _parse_seeds(text: str) -> tuple[PeerName, ...]:
     """Sort and deduplicate, so that every seed divides the range identically whatever the given order."""
-    seeds = set()
-    for name in text.split(",") if text else ():
-        try:
-            seeds.add(parse_peer_name(name))
-        except UsageError as error:
-            raise _invalid(f"bad seed parameter: {error.message}") from error
+    try:
+        seeds = set(map(parse_peer_name, text.split(",") if text else ()))
+    except UsageError as error:
+        raise _invalid(f"bad seed parameter: {error.message}") from error
     if UNKNOWN_PEER in seeds:
         raise _invalid(f"bad seed parameter: {format_peer_name(UNKNOWN_PEER)} is reserved")
     return tuple(sorted(seeds))

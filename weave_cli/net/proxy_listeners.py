@@ -29,7 +29,7 @@ class ListenAddress:
 
 def parse_listen_address(text: str) -> ListenAddress:
     """Parse `unix:///path` or `tcp://address:port`. The scheme is optional. Raises UsageError."""
-    if text.startswith("unix://") or text.startswith("/"):
+    if text.startswith(("unix://", "/")):
         path = text.removeprefix("unix://")
         if not path.startswith("/") or path.endswith("/") or "\0" in path:
             raise UsageError(
@@ -53,8 +53,6 @@ def parse_listen_address(text: str) -> ListenAddress:
 def advertise(address: str, host: str) -> str:
     """Return the address for clients to use, with `host` in place of 0.0.0.0."""
     scheme, _, rest = address.partition("://")
-    return (
-        f"{scheme}://{host}{rest.removeprefix(ANY_ADDRESS)}"
-        if rest.startswith(f"{ANY_ADDRESS}:")
-        else address
-    )
+    if not rest.startswith(f"{ANY_ADDRESS}:"):
+        return address
+    return f"{scheme}://{host}{rest.removeprefix(ANY_ADDRESS)}"

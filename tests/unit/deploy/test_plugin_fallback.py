@@ -5,15 +5,23 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
+import pytest
+
 from tests.fakes.reporter import FakeReporter
 from weave_cli.base.names import ABSENCE_FILE
 from weave_cli.deploy.plugin_fallback import install_failfast_spec, list_failfast_specs, remove_failfast_spec
 
 
-def test_failfast_spec_names_a_missing_certificate(tmp_path: Path) -> None:
-    directory = tmp_path / "docker/plugins"
-    install_failfast_spec(FakeReporter(), directory=directory)
-    install_failfast_spec(FakeReporter(), directory=directory)
+@pytest.fixture
+def directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """Docker's directory of spec files; initially missing."""
+    monkeypatch.setattr("weave_cli.base.host_files.host_root", lambda: str(tmp_path))
+    return tmp_path / "etc/docker/plugins"
+
+
+def test_failfast_spec_names_a_missing_certificate(directory: Path) -> None:
+    install_failfast_spec(FakeReporter())
+    install_failfast_spec(FakeReporter())
     assert sorted(path.name for path in directory.iterdir()) == ["weave.json", "weavemesh.json"]
     spec = json.loads((directory / "weavemesh.json").read_text())
     assert spec["Name"] == "weavemesh"
@@ -21,23 +29,24 @@ def test_failfast_spec_names_a_missing_certificate(tmp_path: Path) -> None:
     assert not Path(ABSENCE_FILE).exists()
 
 
-def test_foreign_spec_is_kept(tmp_path: Path) -> None:
-    (tmp_path / "weave.json").write_text("{}")
-    install_failfast_spec(FakeReporter(), directory=tmp_path)
-    assert [path.name for path in list_failfast_specs(directory=tmp_path)] == ["weavemesh.json"]
-    remove_failfast_spec(directory=tmp_path)
-    assert [path.name for path in tmp_path.iterdir()] == ["weave.json"]
-    assert (tmp_path / "weave.json").read_text() == "{}"
+def test_foreign_spec_is_kept(directory: Path) -> None:
+    directory.mkdir(parents=True)
+    (directory / "weave.json").write_text("{}")
+    install_failfast_spec(FakeReporter())
+    assert [path.name for path in list_failfast_specs()] == ["weavemesh.json"]
+    remove_failfast_spec()
+    assert [path.name for path in directory.iterdir()] == ["weave.json"]
+    assert (directory / "weave.json").read_text() == "{}"
 
 
-def test_read_only_directory_is_a_warning(tmp_path: Path) -> None:
-    (tmp_path / "docker").write_text("")
+def test_read_only_directory_is_a_warning(directory: Path) -> None:
+    directory.parents[1].write_text("")
     reporter = FakeReporter()
-    install_failfast_spec(reporter, directory=tmp_path / "docker/plugins")
+    install_failfast_spec(reporter)
     assert [notice.partition(":")[0] for notice in reporter.notices] == ["WARNING"]
     assert "Not a directory" in reporter.notices[0]
 
 
-def test_removing_missing_specs_succeeds(tmp_path: Path) -> None:
-    remove_failfast_spec(directory=tmp_path / "none")
-    assert list_failfast_specs(directory=tmp_path / "none") == []
+def test_removing_missing_specs_succeeds(directory: Path) -> None:
+    remove_failfast_spec()
+    assert list_failfast_specs() == []
