@@ -39,10 +39,8 @@ class FakeVethPairs(VethPairs):
         return name in self.devices or name in map(host_link, self.created)
 
     async def list_unknown(self, endpoint_ids: Collection[str]) -> frozenset[str]:
-        return self.without({*map(host_link, self.created), *self.devices}, endpoint_ids)
-
-    def without(self, devices: Collection[str], endpoint_ids: Collection[str]) -> frozenset[str]:
-        return frozenset(devices).difference(map(host_link, endpoint_ids))
+        present = frozenset({*map(host_link, self.created), *self.devices})
+        return present.difference(map(host_link, endpoint_ids))
 
     async def delete(self, device: str) -> None:
         self.devices.discard(device)

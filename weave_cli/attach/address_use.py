@@ -92,17 +92,9 @@ def list_unrecorded(
     report = _read_report(api)
     if "IPAM" not in report:
         return ()
-    unrecorded = tuple(
-        find_unrecorded(
-            used,
-            api.list_owned(),
-            report["IPAM"],
-            report["Router"]["Name"],
-            outside=_list_outside(api)
-            if any(address.assigned_by is AddressSource.DOCKER for address in used)
-            else {},
-        )
-    )
+    owned = api.list_owned()
+    outside = _list_outside(api) if any(entry.assigned_by is AddressSource.DOCKER for entry in used) else {}
+    unrecorded = [*find_unrecorded(used, owned, report["IPAM"], report["Router"]["Name"], outside=outside)]
     # The records of a container that has exited in the meantime are expected to be gone.
     still_used = list_used(client) if unrecorded else ()
     return tuple(entry for entry in unrecorded if entry.used in still_used)

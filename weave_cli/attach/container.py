@@ -33,7 +33,7 @@ from weave_cli.attach.records import publish_record
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import HostError, RouterError, UsageError
 from weave_cli.base.host_files import on_host
-from weave_cli.base.interrupts import FINISHED, undoing, undone_by, uninterruptible
+from weave_cli.base.interrupts import FINISHED, undone_by, uninterruptible
 from weave_cli.base.lock import host_lock, owner_lock
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
@@ -168,7 +168,7 @@ def find_present(
     docker_addresses = {cidr.network: cidr for cidr in read_docker_guest_addresses(pid)}
     if not docker_addresses:
         return {}
-    # Releases up to 0.2.0 attached such containers anyway; leave those as they are.
+    # 0.1.0 and early builds of 0.2.0 attached such containers anyway; leave those as they are.
     attached = {cidr.network for cidr in read_guest(pid) or ()}
     present: dict[AddressSpec, Cidr] = {}
     for spec in specs:
@@ -261,19 +261,18 @@ def _undo_on_failure(
             "connected to weave. Perhaps the container was started with --net=host.",
             code=Code.CONTAINER_ON_HOST,
         )
-    try:
+
+    def undo() -> None:
+        with suppress(HostError):
+            restore_guest(container.pid, before)
+        for cidr in find_obtained(api, container.id, specs):
+            if before is None or cidr not in before:
+                with suppress(RouterError):
+                    api.release(container.id, cidr.address)
+                remove_container_names(api, container.id, [cidr])
+
+    with undone_by(undo):
         yield before
-    except BaseException as error:
-        with undoing(error):
-            with suppress(HostError):
-                restore_guest(container.pid, before)
-            for cidr in find_obtained(api, container.id, specs):
-                if before is None or cidr not in before:
-                    with suppress(RouterError):
-                        api.release(container.id, cidr.address)
-                    with suppress(RouterError):
-                        api.remove_names(container.id, cidr.address)
-        raise
 
 
 def _kill(client: Docker, container: RunningContainer, on_failure: OnFailure) -> None:

@@ -49,17 +49,8 @@ def follow_links(path: str, root: str) -> str:
     return "/" + "/".join(resolved)
 
 
-def plugin_socket_target(path: str, pid: str) -> str:
-    """Return the symlink target for a plugin socket at `path` in the container with this host PID.
-
-    The socket is visible only in the container, so the link in Docker's plugin directory goes through
-    `/proc/PID/root`. It breaks as soon as the plugin exits.
-    """
-    return f"/proc/{pid}/root{path}"
-
-
 def resolve_plugin_socket(path: str | os.PathLike[str], processes: str) -> str:
-    """Resolve a plugin socket's symlink. `processes` is where the host's /proc is mounted, if it is."""
+    """Resolve a plugin socket's symlink (see plugin/listener.py). `processes` is the host's /proc."""
     if os.path.islink(path) and os.path.isdir(processes):
         return processes + os.readlink(path).removeprefix("/proc")
     return os.fspath(path)

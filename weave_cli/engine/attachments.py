@@ -25,9 +25,6 @@ class DockerNetwork(NamedTuple):
     """The first IPv4 subnet in CIDR notation; empty if there is none."""
     subnet6: str = ""
 
-    def uses(self, drivers: Collection[str]) -> bool:
-        return self.driver in drivers or self.address_driver in drivers
-
 
 class ResourcesInUse(NamedTuple):
     """Endpoints and addresses that Docker considers in use."""
@@ -53,6 +50,12 @@ def list_driver_networks(client: Docker) -> Sequence[DockerNetwork]:
         )
         for row in list_network_rows(client)
     )
+
+
+def list_networks_using(client: Docker, drivers: Collection[str]) -> list[DockerNetwork]:
+    """The networks whose network driver or IPAM driver is one of these."""
+    networks = list_driver_networks(client)
+    return [entry for entry in networks if entry.driver in drivers or entry.address_driver in drivers]
 
 
 def list_subnets(row: Mapping[str, Any]) -> list[str]:

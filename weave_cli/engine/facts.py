@@ -129,12 +129,16 @@ class RunningContainer:
 
     @property
     def has_own_network(self) -> bool:
-        """False if it shares the network namespace of the host or another container."""
-        return not self.is_on_host and not self.network_mode.startswith("container:")
+        return not uses_other_namespace(self.network_mode)
 
     @property
     def is_on_host(self) -> bool:
         return self.network_mode == "host"
+
+
+def uses_other_namespace(network_mode: str) -> bool:
+    """Whether a container shares the network namespace of the host or of another container."""
+    return network_mode == "host" or network_mode.startswith("container:")
 
 
 def is_wrapper(path: str) -> bool:

@@ -118,12 +118,9 @@ class DefaultNetwork(_Networks):
 
     async def _ensure_once(self) -> None:
         networks = await self._docker.call(list_driver_networks)
-        existing = [network for network in networks if network.name == self._name]
-        if existing:
+        if existing := [network for network in networks if network.name == self._name]:
             self._log_existing(existing[0].driver)
-            await self._remove_duplicates(
-                [network.id for network in existing if network.driver == MESH_DRIVER]
-            )
+            await self._remove_duplicates([entry.id for entry in existing if entry.driver == MESH_DRIVER])
             await self._reconnect(self._name)
             return
         subnet = await self._router.default_subnet()
@@ -218,7 +215,7 @@ class MeshWideNetworks(_Networks):
                     f"cannot create shared network {name}: this host has a different network of that name"
                 )
             elif (existing.subnet, existing.subnet6) != (row["subnet"], subnet6):
-                # Recreated while this host was offline, or created by 0.2.0 or earlier, which lack IPv6.
+                # Recreated while this host was offline, or created by a release without IPv6.
                 await self._remove(row, existing)
                 return False
             return True

@@ -11,7 +11,7 @@ import logging
 import os
 import sqlite3
 from collections.abc import Collection, Iterable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -86,9 +86,7 @@ class Journal:
     """Every method may raise StoreError."""
 
     def __init__(self, path: str) -> None:
-        """Open or create the database. A corrupt file is renamed, and the reconciler rebuilds the contents
-        from Docker.
-        """
+        """Open or create the database. A corrupt one is renamed; the reconciler rebuilds it from Docker."""
         self._path = path
         with _translated_errors(f"open {path}"):
             Path(path).parent.mkdir(parents=True, exist_ok=True)
@@ -113,15 +111,10 @@ class Journal:
         self._write("DELETE FROM networks WHERE id = ?", (network_id,))
 
     def find_network(self, network_id: str) -> NetworkConfig | None:
-        """None for an unknown network."""
         return dict(self.list_networks()).get(network_id)
 
-    def find_network_of(self, endpoint_id: str) -> NetworkConfig | None:
-        """The network of an endpoint, if both are recorded."""
-        return self.find_network(self.read_endpoint(endpoint_id).network)
-
     def list_networks(self) -> list[tuple[str, NetworkConfig]]:
-        rows = self._rows(f"SELECT id, {_COLUMNS} FROM networks ORDER BY id", ())
+        rows = self._rows(f"SELECT id, {_COLUMNS} FROM networks ORDER BY id")
         return [
             (network_id, NetworkConfig(driver, bool(multicast), key, mtu, bool(is_guess)))
             for network_id, driver, multicast, key, mtu, is_guess in rows
@@ -129,13 +122,12 @@ class Journal:
 
     def read_endpoint(self, endpoint_id: str) -> Endpoint:
         columns = "network, CASE WHEN is_gone THEN '' ELSE address END, sandbox, interface"
-        return Endpoint(*self._row(f"SELECT {columns} FROM endpoints WHERE id = ?", (endpoint_id,)) or ())
+        rows = self._rows(f"SELECT {columns} FROM endpoints WHERE id = ?", endpoint_id)
+        return Endpoint(*rows[0]) if rows else Endpoint()
 
     def has_endpoints(self, network_id: str) -> bool:
         """Whether the network has endpoints that Docker has not deleted."""
-        return (
-            self._row("SELECT 1 FROM endpoints WHERE NOT is_gone AND network = ?", (network_id,)) is not None
-        )
+        return bool(self._rows("SELECT 1 FROM endpoints WHERE NOT is_gone AND network = ?", network_id))
 
     def save_endpoint(
         self,
@@ -145,7 +137,6 @@ class Journal:
         interface: str = "",
         address6: int | None = None,
     ) -> None:
-        """interface: its name in the container, if the user chose one."""
         columns = "id, network, address, interface, address6"
         query = f"INSERT OR REPLACE INTO endpoints ({columns}) VALUES (?, ?, ?, ?, ?)"
         text6 = "" if address6 is None else format_address(address6)
@@ -159,7 +150,7 @@ class Journal:
     def has_route(self, sandbox: str, *, excluding: str) -> bool:
         """Whether another endpoint in the sandbox has the multicast route."""
         query = "SELECT 1 FROM endpoints WHERE sandbox = ? AND has_route AND NOT is_gone AND id <> ?"
-        return bool(sandbox) and self._row(query, (sandbox, excluding)) is not None
+        return bool(sandbox and self._rows(query, sandbox, excluding))
 
     def mark_endpoint_gone(self, endpoint_id: str) -> None:
         """Docker has deleted it; its interfaces may still exist."""
@@ -173,18 +164,16 @@ class Journal:
         self._write("DELETE FROM endpoints WHERE id = ?", (endpoint_id,))
 
     def list_endpoints(self, *, is_gone: bool) -> list[str]:
-        return [
-            row[0] for row in self._rows("SELECT id FROM endpoints WHERE is_gone = ? ORDER BY id", (is_gone,))
-        ]
+        return self._column("SELECT id FROM endpoints WHERE is_gone = ? ORDER BY id", is_gone)
 
     def list_endpoints_at(self, address: int) -> list[str]:
         """Endpoints with that address that Docker has not deleted."""
         query = "SELECT id FROM endpoints WHERE NOT is_gone AND (address LIKE ? || '/%' OR address6 = ?)"
-        return sorted(row[0] for row in self._rows(query, (format_address(address),) * 2))
+        return sorted(self._column(query, format_address(address), format_address(address)))
 
     def list_endpoint_addresses(self) -> list[tuple[str, str]]:
         """ID and address, without prefix length, of all endpoints that Docker has not deleted."""
-        rows = self._rows("SELECT id, address FROM endpoints WHERE NOT is_gone", ())
+        rows = self._rows("SELECT id, address FROM endpoints WHERE NOT is_gone")
         return [(endpoint_id, cidr.partition("/")[0]) for endpoint_id, cidr in rows]
 
     def save_address(self, address: int, prefix_len: int) -> None:
@@ -222,34 +211,33 @@ class Journal:
 
     def read_container_ids(self) -> dict[str, str]:
         """The IDs of the containers with recorded addresses, by Docker name."""
-        return dict(self._rows("SELECT name, container FROM container_names", ()))
+        return dict(self._rows("SELECT name, container FROM container_names"))
 
     def list_container_addresses(self) -> list[ContainerAddress]:
         query = "SELECT container, network, address, prefix_len, is_configured FROM container_addresses"
-        return [ContainerAddress._make((*row, bool(flag))) for *row, flag in self._rows(query, ())]
+        return [ContainerAddress._make((*row, bool(flag))) for *row, flag in self._rows(query)]
 
     def remove_address(self, address: int) -> None:
         self._write("DELETE FROM addresses WHERE address = ?", (address,))
 
     def find_serial(self, address: int) -> int | None:
         """Identifies the current allocation of the address; None if Docker does not hold it."""
-        row = self._row("SELECT serial FROM addresses WHERE address = ?", (address,))
-        return None if row is None else int(row[0])
+        return next(iter(self._column("SELECT serial FROM addresses WHERE address = ?", address)), None)
 
     def find_releasing(self) -> int | None:
         """The oldest address that waits for its release."""
-        row = self._row("SELECT address FROM addresses WHERE is_releasing ORDER BY serial LIMIT 1", ())
-        return None if row is None else int(row[0])
+        query = "SELECT address FROM addresses WHERE is_releasing ORDER BY serial LIMIT 1"
+        return next(iter(self._column(query)), None)
 
     def is_releasing(self, address: int) -> bool:
-        return self._row("SELECT 1 FROM addresses WHERE is_releasing AND address = ?", (address,)) is not None
+        return bool(self._rows("SELECT 1 FROM addresses WHERE is_releasing AND address = ?", address))
 
     def list_held(self) -> list[HeldAddress]:
         return self._list_addresses("NOT is_kept")
 
     def _list_addresses(self, condition: str) -> list[HeldAddress]:
         query = f"SELECT serial, address, prefix_len FROM addresses WHERE NOT is_releasing AND {condition}"
-        return [HeldAddress(*row) for row in self._rows(f"{query} ORDER BY serial", ())]
+        return [HeldAddress(*row) for row in self._rows(f"{query} ORDER BY serial")]
 
     def save_names(self, container: str, names: Iterable[tuple[int, str]]) -> None:
         """Replace the registered names of a container; names: pairs of address and FQDN."""
@@ -265,15 +253,14 @@ class Journal:
     def list_names(self) -> list[tuple[str, int, str]]:
         return [
             (container, parse_address6(address) if isinstance(address, str) else address, fqdn)
-            for container, address, fqdn in self._rows("SELECT container, address, fqdn FROM names", ())
+            for container, address, fqdn in self._rows("SELECT container, address, fqdn FROM names")
         ]
 
     def save_fact(self, name: str, value: str) -> None:
         self._write("INSERT OR REPLACE INTO facts VALUES (?, ?)", (name, value), is_durable=True)
 
     def find_fact(self, name: str) -> str | None:
-        row = self._row("SELECT value FROM facts WHERE name = ?", (name,))
-        return None if row is None else str(row[0])
+        return next(iter(self._column("SELECT value FROM facts WHERE name = ?", name)), None)
 
     @contextmanager
     def _transaction(self, *, is_durable: bool = False) -> Iterator[None]:
@@ -287,16 +274,16 @@ class Journal:
             self._database.execute(f"PRAGMA synchronous = {'FULL' if is_durable else 'NORMAL'}")
             self._database.execute(query, values)
 
-    def _row(self, query: str, values: tuple[object, ...]) -> tuple[Any, ...] | None:
-        return next(iter(self._rows(query, values)), None)
+    def _column(self, query: str, *values: object) -> list[Any]:
+        return [row[0] for row in self._rows(query, *values)]
 
-    def _rows(self, query: str, values: tuple[object, ...]) -> list[tuple[Any, ...]]:
+    def _rows(self, query: str, *values: object) -> list[tuple[Any, ...]]:
         with _translated_errors(f"read {self._path}"):
             return self._database.execute(query, values).fetchall()
 
 
 def _move_from_old_location(path: Path) -> None:
-    """0.2.0 and earlier kept the database in the same directory as the router's."""
+    """0.1.0 and early builds of 0.2.0 kept the database in the same directory as the router's."""
     old_path = path.parent.parent / path.name
     if path.parent.name != PLUGIN_STATE or path.exists() or not old_path.is_file():
         return
@@ -325,7 +312,7 @@ def _open(path: str) -> sqlite3.Connection:
 
 
 def _migrate(database: sqlite3.Connection) -> None:
-    """Add columns that databases of 0.2.0 and earlier lack."""
+    """Add columns that databases of 0.1.0 and early builds of 0.2.0 lack."""
     for table, column in (
         ("networks", "realm TEXT NOT NULL DEFAULT ''"),
         ("networks", "mtu INTEGER NOT NULL DEFAULT 0"),
@@ -342,8 +329,7 @@ def _migrate(database: sqlite3.Connection) -> None:
 def _rename_corrupt(path: str) -> None:
     os.replace(path, f"{path}.broken")
     for suffix in ("-wal", "-shm"):
-        with suppress(FileNotFoundError):
-            os.unlink(path + suffix)
+        Path(path + suffix).unlink(missing_ok=True)
 
 
 @contextmanager

@@ -19,9 +19,9 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from weave_cli.base.errors import HostError
-from weave_cli.base.host_files import plugin_socket_target, resolve_plugin_socket
+from weave_cli.base.host_files import resolve_plugin_socket
 from weave_cli.base.names import HOST_PROC_MOUNT, PLUGIN_SOCKET_DIRECTORY, SWARM_SOCKET
-from weave_cli.host.system.unix_sockets import bind_unix_socket
+from weave_cli.host.system.unix_sockets import bind_unix_socket, has_listener
 
 BACKLOG: Final = 128
 #: The path must be unique: a process of any container may get our PID next.
@@ -30,8 +30,6 @@ _OWN_DIRECTORY: Final = f"{_OWN_DIRECTORIES}/{os.urandom(16).hex()}"
 
 
 class DriverSocket(NamedTuple):
-    """A listening socket."""
-
     socket: socket.socket
     inode: int | None
     """Inode of its file, which we remove on exit; None if systemd owns the file."""
@@ -67,7 +65,7 @@ def listen(
             listener.setblocking(False)
             listener.listen(BACKLOG)
             if pid is not None:
-                os.symlink(plugin_socket_target(bind_path, pid), temporary)
+                os.symlink(f"/proc/{pid}/root{bind_path}", temporary)
             inode = os.lstat(temporary).st_ino
             os.rename(temporary, path)
             undo.pop_all()
@@ -107,10 +105,7 @@ def _find_host_pid(processes: str) -> str | None:
 
 
 def _is_alive(path: str, processes: str) -> bool:
-    with socket.socket(socket.AF_UNIX) as probe:
-        probe.settimeout(1.0)
-        try:
-            probe.connect(resolve_plugin_socket(path, processes))
-        except OSError as error:
-            return isinstance(error, TimeoutError)
-        return True
+    try:
+        return has_listener(resolve_plugin_socket(path, processes))
+    except OSError as error:
+        return isinstance(error, TimeoutError)

@@ -216,7 +216,7 @@ class NetworkDriver:
     def _forget(self, endpoint_id: str) -> None:
         config = None
         try:
-            config = self._journal.find_network_of(endpoint_id)
+            config = self._journal.find_network(self._journal.read_endpoint(endpoint_id).network)
             self._journal.mark_endpoint_gone(endpoint_id)
         except WeaveError as error:
             log.error("endpoint %s: %s", endpoint_id, error)

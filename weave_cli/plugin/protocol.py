@@ -42,8 +42,7 @@ _ADDRESS_TYPE: Final = "RequestAddressType"
 _ENDPOINT_NAME: Final = "com.docker.network.endpoint.name"
 _CONNECTED_ROUTE: Final = 1
 
-#: Docker's IDs have 64 hex digits. Interfaces are named after them, so `%` must not pass: the kernel expands
-#: `%d`.
+#: Docker's IDs have 64 hex digits. They become interface names, in which the kernel would expand `%d`.
 _ID = re.compile(r"[0-9A-Za-z_-]{1,128}", re.ASCII)
 _MAC = re.compile(r"[0-9a-fA-F]{2}(:[0-9a-fA-F]{2}){5}", re.ASCII)
 _INTERFACE_NAME = re.compile(r"(?!\.{1,2}\Z)[!-$&-.0-9;-~]{1,15}")
@@ -67,11 +66,6 @@ class Pool(NamedTuple):
     @property
     def is_ipv6(self) -> bool:
         return isinstance(self.subnet, Cidr6)
-
-    @property
-    def fake_gateway(self) -> str:
-        """The subnet's network address as placeholder: a real gateway would cost an address on each host."""
-        return str(self.subnet)
 
 
 class PoolRequest(NamedTuple):
@@ -146,15 +140,13 @@ def parse_pool_request(body: Body) -> PoolRequest:
     ipv6 = bool(body.get("V6")) or is_ipv6(pool)
     parse = parse_subnet6 if ipv6 else parse_subnet
     subnet = parse(pool) if pool else None
-    if sub_pool and subnet is None:
-        raise UsageError(f"address range {sub_pool} without a subnet", hint="Add --subnet.")
-    ip_range = parse(sub_pool) if sub_pool else None
-    if (
-        ip_range
-        and subnet
-        and (ip_range.prefix_len < subnet.prefix_len or ip_range.address not in subnet.network)
-    ):
-        raise UsageError(f"address range {ip_range} is not within subnet {subnet}")
+    ip_range = None
+    if sub_pool:
+        if subnet is None:
+            raise UsageError(f"address range {sub_pool} without a subnet", hint="Add --subnet.")
+        ip_range = parse(sub_pool)
+        if ip_range.prefix_len < subnet.prefix_len or ip_range.address not in subnet.network:
+            raise UsageError(f"address range {ip_range} is not within subnet {subnet}")
     return PoolRequest(subnet=subnet, ip_range=ip_range, is_ipv6=ipv6)
 
 
@@ -236,7 +228,8 @@ def read_release(body: Body) -> tuple[str, str]:
 
 
 def pool_reply(pool: Pool) -> Reply:
-    return {"PoolID": pool.id, "Pool": str(pool.subnet), "Data": {_GATEWAY: pool.fake_gateway}}
+    """The gateway is a placeholder, the network address: a real one would cost an address on each host."""
+    return {"PoolID": pool.id, "Pool": str(pool.subnet), "Data": {_GATEWAY: str(pool.subnet)}}
 
 
 def address_reply(address: int, prefix_len: int) -> Reply:

@@ -152,9 +152,7 @@ def make_endpoint_names(
         if text:
             address = parse_any_address(text)
             subnet = _find_local_subnet(address, networks[endpoint.network_id], is_fixed=is_fixed)
-            names |= make_names(
-                container, address, domain, extra_names, "" if subnet is None else str(subnet)
-            )
+            names |= make_names(container, address, domain, extra_names, str(subnet or ""))
     return names
 
 
@@ -175,10 +173,7 @@ def _find_local_subnet(address: int, scope: LocalSubnets, *, is_fixed: bool) -> 
     if scope is None:
         return None
     if isinstance(scope, Uncoordinated):
-        return (
-            None
-            if is_fixed
-            else next((subnet for subnet in scope.subnets if address in subnet.network), None)
-        )
+        subnets = () if is_fixed else scope.subnets
+        return next((subnet for subnet in subnets if address in subnet.network), None)
     host_route = Cidr6(address, 128) if is_address6(address) else Cidr(address, 32)
     return next((subnet for subnet in scope if address in subnet.network), host_route)

@@ -46,8 +46,6 @@ log = logging.getLogger(__name__)
 _RETRY_S: Final = 1.0
 _CLOSE_LIMIT_S: Final = 2.0
 
-_HOST_PREFIX: Final = host_link("")
-
 
 class VethPairs:
     """The pairs of all endpoints, and a thread that works on them."""
@@ -124,18 +122,14 @@ class VethPairs:
         """
         names = await asyncio.get_running_loop().run_in_executor(self._thread, list_link_names, "vethw")
         present = frozenset(names)
-        ours = frozenset(name for name in present if name.startswith(_HOST_PREFIX))
+        ours = frozenset(name for name in present if name.startswith(host_link("")))
         unfinished = frozenset(
             name
             for name in present
             if name.startswith(HOST_LINK_PREFIX)
             and name.replace(HOST_LINK_PREFIX, GUEST_LINK_PREFIX) in present
         )
-        return self.without(ours, endpoint_ids) | unfinished
-
-    def without(self, devices: Collection[str], endpoint_ids: Collection[str]) -> frozenset[str]:
-        """The interfaces that belong to none of these endpoints."""
-        return frozenset(devices).difference(map(host_link, endpoint_ids))
+        return ours.difference(map(host_link, endpoint_ids)) | unfinished
 
     async def delete(self, device: str) -> None:
         """Delete an interface and thereby its peer; no error if it does not exist. Raises HostError."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Collection, Mapping, Set
+from contextlib import suppress
 from typing import Final
 
 from weave_cli.attach.registrar.dns_names import DnsName, make_names
@@ -57,9 +58,8 @@ class ProxyRegistrar(Registrar):
 
     def _affects_record(self, event: Event) -> bool:
         """Also follow the networks of our containers, and the exit of others: the plugin may be absent."""
-        if event.action in ("connect", "disconnect"):
-            return self._records.is_published(event.container_id)
-        if event.action == "die" and not self._is_ours(event.container_id):
+        is_foreign_exit = event.action == "die" and not self._is_ours(event.container_id)
+        if is_foreign_exit or event.action in ("connect", "disconnect"):
             return self._records.is_published(event.container_id)
         return super()._affects_record(event)
 
@@ -74,12 +74,8 @@ class ProxyRegistrar(Registrar):
 
     async def _find_wanted(self, container: RunningContainer, domain: str) -> Set[DnsName]:
         """Reads the addresses from the interface, which works even if the router has no allocator."""
-        try:
-            cidrs = (
-                await in_thread(lambda: read_guest(container.pid, with_ipv6=True), "namespace")
-                if self._wants_dns
-                else ()
-            )
-        except ProcessLookupError:
-            cidrs = ()
+        cidrs = None
+        if self._wants_dns:
+            with suppress(ProcessLookupError):
+                cidrs = await in_thread(lambda: read_guest(container.pid, with_ipv6=True), "namespace")
         return {name for cidr in cidrs or () for name in make_names(container, cidr.address, domain)}

@@ -157,8 +157,8 @@ def test_finds_the_network_of_an_endpoint(path: str) -> None:
     journal.save_network("n1", CONFIG)
     journal.save_endpoint("e1", "n1", "10.32.0.1/12")
     journal.save_endpoint("e2", "n2", "10.32.0.2/12")
-    assert journal.find_network_of("e1") == CONFIG
-    assert journal.find_network_of("e2") is None
+    assert journal.find_network(journal.read_endpoint("e1").network) == CONFIG
+    assert journal.find_network(journal.read_endpoint("e2").network) is None
     assert journal.has_endpoints("n1") and journal.has_endpoints("n2")
     journal.mark_endpoint_gone("e1")
     assert not journal.has_endpoints("n1")

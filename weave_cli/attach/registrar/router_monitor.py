@@ -68,9 +68,8 @@ class StartupGrace:
     container that fails for lack of an address or a bridge. Later, a missing router is an immediate error.
     """
 
-    def __init__(self, *, grace_s: float = _GRACE_S, clock: Callable[[], float] = time.monotonic) -> None:
-        self._clock = clock
-        self._ends_at = clock() + grace_s
+    def __init__(self, *, grace_s: float = _GRACE_S) -> None:
+        self._ends_at = time.monotonic() + grace_s
 
     async def retry(self, operation: Callable[[], Awaitable[T]], retry_on: type[Exception]) -> T:
         """Run `operation`, retrying on `retry_on` until the grace period ends."""
@@ -78,6 +77,6 @@ class StartupGrace:
             try:
                 return await operation()
             except retry_on:
-                if self._clock() >= self._ends_at:
+                if time.monotonic() >= self._ends_at:
                     raise
             await asyncio.sleep(_RETRY_INTERVAL_S)

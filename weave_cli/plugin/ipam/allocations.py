@@ -16,7 +16,7 @@ from functools import partial
 from typing import Any, Final, TypeVar
 
 from weave_cli.base.errors import RouterError, StoreError, describe_error
-from weave_cli.daemon.tasks import wait_for_event
+from weave_cli.daemon.tasks import cancel, wait_for_event
 from weave_cli.net.addresses import Cidr, format_address
 from weave_cli.plugin.journal import Journal
 from weave_cli.router_api.aio import AsyncRouterClient
@@ -58,9 +58,7 @@ class PendingAllocations:
         """Cancel all; the router notices the closed connections."""
         tasks = [task for pending in self._pending.values() for task in pending]
         self._pending.clear()
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await cancel(*tasks)
 
     def _abandon(self, request: Hashable, task: asyncio.Task[Cidr]) -> None:
         self._pending.setdefault(request, []).append(task)

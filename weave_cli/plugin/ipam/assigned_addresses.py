@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 from weave_cli.engine.attachments import DockerNetwork, list_driver_networks
 from weave_cli.engine.client import Docker
-from weave_cli.engine.facts import read_networks
+from weave_cli.engine.facts import read_networks, uses_other_namespace
 from weave_cli.engine.lookup import list_container_rows
 from weave_cli.engine.networks import inspect_network
 
@@ -82,15 +82,9 @@ def list_unconnected(client: Docker, subnet: str, address_drivers: Collection[st
         row["Id"]: row["State"]
         for row in list_container_rows(client, all=True)
         if not all(names.intersection((row["Id"], *(row.get("Names") or ()))) for names in members)
-        and _has_own_namespace(row)
+        and not uses_other_namespace((row.get("HostConfig") or {}).get("NetworkMode") or "")
         and not _joins_only(row, others)
     }
-
-
-def _has_own_namespace(row: Mapping[str, Any]) -> bool:
-    """A container that shares the namespace of the host or another container cannot join networks."""
-    mode = (row.get("HostConfig") or {}).get("NetworkMode") or ""
-    return mode != "host" and not mode.startswith("container:")
 
 
 def _joins_only(row: Mapping[str, Any], networks: Collection[str]) -> bool:

@@ -16,7 +16,7 @@ from weave_cli.attach.registrar.router_monitor import RouterMonitor
 from weave_cli.base.errors import DockerError
 from weave_cli.daemon.tasks import wait_for_event
 from weave_cli.engine.async_client import AsyncDockerClient
-from weave_cli.engine.attachments import list_driver_networks
+from weave_cli.engine.attachments import list_networks_using
 from weave_cli.engine.client import Docker
 from weave_cli.engine.recovery import (
     FailedContainer,
@@ -121,5 +121,4 @@ def _log_started(failed: FailedContainer) -> None:
 
 
 def _list_failed(client: Docker, drivers: frozenset[str]) -> list[FailedContainer]:
-    ours = [network.id for network in list_driver_networks(client) if network.uses(drivers)]
-    return list(list_failed(client, ours))
+    return list(list_failed(client, [network.id for network in list_networks_using(client, drivers)]))

@@ -8,7 +8,7 @@ within eight seconds. A stopped container keeps addresses that Docker did not gi
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, fields
 from typing import Any, Final
 
@@ -36,14 +36,14 @@ class Orphans:
     named: frozenset[str] = frozenset()
     """Containers that have DNS names but do not run."""
 
-    def by_kind(self) -> Mapping[str, Collection[object]]:
-        """Grouped as `weave status` counts them (weave_cli.router_api.report.leaks)."""
-        return {
-            "addresses": [*self.addresses, *self.unrecorded, *self.owners],
-            "endpoints": self.endpoints,
-            "devices": self.devices,
-            "names": self.named,
-        }
+    def count(self) -> Counter[str]:
+        """By the kinds that `weave status` shows (router_api/report/leaks.py)."""
+        return Counter(
+            addresses=len(self.addresses) + len(self.unrecorded) + len(self.owners),
+            endpoints=len(self.endpoints),
+            devices=len(self.devices),
+            names=len(self.named),
+        )
 
 
 #: These wait as long as a container may be down.
@@ -93,22 +93,19 @@ class LeakCounter:
         self._suspected: Counter[str] = Counter()
         self._removed: Counter[str] = Counter()
 
-    def set_suspected(self, orphans: Mapping[str, Collection[object]]) -> None:
-        """Replace the suspected orphans, given by kind."""
-        self._suspected = Counter({kind: len(items) for kind, items in orphans.items()})
+    def set_suspected(self, orphans: Orphans) -> None:
+        self._suspected = orphans.count()
 
-    def add_removed(self, orphans: Mapping[str, Collection[object]]) -> None:
+    def add_removed(self, orphans: Orphans) -> None:
         """Move these from suspected to removed."""
-        counted = Counter({kind: len(items) for kind, items in orphans.items()})
-        self._suspected -= counted
-        self._removed += counted
+        self._suspected -= orphans.count()
+        self._removed += orphans.count()
 
     async def handle_call(self, _body: Mapping[str, object]) -> Reply:
         """Handle the call that `weave status` makes; not part of Docker's protocol."""
         return self.to_json()
 
     def to_json(self) -> Reply:
-        """`{"suspected": {"addresses": 1, ..}, "removed": {..}}`."""
         return {
             "suspected": {kind: self._suspected[kind] for kind in KINDS},
             "removed": {kind: self._removed[kind] for kind in KINDS},

@@ -24,6 +24,7 @@ from weave_cli.engine.attachments import (
     DockerNetwork,
     ResourcesInUse,
     list_driver_networks,
+    list_networks_using,
     read_resources_in_use,
 )
 from weave_cli.engine.client import read_engine_facts
@@ -97,7 +98,7 @@ class Reconciler:
             began = clock()
             try:
                 orphans = await self._find_orphans()
-                self._leaks.set_suspected(orphans.by_kind())
+                self._leaks.set_suspected(orphans)
                 await self._remove(self._tracker.update(orphans, began=began, ended=clock()))
             except (DockerError, RouterError, StoreError, HostError) as error:
                 log.info("skipped the comparison with Docker: %s", error)
@@ -109,11 +110,7 @@ class Reconciler:
                 self._tracker.reset()
 
     async def _find_orphans(self) -> Orphans:
-        networks = [
-            network
-            for network in await self._docker.call(list_driver_networks)
-            if network.uses(self._drivers)
-        ]
+        networks = await self._docker.call(list_networks_using, self._drivers)
         self._record_options(networks)
         self._restore_addresses(networks)
         owned = await self._router.list_owned()
@@ -136,7 +133,7 @@ class Reconciler:
             ),
             unrecorded=await self._find_unrecorded(owned, known),
             endpoints=frozenset(endpoint for endpoint in endpoints if endpoint not in known.endpoints),
-            devices=self._links.without(devices, known.endpoints),
+            devices=devices.difference(map(host_link, known.endpoints)),
             owners=frozenset(owner for owner in owned if CONTAINER_ID.fullmatch(owner)) - known.running,
             named=named - known.running,
         )
@@ -262,7 +259,7 @@ class Reconciler:
             log.warning("removing the DNS names of stopped container %s", container_id[:12])
             await self._router.remove_names(container_id)
         removed = replace(orphans, addresses=frozenset(still_held), unrecorded=frozenset(unrecorded))
-        self._leaks.add_removed(removed.by_kind())
+        self._leaks.add_removed(removed)
 
 
 class UnrecordedEndpoints:

@@ -9,10 +9,10 @@ from __future__ import annotations
 import json
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from weave_cli.base.names import WAIT_PROGRAM
-from weave_cli.engine.facts import is_wrapped, is_wrapper
+from weave_cli.engine.facts import is_wrapped, is_wrapper, uses_other_namespace
 from weave_cli.net.search_domains import make_search_list
 from weave_cli.proxy.rewriting.documents import (
     Document,
@@ -24,7 +24,7 @@ from weave_cli.proxy.rewriting.documents import (
 )
 from weave_cli.proxy.rewriting.entrypoint import add_mount, choose_directory
 from weave_cli.proxy.rewriting.hostname import HostnameRule, fits
-from weave_cli.proxy.rewriting.proxied import ProxiedContainer, is_named_network, uses_other_namespace
+from weave_cli.proxy.rewriting.proxied import ProxiedContainer, is_named_network
 
 #: Alternative architecture names that Docker accepts.
 _ALIASES: Final = {
@@ -170,9 +170,9 @@ class Creation:
         set_resolver(self._ensure_host_config(), resolver, hostname if name and not is_bare else None)
 
     def _derive_name(self, naming: Naming) -> str:
-        label = ""
-        if naming.label:
-            label = _get_label(get_object(self.document, "Labels"), naming.label)
+        # Unlike field names, label keys are case-sensitive.
+        value = get_object(self.document, "Labels").get(naming.label) if naming.label else None
+        label = value if isinstance(value, str) else ""
         return naming.rule.apply(label or self.name.removeprefix("/"))
 
     def _set_hostname(self, name: str, domain: str) -> None:
@@ -236,12 +236,6 @@ def read_image(details: Document) -> ImageFacts:
         directory=get_text(config, "WorkingDir"),
         architecture=get_text(details, "Architecture"),
     )
-
-
-def _get_label(document: Document, name: str) -> str:
-    """A label's value. Unlike field names, label keys are case-sensitive."""
-    value: Any = document.get(name)
-    return value if isinstance(value, str) else ""
 
 
 def add_warnings(document: Document, warnings: Sequence[str]) -> None:

@@ -80,11 +80,8 @@ def get_texts(document: Document, name: str) -> list[str] | None:
 def get_rows(document: Document, name: str) -> list[Document]:
     """A list of objects, empty if absent or null; raises InvalidDocumentError for other types."""
     value = get_field(document, name)
-    return (
-        []
-        if value is None
-        else [_require_type(item, dict, name) for item in _require_type(value, list, name)]
-    )
+    rows = [] if value is None else _require_type(value, list, name)
+    return [_require_type(row, dict, name) for row in rows]
 
 
 def find_variable(environment: Sequence[str], name: str) -> str | None:

@@ -10,6 +10,7 @@ from typing import Any
 
 from weave_cli.base.names import WAIT_MOUNTS, WAIT_VOLUME
 from weave_cli.engine.facts import is_wrapped, is_wrapper
+from weave_cli.net.addresses import Cidr, format_address
 from weave_cli.proxy.rewriting.documents import (
     Document,
     get_field,
@@ -65,7 +66,7 @@ def hide_wrapper(details: Document) -> None:
     """Remove the entrypoint wrapper from the output of `docker inspect`."""
     config = get_object(details, "Config")
     entrypoint = get_texts(config, "Entrypoint") or []
-    if not (entrypoint and is_wrapper(entrypoint[0])):
+    if not is_wrapped(entrypoint):
         return
     config["Entrypoint"] = entrypoint[1:] or None
     arguments = get_texts(details, "Args") or []
@@ -107,19 +108,12 @@ def hide_wrapper_in_row(row: Document) -> None:
             row["Mounts"] = _without_ours(row["Mounts"])
 
 
-def show_network(details: Document, mac: str, address: str, prefix_len: int) -> None:
-    """Put the weave address in the fields that Docker uses for its default bridge."""
-    settings = get_object(details, "NetworkSettings")
-    settings["MacAddress"] = mac
-    settings["IPAddress"] = address
-    settings["IPPrefixLen"] = prefix_len
-    details["NetworkSettings"] = settings
-
-
-def show_ipv6(details: Document, address: str, prefix_len: int) -> None:
-    """Put the weave IPv6 address in Docker's default fields. Call `show_network` first."""
-    details["NetworkSettings"]["GlobalIPv6Address"] = address
-    details["NetworkSettings"]["GlobalIPv6PrefixLen"] = prefix_len
+def show_network(details: Document, mac: str, cidr: Cidr, cidr6: Cidr | None) -> None:
+    """Put the weave addresses in the fields that Docker uses for its default bridge."""
+    settings = details["NetworkSettings"] = get_object(details, "NetworkSettings")
+    settings.update(MacAddress=mac, IPAddress=format_address(cidr.address), IPPrefixLen=cidr.prefix_len)
+    if cidr6 is not None:
+        settings.update(GlobalIPv6Address=format_address(cidr6.address), GlobalIPv6PrefixLen=cidr6.prefix_len)
 
 
 def _is_ours(mount: Document) -> bool:

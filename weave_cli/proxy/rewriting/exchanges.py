@@ -15,8 +15,8 @@ from weave_cli.base.names import GLOBAL_DRIVER, MESH_DRIVER
 from weave_cli.base.settings import DOCKER_SOCKET
 from weave_cli.daemon.proxy_options import RewritingOptions
 from weave_cli.daemon.tasks import in_thread
+from weave_cli.engine.facts import uses_other_namespace
 from weave_cli.host.netlink.netns import is_in_our_namespace, read_interfaces
-from weave_cli.net.addresses import format_address
 from weave_cli.proxy.http.exchange import (
     Exchange,
     Request,
@@ -38,18 +38,9 @@ from weave_cli.proxy.rewriting.entrypoint import (
     hide_wrapper,
     hide_wrapper_in_row,
     make_commit_config,
-    show_ipv6,
     show_network,
 )
-from weave_cli.proxy.rewriting.proxied import (
-    NONE,
-    VARIABLE,
-    Attachment,
-    ProxiedContainer,
-    Skipped,
-    decide,
-    uses_other_namespace,
-)
+from weave_cli.proxy.rewriting.proxied import NONE, VARIABLE, Attachment, ProxiedContainer, Skipped, decide
 from weave_cli.proxy.rewriting.queries import Queries
 
 log = logging.getLogger(__name__)
@@ -176,9 +167,8 @@ class Commit(Exchange):
             if details is None or not has_wrapper(details):
                 return request
             is_empty = request.body.strip() in (b"", b"null")
-            document = make_commit_config(
-                None if is_empty else documents.read_document(request.body), details
-            )
+            sent = None if is_empty else documents.read_document(request.body)
+            document = make_commit_config(sent, details)
         except documents.InvalidDocumentError as error:
             log.info("forwarding a commit request unchanged: %s", error)
             return request
@@ -211,14 +201,10 @@ class Start(Exchange):
         if self._container is None:
             return request
         self._before = self._stack.enter_context(self._attacher.client_start(self._container))
-        return await self._restore(request)
-
-    async def _restore(self, request: Request) -> Request:
-        """Keep our changes if an old client sends a new configuration with the start."""
+        # Keep our changes if an old client sends a new configuration with the start.
         with suppress(documents.InvalidDocumentError):
             document = documents.read_document(request.body)
             resolver = await self._queries.find_resolver() if self._options.wants_dns else None
-            assert self._container is not None
             mode = restore_host_config(document, self._container, resolver)
             if mode is not None:
                 self._uses_other_namespace = uses_other_namespace(mode)
@@ -277,9 +263,7 @@ class Exec(Exchange):
 class Inspect(Exchange):
     """GET /containers/X/json with --rewrite-inspect: shows the weave address, hides the wrapper."""
 
-    @property
-    def buffers_response(self) -> bool:
-        return True
+    buffers_response = True
 
     def __init__(self, attacher: Attacher) -> None:
         self._attacher = attacher
@@ -306,9 +290,7 @@ class Inspect(Exchange):
 class List(Exchange):
     """GET /containers/json with --rewrite-inspect: hides the entrypoint wrapper."""
 
-    @property
-    def buffers_response(self) -> bool:
-        return True
+    buffers_response = True
 
     async def finish(self, response: Response) -> Response:
         if response.status != HTTPStatus.OK:
@@ -328,8 +310,6 @@ def _show_interface(document: documents.Document, pid: int) -> None:
     with suppress(ProcessLookupError):
         for interface in () if is_in_our_namespace(pid) else read_interfaces(pid):
             if interface.is_guest and interface.addresses:
-                first = interface.addresses[0]
-                show_network(document, interface.mac, format_address(first.address), first.prefix_len)
-                for address in interface.addresses6[:1]:
-                    show_ipv6(document, format_address(address.address), address.prefix_len)
+                cidr6 = next(iter(interface.addresses6), None)
+                show_network(document, interface.mac, interface.addresses[0], cidr6)
                 return

@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 from weave_cli.attach.hosts_file import ExtraHost
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import UsageError
+from weave_cli.engine.facts import uses_other_namespace
 from weave_cli.net.addresses import AddressSpec, check_assignable, split_address_specs
 from weave_cli.proxy.rewriting.documents import Document, find_variable, get_object, get_text, get_texts
 from weave_cli.proxy.rewriting.entrypoint import has_wrapper
@@ -132,11 +133,6 @@ def decide(
 def is_named_network(network_mode: str) -> bool:
     """Whether the mode names a user-defined network."""
     return network_mode not in _ATTACHED_MODES and not uses_other_namespace(network_mode)
-
-
-def uses_other_namespace(network_mode: str) -> bool:
-    """Whether it uses the network namespace of the host or of another container."""
-    return network_mode == "host" or network_mode.startswith("container:")
 
 
 def _read_specs(text: str) -> tuple[AddressSpec, ...]:

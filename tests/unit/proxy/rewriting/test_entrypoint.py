@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from weave_cli.net.addresses import parse_any_cidr, parse_cidr
 from weave_cli.proxy.rewriting.creation import Resolver, restore_host_config
 from weave_cli.proxy.rewriting.documents import read_rows
 from weave_cli.proxy.rewriting.entrypoint import (
@@ -60,11 +61,13 @@ def test_other_containers_are_unchanged() -> None:
 
 def test_inspect_shows_the_weave_address() -> None:
     details = _details()
-    show_network(details, "16:00:00:00:00:01", "10.32.0.1", 12)
+    show_network(details, "16:00:00:00:00:01", parse_cidr("10.32.0.1/12"), parse_any_cidr("fd00::1/64"))
     assert details["NetworkSettings"] == {
         "MacAddress": "16:00:00:00:00:01",
         "IPAddress": "10.32.0.1",
         "IPPrefixLen": 12,
+        "GlobalIPv6Address": "fd00::1",
+        "GlobalIPv6PrefixLen": 64,
         "Bridge": "",
     }
 
