@@ -92,7 +92,7 @@ def attach(
             present = find_present(api, container.pid, container.name, specs)
         for cidr in present.values():
             reporter.notice(
-                f"{container.name} is on that network already, with {cidr}.", NoticeCode.NOTHING_TO_DO
+                f"{container.name} is already on that network, with {cidr}.", NoticeCode.NOTHING_TO_DO
             )
         wanted = [spec for spec in specs if spec not in present]
         attached = iter(
@@ -178,7 +178,7 @@ def find_present(
             continue
         if isinstance(spec, Fixed) and spec.cidr != cidr:
             raise UsageError(
-                f"{name} is on that network already, with {cidr}, and cannot have {spec.cidr} as well",
+                f"{name} is already on that network, with {cidr}, and cannot have {spec.cidr} as well",
                 hint="Docker can replace the address: 'docker network disconnect', then"
                 " 'docker network connect --ip'.",
                 code=Code.BAD_ADDRESS,
