@@ -108,6 +108,7 @@ class ApiRouter:
 
     instance = "4711"
     is_ready = True
+    members = None
 
     def __init__(
         self, path: Path, *, setup: InitialRing | None = None, changes: TcpChanges = TcpChanges.ANYONE

@@ -161,7 +161,7 @@ class _Api:
     def inspect_volume(self, name: str) -> dict[str, Any]:
         if name not in self.engine.volumes:
             raise NotFound(f"no such volume: {name}")
-        return {"Name": name}
+        return {"Name": name, "Mountpoint": f"/volumes/{name}/_data"}
 
     def remove_volume(self, name: str, *, force: bool = False) -> None:
         if name not in self.engine.volumes and not force:

@@ -37,6 +37,10 @@ class FailureCode(StrEnum):
     #: A message after the handshake, or any message if a Go router reports it.
     DECRYPTION_FAILED = "decryption-failed"
 
+    # After a revocation, the password is not enough.
+    NOT_ADMITTED = "not-admitted"
+    PEER_NOT_ADMITTED = "peer-not-admitted"
+
     SELF_CONNECTION = "self-connection"
     NAME_CONFLICT = "name-conflict"
 

@@ -91,6 +91,8 @@ class Code(_DescribedCode):
     BAD_PEER_NAME = "bad-peer-name", "invalid peer name"
     BAD_SETTING = "bad-setting", "invalid value in an environment variable"
     BAD_PASSWORD = "bad-password", "invalid password or password file"
+    BAD_TOKEN = "bad-token", "the token for --join is mistyped, or is not a token"
+    TOKEN_TRUNCATED = "token-truncated", "a part of the token for --join is missing"
     NO_EFFECT = "no-effect", "nothing was found or changed; without a terminal, the notice nothing-to-do"
 
     # Docker and containers
@@ -123,6 +125,17 @@ class Code(_DescribedCode):
     PROXY_ABSENT = "proxy-absent", "the proxy is not running"
     NOT_JOINED = "not-joined", "the router and plugin are running; waiting for peers or addresses timed out"
     TAKEOVER_REFUSED = "takeover-refused", "a peer's addresses could not be taken over"
+
+    # Joining and revoking
+    NOT_ENCRYPTED = "not-encrypted", "invitations and revocations need an encrypted network"
+    TOKEN_EXPIRED = "token-expired", "the invitation has expired"
+    TOKEN_USED = "token-used", "the invitation has been used by as many hosts as it allows"
+    TOKEN_WITHDRAWN = "token-withdrawn", "the invitation was removed, or its host was reset or revoked"
+    INVITER_UNREACHABLE = "inviter-unreachable", "cannot connect to the host that made the invitation"
+    CLOCK_SKEW = "clock-skew", "the clocks of this host and the inviter differ too much"
+    OTHER_NETWORK = "other-network", "this host's stored secret or options are not those of the network"
+    JOIN_FAILED = "join-failed", "the router could not connect to the inviter; the launch was rolled back"
+    HOSTS_CUT_OFF = "hosts-cut-off", "hosts without a key would be cut off; the message lists them"
 
     # The host
     HOST = "host", "an operation on the host failed, or a prerequisite is missing"

@@ -107,6 +107,8 @@ class Settings:
     """False if WEAVE_NO_PROXY is set: launch then skips the proxy."""
     password: str | None = field(repr=False)
     """WEAVE_PASSWORD; None when unset or empty."""
+    join: str | None = field(repr=False)
+    """WEAVE_JOIN; None when unset or empty."""
     ignored: tuple[str, ...]
     """Variables of Weave Net's script that are set but have no effect."""
 
@@ -161,6 +163,7 @@ def read_settings(environment: Mapping[str, str] | None = None) -> Settings:
         wants_plugin=not variables.get("WEAVE_NO_PLUGIN"),
         wants_proxy=not variables.get("WEAVE_NO_PROXY"),
         password=variables.get("WEAVE_PASSWORD") or None,
+        join=variables.get("WEAVE_JOIN") or None,
         ignored=tuple(name for name in _IGNORED if variables.get(name)),
     )
 

@@ -75,6 +75,8 @@ GROUPS: Final[Mapping[str, Mapping[str, Entry]]] = {
         "report": Entry("status.report", "report", "Print the full state of the router as JSON"),
     },
     "Mesh": {
+        "invite": Entry("members.commands", "invite", "Print the command with which another host joins"),
+        "revoke": Entry("members.commands", "revoke", "Lock a host out of an encrypted network"),
         "connect": Entry("commands.peers", "connect", "Add peers to connect to"),
         "forget": Entry("commands.peers", "forget", "Stop trying to connect to peers"),
         "rmpeer": Entry("commands.peers", "rmpeer", "Take over the addresses of permanently removed hosts"),

@@ -16,6 +16,7 @@ from weave_cli.daemon.plugin_options import PluginOptions
 from weave_cli.daemon.proxy_options import ProxyOptions
 from weave_cli.daemon.router_options import RouterOptions
 from weave_cli.net.ipam_init import choose_ipam_init
+from weave_cli.net.join_token import Token
 
 Component = Literal["router", "plugin", "proxy"]
 
@@ -41,6 +42,8 @@ class LaunchOptions:
     proxy: bool = True
     password: str | None = field(default=None, repr=False)
     password_file: tuple[str, ...] = ()
+    encrypt: bool = False
+    token: Token | None = None
     listen: tuple[str, ...] = ()
     no_detect_tls: bool = False
     tls: bool = False

@@ -169,12 +169,14 @@ def _conflict_ignored() -> Iterator[None]:
 
 def has_volume(client: Docker, name: str = STATE_VOLUME) -> bool:
     """Return whether the volume exists."""
-    with docker_errors(f"inspect volume {name}"):
-        try:
-            client.api.inspect_volume(name)
-        except NotFound:
-            return False
-        return True
+    return find_volume(client, name) is not None
+
+
+def find_volume(client: Docker, name: str) -> str | None:
+    """Return the volume's path on the host; None if it does not exist."""
+    with docker_errors(f"inspect volume {name}"), suppress(NotFound):
+        return str(client.api.inspect_volume(name)["Mountpoint"])
+    return None
 
 
 def _nonrecursive_mount(client: Docker, mount: Mount) -> DockerMount:

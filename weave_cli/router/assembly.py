@@ -13,7 +13,7 @@ import random
 import time
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from weave_cli.base.errors import UsageError
 from weave_cli.base.names import PeerName, format_peer_name
@@ -56,6 +56,9 @@ from weave_cli.router.store.database import Store
 from weave_cli.router_api.report.duplicate_addresses import IN_USE
 from weave_cli.router_api.report.reports import Report
 from weave_cli.router_api.responses import RejoinResult
+
+if TYPE_CHECKING:
+    from weave_cli.router.members.subsystem import MembersSubsystem
 
 log = logging.getLogger(__name__)
 
@@ -117,6 +120,7 @@ class Router:
                 list_networks=lambda: channel.networks.values(),
             )
 
+        self.members = self._make_members()
         self.addresses = self._ipam.service if self._ipam else None
         self.names = self._dns.service if self._dns else None
         self.exposures = self._datapath.exposures
@@ -157,6 +161,14 @@ class Router:
             node=node,
             pump=Pump([node], time.time, self._settle),
         )
+
+    def _make_members(self) -> MembersSubsystem | None:
+        if self._context.options.password_file is None:
+            return None
+        from weave_cli.router.members.subsystem import MembersSubsystem  # loads the cryptography library
+
+        allocator = self._ipam.allocator if self._ipam else None
+        return MembersSubsystem(self._context, self._peers, self._datapath, allocator)
 
     def _make_inquiries(self) -> InquiryService:
         context, whole = self._context, self._context.options.address_range
@@ -239,6 +251,8 @@ class Router:
         self._responder.close()
         self._datapath.stop_timers()
         self._peers.stop_timers()
+        if self.members:
+            self.members.stop()
         if self._ipam:
             self._ipam.stop()
         await self._api.stop()
@@ -258,7 +272,7 @@ class Router:
 
     def report(self) -> Report:
         context, peers = self._context, self._peers
-        return make_report(
+        report = make_report(
             ReportSources(
                 options=context.options,
                 name=context.name,
@@ -283,6 +297,9 @@ class Router:
                 storage=context.store.find_warning(),
             )
         )
+        if self.members:
+            self.members.add_to(report)
+        return report
 
     async def connect(self, peers: Sequence[str], *, replace: bool) -> Sequence[str]:
         return await self._peers.targets.connect(peers, replace=replace)
@@ -315,6 +332,8 @@ class Router:
         return RejoinResult.ACCEPTED
 
     async def leave(self) -> None:
+        if self.members:
+            self.members.leave()
         if self._ipam:
             await self._ipam.service.leave()
             await asyncio.sleep(_LAST_GOSSIP_S)
@@ -323,6 +342,8 @@ class Router:
 
     def _settle(self) -> None:
         """Process events, commit the journal, then send responses and messages. Raises StoreError."""
+        if self.members:
+            self.members.settle()
         self._peers.settle()
         self._context.store.commit()
         if self._ipam:

@@ -8,9 +8,10 @@ from typing import Final
 #: Command -> pairs of a command line and what it does.
 EXAMPLES: Final[Mapping[str, tuple[tuple[str, str], ...]]] = {
     "launch": (
-        ("weave launch", "on the first host"),
+        ("weave launch --encrypt", "on the first host; then 'weave invite' prints the command for the next"),
+        ("weave launch", "on the first host, without encryption"),
         ("weave launch --wait=2m host1", "join host1, and wait until it is connected"),
-        ("weave launch --password-file /root/weave-password host1 host2", "join with encryption"),
+        ("weave launch --password-file /root/weave-password host1 host2", "join with a password"),
     ),
     "stop": (("weave setup && weave stop && weave launch --resume", "restart after an upgrade"),),
     "reset": (
@@ -91,6 +92,12 @@ EXAMPLES: Final[Mapping[str, tuple[tuple[str, str], ...]]] = {
         ("weave connect host3", "add host3"),
         ("weave connect --replace host3 host4:7000", "connect to these two only"),
     ),
+    "invite": (
+        ("weave invite", "for one host, within an hour"),
+        ("weave invite --uses 20 --expires 24h --quiet", "a token for cloud-init or Ansible"),
+        ("weave invite ls", "list the open invitations of this host"),
+    ),
+    "revoke": (("weave revoke host2", "lock host2 out, and reclaim its addresses"),),
     "forget": (("weave forget host3", "do not reconnect to host3"),),
     "rmpeer": (("weave rmpeer host3", "take over the addresses of host3"),),
     "rejoin": (("weave rejoin", "on a cloned host, when 'weave status' asks for it"),),

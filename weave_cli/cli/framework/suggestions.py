@@ -168,6 +168,16 @@ def unreachable_owners(settings: Settings) -> Iterator[Suggestion]:
             yield identify_owner(owner, owners), f"{owner.name} is unreachable"
 
 
+def other_members(settings: Settings) -> Iterator[Suggestion]:
+    """The other hosts of an encrypted network."""
+    from weave_cli.router_api.report.report_states import describe_joining
+
+    router = _report(settings)["Router"]
+    for member in router.get("Members", ()):
+        if member["Name"] != router["Name"]:
+            yield member["NickName"] or member["Key"], describe_joining(member)
+
+
 def known_names(settings: Settings) -> Iterator[Suggestion]:
     """Names in weaveDNS, with and without its domain."""
     from weave_cli.router_api.report.report_states import list_live_names

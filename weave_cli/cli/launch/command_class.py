@@ -94,12 +94,17 @@ _VARIABLES: Final[Mapping[str, str]] = {
 
 
 class LaunchCommand(WeaveCommand):
-    """A command that reads a local password file, and accepts options of Weave Net."""
+    """A command that reads a local password or token file, and accepts options of Weave Net."""
 
     def make_remote_command(self, ctx: click.Context) -> RemoteCommand:
         from weave_cli.cli.launch.passwords import read_passwords_for_remote
+        from weave_cli.cli.members.tokens import read_token_file
 
         arguments: Sequence[str] = ctx.meta[ARGUMENTS]
+        if (path := ctx.params.get("join_file")) is not None:
+            return RemoteCommand(
+                arguments=replace_file(arguments, "--join-file"), stdin=read_token_file(path)
+            )
         paths = ctx.params.get("password_file")
         if not paths or ctx.params.get("password") is not None:  # the Docker host rejects the combination
             return RemoteCommand(arguments=arguments)

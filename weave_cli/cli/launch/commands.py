@@ -43,6 +43,9 @@ def launch(**values: Any) -> None:
     PEER is the address or name of another host, with :PORT if that is not 6783. A plugin or proxy that is
     already running is left as it is. Without PEER, on a terminal, prints the command for other hosts to
     join. Exits with status 4 if --wait times out; the daemons keep running and keep trying.
+
+    With --join, returns when this host is connected, or fails and changes nothing. After --encrypt or --join,
+    later launches need neither, until 'weave reset'.
     """
     _run_launch(values)
 
@@ -119,8 +122,8 @@ def _run_launch(values: dict[str, Any], only: Component | None = None) -> None:
         warn_about_outdated(settings, progress)
     text = f"{ids[only]}\n" if only else ""
     emit_launched(router=ids.get("router"), plugin=ids.get("plugin"), proxy=ids.get("proxy"), text=text)
-    if sys.stdout.isatty() and not (only or options.peers or options.has("--resume")):
-        _show_join_command(settings, options.get("--host"))
+    if sys.stdout.isatty() and not (only or options.peers or options.token or options.has("--resume")):
+        _show_join_command(settings, options)
     if options.wait is not None:  # after releasing the host lock
         from weave_cli.cli.launch.join import wait_until_joined
         from weave_cli.router_api.sync import RouterClient
@@ -131,9 +134,13 @@ def _run_launch(values: dict[str, Any], only: Component | None = None) -> None:
 
 
 def _read_options(values: dict[str, Any]) -> LaunchOptions:
+    from weave_cli.cli.members.tokens import add_token
     from weave_cli.deploy.launch_options import make_launch_options
 
+    has_router, text, path = "join" in values, values.pop("join", None), values.pop("join_file", None)
     options = make_launch_options(**values)
+    if has_router:
+        options = add_token(options, text, path)
     if options.has("--resume") and options.peers:
         message = f"--resume cannot be used with peers: {' '.join(options.peers)}"
         raise click.UsageError(message, click.get_current_context())
@@ -142,12 +149,17 @@ def _read_options(values: dict[str, Any]) -> LaunchOptions:
     return options
 
 
-def _show_join_command(settings: Settings, host: str | None) -> None:
+def _show_join_command(settings: Settings, options: LaunchOptions) -> None:
     from weave_cli.cli.launch.join import make_join_command
     from weave_cli.deploy.status import read_report
 
     with suppress(WeaveError):  # the launch has succeeded, with or without this hint
-        if line := make_join_command(read_report(settings), host):
+        report = read_report(settings)
+        if report["Router"]["Encryption"] and not (
+            options.password_file or options.password or settings.password
+        ):
+            get_output().show("To add a host, run: weave invite")
+        elif line := make_join_command(report, options.get("--host")):
             get_output().show(f"On other hosts: {line}")
 
 

@@ -33,6 +33,14 @@ class NotJoinedError(RouterError):
     exit_status = ExitStatus.NOT_JOINED
     code = Code.NOT_JOINED
 
+    def __init__(self, missing: Mapping[str, str], limit_s: float) -> None:
+        lines = "".join(f"\n  {label}: {reason}" for label, reason in missing.items())
+        super().__init__(
+            f"weave is running, but after {format_duration(limit_s)} these are still missing:{lines}",
+            hint="It keeps trying; see 'weave status connections'. To stop it: 'weave stop'.",
+        )
+        self.missing = missing
+
 
 class AwaitedPeer(NamedTuple):
     """A peer from the command line, with its IP addresses; none if its name cannot be resolved."""
@@ -50,10 +58,17 @@ class _Obstacle(NamedTuple):
 
 
 def wait_until_joined(
-    api: RouterClient, peers: Sequence[str], *, port: int, limit_s: float, reporter: Reporter
+    api: RouterClient,
+    peers: Sequence[str],
+    *,
+    port: int,
+    limit_s: float,
+    reporter: Reporter,
+    needs_ring: bool = True,
 ) -> None:
-    """Wait until the peers are connected and addresses can be allocated. port: the default port of peers.
+    """Wait until the peers are connected and, with `needs_ring`, addresses can be allocated.
 
+    port: the default port of peers.
     Raises NotJoinedError after `limit_s`, or immediately if a peer can never connect.
     """
     deadline = time.monotonic() + limit_s
@@ -65,6 +80,8 @@ def wait_until_joined(
             report: Report = json.loads(api.get_report())
             awaited = [resolve(peer, port) for peer in peers]
             missing = find_missing(report, awaited)
+            if not needs_ring:
+                missing = {label: reason for label, reason in missing.items() if label != _RING}
             obstacles = [_find_obstacle(report, peer) for peer in awaited]
             if _RING in missing and not is_primed:
                 is_primed = True  # the range is divided only on the first request
@@ -72,7 +89,7 @@ def wait_until_joined(
         if not missing:
             return
         if time.monotonic() >= deadline or any(obstacle and obstacle.is_permanent for obstacle in obstacles):
-            raise _not_joined(missing, limit_s)
+            raise NotJoinedError(missing, limit_s)
         reporter.progress(f"waiting for {', '.join(missing)}")
         time.sleep(min(_POLL_S, max(0.0, deadline - time.monotonic())))
 
@@ -125,14 +142,6 @@ def _describe_election(ipam: Ipam) -> str:
 def _request_ring(api: RouterClient) -> None:
     with suppress(RouterError):
         api.wait_for_ring()
-
-
-def _not_joined(missing: Mapping[str, str], limit_s: float) -> NotJoinedError:
-    lines = "".join(f"\n  {label}: {reason}" for label, reason in missing.items())
-    return NotJoinedError(
-        f"weave is running, but after {format_duration(limit_s)} these are still missing:{lines}",
-        hint="It keeps trying; see 'weave status connections'. To stop it: 'weave stop'.",
-    )
 
 
 def make_join_command(report: Report, host: str | None) -> str | None:

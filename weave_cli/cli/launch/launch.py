@@ -31,10 +31,10 @@ from weave_cli.base.settings import Settings, is_older
 from weave_cli.cli.launch.gateway_bridge import ensure_gateway_ipv6
 from weave_cli.cli.launch.ipv6_network import ensure_ipv6
 from weave_cli.cli.launch.local_host import Host
-from weave_cli.cli.launch.passwords import choose_password
 from weave_cli.cli.launch.proxy import plan_proxy
 from weave_cli.cli.launch.supervisors import Containers, Services, Supervisor
 from weave_cli.cli.launch.swarm_plugin import enable_managed_plugin
+from weave_cli.cli.members.enrolment import Enrolment
 from weave_cli.deploy import own_containers, preflight, services
 from weave_cli.deploy.image.recipe import content_id
 from weave_cli.deploy.launch_options import (
@@ -46,7 +46,7 @@ from weave_cli.deploy.launch_options import (
     parse_daemon,
 )
 from weave_cli.deploy.managed_plugin import create_managed, disable_managed, enable_managed, remove_managed
-from weave_cli.deploy.specs import find_mesh_network_name
+from weave_cli.deploy.specs import find_mesh_network_name, find_option
 from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker, read_engine_facts
 from weave_cli.engine.facts import OurContainer
@@ -86,8 +86,15 @@ def launch(
     new: dict[Component, Daemon] = {}
     network = ""
 
+    enrolment = Enrolment(client, settings, options.token, reporter)
+    if enrolment.is_member():
+        existing = primary.find_running("router")
+        if existing is not None and find_option(existing.command, "--password-file"):
+            reporter.notice("This host is already a member of that network.", NoticeCode.NOTHING_TO_DO)
+            running["router"], wanted["router"] = existing.id, False
     if wanted.get("router"):
-        password = choose_password(options, settings, reporter)
+        options = enrolment.prepare(options)
+        settings = options.apply_to(settings)
         primary.check_not_running("router", options.peers)
     if wanted.get("plugin"):
         plugin = make_daemon("plugin", options, settings)
@@ -106,10 +113,13 @@ def launch(
         else:
             new["proxy"] = plan_proxy(client, host, options, settings, reporter)
     if wanted.get("router"):
-        new["router"] = _plan_router(client, host, options, settings, password, reporter)
+        router = _plan_router(client, host, options, settings, enrolment.password is not None, reporter)
+        enrolment.redeem()
+        new["router"] = replace(router, password=enrolment.password)
 
     planned = [(supervisor, new[name]) for name, supervisor in supervisors.items() if name in new]
-    running |= _start(host, planned, reporter)
+    with enrolment.stored():
+        running |= _start(host, planned, enrolment, reporter)
     if network:
         _ensure_network_ipv6(client, network, settings, reporter)
     if wanted.get("plugin"):
@@ -132,7 +142,7 @@ def _ensure_network_ipv6(client: Docker, network: str, settings: Settings, repor
 
 
 def _start(
-    host: Host, planned: Sequence[tuple[Supervisor, Daemon]], reporter: Reporter
+    host: Host, planned: Sequence[tuple[Supervisor, Daemon]], enrolment: Enrolment, reporter: Reporter
 ) -> dict[Component, str]:
     """Start all daemons; if one fails, roll all back."""
     # Services last: building the image may be slow or fail, and written units are not rolled back.
@@ -145,6 +155,8 @@ def _start(
             if daemon.component == "router":
                 host.allow_bridge_traffic(reporter)
             started[daemon.component] = supervisor.serve(daemon)
+            if daemon.component == "router":
+                enrolment.confirm()
     return started
 
 
@@ -153,7 +165,7 @@ def _plan_router(
     host: Host,
     options: LaunchOptions,
     settings: Settings,
-    password: bytes | None,
+    is_encrypted: bool,
     reporter: Reporter,
 ) -> Daemon:
     """Check the options and the host, and describe the router."""
@@ -162,12 +174,12 @@ def _plan_router(
     preflight.check_subnet(options.get("--ipalloc-range"), options.get("--ipalloc-default-subnet"))
     host.check_tun()
     if options.has("--ipv6") or options.get("--ipv6-subnet"):
-        preflight.check_ipv6(settings, has_password=password is not None)
+        preflight.check_ipv6(settings, has_password=is_encrypted)
     preflight.check_ipalloc_init(options.get("--ipalloc-range"), options.get("--ipalloc-init"))
     host.check_range(options.get("--ipalloc-range"), reporter)
     for variable in settings.ignored:
         reporter.notice(f"WARNING: {variable} is set, but has no effect.", NoticeCode.IGNORED)
-    if options.get("--trusted-subnets") and password is None:
+    if options.get("--trusted-subnets") and not is_encrypted:
         reporter.notice("WARNING: --trusted-subnets has no effect without a password.", NoticeCode.IGNORED)
     bridge_address = find_dns_address(settings.docker_bridge)
     dns_address = None if options.has("--no-dns") else options.get("--dns-listen-address") or bridge_address
@@ -184,8 +196,7 @@ def _plan_router(
         settings.port, settings.http_address, dns_address, mesh_address=options.get("--host")
     ):
         host.check_port(needed)
-    router = make_router(options, settings, hostname=socket.gethostname(), bridge_address=bridge_address)
-    return replace(router, password=password)
+    return make_router(options, settings, hostname=socket.gethostname(), bridge_address=bridge_address)
 
 
 def _allow_older_clients(client: Docker, settings: Settings, reporter: Reporter) -> Settings:

@@ -74,6 +74,16 @@ def _declared(
 
 
 router_options = stack(
+    click.option("--encrypt", is_flag=True, help="Start an encrypted network; add hosts with 'weave invite'"),
+    click.option(
+        "--join", metavar="TOKEN", help="Join with a token from 'weave invite' (default $WEAVE_JOIN)"
+    ),
+    click.option(
+        "--join-file",
+        type=click.Path(allow_dash=True),
+        metavar="FILE",
+        help="Join with the token in FILE, which keeps it out of process lists; -: stdin",
+    ),
     *_declared(RouterOptions),
     click.option(
         "--password-file",

@@ -29,7 +29,7 @@ from weave_cli.cli.output.result import Output
 from weave_cli.deploy.router_call import call_router
 from weave_cli.deploy.status import read_daemon_status, read_report
 
-_PAGES: Final = ("targets", "connections", "peers", "dns", "ipam", "topology")
+_PAGES: Final = ("targets", "connections", "peers", "members", "dns", "ipam", "topology")
 
 
 class _StatusCommand(WeaveCommand):
@@ -70,7 +70,8 @@ def status(*, topics: tuple[str, ...], watch: float | None, svg: str | None, dot
     On a terminal, hosts with problems are listed first.
 
     Name a page for details. 'topology' draws the mesh with the overlay and latency of each connection, and
-    shows which hosts are missing. Exit status 1 if the router is unreachable or not ready.
+    shows which hosts are missing. 'members' shows when each host of an encrypted network joined, and who
+    invited it. Exit status 1 if the router is unreachable or not ready.
     """
     settings, output, page = read_settings(), get_output(), "/".join(topics)
     is_drawn, is_ready = svg is not None or dot, True
@@ -143,6 +144,10 @@ def _read_page(page: str, settings: Settings) -> tuple[bool, str]:
     """Return whether the router is ready, and the page's text."""
     from weave_cli.router_api.responses import NoAllocatorError, NoDnsError
 
+    if page == "members":
+        from weave_cli.cli.members.table import format_members
+
+        return True, format_members(read_report(settings))
     if page == "topology" or (page in ("connections", "dns") and sys.stdout.isatty()):
         return True, _draw(page, settings)
     reply = call_router(lambda api: api.get_status([page]), settings)

@@ -10,6 +10,7 @@ from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import RouterError
 from weave_cli.base.names import MESH_NETWORK, SWARM_DRIVER
 from weave_cli.base.settings import Settings
+from weave_cli.cli.members.table import members_as_data
 from weave_cli.cli.output.result import Data, Output
 from weave_cli.cli.status.topology import Link, read_topology
 from weave_cli.deploy.status import DaemonStatus, read_daemon_status, read_report
@@ -278,6 +279,7 @@ def _name(peer: Peer | PeerConnection) -> dict[str, str]:
 _PAGES: Final[Mapping[str, tuple[str, Callable[[Report], Data]]]] = {
     "targets": ("Targets", targets),
     "connections": ("Connections", connections),
+    "members": ("Members", members_as_data),
     "peers": ("Peers", peers),
     "dns": ("Names", dns),
     "ipam": ("AddressShares", ipam),

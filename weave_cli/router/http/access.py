@@ -65,10 +65,14 @@ class AccessPolicy:
         """Suggested to refused clients."""
 
     def may_change(self, transport: asyncio.BaseTransport | None) -> bool:
+        return self._changes is TcpChanges.ANYONE or self.is_root(transport)
+
+    def is_root(self, transport: asyncio.BaseTransport | None) -> bool:
+        """Whether the client is root, on a listener that accepts changes."""
         match self._changes:
-            case None | TcpChanges.ANYONE:
+            case None:
                 return True
-            case TcpChanges.ROOT:
+            case TcpChanges.ROOT | TcpChanges.ANYONE:
                 return transport is not None and find_user(transport) == 0
         return False
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any, Protocol
+from typing import TYPE_CHECKING, Any, Protocol
 
 from weave_cli.net.ipv6 import Ipv6Subnets
 from weave_cli.router.datapath.exposures import ExposureManager
@@ -13,6 +13,9 @@ from weave_cli.router.ipam.service import AllocatorService
 from weave_cli.router.networks.directory import NetworkDirectory
 from weave_cli.router_api.report.reports import Report
 from weave_cli.router_api.responses import RejoinResult
+
+if TYPE_CHECKING:
+    from weave_cli.router.members.subsystem import MembersSubsystem
 
 
 class RouterService(Protocol):
@@ -34,6 +37,8 @@ class RouterService(Protocol):
     def networks(self) -> NetworkDirectory: ...
     @property
     def ipv6_subnets(self) -> Ipv6Subnets: ...
+    @property
+    def members(self) -> MembersSubsystem | None: ...
     def report(self) -> Report: ...
     async def connect(self, peers: Sequence[str], *, replace: bool) -> Sequence[str]:
         """Add targets; returns one line for each peer that could not be added."""

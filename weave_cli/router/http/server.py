@@ -33,6 +33,7 @@ from weave_cli.router.http.access import (
 from weave_cli.router.http.address_routes import AddressRoutes
 from weave_cli.router.http.clients import ApiClients, RefusalLog
 from weave_cli.router.http.connections import ConnectionLimit, PendingConnection
+from weave_cli.router.http.member_routes import make_member_routes
 from weave_cli.router.http.name_routes import NameRoutes
 from weave_cli.router.http.network_routes import (
     ExposureRoutes,
@@ -79,6 +80,7 @@ def make_application(
     application.add_routes(IsolatedNetworkRoutes(router.isolated_networks).routes())
     application.add_routes(NetworkRoutes(router.networks).routes())
     application.add_routes(Ipv6Routes(router.ipv6_subnets).routes())
+    application.add_routes(make_member_routes(router.members, policy))
     if router.addresses is not None:
         application.add_routes(AddressRoutes(router.addresses).routes())
     if router.names is not None:

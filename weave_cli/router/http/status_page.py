@@ -27,6 +27,7 @@ from weave_cli.net.ipv6 import find_ipv4
 from weave_cli.router_api.report.host_states import Host, list_hosts, list_local_problems, summarize
 from weave_cli.router_api.report.mesh_lines import choose_lines
 from weave_cli.router_api.report.named_addresses import map_named_addresses
+from weave_cli.router_api.report.report_states import describe_joining
 from weave_cli.router_api.report.reports import Report
 
 
@@ -73,6 +74,7 @@ def make_overview(
         _list_ranges(report),
     )
     total = report["IPAM"]["RangeNumIPs"] if "IPAM" in report else 0
+    joined = {member["Name"]: describe_joining(member) for member in router.get("Members", ())}
     about = [f"As seen from {own.label}", f"weave {report['Version']}"]
     about.append("with a password" if router["Encryption"] else "not encrypted")
     if "DNS" not in report:
@@ -93,6 +95,7 @@ def make_overview(
                 "networks": sorted({container["network"] for container in containers[host.key]} - {""}),
                 "ranges": ranges[host.key],
                 "share": f"{sum(size for _, size in ranges[host.key]) / total:.1%}" if total else "",
+                "joined": joined.get(host.key, ""),
                 "unlinked": unlinked[host.key],
             }
             for host in hosts

@@ -10,6 +10,7 @@ from collections.abc import Iterable
 
 from weave_cli.router_api.report.report_states import (
     CONNECTION_STATES,
+    REVOKED,
     RingState,
     describe_conflict,
     describe_storage,
@@ -129,6 +130,7 @@ def _router_block(report: Report) -> str:
         ("TrustedSubnets", ", ".join(router["TrustedSubnets"]) or "none"),
         *(("NameConflict", describe_conflict(conflict)) for conflict in router.get("NameConflicts", ())),
         *_describe_old_password(router),
+        *([] if router.get("IsAdmitted", True) else [("Revoked", REVOKED)]),
         *([("Storage", describe_storage(report["Storage"]))] if "Storage" in report else []),
     )
 

@@ -24,6 +24,7 @@ from weave_cli.router.mesh.failure_detector import choose_idle_s, is_silent
 from weave_cli.router.mesh.name_conflicts import EarlierConnection
 from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.mesh.topology import sends_to_all
+from weave_cli.router.peers.gate import Gate
 from weave_cli.router.peers.name_guard import NameGuard
 from weave_cli.router.peers.peer_contacts import PeerContacts
 from weave_cli.router.peers.peer_link import Introduction, PeerLink
@@ -34,8 +35,6 @@ from weave_cli.router.wire.messages import Tag
 
 log = logging.getLogger(__name__)
 
-#: Time for a refused peer to read our introduction.
-_REFUSAL_DELAY_S: Final = 0.3
 #: Weave Net 2.6 and later accept IPv6 connections, but their overlays support only IPv4.
 _GO_WITHOUT_IPV6: Final = Failure(
     "the peer runs Weave Net, which has no IPv6 overlay: connect to its IPv4 address"
@@ -77,6 +76,8 @@ class MeshRunner:
         #: Links with data to send, in order, so that a response is sent before the broadcast after it.
         self._pending: dict[int, None] = {}
         self.transport = Transport(self, introduction, monotonic, port)
+        #: Set in an encrypted mesh, before the first connection.
+        self.gate: Gate | None = None
         self.terminations = 0
         self._is_pump_scheduled = False
         self._refusals = RateLimitedLog(log, logging.INFO)
@@ -90,6 +91,8 @@ class MeshRunner:
         return self._node.connection_features(link.address if link.outbound else None, self._clock())
 
     def link_introduced(self, link: PeerLink, introduced: Introduced) -> None:
+        if self.gate is not None and not self.gate.admit(link, introduced):
+            return
         now = self._clock()
         features = introduced.features
         try:
@@ -102,13 +105,13 @@ class MeshRunner:
                 own_nickname=self._node.local_peer.nickname,
             )
         except RemoteProtocolError as error:
-            self._refuse(link, Failure.from_error(error))
+            link.close_soon(Failure.from_error(error))
             return
         try:
             self._node.check_introduction(features, link.address, link.outbound)
         except RemoteProtocolError as error:
             if features.name == self._node.local_peer.name:
-                self._refuse(link, Failure.from_error(error))
+                link.close_soon(Failure.from_error(error))
             else:
                 # Close at once: the peer may be in another mesh, whose other hosts would soon dial us.
                 link.close(Failure.from_error(error))
@@ -155,10 +158,6 @@ class MeshRunner:
         if link.number in self._links:  # refused peers are not recorded
             self._contacts.introduced(link.peer, features.nickname, link.remote_ip)
 
-    def _refuse(self, link: PeerLink, failure: Failure) -> None:
-        """Close after a delay, so that the peer receives our introduction, which may explain the refusal."""
-        asyncio.get_running_loop().call_later(_REFUSAL_DELAY_S, link.close, failure)
-
     def _find_earlier(self, features: Features) -> EarlierConnection | None:
         """Find an existing connection to a peer with the same name but another UID."""
         for connection in self._node.connections():
@@ -179,6 +178,12 @@ class MeshRunner:
         return None
 
     def link_received(self, link: PeerLink, tag: int, payload: bytes) -> None:
+        if tag == Tag.MEMBERS and self.gate is not None:
+            try:
+                self.gate.receive(link, payload)
+            except RemoteProtocolError as error:
+                link.close(Failure.from_error(error))
+            return
         if link.number not in self._links:
             return
         match tag:
@@ -200,6 +205,10 @@ class MeshRunner:
 
     def link_closed(self, link: PeerLink, failure: Failure) -> None:
         self.transport.forget(link)
+        if self.gate is not None:
+            self.gate.closed(link)
+        if link.is_join:
+            return
         if not link.has_password:
             self._contacts.refused(link.remote_ip, failure)
             if link.outbound:  # an inbound address may be shared with other hosts behind a NAT

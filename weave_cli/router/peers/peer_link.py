@@ -26,7 +26,7 @@ from weave_cli.host.system.tcp_info import (
     set_first_probe,
 )
 from weave_cli.host.system.tcp_owner import find_tcp_owner
-from weave_cli.router.wire.connection import Closed, Introduced, Received, WireConnection
+from weave_cli.router.wire.connection import Closed, Introduced, JoinRequested, Received, WireConnection
 from weave_cli.router.wire.intro import MIN_PROTOCOL_VERSION, Features
 
 if TYPE_CHECKING:
@@ -34,6 +34,9 @@ if TYPE_CHECKING:
     from weave_cli.router.wire.session_keys import Secret
 
 log = logging.getLogger(__name__)
+
+#: Time for the peer to read our last message.
+_CLOSE_DELAY_S: Final = 0.3
 
 SOCKET_ERROR_CODES: Final = {
     errno.ECONNREFUSED: FailureCode.CONNECTION_REFUSED,
@@ -83,6 +86,8 @@ class PeerLink(asyncio.Protocol):
         self.outbound = target is not None
         self.remote_ip = ""
         self.introduced = False
+        #: Whether the client is `weave launch --join`.
+        self.is_join = False
         #: The features that the mesh node added to our introduction.
         self.own_features: Mapping[str, str] = {}
         #: False once the peer is known not to have our password.
@@ -105,6 +110,7 @@ class PeerLink(asyncio.Protocol):
         self._idle_s = 1
         self._is_watched = False
         self._closed = False
+        self._verdict: Failure | None = None
 
     def send(self, *messages: tuple[int, bytes]) -> None:
         """Send messages, each a tag and a payload."""
@@ -150,6 +156,11 @@ class PeerLink(asyncio.Protocol):
         """Whether this host's address has changed since the connection was made."""
         return self._local_ip != "" and has_moved(self._local_ip, self.remote_ip)
 
+    def close_soon(self, failure: Failure) -> None:
+        """Close after a delay, so that the peer receives what we sent, which may explain a refusal."""
+        self._verdict = failure  # also if the peer closes first
+        asyncio.get_running_loop().call_later(_CLOSE_DELAY_S, self.close, failure)
+
     def close(self, failure: Failure) -> None:
         """Close the connection. The runner is notified exactly once, whichever side closed it."""
         if self._closed:
@@ -160,7 +171,7 @@ class PeerLink(asyncio.Protocol):
         if self._transport:
             # Not close(): a peer that does not read could keep the connection open indefinitely.
             self._transport.abort()
-        self._runner.link_closed(self, failure)
+        self._runner.link_closed(self, self._verdict or failure)
 
     # asyncio.Protocol
 
@@ -188,11 +199,16 @@ class PeerLink(asyncio.Protocol):
                 return
         introduction = self._introduction
         features, self.own_features = introduction.features(host), self._runner.link_features(self)
+        extra = {**features.extra, **self.own_features}
+        secret = None if introduction.make_secret is None else introduction.make_secret()
+        if secret is not None and (gate := self._runner.gate) is not None:
+            secret, proof = gate.prepare(self, secret)
+            extra |= proof
         self._wire = WireConnection(
             initiator=self.outbound,
-            features=replace(features, extra={**features.extra, **self.own_features}),
+            features=replace(features, extra=extra),
             now=self._clock(),
-            secret=None if introduction.make_secret is None else introduction.make_secret(),
+            secret=secret,
             lowest_version=introduction.lowest_version,
         )
         self._process_events()
@@ -228,6 +244,9 @@ class PeerLink(asyncio.Protocol):
                     self.introduced = True
                     self.uses_old_password = event.uses_old_password
                     self._runner.link_introduced(self, event)
+                case JoinRequested(request=request):
+                    self.is_join, gate = True, self._runner.gate
+                    self._wire.answer_join(b"" if gate is None else gate.answer_join(self, request))
                 case Received(tag=tag, payload=payload):
                     self._runner.link_received(self, tag, payload)
                 case Closed():

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Final
 
 from weave_cli.base.connection_failures import PASSWORD_MISMATCHES, Failure, FailureCode
 from weave_cli.base.errors import LocalProtocolError, RemoteProtocolError
+from weave_cli.net.join_token import JOIN_HEADER, MAX_JOIN_REQUEST
 from weave_cli.router.wire.frames import MAX_FEATURES, MAX_MESSAGE, MAX_PROOF, ReceiveBuffer, frame_message
 from weave_cli.router.wire.gob_decode import decode_stream, is_definition
 from weave_cli.router.wire.gob_encode import encode_stream
@@ -37,6 +38,7 @@ from weave_cli.router.wire.intro import (
     negotiate_version,
 )
 from weave_cli.router.wire.messages import Tag
+from weave_cli.router.wire.overlay_guard import check_outgoing, count_common_overlays
 
 if TYPE_CHECKING:
     # Loads the cryptography library, so only connections with a password import it.
@@ -53,13 +55,22 @@ class Introduced:
     """The peer has introduced itself; messages may be sent.
 
     `connection_uid` is the same on both sides. `session_key` has 32 bytes, or is None without a password.
-    `uses_old_password` means that the peer lacks our new password or prefers the old one.
+    `uses_old_password` means that the peer lacks our new password or prefers the old one. `public_key` is the
+    peer's for this connection; empty without a password.
     """
 
     features: Features
     connection_uid: int
     session_key: bytes | None = field(default=None, repr=False)
     uses_old_password: bool = False
+    public_key: bytes = field(default=b"", compare=False)
+
+
+@dataclass(frozen=True, slots=True)
+class JoinRequested:
+    """The client is not a router but `weave launch --join`; call `answer_join`."""
+
+    request: bytes
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,11 +98,13 @@ class Closed:
         return self.code not in PASSWORD_MISMATCHES
 
 
-WireEvent = Introduced | Received | Closed
+WireEvent = Introduced | JoinRequested | Received | Closed
 
 
 class _Stage(Enum):
     HEADER = "protocol header"
+    JOIN = "join request"
+    JOINED = "end of the join"
     FLAG = "encryption flag"
     KEY = "public key"
     FEATURES = "features"
@@ -120,6 +133,7 @@ class WireConnection:
         self._version = MAX_PROTOCOL_VERSION
         self._cipher: ConnectionCipher | None = None
         self._peer_has_two_passwords = False
+        self._peer_public_key = b""
         #: Our first encrypted message, held until the peer's arrives.
         self._delayed: bytes | None = None
         self._common_overlays: int | None = None
@@ -174,6 +188,10 @@ class WireConnection:
         # Any message keeps the other end from timing out.
         self._heartbeat_at = now + HEARTBEAT_INTERVAL_S
 
+    def answer_join(self, response: bytes) -> None:
+        """Queue the response to JoinRequested. The client then closes the connection."""
+        self._outgoing += frame_message(response)
+
     def data_to_send(self) -> bytes:
         data = bytes(self._outgoing)
         self._outgoing.clear()
@@ -210,8 +228,20 @@ class WireConnection:
             case _Stage.HEADER:
                 if (piece := self._incoming.take(HEADER_SIZE)) is None:
                     return False
+                if piece == JOIN_HEADER and self._secret is not None and not self.initiator:
+                    self._stage = _Stage.JOIN
+                    return True  # within the header's deadline
                 self._peer_has_two_passwords = has_two_passwords(piece)
                 self._begin(negotiate_version(piece, lowest=self._lowest_version))
+            case _Stage.JOIN:
+                if (message := self._incoming.take_message(MAX_JOIN_REQUEST)) is None:
+                    return False
+                self._events.append(JoinRequested(message))
+                self._stage = _Stage.JOINED
+            case _Stage.JOINED:
+                if self._incoming.take(1) is None:
+                    return False
+                raise RemoteProtocolError("data after the join request")
             case _Stage.FLAG:
                 if (piece := self._incoming.take(len(WITH_PASSWORD))) is None:
                     return False
@@ -267,6 +297,7 @@ class WireConnection:
     def _exchange_keys(self, public_key: bytes, message: bytes) -> None:
         """Derive the session key, and send our first encrypted message as soon as possible."""
         assert self._secret is not None
+        self._peer_public_key = public_key
         self._cipher = self._secret.agree(
             public_key, initiator=self.initiator, peer_has_two=self._peer_has_two_passwords
         )
@@ -307,7 +338,9 @@ class WireConnection:
         if cipher is None:
             self._events.append(Introduced(remote, uid))
         else:
-            self._events.append(Introduced(remote, uid, cipher.session_key, cipher.uses_old_password))
+            self._events.append(
+                Introduced(remote, uid, cipher.session_key, cipher.uses_old_password, self._peer_public_key)
+            )
 
     # Messages
 
@@ -347,30 +380,3 @@ class WireConnection:
         if self._stage is not _Stage.CLOSED:
             self._stage = _Stage.CLOSED
             self._events.append(Closed(reason, code))
-
-
-def count_common_overlays(ours: Features, theirs: Features) -> int | None:
-    """Count the overlays that OVERLAY_CONTROL may index; None in compatibility mode (a side lists none)."""
-    if ours.overlays is None or theirs.overlays is None:
-        return None
-    return len(set(ours.overlays) & set(theirs.overlays))
-
-
-def check_outgoing(tag: int, payload: bytes, common_overlays: int | None) -> None:
-    """Raise LocalProtocolError for a message that a Go router would index without a bounds check.
-
-    Compatibility mode is safe, as it has one overlay and no index. The other messages that crash a Go router
-    (docs/protocol/mesh.md#what-crashes-a-go-router) are prevented where they are built: duplicate names in
-    dns/registry/gossip.py, empty unicasts in mesh/channels.py, and taking a peer's ranges in ipam/ring.py.
-    """
-    if common_overlays is None:
-        return
-    if tag == Tag.OVERLAY_CONTROL:
-        if len(payload) < 2:
-            raise LocalProtocolError(f"overlay control message of {len(payload)} bytes")
-        if payload[0] >= common_overlays:
-            raise LocalProtocolError(
-                f"overlay control message for overlay {payload[0]} of {common_overlays} in common"
-            )
-    elif tag in (Tag.OVERLAY_ESTABLISHED, Tag.OVERLAY_FRAGMENTATION, Tag.OVERLAY_MTU):
-        raise LocalProtocolError(f"message with tag {tag} to a peer that has announced its overlays")

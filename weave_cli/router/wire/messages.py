@@ -23,6 +23,8 @@ class Tag(IntEnum):
     UNICAST = 5
     BROADCAST = 6
     OVERLAY_CONTROL = 7
+    #: Sent only to routers that announce a host key (docs/protocol/members.md#connections).
+    MEMBERS = 64
 
 
 @dataclass(frozen=True, slots=True)

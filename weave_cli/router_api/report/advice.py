@@ -44,6 +44,14 @@ _ADVICE: Final[Mapping[FailureCode, Advice]] = {
             "weave stop; weave launch --password-file ... (the same file on all hosts)",
         ),
     ),
+    FailureCode.NOT_ADMITTED: Advice(
+        "this host was revoked, or has only the password, which is not enough since a revocation",
+        "weave invite (on a member); weave reset (here), then the printed command",
+    ),
+    FailureCode.PEER_NOT_ADMITTED: Advice(
+        "that host was revoked, or has only the password, which is not enough since a revocation",
+        "weave forget {address}; or weave invite, and run the printed command there",
+    ),
     FailureCode.RANGE_MISMATCH: Advice(
         "the hosts were launched with different --ipalloc-range",
         "weave reset; weave launch (on the host with the wrong range)",

@@ -31,6 +31,7 @@ from weave_cli.router_api.report.connections import (
     is_self,
 )
 from weave_cli.router_api.report.report_states import (
+    REVOKED,
     RingState,
     describe_conflict,
     describe_storage,
@@ -71,6 +72,8 @@ _REFUSALS: Final = {
     FailureCode.WRONG_PASSWORD: "it has another password",
     FailureCode.SUSPECTED_WRONG_PASSWORD: "it has another password",
     FailureCode.DECRYPTION_FAILED: "it has another password",
+    FailureCode.NOT_ADMITTED: "this host was revoked, or needs an invitation",
+    FailureCode.PEER_NOT_ADMITTED: "it was revoked, or needs an invitation",
     FailureCode.NAME_CONFLICT: "two hosts have the same peer name",
     FailureCode.ADDRESS_CONFLICT: "both hosts claim the same addresses",
     FailureCode.RANGE_MISMATCH: "it has another --ipalloc-range",
@@ -150,6 +153,8 @@ def list_hosts(report: Report) -> list[Host]:
 def list_local_problems(report: Report) -> Iterator[str]:
     """Yield problems that are not about connections."""
     yield from map(describe_conflict, report["Router"].get("NameConflicts", ()))
+    if not report["Router"].get("IsAdmitted", True):
+        yield REVOKED
     if "Storage" in report:
         yield describe_storage(report["Storage"])
     if (ipam := report.get("IPAM")) is None:

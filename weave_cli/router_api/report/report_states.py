@@ -5,17 +5,20 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from enum import StrEnum
 from typing import Final
 
 from weave_cli.base.escaping import is_plain_word
-from weave_cli.router_api.report.reports import Dns, DnsEntry, Ipam, NameConflict, Storage
+from weave_cli.router_api.report.reports import Dns, DnsEntry, Ipam, Member, NameConflict, Storage
 
 #: States of connections, in the order in which they are listed.
 CONNECTION_STATES: Final = ("established", "pending", "retrying", "failed", "connecting", "waiting")
 
 #: Overlays in which the kernel forwards frames; `wireguard` also encrypts them.
 KERNEL_OVERLAYS: Final = ("vxlan", "wireguard")
+
+REVOKED: Final = "this host is no longer a member: run 'weave reset', then join with a new invitation"
 
 
 class RingState(StrEnum):
@@ -98,3 +101,13 @@ def list_owners(ipam: Ipam, own_name: str) -> list[Owner]:
 def list_live_names(dns: Dns) -> Iterator[DnsEntry]:
     """Yield the DNS entries that are not tombstones."""
     return (entry for entry in dns["Entries"] or () if not entry["Tombstone"])
+
+
+def format_time(unix_s: int) -> str:
+    """Format as in RFC 3339, in UTC."""
+    return datetime.fromtimestamp(unix_s, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+
+
+def describe_joining(member: Member) -> str:
+    how = f"invited by {member['InvitedBy']}" if member["InvitedBy"] else "without an invitation"
+    return f"joined {format_time(member['Joined'])}, {how}"

@@ -172,6 +172,18 @@ class NameConflict(TypedDict):
     Copy: str
 
 
+class Member(TypedDict):
+    """A host of an encrypted mesh. `Name` is empty until it connects, `InvitedBy` if it had the password."""
+
+    Key: str
+    Name: str
+    NickName: str
+    Joined: int
+    """Unix time."""
+    InvitedBy: str
+    IsInMesh: bool
+
+
 class Router(TypedDict):
     """The mesh part of a report."""
 
@@ -181,6 +193,9 @@ class Router(TypedDict):
     Encryption: bool
     OldPasswordUsers: NotRequired[list[PeerLabel]]
     """Neighbors that lack the new password; absent unless the router also accepts the old one."""
+    Members: NotRequired[list[Member]]
+    IsAdmitted: NotRequired[bool]
+    """False if this host knows that it was revoked. Both are absent without encryption."""
     PeerDiscovery: bool
     Name: str
     NickName: str

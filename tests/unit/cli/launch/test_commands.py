@@ -213,6 +213,8 @@ def test_first_launch_on_a_terminal_shows_how_to_join(
     monkeypatch.setattr("sys.stdout.isatty", lambda: True)
     assert root.run(["launch", "host2"]) == root.run(["launch", "--resume"]) == 0
     assert capsys.readouterr().out == ""
-    assert root.run(["launch", "--host=10.0.0.1"]) == 0
+    assert root.run(["launch", "--encrypt"]) == 0
+    assert capsys.readouterr().out == "To add a host, run: weave invite\n"
+    assert root.run(["launch", "--host=10.0.0.1", "--password=s3cret"]) == 0
     options = "--port=7000 --ipalloc-range=10.2.0.0/16 --password-file=FILE"
     assert capsys.readouterr().out == f"On other hosts: weave launch {options} 10.0.0.1\n"

@@ -71,7 +71,7 @@ def test_units_and_password_stay_if_the_proxys_image_cannot_be_built() -> None:
     units, containers = Mock(Services), Mock(Containers)
     containers.prepare.side_effect = HostError("no space left on device")
     with pytest.raises(HostError):
-        launch._start(Mock(), [(units, Mock()), (containers, Mock())], Mock())
+        launch._start(Mock(), [(units, Mock()), (containers, Mock())], Mock(), Mock())
     assert units.mock_calls == []
 
 

@@ -12,7 +12,7 @@ from tests.fakes.loopback_mesh import LoopbackPeer, clock, connected_peers, loop
 from tests.fakes.until import until
 from weave_cli.base.connection_failures import Failure, FailureCode
 from weave_cli.host.system import own_addresses
-from weave_cli.router.peers import mesh_runner
+from weave_cli.router.peers import peer_link
 from weave_cli.router.wire.frames import frame_message
 from weave_cli.router.wire.messages import Tag
 
@@ -291,7 +291,7 @@ async def test_connection_to_another_mesh_at_a_former_address_is_closed_at_once(
 ) -> None:
     """Otherwise its other hosts would dial us, and the two meshes would merge."""
     caplog.set_level(logging.INFO)
-    monkeypatch.setattr(mesh_runner, "_REFUSAL_DELAY_S", 3600.0)
+    monkeypatch.setattr(peer_link, "_CLOSE_DELAY_S", 3600.0)
     host1, other_mesh = LoopbackPeer(1), LoopbackPeer(2)
     async with loopback_peers(host1, other_mesh), asyncio.timeout(20):
         host1.transport.dial(other_mesh.address, lambda address, reason: None)

@@ -6,10 +6,11 @@ import pytest
 
 from weave_cli.base.errors import LocalProtocolError
 from weave_cli.base.names import PeerName
-from weave_cli.router.wire.connection import Introduced, WireConnection, check_outgoing, count_common_overlays
+from weave_cli.router.wire.connection import Introduced, WireConnection
 from weave_cli.router.wire.frames import frame_message
 from weave_cli.router.wire.intro import Features
 from weave_cli.router.wire.messages import OverlayControl, Tag, encode_overlay_control
+from weave_cli.router.wire.overlay_guard import check_outgoing, count_common_overlays
 
 US = Features(name=PeerName(1), nickname="us", uid=1, conn_id=1, overlays=("vxlan", "sleeve"))
 THEM = Features(name=PeerName(2), nickname="them", uid=2, conn_id=2, overlays=("sleeve", "fastdp"))

@@ -1,0 +1,64 @@
+"""Tokens survive pasting, and damaged ones are told apart."""
+
+from __future__ import annotations
+
+import textwrap
+
+import pytest
+
+from weave_cli.base.error_codes import Code
+from weave_cli.base.errors import UsageError
+from weave_cli.net.host_keys import HostKey
+from weave_cli.net.join_messages import open_response, seal_response
+from weave_cli.net.join_token import PREFIX, Token, format_token, parse_token
+
+TOKEN = Token(
+    inviter="ab" * 32,
+    secret=bytes(range(16)),
+    expires=1 << 31,
+    addresses=("192.0.2.1:6783", "[2001:db8::1]:6783"),
+)
+TEXT = format_token(TOKEN)
+LINES = textwrap.wrap(TEXT, 40)
+
+
+def code_of(text: str) -> Code:
+    with pytest.raises(UsageError) as caught:
+        parse_token(text)
+    assert TEXT[10:20] not in f"{caught.value.message}{caught.value.hint}"
+    return caught.value.code
+
+
+@pytest.mark.parametrize(
+    "pasted",
+    [
+        f"  {TEXT}==\n\n",
+        f'"{TEXT.upper()}"',
+        "\r\n   ".join(LINES),
+        " \\\n".join(LINES),
+        "\n> ".join(LINES),
+        f"weave launch --join {TEXT}  # valid for one host, for one hour\n",
+        *(TEXT.encode(name).decode("utf-8", "replace") for name in ("utf-8-sig", "utf-16", "utf-16-be")),
+    ],
+    ids=lambda _: "",
+)
+def test_a_pasted_token_is_read(pasted: str) -> None:
+    assert parse_token(pasted) == TOKEN
+
+
+def test_every_truncation_and_every_typo_is_detected() -> None:
+    assert {code_of(TEXT[:end]) for end in range(len(PREFIX), len(TEXT))} == {Code.TOKEN_TRUNCATED}
+    for index in range(len(PREFIX) + 2, len(TEXT)):
+        for typo in {"a", "b", "1", "é"} - {TEXT[index]}:
+            assert code_of(TEXT[:index] + typo + TEXT[index + 1 :]) is Code.BAD_TOKEN
+    assert {code_of(text) for text in ("", "SWMTKN-1-abc", TEXT + "a")} == {Code.BAD_TOKEN}
+
+
+def test_only_the_inviter_can_respond_and_only_to_this_request() -> None:
+    inviter, thief, host = (HostKey(bytes([number]) * 32) for number in range(3))
+    response = seal_response({"clock": 1}, b"request", inviter, host.public)
+    assert open_response(response, b"request", inviter.public, host) == {"clock": 1}
+    assert open_response(response, b"another", inviter.public, host) is None
+    assert open_response(response, b"request", inviter.public, thief) is None
+    forged = seal_response({"clock": 1}, b"request", thief, host.public)
+    assert open_response(forged, b"request", inviter.public, host) is None

@@ -1,0 +1,125 @@
+"""Which handshakes enter the mesh, and what hosts outside it can change."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping
+from unittest.mock import Mock
+
+import pytest
+
+from weave_cli.base.errors import RemoteProtocolError, RouterError
+from weave_cli.base.names import PeerName
+from weave_cli.net.host_keys import HostKey
+from weave_cli.router.members.channel import MemberChannel, Update, decode_update
+from weave_cli.router.members.gate import MemberGate
+from weave_cli.router.members.listing import list_members, plan_revocation
+from weave_cli.router.members.records import sign_record
+from weave_cli.router.members.roster import Roster
+from weave_cli.router.wire.connection import Introduced
+from weave_cli.router.wire.intro import Features
+from weave_cli.router.wire.session_keys import Secret
+
+_SECRET = Secret(b"password", bytes(range(32)))
+
+
+def make_mesh(*nicknames: str) -> list[Roster]:
+    rosters = [Roster(HostKey(os.urandom(32)), os.urandom, None) for _ in nicknames]
+    records = [
+        record
+        for number, roster in enumerate(rosters)
+        for record in roster.describe_self(PeerName(number + 1), nicknames[number], (), 0)
+    ]
+    for roster in rosters:
+        roster.merge(records)
+    return rosters
+
+
+def make_gate(roster: Roster) -> MemberGate:
+    upkeep = Mock(probes=set())
+    return MemberGate(roster, Mock(), clock=lambda: 0, pump=Mock(), answer_join=Mock(), upkeep=upkeep)
+
+
+def features_of(roster: Roster) -> dict[str, str]:
+    return dict(make_gate(roster).prepare(Mock(), _SECRET)[1])
+
+
+def connect(
+    gate: MemberGate, extra: Mapping[str, str], *, is_old: bool = False, key: bytes = _SECRET.public_key
+) -> tuple[Mock, bool]:
+    link, features = Mock(), Features(name=PeerName(9), nickname="", uid=1, conn_id=1, extra=extra)
+    gate.prepare(link, _SECRET)
+    return link, gate.admit(link, Introduced(features, 1, b"", is_old, key))
+
+
+async def test_after_a_revocation_a_host_needs_both_a_members_key_and_the_secret() -> None:
+    one, two, revoked = make_mesh("one", "two", "revoked")
+    gate = make_gate(one)
+    (kept, _), (bound, _), (keyless, is_admitted) = (
+        connect(gate, extra) for extra in (features_of(two), features_of(revoked), {})
+    )
+    assert is_admitted
+    two.merge(one.revoke([revoked.key.public], []))
+    gate.expel()
+    assert [link.close.called for link in (kept, bound, keyless)] == [False, True, True]
+
+    good = features_of(two)
+    assert connect(gate, good)[1]
+    assert not connect(gate, good, is_old=True)[1]
+    assert not connect(gate, good, key=bytes(32))[1]  # a proof from another connection
+    assert not connect(gate, {**good, "HostKey": features_of(revoked)["HostKey"]})[1]
+    assert not connect(gate, {"Secret": good["Secret"]})[1]
+
+
+async def test_a_revoked_host_learns_only_its_revocation_and_changes_nothing() -> None:
+    one, two, revoked = make_mesh("one", "two", "revoked")
+    one.revoke([revoked.key.public], [])
+    before, gate = one.texts(), make_gate(one)
+    link, _ = connect(gate, features_of(revoked))
+    assert decode_update(link.send.call_args[0][0][1]).records == (one.revocations[0].text,)
+    revoked.admit("ab" * 32, "puppet", 0)
+    strike = revoked.revoke([one.key.public], [])
+    gate.receive(link, Update(records=tuple(revoked.texts())).encode())
+    assert one.texts() == before
+
+    # Not even through a member that it has misled.
+    two.merge(strike)
+    link, _ = connect(gate, features_of(two))
+    gate.receive(link, Update(records=tuple(two.list_credentials(one.key.public)), accepted=False).encode())
+    assert one.texts() == before
+
+
+def test_a_forged_record_changes_nothing() -> None:
+    one, two = make_mesh("one", "two")
+    genuine = sign_record(two.key, "admission", key="ab" * 32, nickname="", time=0)
+    before = one.texts()
+    with pytest.raises(RemoteProtocolError):
+        one.merge([genuine, genuine.replace(two.key.public, one.key.public)])
+    assert one.texts() == before
+
+
+def test_neighbours_with_different_digests_exchange_their_records() -> None:
+    rosters = make_mesh("one", "two")
+    one, two = channels = [MemberChannel(PeerName(number), roster) for number, roster in enumerate(rosters)]
+    for roster, sender, receiver in zip(rosters, channels, reversed(channels), strict=True):
+        sender.channel = Mock(unicast=lambda _, data, to=receiver: to.on_unicast(PeerName(9), data, 0))
+        roster.admit(os.urandom(32).hex(), "", 0)
+    two.on_gossip(one.periodic_state(PeerName(1), 0).encode(), 0)
+    assert rosters[0].texts() == rosters[1].texts() and len(rosters[0].members) == 4
+
+
+def test_the_host_to_revoke_is_found_by_nickname_name_or_key() -> None:
+    one, two, twin, gone = make_mesh("one", "two", "two", "gone")
+    one.merge(gone.describe_self(PeerName(4), "gone", (), 0, has_left=True))
+    assert sorted(member["NickName"] for member in list_members(one, Mock())) == ["one", "two", "two"]
+    peers = {PeerName(7): "go"}
+    for text in ("00:00:00:00:00:02", two.key.public[:12]):
+        keys, names, plan = plan_revocation(one, text, peers, set())
+        assert (keys, names, plan["cutOff"]) == ({two.key.public}, {2}, ["go"])
+    assert plan_revocation(one, "go", peers, set())[:2] == (set(), {7})
+    assert plan_revocation(one, "gone", peers, set())[0] == {gone.key.public}
+    for text, message in (("one", "cannot revoke itself"), ("two", "several hosts"), ("", "no member")):
+        with pytest.raises(RouterError, match=message):
+            plan_revocation(one, text, peers, set())
+    one.revoke([two.key.public], [])
+    assert one.members == {one.key.public, twin.key.public}

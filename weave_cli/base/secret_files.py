@@ -1,0 +1,65 @@
+"""The files with secrets in the router's state directory: JSON objects that only root can read.
+
+They are not part of the database, which the user is told to move away if it is corrupt.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any, Final
+
+from weave_cli.base.errors import StoreError
+
+#: Written by `weave launch`: the `password` from --encrypt or --join, and after --join the shared `options`.
+NETWORK_FILE: Final = "network.json"
+#: Written by the router, and once by `weave launch --join`; see router/members/storage.py.
+MEMBERS_FILE: Final = "members.json"
+
+
+def read_secret_file(path: Path, *required: str) -> dict[str, Any]:
+    """Return the object; empty if the file does not exist. required: keys of strings. Raises StoreError."""
+    try:
+        document = json.loads(path.read_bytes())
+    except FileNotFoundError:
+        return {}
+    except OSError as error:
+        raise StoreError(f"cannot read {path}: {error.strerror or error}") from error
+    except ValueError:
+        document = None
+    if not isinstance(document, dict) or not all(isinstance(document.get(key), str) for key in required):
+        raise describe_damage(path)
+    return document
+
+
+def describe_damage(path: Path) -> StoreError:
+    return StoreError(
+        f"{path} is damaged",
+        hint=f"Restore it from a backup; or remove {NETWORK_FILE} and {MEMBERS_FILE} there, and join again.",
+    )
+
+
+def write_secret_file(path: Path, document: Mapping[str, Any]) -> None:
+    """Replace the file atomically and durably; an empty document removes it. Raises StoreError."""
+    new = path.with_suffix(".new")
+    try:
+        if not document:
+            path.unlink(missing_ok=True)
+            return
+        new.unlink(missing_ok=True)  # the router can write here, and might have left a symbolic link
+        with open(os.open(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "w", encoding="ascii") as file:
+            file.write(json.dumps(document))
+            file.flush()
+            os.fsync(file.fileno())
+        new.replace(path)
+        directory = os.open(path.parent, os.O_RDONLY)
+        try:
+            os.fsync(directory)
+        finally:
+            os.close(directory)
+    except OSError as error:
+        raise StoreError(
+            f"cannot write {path}: {error.strerror or error}", hint="Check that its disk has free space."
+        ) from error

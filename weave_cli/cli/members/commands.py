@@ -1,0 +1,183 @@
+"""The invite and revoke commands."""
+
+from __future__ import annotations
+
+import math
+import sys
+import time
+from typing import TYPE_CHECKING, Final
+
+import click
+
+from weave_cli.base.durations import parse_duration
+from weave_cli.base.error_codes import Code, NoticeCode
+from weave_cli.base.errors import RouterError, UsageError
+from weave_cli.base.settings import Settings, read_settings
+from weave_cli.cli.framework.command import command
+from weave_cli.cli.framework.location import Needs
+from weave_cli.cli.framework.options import parsed_by
+from weave_cli.cli.framework.output_options import dry_run_option, get_output, print_dry_run
+from weave_cli.cli.framework.suggestions import complete_from, other_members
+from weave_cli.deploy.router_call import call_router
+from weave_cli.net.addresses import split_target
+
+if TYPE_CHECKING:
+    from weave_cli.router_api.members import RevocationPlan
+
+_HOUR_S: Final = 3600
+_MAX_LIFETIME_S: Final = 365 * 24 * _HOUR_S
+_RECLAIM_S: Final = 15.0
+_POLL_S: Final = 0.2
+
+
+def _parse_lifetime(text: str) -> int:
+    seconds = parse_duration(text)
+    if not 0 < seconds <= _MAX_LIFETIME_S:
+        raise UsageError(f"must be more than 0s and at most {_MAX_LIFETIME_S // _HOUR_S}h")
+    return math.ceil(seconds)
+
+
+@command("invite", needs=Needs.SOCKETS)
+@click.option("--uses", type=click.IntRange(1, 10_000), metavar="N", help="Admit N hosts (default 1)")
+@click.option("--expires", metavar="TIME", callback=parsed_by(_parse_lifetime), help="Lifetime (default 1h)")
+@click.option(
+    "--address",
+    multiple=True,
+    metavar="HOST[:PORT]",
+    help="Where new hosts reach this one, such as behind NAT; repeatable (default: its own addresses)",
+)
+@click.option("-q", "--quiet", is_flag=True, help="Print only the token")
+@click.argument("action", type=click.Choice(("ls", "list", "rm", "remove")), required=False)
+@click.argument("ids", nargs=-1, metavar="[ID]...")
+def invite(
+    *,
+    action: str | None,
+    ids: tuple[str, ...],
+    uses: int | None,
+    expires: int | None,
+    address: tuple[str, ...],
+    quiet: bool,
+) -> None:
+    """Print the command with which another host joins.
+
+    The network must be encrypted, by --encrypt or a password, and this host must be running when the other
+    one joins. Keep the token secret until it is used.
+
+    'ls' lists the open invitations of this host, and 'rm' removes them by ID.
+    """
+    from weave_cli.router_api import members
+
+    if action and (uses or expires or address or quiet):
+        raise click.UsageError(f"{action} takes no options")
+    if (action in ("rm", "remove")) != bool(ids):
+        raise click.UsageError(f"{action} takes {'no arguments' if ids else 'the ID of an invitation'}")
+    for text in address:
+        split_target(text)
+    settings = read_settings()
+    if action is None:
+        _create(settings, uses or 1, expires or _HOUR_S, address, is_quiet=quiet)
+    elif ids:
+        for call in map(members.remove_invitation, ids):
+            call_router(lambda api: api.send(call), settings)  # noqa: B023  (called at once)
+    else:
+        _list(settings)
+
+
+def _create(
+    settings: Settings, uses: int, lifetime_s: int, addresses: tuple[str, ...], *, is_quiet: bool
+) -> None:
+    from weave_cli.router_api import members
+
+    call = members.invite(uses=uses, lifetime_s=lifetime_s, addresses=addresses)
+    invitation = call_router(lambda api: api.send(call), settings)
+    size, unit = next(
+        pair for pair in ((_HOUR_S, "hour"), (60, "minute"), (1, "second")) if not lifetime_s % pair[0]
+    )
+    remark = f"valid for {_count(uses, 'host')}, for {_count(lifetime_s // size, unit)}"
+    text = invitation["token"] if is_quiet else f"weave launch --join {invitation['token']}  # {remark}"
+    get_output().emit("Invitations", {"invitations": [invitation]}, text=f"{text}\n")
+
+
+def _count(number: int, noun: str) -> str:
+    return f"one {noun}" if number == 1 else f"{number} {noun}s"
+
+
+def _list(settings: Settings) -> None:
+    from weave_cli.cli.output.drawing import format_list
+    from weave_cli.router_api import members
+    from weave_cli.router_api.report.report_states import format_time
+
+    rows = call_router(lambda api: api.send(members.list_invitations()), settings)
+    cells = [(row["id"], f"{row['usesLeft']}/{row['uses']}", format_time(row["expires"])) for row in rows]
+    if sys.stdout.isatty():
+        text = format_list(("ID", "USES LEFT", "EXPIRES"), cells)
+    else:
+        text = "".join(f"{' '.join(row)}\n" for row in cells)
+    get_output().emit("Invitations", {"invitations": rows}, text=text)
+
+
+@command("revoke", needs=Needs.SOCKETS)
+@click.option(
+    "-f", "--force", is_flag=True, help="Also cut off hosts that run Weave Net or an earlier version"
+)
+@dry_run_option
+@click.argument("host", shell_complete=complete_from(other_members))
+def revoke(*, host: str, force: bool, dry_run: bool) -> None:
+    """Lock a host out of an encrypted network.
+
+    HOST is a nickname, peer name or key from 'weave status members'. All hosts close their connections to it
+    and change the secret, and its addresses and names are reclaimed. From then on, new hosts need an
+    invitation: a password is no longer enough.
+    """
+    from weave_cli.router_api import members
+
+    settings, output = read_settings(), get_output()
+    plan = call_router(lambda api: api.send(members.revoke(host, force=force, dry_run=dry_run)), settings)
+    cut_off = ", ".join(plan["cutOff"])
+    if not (dry_run or plan["isDone"]):
+        raise RouterError(
+            f"this would also cut off {cut_off}: Weave Net and earlier versions cannot get the new secret",
+            hint="Upgrade weave there first, or use --force.",
+            code=Code.HOSTS_CUT_OFF,
+        )
+    if plan["invited"]:
+        output.notice(
+            f"Invited by {plan['host']}, and still members: {', '.join(plan['invited'])}.", NoticeCode.NOTE
+        )
+    if dry_run:
+        _print_plan(plan)
+        return
+    if cut_off:
+        output.notice(f"Cut off until upgraded and invited: {cut_off}.", NoticeCode.CUT_OFF)
+    if not _wait_until_reclaimed(settings, plan):
+        awaited = ", ".join([*plan["awaited"], *plan["cutOff"]]) or "the other hosts"
+        output.notice(
+            f"The addresses of {plan['host']} are reclaimed once all other owners are connected;"
+            f" waiting for {awaited}. For a host that never comes back, run 'weave rmpeer'.",
+            NoticeCode.NOTE,
+        )
+
+
+def _print_plan(plan: RevocationPlan) -> None:
+    from weave_cli.base.plan import PlannedAction
+
+    actions = [PlannedAction("revoke", "host", plan["host"]), PlannedAction("replace", "secret", "network")]
+    if plan["peer"]:
+        actions.append(PlannedAction("reclaim", "addresses", plan["peer"]))
+    actions += (PlannedAction("cut off", "host", name, "(needs --force)") for name in plan["cutOff"])
+    print_dry_run(actions)
+
+
+def _wait_until_reclaimed(settings: Settings, plan: RevocationPlan) -> bool:
+    from weave_cli.deploy.status import read_report
+
+    deadline = time.monotonic() + _RECLAIM_S
+    while True:
+        report = read_report(settings)
+        entries = (report["IPAM"]["Entries"] or ()) if "IPAM" in report else ()
+        owners = {entry["Peer"] for entry in entries}
+        if plan["peer"] not in owners:
+            return True
+        if plan["awaited"] or time.monotonic() > deadline:
+            return False
+        time.sleep(_POLL_S)

@@ -1,0 +1,145 @@
+"""Presents a token to the host that issued it (docs/protocol/members.md#joining)."""
+
+from __future__ import annotations
+
+import os
+import socket
+import time
+from contextlib import ExitStack, suppress
+from hashlib import sha256
+from typing import Any, Final
+
+from weave_cli.base.control_socket import RUN_DIRECTORY
+from weave_cli.base.error_codes import Code
+from weave_cli.base.errors import WeaveError, describe_error
+from weave_cli.base.host_files import on_host
+from weave_cli.base.host_port import parse_host_port
+from weave_cli.base.secret_files import read_secret_file, write_secret_file
+from weave_cli.net.host_keys import SEED_SIZE, HostKey
+from weave_cli.net.join_messages import (
+    BUSY,
+    MAX_JOIN_RESPONSE,
+    JoinRequest,
+    Refusal,
+    open_response,
+    seal_request,
+)
+from weave_cli.net.join_token import JOIN_HEADER, Token
+from weave_cli.router_api.report.advice import SET_CLOCK, describe_skew
+
+_CONNECT_TIMEOUT_S: Final = 3.0
+_RESPONSE_TIMEOUT_S: Final = 15.0
+#: How long to keep asking an inviter that many hosts are asking at once.
+_BUSY_S: Final = 30.0
+#: Gives a host the same key when it repeats a join that failed, so that it needs no second invitation.
+_SEED_FILE: Final = f"{RUN_DIRECTORY}/join.json"
+
+_ASK_AGAIN: Final = "run 'weave invite' on a member for a new one"
+_REFUSALS: Final = {
+    Refusal.EXPIRED: (f"the token has expired; {_ASK_AGAIN}", Code.TOKEN_EXPIRED),
+    Refusal.USED: (f"the token has already been used; {_ASK_AGAIN}", Code.TOKEN_USED),
+    Refusal.UNKNOWN: (f"the token's invitation was removed; {_ASK_AGAIN}", Code.TOKEN_WITHDRAWN),
+    Refusal.REVOKED: (f"the host that issued the token was revoked; {_ASK_AGAIN}", Code.TOKEN_WITHDRAWN),
+}
+
+
+class JoinClient:
+    """`address` is where the inviter has responded."""
+
+    def __init__(self, token: Token, nickname: str, source: str | None) -> None:
+        """source: the local address to connect from."""
+        self._token = token
+        self._nickname = nickname
+        self._source = source
+        self.address = ""
+        path = on_host(_SEED_FILE)
+        self._seed = read_secret_file(path, "seed").get("seed") or os.urandom(SEED_SIZE).hex()
+        self.key = HostKey(sha256(self._seed.encode() + token.secret).digest())
+
+    def read_options(self) -> dict[str, Any]:
+        """Check the token without using it, and return the options that all hosts share."""
+        return dict(self._ask(redeem=False)["options"])
+
+    def redeem(self) -> dict[str, Any]:
+        """Use the token; returns `password`, `secret` and `records`."""
+        on_host(RUN_DIRECTORY).mkdir(parents=True, exist_ok=True)
+        write_secret_file(on_host(_SEED_FILE), {"seed": self._seed})
+        return self._ask(redeem=True)
+
+    def finish(self) -> None:
+        """Call this when the host has joined."""
+        write_secret_file(on_host(_SEED_FILE), {})
+
+    def _ask(self, *, redeem: bool) -> dict[str, Any]:
+        token = self._token
+        request = JoinRequest(
+            secret=token.secret.hex(),
+            key=self.key.public,
+            nickname=self._nickname[:100],
+            clock=max(0, int(time.time())),
+            expires=token.expires,
+            redeem=redeem,
+        )
+        response = self._find_inviter(seal_request(request, token.inviter))
+        if (refusal := response.get("refusal")) == Refusal.CLOCK:
+            skew = describe_skew(request.clock - response["clock"])
+            message = f"this host's clock is {skew} the inviter's; correct the wrong one: {SET_CLOCK}"
+            raise WeaveError(message, code=Code.CLOCK_SKEW)
+        if refusal is not None:
+            message, code = _REFUSALS.get(refusal, _REFUSALS[Refusal.UNKNOWN])
+            raise WeaveError(message, code=code)
+        return response
+
+    def _find_inviter(self, request: bytes) -> dict[str, Any]:
+        """Try each address: another host may have one of them on this host's network."""
+        failures, other_host = [], ""
+        for address in (self.address,) if self.address else self._token.addresses:
+            try:
+                sealed = self._exchange_when_free(address, request)
+            except (OSError, UnicodeError) as error:
+                reason = getattr(error, "strerror", None) or describe_error(error)
+                failures.append(f"{address} ({reason.lower()})")
+                continue
+            if (response := open_response(sealed, request, self._token.inviter, self.key)) is not None:
+                self.address = address
+                return response
+            other_host = address
+        if other_host:
+            message = f"the host at {other_host} did not issue the token, or was reset since; {_ASK_AGAIN}"
+            raise WeaveError(message, code=Code.TOKEN_WITHDRAWN)
+        raise WeaveError(
+            f"cannot reach the inviter at {', '.join(failures)}; is weave running, and its port open?",
+            code=Code.INVITER_UNREACHABLE,
+        )
+
+    def _exchange_when_free(self, address: str, request: bytes) -> bytes:
+        deadline = time.monotonic() + _BUSY_S
+        while (response := self._exchange(address, request)) == BUSY:
+            if time.monotonic() > deadline:
+                raise TimeoutError("it is busy, or cannot write to its disk")
+            time.sleep(0.5 + os.urandom(1)[0] / 256)
+        return response
+
+    def _exchange(self, address: str, request: bytes) -> bytes:
+        """Return the response; empty if the other end is not the router of an encrypted network."""
+        source = None if self._source in (None, "0.0.0.0", "::") else (self._source or "", 0)
+        with ExitStack() as stack, suppress(ConnectionResetError, EOFError):
+            connection = socket.create_connection(parse_host_port(address), _CONNECT_TIMEOUT_S, source)
+            stack.enter_context(connection)
+            connection.sendall(JOIN_HEADER + len(request).to_bytes(4, "big") + request)
+            deadline = time.monotonic() + _RESPONSE_TIMEOUT_S
+            # A router sends its protocol header before it has read ours.
+            size = int.from_bytes(_receive(connection, len(JOIN_HEADER) + 4, deadline)[-4:], "big")
+            if size <= MAX_JOIN_RESPONSE:
+                return _receive(connection, size, deadline)
+        return b""
+
+
+def _receive(connection: socket.socket, size: int, deadline: float) -> bytes:
+    data = bytearray()
+    while len(data) < size:
+        connection.settimeout(max(0.001, deadline - time.monotonic()))
+        if not (chunk := connection.recv(size - len(data))):
+            raise EOFError
+        data += chunk
+    return bytes(data)

@@ -1,0 +1,81 @@
+"""The request of a host that joins, and the inviter's response (docs/protocol/members.md#joining)."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import asdict, dataclass, field
+from enum import StrEnum
+from typing import Any, Final
+
+from weave_cli.net.host_keys import KEY_PATTERN, SIGNATURE_SIZE, HostKey, is_signed_by, seal
+
+#: Responses without authentication: to too many requests, and to a request that is sealed to another key.
+BUSY: Final = b"busy"
+UNREADABLE: Final = b"unreadable"
+MAX_JOIN_RESPONSE: Final = 10 << 20
+
+_CONTEXT: Final = b"weave join response"
+
+
+class Refusal(StrEnum):
+    CLOCK = "clock"
+    EXPIRED = "expired"
+    USED = "used"
+    UNKNOWN = "unknown"
+    REVOKED = "revoked"
+    """The inviter is no longer a member."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class JoinRequest:
+    """secret: the token's, in hex. key: the new host's. redeem: if False, only ask for the options."""
+
+    secret: str = field(repr=False)
+    key: str
+    nickname: str
+    clock: int
+    expires: int
+    redeem: bool
+
+
+def seal_request(request: JoinRequest, inviter: str) -> bytes:
+    return seal(inviter, json.dumps(asdict(request)).encode())
+
+
+def open_request(sealed: bytes, inviter: HostKey) -> JoinRequest | None:
+    """None if the request is malformed or meant for another host."""
+    with suppress(ValueError, RecursionError):
+        match json.loads(inviter.unseal(sealed) or b""):
+            case {
+                "secret": str(secret),
+                "key": str(key),
+                "nickname": str(nickname),
+                "clock": int(clock),
+                "expires": int(expires),
+                "redeem": bool(redeem),
+            } if re.fullmatch(KEY_PATTERN, key) and secret.isascii() and 0 <= clock < 1 << 40:
+                return JoinRequest(
+                    secret=secret, key=key, nickname=nickname, clock=clock, expires=expires, redeem=redeem
+                )
+    return None
+
+
+def seal_response(response: Mapping[str, Any], sealed_request: bytes, inviter: HostKey, key: str) -> bytes:
+    """The signature covers the request, so that a response cannot be replayed."""
+    body = json.dumps(response).encode()
+    return seal(key, inviter.sign(_CONTEXT + sealed_request + body) + body)
+
+
+def open_response(sealed: bytes, sealed_request: bytes, inviter: str, key: HostKey) -> dict[str, Any] | None:
+    """None unless the inviter has signed this response to this request."""
+    message = key.unseal(sealed) or b""
+    signature, body = message[:SIGNATURE_SIZE], message[SIGNATURE_SIZE:]
+    if not is_signed_by(inviter, _CONTEXT + sealed_request + body, signature):
+        return None
+    with suppress(ValueError, RecursionError):
+        if isinstance(response := json.loads(body), dict):
+            return response
+    return None

@@ -1,0 +1,1 @@
+"""Who belongs to an encrypted mesh: host keys, invitations and revocations (docs/protocol/members.md)."""

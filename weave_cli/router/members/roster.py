@@ -1,0 +1,247 @@
+"""The members of the mesh and its current secret, derived from a set of signed records. No I/O.
+
+Hosts that have the same records reach the same result, in whatever order the records arrived. A revocation is
+never undone. The caller passes only records from hosts that `accepts` allows.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Sequence
+from hashlib import sha256
+from typing import Final
+
+from weave_cli.base.names import PeerName
+from weave_cli.net.host_keys import HostKey, seal
+from weave_cli.router.members.records import (
+    MAX_NICKNAME,
+    Admission,
+    Generation,
+    Profile,
+    Record,
+    Revocation,
+    check_signature,
+    parse_record,
+    sign_record,
+)
+
+SECRET_SIZE: Final = 32
+#: Beyond this many bytes no new host is recorded, so that all records fit into one message.
+_MAX_SIZE: Final = 6 << 20
+#: Limits the signatures that a host which is not a member can make us check.
+_MAX_CHAIN: Final = 64
+
+
+class Roster:
+    """Methods that add records return the new ones, which the caller must pass on to other hosts."""
+
+    def __init__(self, key: HostKey, random_bytes: Callable[[int], bytes], secret: bytes | None) -> None:
+        """secret: the last known one; None before the first revocation."""
+        self.key = key
+        self.secret = secret
+        self.profiles: dict[str, Profile] = {}
+        self.admissions: dict[str, list[Admission]] = {}
+        self.revocations: list[Revocation] = []
+        self.generation: Generation | None = None
+        self.trusted: frozenset[str] = frozenset()
+        """The keys that have joined legitimately, including those that were revoked later."""
+        self.members: frozenset[str] = frozenset()
+        self.changes = 0
+        self._random_bytes = random_bytes
+        self._texts: set[str] = set()
+        self._size = 0
+
+    @property
+    def is_member(self) -> bool:
+        return self.accepts(self.key.public)
+
+    @property
+    def is_full(self) -> bool:
+        return self._size > _MAX_SIZE
+
+    def accepts(self, key: str | None) -> bool:
+        """Whether a host with this key, or without one, may connect. At first the password is enough."""
+        return not self.revocations or key in self.members
+
+    def texts(self) -> list[str]:
+        return sorted(self._texts)
+
+    def digest(self) -> str:
+        return _digest(self._texts)
+
+    def merge(self, texts: Iterable[str]) -> list[str]:
+        """Add records, all or none. Raises RemoteProtocolError."""
+        records = [parse_record(text) for text in dict.fromkeys(texts) if text not in self._texts]
+        for record in records:
+            check_signature(record)
+        added = [record for record in records if self._add(record)]
+        if added:
+            self._derive_members()
+        added += (record for record in records if isinstance(record, Generation) and self._offer(record))
+        added += self._ensure_secret()
+        self.changes += bool(added)
+        return [record.text for record in added if record.text in self._texts]
+
+    def introduce(self, key: str, texts: Sequence[str]) -> list[str]:
+        """Add the admissions that make a member of a host that we do not know yet, and nothing else."""
+        offered: dict[str, list[Admission]] = defaultdict(list)
+        for record in map(parse_record, texts):
+            if isinstance(record, Admission):
+                offered[record.key].append(record)
+        chain = _find_chain(key, offered, self.trusted)
+        if key in self.trusted or key not in self._find_trusted(chain):
+            return []
+        return self.merge(admission.text for admission in chain)
+
+    def list_credentials(self, key: str) -> list[str]:
+        """The records for a host that is not a member: why we are one, and its own revocation."""
+        chain = _find_chain(self.key.public, self.admissions, frozenset())
+        return [record.text for record in (*chain, *(r for r in self.revocations if key in r.keys))]
+
+    def describe_self(
+        self, name: PeerName, nickname: str, addresses: Sequence[str], now: float, *, has_left: bool = False
+    ) -> list[str]:
+        """Add a new profile of this host unless the current one says the same."""
+        old, nickname = self.profiles.get(self.key.public), nickname[:MAX_NICKNAME]
+        described = old and (old.name, old.nickname, old.addresses, old.has_left)
+        if described == (name, nickname, tuple(addresses), has_left):
+            return []
+        return self._sign(
+            "profile",
+            serial=old.serial + 1 if old else 0,
+            name=name,
+            nickname=nickname,
+            addresses=addresses,
+            since=old.since if old else int(now),
+            left=has_left,
+        )
+
+    def admit(self, key: str, nickname: str, now: float) -> list[str]:
+        return self._sign("admission", key=key, nickname=nickname[:MAX_NICKNAME], time=int(now))
+
+    def revoke(self, keys: Iterable[str], names: Iterable[PeerName]) -> list[str]:
+        """Also revokes hosts that have left: status omits them, but they may have kept their keys."""
+        left = (key for key in self.members if key in self.profiles and self.profiles[key].has_left)
+        return self._sign(
+            "revocation", keys=sorted({*keys, *left}), names=sorted(names), known=sorted(self.trusted)
+        )
+
+    def _sign(self, kind: str, **fields: object) -> list[str]:
+        return self.merge([sign_record(self.key, kind, **fields)])
+
+    def _add(self, record: Record) -> bool:
+        old = None
+        match record:
+            case Profile() if not self.is_full or record.signer in self.trusted:
+                old = self.profiles.get(record.signer)
+                if old and (old.serial, old.text) > (record.serial, record.text):
+                    return False
+                self.profiles[record.signer] = record
+            case Admission() if not self.is_full:
+                self.admissions.setdefault(record.key, []).append(record)
+            case Revocation():
+                self.revocations.append(record)
+            case _:
+                return False
+        self._replace(old, record)
+        return True
+
+    def _replace(self, old: Record | None, new: Record | None) -> None:
+        if old:
+            self._texts.remove(old.text)
+            self._size -= len(old.text)
+        if new:
+            self._texts.add(new.text)
+            self._size += len(new.text)
+
+    def _derive_members(self) -> None:
+        self.trusted = self._find_trusted(())
+        self.members = self.trusted.difference(*(revocation.keys for revocation in self.revocations))
+        if self.generation and not self._is_current(self.generation):
+            self._replace(self.generation, None)
+            self.generation = None
+
+    def _find_trusted(self, extra: Sequence[Admission]) -> frozenset[str]:
+        """Trust the keys that all revocations know, and those that trusted hosts have invited.
+
+        An invitation by a revoked host counts only if its revocation knows the key. So a revoked host cannot
+        bring in a key afterwards, neither by inviting it nor with the password.
+        """
+        if not self.revocations:
+            return frozenset((*self.profiles, *self.admissions))
+        invited, limits = defaultdict(list), defaultdict(list)
+        for admissions in (*self.admissions.values(), extra):
+            for admission in admissions:
+                invited[admission.signer].append(admission.key)
+        for revocation in self.revocations:
+            for key in revocation.keys:
+                limits[key].append(revocation.known)
+        trusted = set(frozenset.intersection(*(revocation.known for revocation in self.revocations)))
+        pending = list(trusted)
+        while pending:
+            inviter = pending.pop()
+            for key in invited[inviter]:
+                if key not in trusted and all(key in known for known in limits[inviter]):
+                    trusted.add(key)
+                    pending.append(key)
+        return frozenset(trusted)
+
+    def _digest_revocations(self) -> str:
+        return _digest(revocation.text for revocation in self.revocations)
+
+    def _is_current(self, generation: Generation) -> bool:
+        """Only a member that knew of all revocations has kept the secret from all revoked hosts."""
+        is_issued_by_member = bool(self.revocations) and generation.signer in self.members
+        return is_issued_by_member and generation.covers == self._digest_revocations()
+
+    def _offer(self, new: Generation) -> bool:
+        """Adopt the generation if it is current, and wins against ours."""
+        old = self.generation
+        if not self._is_current(new) or (old and (old.number, old.text) >= (new.number, new.text)):
+            return False
+        self._replace(old, new)
+        self.generation = new
+        return True
+
+    def _ensure_secret(self) -> list[Record]:
+        """Open our box. If there is no current secret, or its issuer did not know us, issue one."""
+        if not (self.revocations and self.is_member):
+            return []
+        if old := self.generation:
+            if self.secret and sha256(self.secret).hexdigest() == old.check:
+                return []
+            secret = self.key.unseal(bytes.fromhex(old.boxes.get(self.key.public, "")))
+            if secret and sha256(secret).hexdigest() == old.check:
+                self.secret = secret
+                return []
+        self.secret = secret = self._random_bytes(SECRET_SIZE)
+        text = sign_record(
+            self.key,
+            "secret",
+            covers=self._digest_revocations(),
+            number=old.number + 1 if old else 0,
+            check=sha256(secret).hexdigest(),
+            boxes={key: seal(key, secret).hex() for key in sorted(self.members)},
+        )
+        new = parse_record(text)
+        assert isinstance(new, Generation)
+        self._offer(new)
+        return [new]
+
+
+def _find_chain(key: str, admissions: dict[str, list[Admission]], ends: frozenset[str]) -> list[Admission]:
+    """The admissions of the key, of its inviter and so on, up to one of the keys in `ends`."""
+    chain: list[Admission] = []
+    keys = [key]
+    for invited in keys:
+        for admission in () if invited in ends else admissions.get(invited, ()):
+            if len(chain) == _MAX_CHAIN:
+                return chain
+            chain.append(admission)
+            if admission.signer not in keys:
+                keys.append(admission.signer)
+    return chain
+
+
+def _digest(texts: Iterable[str]) -> str:
+    return sha256("\n".join(sorted(texts)).encode()).hexdigest()

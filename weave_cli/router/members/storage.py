@@ -1,0 +1,98 @@
+"""Keeps this host's key, the roster and the invitations in members.json, as part of each commit.
+
+The file has `key` (the seed), `records`, `secret`, `invitations`, the peer `name` that the key belongs to,
+and `check`, a digest of the password. `trusted` is for `weave launch --join`: the keys of this network, or
+none if this host is not a member. `previous` is the file's content for the password before.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+from collections.abc import Sequence
+from dataclasses import asdict
+from hashlib import sha256
+from pathlib import Path
+from typing import Any
+
+from weave_cli.base.errors import RemoteProtocolError
+from weave_cli.base.names import PeerName
+from weave_cli.base.secret_files import describe_damage, read_secret_file, write_secret_file
+from weave_cli.net.host_keys import SEED_SIZE, HostKey
+from weave_cli.router.members.invitations import Invitation, Invitations
+from weave_cli.router.members.roster import Roster
+from weave_cli.router.store.database import Statement
+
+log = logging.getLogger(__name__)
+
+
+class MemberFile:
+    """Implements CommitHook. Raises StoreError."""
+
+    def __init__(
+        self, path: Path, passwords: Sequence[bytes], name: PeerName, nickname: str, now: float
+    ) -> None:
+        """passwords: the current one, and during a password change the old one."""
+        self._path = path
+        self._name = name
+        self._password = passwords[0]
+        self._saved: tuple[int, int] | None = None
+        try:
+            saved, self._previous = _choose_network(read_secret_file(path, "key"), passwords)
+            key = HostKey(bytes.fromhex(saved["key"]) if saved else os.urandom(SEED_SIZE))
+            self.roster = Roster(key, os.urandom, bytes.fromhex(saved.get("secret", "")) or None)
+            self.roster.merge(saved.get("records", ()))
+            self.invitations = Invitations(Invitation(**row) for row in saved.get("invitations", ()))
+        except (ValueError, TypeError, KeyError, RemoteProtocolError) as error:
+            raise describe_damage(path) from error
+        if saved.get("name", name) != name:
+            # This may be a copy of another host, which keeps its key and its invitations.
+            log.info("the peer name has changed, so this host gets a new key")
+            new_key = HostKey(os.urandom(SEED_SIZE))
+            self.roster.admit(new_key.public, nickname, now)
+            self.roster.key, self.invitations = new_key, Invitations(())
+
+    def before_commit(self) -> Sequence[Statement]:
+        roster = self.roster
+        if self._saved != (changes := (roster.changes, self.invitations.changes)):
+            document = {
+                "key": roster.key.seed.hex(),
+                "name": self._name,
+                "check": _check(roster.key.seed.hex(), self._password),
+                "secret": (roster.secret or b"").hex(),
+                "records": roster.texts(),
+                "invitations": [*map(asdict, self.invitations.all.values())],
+                "trusted": sorted(roster.trusted) if roster.is_member else [],
+                "previous": self._previous,
+            }
+            write_secret_file(self._path, document)
+            self._saved = changes
+        return ()
+
+    def after_commit(self) -> None:
+        pass
+
+
+def _choose_network(
+    saved: dict[str, Any], passwords: Sequence[bytes]
+) -> tuple[dict[str, Any], dict[str, Any]]:
+    """Return the state that belongs to these passwords, and the state to keep besides.
+
+    Another password means another network, which our revocations would break up. The former state is kept,
+    because the password may be a mistake.
+    """
+
+    def matches(state: dict[str, Any]) -> bool:
+        return state.get("check") in [_check(state.get("key", ""), password) for password in passwords]
+
+    previous = saved.pop("previous", {})
+    if "check" not in saved or matches(saved):
+        return saved, previous
+    if matches(previous):
+        return previous, saved
+    log.info("the password has changed, so the members of the former network no longer count")
+    return {}, saved if len(saved["records"]) > 1 else previous
+
+
+def _check(salt: str, password: bytes) -> str:
+    return sha256(salt.encode() + password).hexdigest()

@@ -1,0 +1,251 @@
+"""Builds the membership of an encrypted mesh, and serves its API: invitations, joins and revocations."""
+
+from __future__ import annotations
+
+import logging
+import os
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, Final
+
+from weave_cli.base.errors import RouterError, StoreError, UsageError
+from weave_cli.base.escaping import escape_line
+from weave_cli.base.host_port import join_host_port
+from weave_cli.base.password_file import read_password_file, split_passwords
+from weave_cli.base.secret_files import MEMBERS_FILE
+from weave_cli.host.system.own_addresses import find_default_source, list_external_ipv4, list_external_ipv6
+from weave_cli.net import join_token
+from weave_cli.net.addresses import split_target
+from weave_cli.net.join_messages import BUSY, UNREADABLE, JoinRequest, Refusal, open_request, seal_response
+from weave_cli.router.context import RouterContext
+from weave_cli.router.datapath.subsystem import DataPathSubsystem
+from weave_cli.router.ipam.allocator import Allocator
+from weave_cli.router.members.channel import CHANNEL, MemberChannel
+from weave_cli.router.members.gate import MemberGate
+from weave_cli.router.members.invitations import Invitation, RequestLimit
+from weave_cli.router.members.listing import list_members, plan_revocation
+from weave_cli.router.members.records import MAX_ADDRESSES
+from weave_cli.router.members.storage import MemberFile
+from weave_cli.router.members.upkeep import Upkeep
+from weave_cli.router.peers.subsystem import PeersSubsystem
+from weave_cli.router_api.members import InvitationData, RevocationPlan
+from weave_cli.router_api.report.report_states import REVOKED
+from weave_cli.router_api.report.reports import Report
+
+log = logging.getLogger(__name__)
+
+#: A token has 32 bits for its expiry.
+_LAST_EXPIRY: Final = (1 << 32) - 1
+
+
+class MembersSubsystem:
+    """Requires a password. Call `settle` before the peers' own."""
+
+    def __init__(
+        self,
+        context: RouterContext,
+        peers: PeersSubsystem,
+        datapath: DataPathSubsystem,
+        allocator: Allocator | None,
+    ) -> None:
+        options = context.options
+        assert options.password_file is not None
+        self._context = context
+        self._peers = peers
+        self._datapath = datapath
+        self._allocator = allocator
+        self._passwords = [*filter(None, split_passwords(read_password_file(options.password_file)))]
+        path = Path(options.state_directory) / MEMBERS_FILE
+        file = MemberFile(path, self._passwords, context.name, options.nickname, context.clock())
+        context.store.add_commit_hook(file)
+        self._roster, self._invitations = file.roster, file.invitations
+        self._channel = MemberChannel(context.name, self._roster)
+        context.node.open_channel(CHANNEL, self._channel)
+        self._upkeep = Upkeep(context, self._roster, peers, allocator)
+        peers.runner.gate = self._gate = MemberGate(
+            self._roster,
+            self._channel,
+            clock=context.clock,
+            pump=context.pump.run,
+            answer_join=self._answer_join,
+            upkeep=self._upkeep,
+        )
+        self._joins = RequestLimit()
+        self._addresses = _list_own_addresses(options.host)
+        self._has_left = False
+        self._seen_changes = (-1, -1)
+        self._seen_revocations = len(self._roster.revocations)
+        self._describe_self()
+
+    def settle(self) -> None:
+        """Act on changes of the roster and the topology."""
+        roster, node = self._roster, self._context.node
+        if self._seen_changes == (changes := (roster.changes, node.topology_changes)):
+            return
+        self._seen_changes = changes
+        self._describe_self()  # a copy of this host may have changed our profile
+        self._upkeep.changed()
+        if new := roster.revocations[self._seen_revocations :]:
+            self._seen_revocations = len(roster.revocations)
+            self._expel({key for revocation in new for key in revocation.keys})
+
+    def leave(self) -> None:
+        self._has_left = True
+        self._describe_self()
+        self._context.pump.run()
+
+    def stop(self) -> None:
+        self._upkeep.stop()
+
+    def add_to(self, report: Report) -> None:
+        report["Router"]["Members"] = list_members(self._roster, self._context.node)
+        report["Router"]["IsAdmitted"] = self._roster.is_member
+
+    # Invitations
+
+    def invite(self, *, uses: int, lifetime_s: int, addresses: Sequence[str]) -> InvitationData:
+        """addresses: `host[:port]` at which new hosts reach this one; if empty, its own."""
+        self._check_member()
+        if self._roster.is_full:
+            raise RouterError("the list of members is full: this network can admit no more hosts")
+        options, now = self._context.options, self._context.clock()
+        hosts = [*map(split_target, addresses)] or [(ip, None) for ip in _list_own_addresses(options.host)]
+        if not hosts:
+            raise RouterError("this host has no address that other hosts can reach; give one with --address")
+        if not all(port is None or (port.isdecimal() and 0 < int(port) < 1 << 16) for _, port in hosts):
+            raise UsageError("the port of an address must be a number from 1 to 65535")
+        token = join_token.Token(
+            inviter=self._roster.key.public,
+            secret=os.urandom(join_token.SECRET_SIZE),
+            expires=min(int(now) + lifetime_s, _LAST_EXPIRY),
+            addresses=tuple(join_host_port(host, port or options.port) for host, port in hosts),
+        )
+        text = join_token.format_token(token)
+        invitation = self._invitations.create(token.secret, uses=uses, expires=token.expires, now=now)
+        self._context.pump.run_for_caller()
+        log.info("created invitation %s", invitation.id)
+        return {**_describe(invitation), "token": text}
+
+    def list_invitations(self) -> list[InvitationData]:
+        return [*map(_describe, self._invitations.list_open(self._context.clock()))]
+
+    def remove_invitation(self, invitation_id: str) -> None:
+        if not self._invitations.remove(invitation_id):
+            raise RouterError("this host has no invitation with that ID; see 'weave invite ls'")
+        self._context.pump.run_for_caller()
+
+    def _answer_join(self, sealed: bytes, source: str) -> bytes:
+        now, key = self._context.clock(), self._roster.key
+        if not self._joins.allows(source, now):
+            return BUSY
+        if (request := open_request(sealed, key)) is None:
+            return UNREADABLE
+        response = {"clock": int(now), **self._decide(request, source, now)}
+        with suppress(StoreError):  # a use must be on the disk before it is granted
+            self._context.pump.run_for_caller()
+            return seal_response(response, sealed, key, request.key)
+        return BUSY
+
+    def _decide(self, request: JoinRequest, source: str, now: float) -> dict[str, Any]:
+        roster = self._roster
+        if not roster.is_member:
+            return {"refusal": Refusal.REVOKED}
+        if request.key in roster.trusted and not roster.accepts(request.key):
+            return {"refusal": Refusal.USED}
+        if refusal := self._invitations.use(request, now):
+            return {"refusal": refusal}
+        if not request.redeem:
+            return {"options": self._list_shared_options()}
+        if request.key not in roster.admissions:
+            self._channel.publish(roster.admit(request.key, request.nickname, now))
+            log.info("admitted %s at %s", escape_line(request.nickname), source)
+        secret = (roster.secret or b"").hex()
+        return {"password": self._passwords[0].hex(), "secret": secret, "records": roster.texts()}
+
+    def _list_shared_options(self) -> dict[str, str | int | None]:
+        """The options of `weave launch` that a new host adopts. None means that an option is not given."""
+        options = self._context.options
+        has_subnet = options.default_subnet not in (None, options.address_range)
+        return {
+            "--ipalloc-range": str(options.address_range or ""),
+            "--ipalloc-default-subnet": str(options.default_subnet) if has_subnet else None,
+            "--port": options.port,
+            "--dns-domain": options.dns_domain.removesuffix("."),
+            "--ipv6": options.ipv6 or options.ipv6_subnet is not None or None,
+            "--ipv6-subnet": None if options.ipv6_subnet is None else str(options.ipv6_subnet),
+            "--mtu": options.mtu,
+        }
+
+    # Revocations
+
+    def revoke(self, host: str, *, force: bool, dry_run: bool) -> RevocationPlan:
+        """Revoke the host, unless that would cut off others without `force`."""
+        self._check_member()
+        if len(self._passwords) > 1:
+            raise RouterError("this host has two passwords; first finish the password change on all hosts")
+        node = self._context.node
+        hosts = (
+            {entry.peer: entry.nickname for entry in self._allocator.view().entries}
+            if self._allocator
+            else {}
+        )
+        hosts |= {peer.name: peer.nickname for peer in node.peers()}
+        keys, names, plan = plan_revocation(self._roster, host, hosts, self._upkeep.list_absent_owners())
+        if not dry_run and (force or not plan["cutOff"]):
+            self._channel.publish(self._roster.revoke(keys, names))
+            self._context.pump.run_for_caller()
+            plan["isDone"] = True
+        return plan
+
+    def _expel(self, keys: set[str]) -> None:
+        """Close the connections and tunnels of hosts that are no longer members, and stop dialling them."""
+        roster = self._roster
+        profiles = [roster.profiles[key] for key in keys if key in roster.profiles]
+        for profile in profiles:
+            log.info("%s was revoked", escape_line(profile.nickname))
+        ips = self._gate.expel() | {ip for profile in profiles for ip in profile.addresses}
+        for ip in ips:
+            self._datapath.core.connections.expel_host(ip)
+        if roster.is_member:
+            # Hosts behind one NAT share an address, and a host that was invited again has its former one.
+            kept = {ip for key, p in roster.profiles.items() if key in roster.members for ip in p.addresses}
+            self._upkeep.forget(ips - kept - self._gate.list_addresses())
+            self._channel.compare_with(connection.remote for connection in self._context.node.connections())
+
+    def _describe_self(self) -> None:
+        context = self._context
+        if self._roster.is_member and self._peers.guard.refusal() is None:
+            self._channel.publish(
+                self._roster.describe_self(
+                    context.name,
+                    context.options.nickname,
+                    self._addresses,
+                    context.clock(),
+                    has_left=self._has_left,
+                )
+            )
+
+    def _check_member(self) -> None:
+        if not self._roster.is_member:
+            raise RouterError(REVOKED)
+
+
+def _describe(invitation: Invitation) -> InvitationData:
+    return {
+        "id": invitation.id,
+        "uses": invitation.uses,
+        "usesLeft": invitation.uses_left,
+        "expires": invitation.expires,
+    }
+
+
+def _list_own_addresses(host: str | None) -> list[str]:
+    """The addresses at which the router listens, those of the default routes first. host: from --host."""
+    if host is not None and host not in ("0.0.0.0", "::"):
+        return [] if "%" in host else [host]
+    defaults = find_default_source(ipv6=False), find_default_source(ipv6=True)
+    ipv4 = sorted(list_external_ipv4(), key=lambda ip: ip not in defaults)
+    ipv6 = [] if host == "0.0.0.0" else sorted(list_external_ipv6(), key=lambda ip: ip not in defaults)
+    # IPv4 comes first, because one IPv6 connection lowers the MTU of the whole mesh.
+    return [*ipv4[: MAX_ADDRESSES - bool(ipv6)], *ipv6][:MAX_ADDRESSES]

@@ -1,0 +1,140 @@
+"""Reclaims the addresses of revoked hosts, and finds members that no target leads to."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import random
+from collections.abc import Set
+from contextlib import suppress
+from typing import Final
+
+from weave_cli.base.errors import WeaveError
+from weave_cli.base.host_port import host_of, join_host_port
+from weave_cli.base.names import PeerName, format_peer_name
+from weave_cli.daemon.tasks import Tasks
+from weave_cli.host.system.own_addresses import is_own_address
+from weave_cli.router.context import RouterContext
+from weave_cli.router.ipam.allocator import Allocator
+from weave_cli.router.members.roster import Roster
+from weave_cli.router.mesh.dial_schedule import DirectTarget
+from weave_cli.router.peers.configured_peers import resolve_targets
+from weave_cli.router.peers.subsystem import PeersSubsystem
+
+log = logging.getLogger(__name__)
+
+#: The mesh must have been unchanged for this long, so that the gossip of hosts that returned has arrived.
+_STABLE_S: Final = 2.0
+_MAX_INTERVAL_S: Final = 60.0
+_MAX_PROBES: Final = 8
+#: How long a member that was found stays a target. Its connection outlasts that.
+_TARGET_S: Final = 10.0
+
+
+class Upkeep:
+    def __init__(
+        self, context: RouterContext, roster: Roster, peers: PeersSubsystem, allocator: Allocator | None
+    ) -> None:
+        self._context = context
+        self._roster = roster
+        self._peers = peers
+        self._allocator = allocator
+        self._tasks = Tasks("cannot forget a revoked host")
+        self._timer: asyncio.TimerHandle | None = None
+        self._is_stopped = False
+        self.probes: set[str] = set()
+        """The addresses that are being probed."""
+
+    def changed(self) -> None:
+        """Call this when the roster or the topology has changed."""
+        self._schedule(_STABLE_S)
+
+    def stop(self) -> None:
+        self._is_stopped = True
+        if self._timer:
+            self._timer.cancel()
+
+    def list_absent_owners(self) -> set[PeerName]:
+        """The hosts that own addresses, are not in the mesh, and were not revoked."""
+        owners = self._allocator.other_owners() if self._allocator else set()
+        return {name for name in owners - self._list_revoked() if not self._context.node.is_known(name)}
+
+    def found(self, address: str) -> None:
+        """Connect to the member that has responded at this address."""
+        node, clock = self._context.node, self._context.clock
+        if address not in node.direct_targets():
+            asyncio.get_running_loop().call_later(_TARGET_S, self._peers.targets.forget, [address])
+        node.connect([DirectTarget(text=address, address=address)], replace=False, now=clock())
+
+    def forget(self, ips: Set[str]) -> None:
+        """Remove the targets at these addresses."""
+
+        async def resolve_and_forget() -> None:
+            targets, _ = await resolve_targets(self._peers.targets.wanted())
+            self._peers.targets.forget([t.text for t in targets if ips & {*map(host_of, t.addresses)}])
+
+        self._tasks.begin(resolve_and_forget())
+
+    def _schedule(self, delay_s: float) -> None:
+        if self._timer:
+            self._timer.cancel()
+        if not self._is_stopped and (self._roster.admissions or self._roster.revocations):
+            self._timer = asyncio.get_running_loop().call_later(delay_s, self._review, delay_s)
+
+    def _review(self, waited_s: float) -> None:
+        if not self._roster.is_member:
+            return
+        is_reclaiming, is_probing = self._reclaim(), self._probe()
+        if is_reclaiming or is_probing:
+            self._schedule(min(2 * waited_s, _MAX_INTERVAL_S))
+        self._context.pump.run()
+
+    def _list_revoked(self) -> set[PeerName]:
+        """A host that was reset and invited again has its former name."""
+        roster = self._roster
+        revoked = {name for revocation in roster.revocations for name in revocation.names}
+        return revoked - {profile.name for key, profile in roster.profiles.items() if key in roster.members}
+
+    def _reclaim(self) -> bool:
+        """Take over the ranges of revoked hosts if that falls to us. Returns whether there are any.
+
+        An absent owner may have received a part of them, or be on the other side of a partition and decide
+        the same. So this waits for all owners, and then the one with the lowest name acts.
+        """
+        node, allocator = self._context.node, self._allocator
+        if allocator is None or not (revoked := self._list_revoked() & allocator.other_owners()):
+            return False
+        candidates = {entry.peer for entry in allocator.view().entries if entry.peer} - revoked
+        if not candidates:  # revoked hosts own everything
+            profiles = (p for key, p in self._roster.profiles.items() if key in self._roster.members)
+            candidates = {profile.name for profile in profiles if not profile.has_left}
+        if all(map(node.is_known, candidates)) and min(candidates, default=None) == self._context.name:
+            for name in map(format_peer_name, sorted(revoked)):
+                with suppress(WeaveError):  # it is still in the topology
+                    if gained := allocator.take_over(name, self._context.clock(), find_refusal=lambda _: ""):
+                        log.info("reclaimed %d addresses of the revoked host %s", gained, name)
+        return True
+
+    def _probe(self) -> bool:
+        """Dial some absent members; returns whether there are any.
+
+        An invited host has only its inviter as a target, which may be gone when the host starts again.
+        """
+        context, roster = self._context, self._roster
+        if not context.options.discovery:
+            return False
+        is_alone, owners = not context.node.connections(), self.list_absent_owners()
+        dialled = {target.address for target in context.node.targets()}
+        addresses = {
+            join_host_port(ip, context.options.port)
+            for key, profile in roster.profiles.items()
+            if key in roster.members and not profile.has_left and not context.node.is_known(profile.name)
+            if is_alone or profile.name in owners
+            for ip in profile.addresses
+            if not is_own_address(ip)
+        }
+        new = sorted(addresses - dialled - self.probes)
+        for address in random.sample(new, min(len(new), _MAX_PROBES)):
+            self.probes.add(address)
+            self._peers.runner.transport.dial(address, lambda failed, _: self.probes.discard(failed))
+        return bool(addresses)

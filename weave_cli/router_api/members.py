@@ -1,0 +1,76 @@
+"""The API calls for invitations and revocations, which only root may make. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any, NotRequired, TypedDict
+from urllib.parse import quote
+
+from weave_cli.base.error_codes import Code
+from weave_cli.base.errors import RouterError
+from weave_cli.router_api import responses
+from weave_cli.router_api.endpoints import Call
+
+
+class InvitationData(TypedDict):
+    id: str
+    uses: int
+    usesLeft: int
+    expires: int
+    """Unix time."""
+    token: NotRequired[str]
+    """Only when the invitation is created."""
+
+
+class RevocationPlan(TypedDict):
+    """Hosts are given by their nicknames."""
+
+    host: str
+    peer: str
+    """Its peer name; empty if it has never connected."""
+    cutOff: list[str]
+    """Hosts without a key: Weave Net and earlier versions."""
+    invited: list[str]
+    """Hosts that it has invited, which remain members."""
+    awaited: list[str]
+    """Absent hosts that own addresses, for which the reclaiming of its addresses waits."""
+    isDone: bool
+
+
+def invite(*, uses: int, lifetime_s: int, addresses: Iterable[str]) -> Call[InvitationData]:
+    form = (("uses", str(uses)), ("seconds", str(lifetime_s)), *(("address", text) for text in addresses))
+    return Call(method="POST", path="/invitation", form=form, read=_read)
+
+
+def list_invitations() -> Call[list[InvitationData]]:
+    return Call(method="GET", path="/invitation", read=_read)
+
+
+def remove_invitation(invitation_id: str) -> Call[None]:
+    return Call(method="DELETE", path=f"/invitation/{quote(invitation_id, safe='')}", read=_read)
+
+
+def revoke(host: str, *, force: bool, dry_run: bool) -> Call[RevocationPlan]:
+    """Does nothing if hosts would be cut off, unless forced."""
+    form = (("host", host), ("force", str(force)), ("dry-run", str(dry_run)))
+    return Call(method="POST", path="/revoke", form=form, read=_read)
+
+
+def describe_unencrypted() -> RouterError:
+    return RouterError(
+        "this network is not encrypted, so any host can join it",
+        hint="To turn encryption on, run here: weave stop && weave launch --encrypt\n"
+        "Then run 'weave invite' here for each other host, and there 'weave stop' and the printed command.",
+        code=Code.NOT_ENCRYPTED,
+    )
+
+
+def _read(response: responses.Response) -> Any:
+    if response.status == 404:
+        raise RouterError(
+            "the running router is an earlier version, which has no invitations or revocations",
+            hint="Run 'weave stop', then 'weave launch' with the same options as before.",
+        )
+    if response.status == 409:
+        raise describe_unencrypted()
+    return responses.read_json(response)
