@@ -28,7 +28,7 @@ T = TypeVar("T")
 
 #: Delays for rechecking what the kernel learned. A neighbour switches overlays a moment after us, and the
 #: frames that it sends meanwhile teach our kernel a path that does not work.
-_RECHECK_DELAYS_S: Final = (1.0, 4.0)
+_RECHECK_DELAYS_S: Final = (0.25, 1.0, 4.0)
 #: Recheck delays after a connection ends: the neighbour, even if restarted, may keep sending for a minute.
 _FINAL_RECHECK_DELAYS_S: Final = (*_RECHECK_DELAYS_S, 15.0, 75.0)
 #: How long a disconnected peer keeps its entries before it is reached through others: it may reconnect.
