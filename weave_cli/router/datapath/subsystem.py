@@ -13,6 +13,7 @@ from weave_cli.router.datapath.datapath import DataPath
 from weave_cli.router.datapath.exposures import ExposureManager
 from weave_cli.router.datapath.mac_withdrawal import MacWithdrawal
 from weave_cli.router.datapath.settings import DataPathSettings
+from weave_cli.router.datapath.shortcut.service import Shortcut
 from weave_cli.router.mesh.ipv6_notice import Ipv6Notice
 
 #: Stored, so that containers start with the right MTU after a reboot.
@@ -39,6 +40,7 @@ class DataPathSubsystem:
         )
         self.core = DataPath(settings, rng=random.Random(context.uid + 1))
         self.mac_withdrawal = MacWithdrawal(context.name, self.core.forget_macs, pump.run)
+        self.shortcut = Shortcut(is_enabled=False)
         self.exposures = ExposureManager(
             context.store, self.core.upkeep.set_exposures, pump.run_for_caller, ipv6_subnets
         )
@@ -47,11 +49,13 @@ class DataPathSubsystem:
         await self.core.prepare()
         await self.core.open()
         self.mac_withdrawal.start()
+        self.shortcut.start()
 
     def stop_timers(self) -> None:
         self.mac_withdrawal.stop()
 
     async def stop(self) -> None:
+        await self.shortcut.stop()
         await self.core.close()
 
     def _detect_ipv6(self, context: RouterContext) -> bool:

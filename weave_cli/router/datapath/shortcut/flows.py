@@ -1,0 +1,158 @@
+"""The flows that bypass a bridge. A flow is the frames from one MAC address to another.
+
+A flow gets a filter only while the bridge has both addresses, one on a VXLAN device and the other on a
+container's port, and loses it with the first event about either address or port.
+"""
+
+from __future__ import annotations
+
+import errno
+import socket
+import time
+from collections import defaultdict
+from collections.abc import Callable, Iterable
+from typing import Final, NamedTuple
+
+from weave_cli.base.names import HOST_LINK_PREFIX
+from weave_cli.host.devices.port_guard import ISOLATED, has_flag, is_guarded
+from weave_cli.host.devices.shortcut import add_flow, choose_handle, clear_port, prepare_port, remove_flow
+from weave_cli.host.netlink.links import Link, parse_link
+from weave_cli.host.netlink.netlink_socket import (
+    DELLINK,
+    GETLINK,
+    GETNEIGH,
+    LINK,
+    NEIGHBOUR,
+    NEWLINK,
+    encode_attributes,
+    read_attributes,
+    request,
+    split_messages,
+)
+
+#: After this, a flow passes the bridge again, which would otherwise forget its source after 300 s.
+LIFETIME_S: Final = 100.0
+
+#: The ports of the plugin and of `weave attach`. Other ports may lead to switches or have their own filters.
+_CONTAINER_PORTS: Final = ("vethwl", HOST_LINK_PREFIX)
+# From linux/neighbour.h, if_link.h and if_bridge.h.
+_NDA_LLADDR, _NDA_MASTER, _NUD_REACHABLE = 2, 9, 2
+_PORT_STATE, _FORWARDING = 1, b"\3"
+
+
+class _Flow(NamedTuple):
+    macs: bytes
+    """Destination and source address."""
+    port: int
+    target: int
+    handle: int
+    added_at: float
+
+
+class FlowCache:
+    """Not thread-safe, except for `len`. Methods raise OSError."""
+
+    def __init__(self) -> None:
+        #: By the index of the VXLAN device, and MAC addresses.
+        self._flows: dict[tuple[int, bytes], _Flow] = {}
+        #: The handles in use on each port. A port without flows has no filters, and so no cost.
+        self._handles: defaultdict[int, set[int]] = defaultdict(set)
+
+    def __len__(self) -> int:
+        return len(self._flows)
+
+    def add(self, vxlan: int, sampled: Iterable[bytes]) -> bool:
+        """Add the flows that qualify among those seen on a VXLAN device. Returns whether there were any."""
+        count = len(self._flows)
+        for macs in sampled:
+            if (vxlan, macs) not in self._flows:
+                try:
+                    self._add(vxlan, macs)
+                except OSError as error:
+                    # While other flows work, the cause is this port, and not the kernel.
+                    if error.errno != errno.ENODEV and not self._flows:
+                        raise
+        return len(self._flows) > count
+
+    def expire(self, vxlan: int) -> bool:
+        """Remove the old flows of a VXLAN device. Returns whether it has others."""
+        oldest = time.monotonic() - LIFETIME_S
+        self._remove(lambda flow: vxlan in (flow.port, flow.target) and flow.added_at <= oldest)
+        return any(device == vxlan for device, _ in self._flows)
+
+    def remove_port(self, port: int) -> None:
+        self._remove(lambda flow: port in (flow.port, flow.target))
+
+    def clear(self) -> None:
+        self._remove(lambda _: True)
+
+    def invalidate(self, datagrams: Iterable[bytes]) -> None:
+        """Remove the flows whose ports or addresses these link and neighbour events mention."""
+        ports, macs = set(), set()
+        for kind, _, body in (message for datagram in datagrams for message in split_messages(datagram)):
+            if kind in (NEWLINK, DELLINK):
+                ports.add(LINK.unpack_from(body)[2])
+            elif _NDA_MASTER in (attributes := read_attributes(body[NEIGHBOUR.size :])):
+                macs.add(attributes.get(_NDA_LLADDR))
+        self._remove(
+            lambda flow: (
+                flow.port in ports or flow.target in ports or flow.macs[:6] in macs or flow.macs[6:] in macs
+            )
+        )
+
+    def _add(self, vxlan: int, macs: bytes) -> None:
+        uplink = _read_link(vxlan)
+        bridge = uplink.master or 0
+        port, target = _find_port(bridge, macs[6:]), _find_port(bridge, macs[:6])
+        if not port or not target or port == target or vxlan not in (port, target):
+            return
+        container, mtu = _read_link(target if port == vxlan else port), _read_link(bridge).mtu
+        if not container.name.startswith(_CONTAINER_PORTS) or has_flag(container, ISOLATED):
+            return
+        if not all(_forwards(link) and link.mtu >= mtu for link in (container, uplink)):
+            return
+        if (handle := choose_handle(macs, self._handles[port])) is None:
+            return
+        try:
+            if not self._handles[port]:
+                prepare_port(port, mtu)
+            add_flow(port, handle, macs, target)
+        except OSError:
+            # Another program may have removed our filters. Start again with the next sample.
+            self._remove(lambda flow: flow.port == port)
+            self._clear(port)
+            raise
+        self._handles[port].add(handle)
+        self._flows[vxlan, macs] = _Flow(macs, port, target, handle, time.monotonic())
+
+    def _remove(self, is_stale: Callable[[_Flow], bool]) -> None:
+        for key, flow in [item for item in self._flows.items() if is_stale(item[1])]:
+            if self._handles[flow.port] == {flow.handle}:
+                self._clear(flow.port)
+            else:
+                remove_flow(flow.port, flow.handle)
+                self._handles[flow.port].remove(flow.handle)
+            del self._flows[key]
+
+    def _clear(self, port: int) -> None:
+        clear_port(port)
+        self._handles.pop(port, None)
+
+
+def _read_link(index: int) -> Link:
+    return parse_link(request(GETLINK, LINK.pack(0, 0, index, 0, 0)))
+
+
+def _forwards(port: Link) -> bool:
+    return is_guarded(port) and read_attributes(port.port_options).get(_PORT_STATE) == _FORWARDING
+
+
+def _find_port(bridge: int, mac: bytes) -> int | None:
+    """Return the port on which the bridge has learned the address, like `bridge fdb get` (Linux 5.0)."""
+    attributes = encode_attributes({_NDA_LLADDR: mac, _NDA_MASTER: bridge})
+    try:
+        entry = request(GETNEIGH, NEIGHBOUR.pack(socket.AF_BRIDGE, 0, 0, 0, 0) + attributes)
+    except FileNotFoundError:
+        return None
+    _, port, state, _, _ = NEIGHBOUR.unpack_from(entry)
+    return port if state == _NUD_REACHABLE else None

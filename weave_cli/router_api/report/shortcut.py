@@ -1,0 +1,31 @@
+"""The part of the router's report about the shortcut around the bridge."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+from typing import TypedDict
+
+
+class ObstacleCode(StrEnum):
+    """Why all frames of a network pass its bridge."""
+
+    FILTERED = "filtered"
+    """Another program's rules apply to them."""
+    TRACKED = "tracked"
+    """br_netfilter tracks their connections, because the host translates addresses."""
+    UNSUPPORTED = "unsupported"
+
+
+class ShortcutObstacle(TypedDict):
+    Bridge: str
+    Code: str
+    """An ObstacleCode."""
+    Detail: str
+    """The rule, or the kernel's error."""
+
+
+class ShortcutReport(TypedDict):
+    Enabled: bool
+    Flows: int
+    """How many pairs of source and destination MAC address bypass a bridge."""
+    Obstacles: list[ShortcutObstacle]
