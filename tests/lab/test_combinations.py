@@ -23,8 +23,8 @@ from tests.lab.host_snapshot import take_snapshot
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.lookups import look_up, wait_for_answer
 from tests.lab.operations import at_once
+from tests.lab.remote_docker import has_no_helper
 from tests.lab.shell import CommandError
-from tests.lab.test_remote_docker import has_no_helper
 from tests.sealed_overlay import sealed_overlay
 
 _SELECTED: Final = ALL if os.environ.get("WEAVE_LAB_COMBINATIONS") == "all" else QUICK
