@@ -200,6 +200,9 @@ class RouterOptions(DaemonOptions):
         "Do not encrypt between hosts in these subnets; set it on both",
         **_SUBNETS,
     )
+    wants_shortcut: bool = switch(
+        "--no-shortcut", "Send all traffic between hosts through the bridge (slower)", default=True
+    )
 
     # Options of Weave Net 2. Variables are preferred, because other commands need these settings as well.
     mtu: int | None = option("--mtu", None, "Same as WEAVE_MTU", limits=(576, 65535), visibility="hidden")

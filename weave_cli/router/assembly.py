@@ -281,6 +281,7 @@ class Router:
                 node=context.node,
                 targets=peers.targets.wanted(),
                 datapath=self._datapath.core,
+                shortcut=self._datapath.shortcut.report(),
                 terminations=peers.runner.terminations,
                 is_encrypted=peers.runner.is_encrypted,
                 round_trip_us=peers.runner.round_trip_us,

@@ -43,6 +43,7 @@ from weave_cli.router_api.report.reports import (
     SilentPeer,
     Storage,
 )
+from weave_cli.router_api.report.shortcut import ShortcutReport
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -70,6 +71,7 @@ class ReportSources:
     refused: Sequence[RefusedHost] = ()
     old_password_users: Sequence[PeerName] | None = None
     """None if this host accepts one password only."""
+    shortcut: ShortcutReport | None = None
     storage: Storage | None = None
     """None unless the router's disk has a problem."""
 
@@ -165,6 +167,8 @@ def _router(sources: ReportSources) -> Router:
             for mac, (peer, last_seen) in sorted(sources.datapath.macs.seen().items())
         ],
     }
+    if sources.shortcut:
+        report["Shortcut"] = sources.shortcut
     if sources.old_password_users is not None:
         report["OldPasswordUsers"] = [_label_peer(node, name) for name in sources.old_password_users]
     if sources.name_conflicts:

@@ -8,9 +8,10 @@ from typing import Final, NamedTuple
 
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
-from weave_cli.base.names import BRIDGE, GUEST_LINK
+from weave_cli.base.names import BRIDGE, GUEST_LINK, TAP_DEVICE
 from weave_cli.host.devices.bridge import bridge_not_found
 from weave_cli.host.devices.port_guard import guard_foreign_port, guard_port
+from weave_cli.host.devices.shortcut import clear_all_ports
 from weave_cli.host.netlink import links
 from weave_cli.host.netlink.interfaces import read_mtu
 from weave_cli.host.netlink.links import (
@@ -66,6 +67,9 @@ def create_endpoint_veth(
     caps the MTU. Raises HostError, and then leaves nothing behind.
     """
     packed_mac = _random_mac() if mac is None else pack_mac(mac)
+    if not is_link_present(TAP_DEVICE):
+        # The router is not running. If it was killed, its shortcuts may lead to this address's previous port.
+        clear_all_ports()
     for _ in range(_MAX_ATTEMPTS):
         bridge_state = master, bridge_mtu = _read_bridge(bridge)
         mtu = min(bridge_mtu, max_mtu or bridge_mtu)

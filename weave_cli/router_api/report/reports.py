@@ -10,6 +10,7 @@ from enum import StrEnum
 from typing import Any, Final, NotRequired, TypedDict
 
 from weave_cli.router_api.container_records import ContainerData
+from weave_cli.router_api.report.shortcut import ShortcutReport
 
 
 class VersionCheck(TypedDict):
@@ -215,6 +216,7 @@ class Router(TypedDict):
     CaptureStats: None
     MACs: list[MacHome] | None
     NameConflicts: NotRequired[list[NameConflict]]
+    Shortcut: NotRequired[ShortcutReport]
 
 
 class Paxos(TypedDict):
