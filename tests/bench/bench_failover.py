@@ -1,9 +1,10 @@
 """How long traffic between two containers stops when UDP port 6784 is blocked, and what the checks cost.
 
-    python -m tests.bench.bench_failover [--runs N] [--rest SECONDS] [ROUTERS ...]
+    python -m tests.bench.bench_failover [--runs N] [--rest SECONDS] [--slow-pace] [ROUTERS ...]
 
 Routers are processes in network namespaces. The two measured ones are connected to all others, so they have
 the neighbours and the heartbeat interval of a full mesh. The others are not connected to each other.
+`--slow-pace` is a cheap substitute for many routers: it forces the heartbeat interval of the largest meshes.
 """
 
 from __future__ import annotations
@@ -24,6 +25,7 @@ from typing import Final, NamedTuple
 from tests.bench.bench_mesh import cpu_seconds
 from tests.bench.measure import BenchError, Row, run_benchmark, spread
 from tests.bench.routers import Node, nodes
+from tests.kernel import large_mesh_router
 from tests.kernel.namespaces import call_in, udp_socket
 from weave_cli.host.devices.veth import create_endpoint_veth
 from weave_cli.router_api import endpoints
@@ -33,6 +35,8 @@ _SERVER: Final = ("10.32.0.2", 7)
 _SEND_INTERVAL_S: Final = 0.02
 #: Long enough for routers to stop polling, and to check all paths for the next broadcast.
 _IDLE_S: Final = 11.0
+#: Until the work that follows a start has ended.
+_SETTLE_S: Final = 20.0
 _DEADLINE_S: Final = 180.0
 
 
@@ -55,8 +59,13 @@ _CASES: Final = (
 )
 
 
-def measure(count: int, runs: int, rest_s: float) -> list[Row]:
-    with nodes(count) as routers, ExitStack() as stack:
+class _SlowPaceNode(Node):
+    def _program(self) -> list[str]:
+        return [sys.executable, "-P", large_mesh_router.__file__, f"--state-dir={self.directory}"]
+
+
+def measure(count: int, kind: type[Node], runs: int, rest_s: float) -> list[Row]:
+    with nodes(count, kind) as routers, ExitStack() as stack:
         pair = routers[:2]
         for number, node in enumerate(routers):
             node.start_router("--no-discovery", *(other.address for other in pair[:number]))
@@ -64,7 +73,7 @@ def measure(count: int, runs: int, rest_s: float) -> list[Row]:
         containers = [stack.enter_context(_container(node, number)) for number, node in enumerate(pair, 1)]
         settle = partial(_wait_for_vxlan, pair, count - 1)
         settle()
-        time.sleep(_IDLE_S)
+        time.sleep(_SETTLE_S)
         rows = [Row(measure=f"{count} hosts: CPU at rest", value=_cpu_share(pair, rest_s))]
         with _traffic(containers, uses_tcp=False):
             rows.append(Row(measure=f"{count} hosts: CPU, one busy path", value=_cpu_share(pair, rest_s)))
@@ -187,9 +196,11 @@ def main() -> None:
     parser.add_argument("routers", type=int, nargs="*", default=(2, 100), help="sizes of the meshes")
     parser.add_argument("--runs", type=int, default=3, help="blocks of each kind")
     parser.add_argument("--rest", type=float, default=60, help="seconds for each CPU measurement")
+    parser.add_argument("--slow-pace", action="store_true", help="send idle heartbeats every 50 s")
     options = parser.parse_args()
+    kind = _SlowPaceNode if options.slow_pace else Node
     run_benchmark(
-        lambda: [row for count in options.routers for row in measure(count, options.runs, options.rest)]
+        lambda: [row for count in options.routers for row in measure(count, kind, options.runs, options.rest)]
     )
 
 
