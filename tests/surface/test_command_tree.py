@@ -25,7 +25,7 @@ _EXPECTED = """
     run attach detach ps start restart network expose hide forward env config
     dns-lookup dns-add dns-remove dns-args dns-default
     status doctor connectivity report
-    connect forget rmpeer rejoin prime
+    invite revoke connect forget rmpeer rejoin prime
     install-service setup version completion help
 """.split()
 

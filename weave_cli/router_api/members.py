@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Any, NotRequired, TypedDict
+from typing import Any, TypedDict
 from urllib.parse import quote
 
 from weave_cli.base.error_codes import Code
@@ -18,7 +18,7 @@ class InvitationData(TypedDict):
     usesLeft: int
     expires: int
     """Unix time."""
-    token: NotRequired[str]
+    token: str | None
     """Only when the invitation is created."""
 
 
@@ -33,7 +33,7 @@ class RevocationPlan(TypedDict):
     invited: list[str]
     """Hosts that it has invited, which remain members."""
     awaited: list[str]
-    """Absent hosts that own addresses, for which the reclaiming of its addresses waits."""
+    """Absent hosts, for which the reclaiming of its addresses waits."""
     isDone: bool
 
 

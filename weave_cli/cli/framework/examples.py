@@ -88,16 +88,16 @@ EXAMPLES: Final[Mapping[str, tuple[tuple[str, str], ...]]] = {
         ("weave connectivity test --hosts host2,host3", "also to these two hosts"),
     ),
     "report": (("weave report -f '{{.Router.NickName}}'", "print the nickname of this host"),),
-    "connect": (
-        ("weave connect host3", "add host3"),
-        ("weave connect --replace host3 host4:7000", "connect to these two only"),
-    ),
     "invite": (
         ("weave invite", "for one host, within an hour"),
         ("weave invite --uses 20 --expires 24h --quiet", "a token for cloud-init or Ansible"),
         ("weave invite ls", "list the open invitations of this host"),
     ),
     "revoke": (("weave revoke host2", "lock host2 out, and reclaim its addresses"),),
+    "connect": (
+        ("weave connect host3", "add host3"),
+        ("weave connect --replace host3 host4:7000", "connect to these two only"),
+    ),
     "forget": (("weave forget host3", "do not reconnect to host3"),),
     "rmpeer": (("weave rmpeer host3", "take over the addresses of host3"),),
     "rejoin": (("weave rejoin", "on a cloned host, when 'weave status' asks for it"),),

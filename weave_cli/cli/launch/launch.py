@@ -95,7 +95,7 @@ def launch(
     if wanted.get("router"):
         options = enrolment.prepare(options)
         settings = options.apply_to(settings)
-        primary.check_not_running("router", options.peers)
+        primary.check_not_running("router", () if options.token else options.peers)
     if wanted.get("plugin"):
         plugin = make_daemon("plugin", options, settings)
         if existing := primary.find_running("plugin"):

@@ -152,8 +152,8 @@ def revoke(*, host: str, force: bool, dry_run: bool) -> None:
     if not _wait_until_reclaimed(settings, plan):
         awaited = ", ".join([*plan["awaited"], *plan["cutOff"]]) or "the other hosts"
         output.notice(
-            f"The addresses of {plan['host']} are reclaimed once all other owners are connected;"
-            f" waiting for {awaited}. For a host that never comes back, run 'weave rmpeer'.",
+            f"The addresses of {plan['host']} are reclaimed once {awaited} can be reached.\n"
+            f"If that never happens, run on one host: weave rmpeer {plan['peer']}",
             NoticeCode.NOTE,
         )
 

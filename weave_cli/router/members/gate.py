@@ -7,7 +7,6 @@ with different secrets exchange records instead of entering the mesh, and then c
 
 from __future__ import annotations
 
-import asyncio
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
@@ -106,7 +105,9 @@ class MemberGate:
             link.close_soon(_PEER_IS_OUT)
         else:
             self._send_records(link, connection, wants_reply=True)
-            asyncio.get_running_loop().call_later(_EXCHANGE_TIMEOUT_S, link.close, _PEER_IS_OUT)
+            link.close_soon(
+                _CAUGHT_UP if roster.accepts(connection.key) else _PEER_IS_OUT, _EXCHANGE_TIMEOUT_S
+            )
         return False
 
     def receive(self, link: PeerLink, payload: bytes) -> None:

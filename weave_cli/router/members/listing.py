@@ -60,7 +60,7 @@ def plan_revocation(
     """Return the keys and peer names to revoke, and the consequences. Raises RouterError.
 
     text: a nickname, peer name or key ID. peers: the nicknames of the hosts that are in the mesh or own
-    addresses. absent: the owners that are not in the mesh.
+    addresses. absent: the hosts for which the reclaiming of addresses waits.
     """
     hosts = [_describe(roster, key) for key in sorted(roster.members)]
     revoked = {name for revocation in roster.revocations for name in revocation.names}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import math
 import os
 from collections.abc import Sequence
 from contextlib import suppress
@@ -118,14 +119,14 @@ class MembersSubsystem:
         token = join_token.Token(
             inviter=self._roster.key.public,
             secret=os.urandom(join_token.SECRET_SIZE),
-            expires=min(int(now) + lifetime_s, _LAST_EXPIRY),
+            expires=min(math.ceil(now) + lifetime_s, _LAST_EXPIRY),
             addresses=tuple(join_host_port(host, port or options.port) for host, port in hosts),
         )
         text = join_token.format_token(token)
         invitation = self._invitations.create(token.secret, uses=uses, expires=token.expires, now=now)
         self._context.pump.run_for_caller()
         log.info("created invitation %s", invitation.id)
-        return {**_describe(invitation), "token": text}
+        return _describe(invitation, text)
 
     def list_invitations(self) -> list[InvitationData]:
         return [*map(_describe, self._invitations.list_open(self._context.clock()))]
@@ -191,7 +192,7 @@ class MembersSubsystem:
             else {}
         )
         hosts |= {peer.name: peer.nickname for peer in node.peers()}
-        keys, names, plan = plan_revocation(self._roster, host, hosts, self._upkeep.list_absent_owners())
+        keys, names, plan = plan_revocation(self._roster, host, hosts, self._upkeep.list_awaited())
         if not dry_run and (force or not plan["cutOff"]):
             self._channel.publish(self._roster.revoke(keys, names))
             self._context.pump.run_for_caller()
@@ -231,12 +232,13 @@ class MembersSubsystem:
             raise RouterError(REVOKED)
 
 
-def _describe(invitation: Invitation) -> InvitationData:
+def _describe(invitation: Invitation, token: str | None = None) -> InvitationData:
     return {
         "id": invitation.id,
         "uses": invitation.uses,
         "usesLeft": invitation.uses_left,
         "expires": invitation.expires,
+        "token": token,
     }
 
 

@@ -42,11 +42,16 @@ class Upkeep:
         self._tasks = Tasks("cannot forget a revoked host")
         self._timer: asyncio.TimerHandle | None = None
         self._is_stopped = False
+        #: Hosts that had no addresses when they were last in the mesh.
+        self._without_range: set[PeerName] = set()
         self.probes: set[str] = set()
         """The addresses that are being probed."""
 
     def changed(self) -> None:
         """Call this when the roster or the topology has changed."""
+        if self._allocator is not None:
+            self._without_range.update(self._context.node.map_uids())
+            self._without_range -= self._allocator.other_owners()
         self._schedule(_STABLE_S)
 
     def stop(self) -> None:
@@ -54,10 +59,11 @@ class Upkeep:
         if self._timer:
             self._timer.cancel()
 
-    def list_absent_owners(self) -> set[PeerName]:
-        """The hosts that own addresses, are not in the mesh, and were not revoked."""
+    def list_awaited(self) -> set[PeerName]:
+        """The absent hosts that may have received addresses from a revoked host without our knowledge."""
         owners = self._allocator.other_owners() if self._allocator else set()
-        return {name for name in owners - self._list_revoked() if not self._context.node.is_known(name)}
+        names = (owners - self._list_revoked()) | (self._without_range & self._list_names())
+        return {name for name in names if not self._context.node.is_known(name)}
 
     def found(self, address: str) -> None:
         """Connect to the member that has responded at this address."""
@@ -89,26 +95,28 @@ class Upkeep:
             self._schedule(min(2 * waited_s, _MAX_INTERVAL_S))
         self._context.pump.run()
 
+    def _list_names(self) -> set[PeerName]:
+        """The members that have not left."""
+        profiles = (profile for key, profile in self._roster.profiles.items() if key in self._roster.members)
+        return {profile.name for profile in profiles if not profile.has_left}
+
     def _list_revoked(self) -> set[PeerName]:
         """A host that was reset and invited again has its former name."""
-        roster = self._roster
-        revoked = {name for revocation in roster.revocations for name in revocation.names}
-        return revoked - {profile.name for key, profile in roster.profiles.items() if key in roster.members}
+        revoked = {name for revocation in self._roster.revocations for name in revocation.names}
+        return revoked - self._list_names()
 
     def _reclaim(self) -> bool:
         """Take over the ranges of revoked hosts if that falls to us. Returns whether there are any.
 
-        An absent owner may have received a part of them, or be on the other side of a partition and decide
-        the same. So this waits for all owners, and then the one with the lowest name acts.
+        An absent host may have received a part of them, or be on the other side of a partition and decide
+        the same. So this waits for such hosts, and then the owner with the lowest name acts.
         """
         node, allocator = self._context.node, self._allocator
         if allocator is None or not (revoked := self._list_revoked() & allocator.other_owners()):
             return False
         candidates = {entry.peer for entry in allocator.view().entries if entry.peer} - revoked
-        if not candidates:  # revoked hosts own everything
-            profiles = (p for key, p in self._roster.profiles.items() if key in self._roster.members)
-            candidates = {profile.name for profile in profiles if not profile.has_left}
-        if all(map(node.is_known, candidates)) and min(candidates, default=None) == self._context.name:
+        candidates = candidates or set(filter(node.is_known, self._list_names()))
+        if not self.list_awaited() and min(candidates, default=None) == self._context.name:
             for name in map(format_peer_name, sorted(revoked)):
                 with suppress(WeaveError):  # it is still in the topology
                     if gained := allocator.take_over(name, self._context.clock(), find_refusal=lambda _: ""):
@@ -123,18 +131,18 @@ class Upkeep:
         context, roster = self._context, self._roster
         if not context.options.discovery:
             return False
-        is_alone, owners = not context.node.connections(), self.list_absent_owners()
+        is_alone, awaited = not context.node.connections(), self.list_awaited()
         dialled = {target.address for target in context.node.targets()}
         addresses = {
             join_host_port(ip, context.options.port)
             for key, profile in roster.profiles.items()
             if key in roster.members and not profile.has_left and not context.node.is_known(profile.name)
-            if is_alone or profile.name in owners
+            if is_alone or profile.name in awaited
             for ip in profile.addresses
-            if not is_own_address(ip)
         }
         new = sorted(addresses - dialled - self.probes)
         for address in random.sample(new, min(len(new), _MAX_PROBES)):
-            self.probes.add(address)
-            self._peers.runner.transport.dial(address, lambda failed, _: self.probes.discard(failed))
+            if not is_own_address(host_of(address)):
+                self.probes.add(address)
+                self._peers.runner.transport.dial(address, lambda failed, _: self.probes.discard(failed))
         return bool(addresses)

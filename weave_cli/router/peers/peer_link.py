@@ -156,10 +156,10 @@ class PeerLink(asyncio.Protocol):
         """Whether this host's address has changed since the connection was made."""
         return self._local_ip != "" and has_moved(self._local_ip, self.remote_ip)
 
-    def close_soon(self, failure: Failure) -> None:
+    def close_soon(self, failure: Failure, delay_s: float | None = None) -> None:
         """Close after a delay, so that the peer receives what we sent, which may explain a refusal."""
         self._verdict = failure  # also if the peer closes first
-        asyncio.get_running_loop().call_later(_CLOSE_DELAY_S, self.close, failure)
+        asyncio.get_running_loop().call_later(delay_s or _CLOSE_DELAY_S, self.close, failure)
 
     def close(self, failure: Failure) -> None:
         """Close the connection. The runner is notified exactly once, whichever side closed it."""

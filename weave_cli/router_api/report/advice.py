@@ -41,7 +41,7 @@ _ADVICE: Final[Mapping[FailureCode, Advice]] = {
         (*PASSWORD_FAILURES, FailureCode.DECRYPTION_FAILED),
         Advice(
             "the hosts do not have the same password",
-            "weave stop; weave launch --password-file ... (the same file on all hosts)",
+            "weave stop; weave launch --password-file ... (the same file on all hosts); or use weave invite",
         ),
     ),
     FailureCode.NOT_ADMITTED: Advice(
