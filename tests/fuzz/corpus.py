@@ -25,6 +25,8 @@ PARSERS: Final = (
     "carrier",
     "inquiry",
     "rejections",
+    "members",
+    "join",
     "networks",
     "daemon_json",
     "forward",

@@ -7,6 +7,7 @@ from typing import Final
 
 from tests.fuzz.seeds import recorded
 from weave_cli.base.names import PeerName
+from weave_cli.net.join_token import JOIN_HEADER
 from weave_cli.router.wire.connection import Introduced, WireConnection, WireEvent
 from weave_cli.router.wire.frames import frame_message
 from weave_cli.router.wire.gob_encode import encode_stream
@@ -26,7 +27,7 @@ def seeds() -> list[bytes]:
     results = [bytes((choice, 1)) + messages for choice in range(16) if choice & _INTRODUCED]
     for data in recorded("intro"):
         results += [bytes((choice, cut)) + data for choice in range(4) for cut in (0, 3)]
-    return results
+    return [*results, bytes((_PASSWORD, 3)) + JOIN_HEADER + frame_message(b"request") + b"more"]
 
 
 def check(data: bytes) -> None:

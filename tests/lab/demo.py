@@ -1,4 +1,4 @@
-"""`make demo`: runs the example of README.md on two Docker hosts on this machine."""
+"""`make demo`: runs the first example of README.md on two Docker hosts on this machine."""
 
 from __future__ import annotations
 
@@ -17,6 +17,8 @@ from tests.lab.shell import CommandError
 
 #: The address that README.md tells its reader to replace.
 _HOST1: Final = "192.0.2.1"
+#: Stands for the token that `weave invite` has printed.
+_TOKEN: Final = "weave1_..."
 
 
 def main(arguments: list[str]) -> int:
@@ -41,13 +43,23 @@ def show(*hosts: LabHost) -> str:
     """Run each command of the example once and return the output. Raises CommandError."""
     echo(f"Two hosts with Docker {hosts[0].engine.version}; {hosts[0].name} is {hosts[0].ip}.\n")
     named = {host.name: host for host in hosts}
-    return "".join(run_and_echo(named[name], command) for name, command in example(hosts[0].ip))
+    output = ""
+    for name, command in _read_example("host1$ ", hosts[0].ip):
+        for token in re.findall(r"weave1_\w+", output):
+            command = command.replace(_TOKEN, token)
+        output += run_and_echo(named[name], command)
+    return output
 
 
 def example(address: str) -> list[tuple[str, str]]:
-    """README.md's first example, for a host1 with this address: host name and command of each line."""
+    """README.md's example without encryption, for a host1 with this address."""
+    return _read_example(_HOST1 + "\n", address)
+
+
+def _read_example(marker: str, address: str) -> list[tuple[str, str]]:
+    """Host name and command of each line, from the first block of README.md with this marker."""
     readme = (Path(__file__).resolve().parents[2] / "README.md").read_text()
-    block = next((block for block in readme.split("```") if "host1$ " in block), "")
+    block = next((block for block in readme.split("```") if marker in block), "")
     commands = re.findall(r"^(host\d)\$ (.+)$", block.replace(_HOST1, address), re.MULTILINE)
     assert commands, "README.md shows no example"
     return commands

@@ -123,3 +123,10 @@ def test_the_host_to_revoke_is_found_by_nickname_name_or_key() -> None:
             plan_revocation(one, text, peers, set())
     one.revoke([two.key.public], [])
     assert one.members == {one.key.public, twin.key.public}
+
+
+async def test_a_revocation_of_everyone_gets_no_further_than_the_misled_member() -> None:
+    one, misled, revoked = make_mesh("one", "misled", "revoked")
+    misled.merge([sign_record(revoked.key, "revocation", keys=[], names=[], known=[])])
+    link, is_admitted = connect(make_gate(misled), features_of(one))
+    assert not is_admitted and not link.send.called

@@ -1,0 +1,235 @@
+"""Invitations and revocations between real routers in namespaces."""
+
+from __future__ import annotations
+
+import io
+import json
+import shutil
+import socket
+import sys
+import tarfile
+import time
+from collections.abc import Callable
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from tests.kernel.members import (
+    invite,
+    join,
+    list_inviters,
+    list_owners,
+    list_peers,
+    post,
+    read_secret,
+    redeem,
+    report,
+    start,
+    wait_for_mesh,
+)
+from tests.kernel.namespaces import call_in
+from tests.kernel.passwords import PASSWORD, connections, logs_of, password_option
+from tests.kernel.programs import eventually
+from tests.kernel.routers import Router
+from tests.releases import RELEASES, read_git
+from weave_cli.base.error_codes import Code
+from weave_cli.base.errors import WeaveError
+from weave_cli.base.secret_files import MEMBERS_FILE
+from weave_cli.cli.members import join_client
+from weave_cli.cli.members.join_client import JoinClient
+from weave_cli.net.join_messages import BUSY, UNREADABLE
+from weave_cli.net.join_token import JOIN_HEADER, MAX_JOIN_REQUEST, Token
+
+Make = Callable[[], Router]
+
+_REFUSED = "this host was revoked, or needs an invitation"
+
+
+@pytest.fixture(autouse=True)
+def seed_file(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    monkeypatch.setattr(join_client, "RUN_DIRECTORY", str(tmp_path))
+    monkeypatch.setattr(join_client, "_SEED_FILE", str(tmp_path / "join.json"))
+
+
+def found(router: Router, *arguments: str) -> Router:
+    router.start(password_option(router, PASSWORD), *arguments)
+    return router
+
+
+def refusal(router: Router, token: Token) -> Code:
+    with pytest.raises(WeaveError) as caught:
+        redeem(router, token)
+    assert "\n" not in caught.value.message and caught.value.hint is None
+    JoinClient(token, "", None).finish()
+    return caught.value.code
+
+
+def wait_until_refused(router: Router) -> None:
+    eventually(lambda: _REFUSED in connections(router), lambda: logs_of(router))
+    assert len(list_peers(router)) == 1
+
+
+def send_request(router: Router, address: str, data: bytes) -> bytes:
+    """Return the response without its length; empty if the router closes the connection."""
+    with call_in(router.host.namespace, lambda: socket.create_connection((address, 6783), 10)) as client:
+        client.sendall(JOIN_HEADER + data)
+        with client.makefile("rb") as file:
+            try:
+                return file.read(int.from_bytes(file.read(11)[7:], "big"))
+            except ConnectionResetError:
+                return b""
+
+
+def test_each_bad_token_has_its_own_error(router: Make, monkeypatch: pytest.MonkeyPatch) -> None:
+    one, two = found(router(), "--ipalloc-range=10.2.0.0/16", "--dns-domain=shop.test"), router()
+    removed, token, expiring = post(one, "/invitation"), invite(one), invite(one, seconds=1)
+    assert token.addresses == (f"{one.host.address}:6783",)
+    assert one.ask("DELETE", f"/invitation/{removed['id']}")[0] == 200
+    assert one.ask("DELETE", f"/invitation/{removed['id']}")[0] == 400
+    assert refusal(two, replace(token, secret=bytes(16))) is Code.TOKEN_WITHDRAWN
+    assert (
+        refusal(two, replace(token, inviter=JoinClient(token, "", None).key.public)) is Code.TOKEN_WITHDRAWN
+    )
+    assert refusal(two, replace(token, addresses=(f"{one.host.address}:7000",))) is Code.INVITER_UNREACHABLE
+    with monkeypatch.context() as patch:
+        now = time.time()
+        patch.setattr(time, "time", lambda: now + 7200)
+        assert refusal(two, token) is Code.CLOCK_SKEW
+    eventually(lambda: len(json.loads(one.ask("GET", "/invitation")[1])) == 1, one.log)
+    assert refusal(two, replace(expiring, expires=token.expires)) is Code.TOKEN_EXPIRED
+
+    # Asking for the options uses nothing. The winner can repeat its join, even after the inviter crashed.
+    token = replace(token, addresses=(f"{one.host.address}:7000", *token.addresses))
+    winner, loser = JoinClient(token, "winner", None), JoinClient(token, "loser", None)
+    for client in (winner, loser):
+        options = call_in(two.host.namespace, client.read_options)
+        assert (options["--ipalloc-range"], options["--dns-domain"]) == ("10.2.0.0/16", "shop.test")
+    assert bytes.fromhex(call_in(two.host.namespace, winner.redeem)["password"]) == PASSWORD.encode()
+    one.kill()
+    start(one)
+    redeem(two, token)
+    with pytest.raises(WeaveError, match="already been used"):
+        call_in(two.host.namespace, loser.redeem)
+    assert list_inviters(one) == {"host1": "", "winner": "host1"}
+    assert one.ask("GET", "/invitation")[1] == "[]"
+
+    # Requests without a token are bounded in size and rate.
+    assert send_request(two, one.host.address, (MAX_JOIN_REQUEST + 1).to_bytes(4, "big")) == b""
+    responses: set[bytes] = set()
+    while BUSY not in responses:
+        responses.add(send_request(two, one.host.address, b"\0\0\0\1x"))
+    assert responses <= {UNREADABLE, BUSY}
+    assert (one.state / MEMBERS_FILE).stat().st_mode & 0o777 == 0o600
+    for text in (one.log(), json.dumps(report(one)), (one.state / MEMBERS_FILE).read_text()):
+        assert token.secret.hex() not in text and PASSWORD not in text and "weave1_" not in text
+
+
+def test_a_revoked_host_stays_out_and_a_member_that_was_off_returns(router: Make) -> None:
+    one, two, three, four = found(router()), router(), router(), router()
+    join(two, one)
+    join(three, two)  # so its only target is the host that will be revoked
+    wait_for_mesh(one, two, three)
+    for here in (one, two, three):
+        assert here.ask("POST", f"/ip/{'a' * 12}")[0] == 200
+    eventually(lambda: list_owners(one) == {"host1", "host2", "host3"}, one.log)
+    assert list_inviters(one) == {"host1": "", "host2": "host1", "host3": "host2"}
+    early = invite(two)
+    three.stop()
+    stolen = (two.state / MEMBERS_FILE).read_text()
+    eventually(lambda: list_peers(one) == {"host1", "host2"}, one.log)
+
+    assert not post(one, "/revoke", host="host2", **{"dry-run": "true"})["isDone"]
+    assert list_peers(one) == {"host1", "host2"}
+    plan = post(one, "/revoke", host="host2")
+    assert (plan["isDone"], plan["invited"], plan["awaited"]) == (True, ["host3"], ["host3"])
+    assert list_peers(one) == {"host1"}
+    eventually(lambda: not report(two)["Router"]["IsAdmitted"], two.log)
+    assert refusal(four, early) is Code.TOKEN_WITHDRAWN
+
+    # The revoked host ignores its revocation. It invites host4 and connects to host3, which does not know.
+    two.stop()
+    (two.state / MEMBERS_FILE).write_text(stolen)
+    one.host.cut()
+    start(two, "--resume")
+    start(three, "--resume")
+    join(four, two)
+    wait_for_mesh(two, three, four)
+    assert "host2" in list_owners(one)
+    one.host.heal()
+    wait_for_mesh(one, three)
+    assert list_inviters(one) == list_inviters(three) == {"host1": "", "host3": "host2"}
+    eventually(
+        lambda: list_owners(one) == list_owners(three) == {"host1", "host3"}, lambda: logs_of(one, three)
+    )
+    assert report(three)["Router"]["Targets"] in (None, [f"{one.host.address}:6783"])
+    assert read_secret(one) and read_secret(one) not in (two.state / MEMBERS_FILE).read_text()
+
+    # Neither the password nor even the new secret helps under another name.
+    for here in (two, four):
+        here.stop()
+    (two.state / MEMBERS_FILE).unlink()
+    (two.state / "weave.db").unlink()
+    (two.state / "share.json").unlink()
+    start(two, "--name=7a:00:00:00:00:99", one.host.address)
+    wait_until_refused(two)
+    two.stop()
+    shutil.rmtree(four.state)
+    four.state.mkdir()
+    join(four, three)
+    wait_for_mesh(one, three, four)
+
+
+@pytest.mark.night
+def test_revocations_on_both_sides_of_a_partition_and_a_renamed_copy(router: Make) -> None:
+    """In a network that was launched with a password file."""
+    one = found(router())
+    two, three, four = (found(router(), one.host.address) for _ in range(3))
+    wait_for_mesh(one, two, three, four)
+    for near in (one, three):
+        for far in (two, four):
+            near.host.cut_from(far.host)
+    assert post(one, "/revoke", host="host3")["isDone"] and post(two, "/revoke", host="host4")["isDone"]
+    secrets = {read_secret(one), read_secret(two)}
+    two.stop()  # so that the hosts have to meet in a new connection
+    for near in (one, three):
+        for far in (two, four):
+            near.host.heal_from(far.host)
+    start(two, "--resume")
+    wait_for_mesh(one, two)
+    assert read_secret(one) not in secrets
+    assert list_inviters(one) == {"host1": "", "host2": ""}
+
+    # A wrong password at one launch loses nothing.
+    two.stop()
+    two.start(password_option(two, "a typo"), "--resume")
+    two.stop()
+    found(two, "--resume")
+    wait_for_mesh(one, two)
+
+    # A copy gets its own key with its own name, so it can be revoked without its original.
+    copy = router()
+    shutil.copy2(two.state / MEMBERS_FILE, copy.state)
+    found(copy, one.host.address)
+    wait_for_mesh(one, two, copy)
+    assert list_inviters(one)["host5"] == "host2"
+    ended = report(one)["Router"]["TerminationCount"]
+    assert post(two, "/revoke", host="host5")["isDone"]
+    wait_for_mesh(one, two)
+    assert report(one)["Router"]["TerminationCount"] == ended + 1
+
+
+def test_an_earlier_release_is_cut_off_only_by_force(router: Make, tmp_path: Path) -> None:
+    with tarfile.open(fileobj=io.BytesIO(read_git("archive", RELEASES[-1], "weave_cli"))) as archive:
+        archive.extractall(tmp_path / "release")
+    one, two, old = found(router()), router(), router()
+    join(two, one)
+    arguments = f"--state-dir={old.state}", "--no-dns", "--nickname=old", password_option(old, PASSWORD)
+    command = sys.executable, "-m", "weave_cli.router", *arguments, one.host.address
+    old.run(command, {"PYTHONPATH": str(tmp_path / "release")})
+    eventually(lambda: list_peers(one) == {"host1", "host2", "old"}, lambda: logs_of(one, old))
+    eventually(lambda: report(one)["Router"]["Members"][-1]["IsInMesh"], one.log)
+    plan = post(one, "/revoke", host="host2")
+    assert (plan["isDone"], plan["cutOff"], len(list_peers(one))) == (False, ["old"], 3)
+    assert post(one, "/revoke", host="host2", force="true")["isDone"]
+    eventually(lambda: list_peers(one) == {"host1"} and list_peers(old) <= {"old", "host2"}, old.log)

@@ -1,0 +1,98 @@
+"""Which token, password and options a launch uses."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+from unittest.mock import Mock
+
+import pytest
+
+from tests.fakes.reporter import FakeReporter
+from tests.unit.net.test_join_token import TEXT, TOKEN
+from weave_cli.base.errors import StoreError, UsageError
+from weave_cli.base.secret_files import MEMBERS_FILE, NETWORK_FILE, read_secret_file, write_secret_file
+from weave_cli.base.settings import read_settings
+from weave_cli.cli.members.enrolment import Enrolment
+from weave_cli.cli.members.tokens import add_token
+from weave_cli.deploy import services
+from weave_cli.deploy.launch_options import LaunchOptions
+
+
+@pytest.fixture(autouse=True)
+def without_services(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(services, "are_installed", lambda: False)
+    monkeypatch.setattr("weave_cli.deploy.own_containers.find_volume", lambda client, _: str(client.state))
+
+
+def launch(state: Path, **values: Any) -> tuple[bytes | None, LaunchOptions]:
+    options = LaunchOptions(**values)
+    enrolment = Enrolment(Mock(state=state), read_settings({}), options.token, FakeReporter())
+    options = enrolment.prepare(options)
+    with enrolment.stored():
+        return enrolment.password, options
+
+
+def test_options_take_precedence_over_the_variable(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("WEAVE_JOIN", TEXT)
+    assert add_token(LaunchOptions(), None, None).token == TOKEN
+    assert add_token(LaunchOptions(encrypt=True), None, None).token is None
+    assert add_token(LaunchOptions(peers=("host3",)), TEXT, None).peers == ("host3",)
+
+
+@pytest.mark.parametrize(
+    ("options", "text", "path", "message"),
+    [
+        (LaunchOptions(encrypt=True), TEXT, None, "--encrypt cannot be used with --join"),
+        (LaunchOptions(password="x"), None, "token", "--join-file cannot be used with a password"),
+        (LaunchOptions(peers=(TEXT,)), None, None, "a token is not a peer"),
+        (LaunchOptions(peers=("host3",)), TEXT[:40], None, "truncated"),
+        (LaunchOptions(), "", None, "not a token"),
+        (LaunchOptions(), None, TEXT, "takes a file"),
+        (LaunchOptions(), None, "/nonexistent", "cannot read /nonexistent"),
+    ],
+    ids=lambda _: "",
+)
+def test_bad_input_is_refused_without_showing_the_token(
+    options: LaunchOptions, text: str | None, path: str | None, message: str
+) -> None:
+    with pytest.raises(UsageError, match=message) as caught:
+        add_token(options, text, path)
+    assert TEXT[:20] not in caught.value.message
+
+
+def test_a_generated_secret_is_kept_and_never_replaced_by_accident(tmp_path: Path) -> None:
+    with pytest.raises(UsageError, match="starts a new network"):
+        launch(tmp_path, encrypt=True, peers=("host1",))
+    secret, _ = launch(tmp_path, encrypt=True)
+    assert secret is not None and len(secret) == 44
+    assert launch(tmp_path)[0] == launch(tmp_path, encrypt=True, peers=("host2",))[0] == secret
+    with pytest.raises(UsageError, match="is not this password"):
+        launch(tmp_path, password="other")
+    with pytest.raises(UsageError, match="another network"):
+        launch(tmp_path, token=TOKEN)
+    (tmp_path / NETWORK_FILE).write_text("{}")
+    with pytest.raises(StoreError, match="is damaged"):
+        launch(tmp_path)
+
+
+def test_a_member_keeps_its_options_and_takes_part_in_a_password_change(tmp_path: Path) -> None:
+    write_secret_file(tmp_path / NETWORK_FILE, {"password": b"old".hex(), "options": {"--port": 7000}})
+    write_secret_file(tmp_path / MEMBERS_FILE, {"trusted": [TOKEN.inviter]})
+    password, options = launch(tmp_path, token=replace(TOKEN, expires=0))
+    assert (password, options.daemon_values) == (b"old", {"--port": 7000, "--resume": True})
+    for name in ("new", "old"):
+        (tmp_path / name).touch(mode=0o600)
+        (tmp_path / name).write_text(name)
+    launch(tmp_path, password_file=(str(tmp_path / "new"), str(tmp_path / "old")))
+    assert launch(tmp_path)[0] == b"new"
+
+
+def test_a_failed_launch_leaves_no_secret(tmp_path: Path) -> None:
+    enrolment = Enrolment(Mock(state=tmp_path), read_settings({}), None, FakeReporter())
+    enrolment.prepare(LaunchOptions(encrypt=True))
+    with pytest.raises(OSError, match="no start"), enrolment.stored():
+        assert read_secret_file(tmp_path / NETWORK_FILE)
+        raise OSError("no start")
+    assert list(tmp_path.iterdir()) == []
