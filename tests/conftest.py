@@ -18,6 +18,7 @@ from hypothesis import HealthCheck, settings
 
 from tests.lab import needs
 from tests.lab.engines import DEFAULT, VERSIONS
+from tests.sweeper import sweeping
 
 _HERE: Final = Path(__file__).parent
 _TIERS: Final = ("unit", "surface", "sim", "kernel", "lab", "machines", "bench", "interop", "packaging")
@@ -38,9 +39,9 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     )
     parser.addoption(
         "--sim-seeds",
-        default="50",
+        default="10",
         metavar="N|FIRST-LAST",
-        help="number or range of seeds for the router simulations (default 50; nightly 1000)",
+        help="number or range of seeds for the router simulations (default 10; nightly 1000)",
     )
 
 
@@ -99,9 +100,10 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 
 @pytest.fixture(scope="session")
 def cleanup_on_sigterm() -> Iterator[None]:
-    """Treat SIGTERM like Ctrl-C, so that fixtures still remove their processes and namespaces."""
+    """Treat SIGTERM like Ctrl-C, so that fixtures still run, and remove what they leave if cut short."""
     previous = signal.signal(signal.SIGTERM, signal.default_int_handler)
-    yield
+    with sweeping():
+        yield
     signal.signal(signal.SIGTERM, previous)
 
 

@@ -18,6 +18,11 @@ _ETH_P_ALL = 3
 _numbers = itertools.count(1)
 
 
+def process_prefix(pid: int) -> str:
+    """The start of the names of all namespaces that this process creates."""
+    return f"wk{pid}x"
+
+
 def call_in(namespace: str, function: Callable[[], T]) -> T:
     """Call the function in a network namespace, given by name or path. Sockets created there stay there."""
     results: list[T] = []
@@ -71,7 +76,7 @@ class Underlay:
     """The namespaces of one test, removed by `close`: a central router with a link to each host."""
 
     def __init__(self) -> None:
-        self._prefix = f"wk{os.getpid() % 100000}x{next(_numbers)}"
+        self._prefix = f"{process_prefix(os.getpid())}{next(_numbers)}"
         self._namespaces: list[str] = []
         self._host_namespaces: list[str] = []
         self._hosts = 0

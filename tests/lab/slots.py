@@ -56,8 +56,7 @@ class Slot:
                     os.kill(pid, signal.SIGKILL)
         for pid, started in recorded.items():
             _wait_gone(pid, started)
-        for namespace in sorted(Path("/run/netns").glob(f"{self.prefix}-*")):
-            subprocess.run(["ip", "netns", "delete", namespace.name], check=False, capture_output=True)
+        remove_namespaces(f"{self.prefix}-")
         remove_cgroups(f"{self.prefix}-")
         for disk in self.directory.glob("host*/"):
             disks.erase(disk)
@@ -77,28 +76,42 @@ class Slot:
 
 
 def claim() -> Slot:
-    """Claim and wipe the first free slot, and clean up after dead labs. Raises NoFreeSlotError."""
+    """Clean up after dead labs, and claim the first free slot. Raises NoFreeSlotError."""
     STATE.mkdir(parents=True, exist_ok=True)
-    claimed: Slot | None = None
+    sweep()
     for number in range(_SLOTS):
-        if claimed is not None and not (STATE / str(number)).exists():
-            continue
-        lock = os.open(STATE / f"{number}.lock", os.O_RDWR | os.O_CREAT)
-        try:
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            os.close(lock)
-            continue
-        slot = Slot(number, lock)
-        if claimed is None:
+        if slot := _lock(number):
             slot.wipe()
             slot.directory.mkdir(parents=True)
-            claimed = slot
-        else:
+            return slot
+    raise NoFreeSlotError(f"all {_SLOTS} places for labs below {STATE} are in use")
+
+
+def sweep() -> None:
+    """Remove what is left of labs whose process has died."""
+    for number in range(_SLOTS):
+        if (STATE / str(number)).exists() and (slot := _lock(number)):
             slot.release()
-    if claimed is None:
-        raise NoFreeSlotError(f"all {_SLOTS} places for labs below {STATE} are in use")
-    return claimed
+
+
+def _lock(number: int) -> Slot | None:
+    lock = os.open(STATE / f"{number}.lock", os.O_RDWR | os.O_CREAT)
+    try:
+        fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        os.close(lock)
+        return None
+    return Slot(number, lock)
+
+
+def remove_namespaces(prefix: str) -> None:
+    """Delete the network namespaces whose names have this prefix, and kill the processes in them."""
+    for namespace in sorted(Path("/run/netns").glob(f"{prefix}*")):
+        listed = subprocess.run(["ip", "netns", "pids", namespace.name], check=False, capture_output=True)
+        for pid in listed.stdout.split():
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(int(pid), signal.SIGKILL)
+        subprocess.run(["ip", "netns", "delete", namespace.name], check=False, capture_output=True)
 
 
 def remove_cgroups(prefix: str) -> None:
