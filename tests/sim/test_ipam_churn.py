@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.fakes.allocators import FakeAllocatorMesh, FakePeer
+from tests.sim.seeds import with_seeds
 from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import Cidr
 from weave_cli.router.ipam.election import InitialRing
@@ -68,7 +69,7 @@ def take_step(mesh: FakeAllocatorMesh, peers: list[FakePeer], ident: str) -> Non
             mesh.wait(mesh.rng.random() * 8)
 
 
-@pytest.mark.parametrize("seed", range(50))
+@with_seeds(range(50), usual=10)
 def test_no_address_is_allocated_twice(seed: int) -> None:
     mesh = FakeAllocatorMesh(seed, loss=0.3, delay_s=2.0)
     peers = elect(mesh)

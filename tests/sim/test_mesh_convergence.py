@@ -7,6 +7,7 @@ import pytest
 from tests.fakes.gossip import words
 from tests.fakes.mesh_nodes import peer_name
 from tests.fakes.network import FakeNetwork
+from tests.sim.seeds import with_seeds
 
 pytestmark = pytest.mark.sim
 
@@ -24,7 +25,7 @@ def line(network: FakeNetwork, count: int) -> None:
         network.connect(number, number - 1)
 
 
-@pytest.mark.parametrize("seed", range(3))
+@with_seeds(range(3), usual=1)
 def test_thirty_nodes_given_only_the_first_form_a_full_mesh(seed: int) -> None:
     network = FakeNetwork(seed)
     star(network, 30)

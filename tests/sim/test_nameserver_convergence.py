@@ -8,6 +8,7 @@ import pytest
 
 from tests.fakes.mesh_nodes import peer_name
 from tests.fakes.network import FakeNetwork, Station
+from tests.sim.seeds import with_seeds
 from weave_cli.router.dns.registry.registry import CHANNEL, NameRegistry
 from weave_cli.router.mesh.node import MeshNode
 
@@ -105,7 +106,7 @@ def test_name_added_before_the_mesh_knows_its_peer_propagates_soon() -> None:
         assert all(network.owners_of(f"early{step}", number) == {newcomer} for number in network.stations)
 
 
-@pytest.mark.parametrize("seed", range(5, 9))
+@with_seeds(range(5, 9), usual=1)
 def test_partitions_diverge_and_converge_after_healing(seed: int) -> None:
     network = mesh(seed)
     for number in network.stations:
@@ -186,7 +187,7 @@ def test_restarted_router_loses_its_old_names_and_can_have_new_ones_at_once(seed
     assert all(network.owners_of("lost", observer) == set() for observer in network.stations)
 
 
-@pytest.mark.parametrize("seed", range(13, 16))
+@with_seeds(range(13, 16), usual=1)
 def test_random_changes_restarts_and_partitions_converge(seed: int) -> None:
     network = mesh(seed)
     rng = random.Random(seed)

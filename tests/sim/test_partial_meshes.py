@@ -8,6 +8,7 @@ import pytest
 
 from tests.fakes.gossip import words
 from tests.fakes.network import FakeNetwork, Station
+from tests.sim.seeds import with_seeds
 
 pytestmark = pytest.mark.sim
 
@@ -77,7 +78,7 @@ class Cables(FakeNetwork):
 
 
 @pytest.mark.parametrize("discovery", [True, False], ids=["discovery", "without"])
-@pytest.mark.parametrize("seed", range(8))
+@with_seeds(range(8), usual=2)
 def test_mesh_converges_after_failures_and_delivers_each_message_once(seed: int, discovery: bool) -> None:
     network = Cables(seed, discovery=discovery)
     assert network.run_until(network.is_converged, 120)

@@ -9,6 +9,7 @@ import pytest
 
 from tests.fakes.network import FakeNetwork, Station
 from tests.fakes.records import make_record
+from tests.sim.seeds import with_seeds
 from weave_cli.router.dns.records.messages import CHANNEL, shared_part
 from weave_cli.router.dns.records.replication import RecordReplicator
 from weave_cli.router.mesh.node import MeshNode
@@ -119,7 +120,7 @@ def test_records_outlast_a_restart_of_their_router_but_expire_unless_put_again()
     assert network.count(5, "kept") == 0
 
 
-@pytest.mark.parametrize("seed", range(4, 8))
+@with_seeds(range(4, 8), usual=1)
 def test_random_changes_restarts_and_partitions_converge(seed: int) -> None:
     network = RecordNetwork(seed, discovery=seed % 2 == 0, old=(4,))
     network.delay_s, network.spread = 0.01, 5
