@@ -26,7 +26,8 @@ class BoxError(Exception):
 class Box:
     """Network, mount, pid, uts and ipc namespaces held by one init, on a disk that outlives them."""
 
-    def __init__(self, slot: Slot, switch: Switch, number: int) -> None:
+    def __init__(self, slot: Slot, switch: Switch, number: int, shared: Path | None = None) -> None:
+        """shared: a directory of this machine that must be visible in the box."""
         self.name = f"host{number}"
         self.unique_name = f"{slot.prefix}-host{number}"
         self.disk = slot.directory / self.name
@@ -36,6 +37,7 @@ class Box:
         self._slot = slot
         self._switch = switch
         self._number = number
+        self._shared = shared
         self._holder: subprocess.Popen[bytes] | None = None
 
     @property
@@ -45,7 +47,7 @@ class Box:
 
     def beside(self, number: int) -> Box:
         """Return another box on the same switch, powered off."""
-        return Box(self._slot, self._switch, number)
+        return Box(self._slot, self._switch, number, self._shared)
 
     @property
     def is_on(self) -> bool:
@@ -67,7 +69,7 @@ class Box:
                     *("nsenter", f"--net=/run/netns/{self.unique_name}"),
                     *("unshare", "--mount", "--uts", "--ipc", "--pid", "--fork", "--kill-child=KILL"),
                     *("bash", str(_BOOT), str(self.disk), self.name, f"{self._switch.subnet}.254"),
-                    *_paths_to_keep(),
+                    *_paths_to_keep(self._shared),
                 ],
                 stdin=subprocess.PIPE,  # the box exits when this pipe closes, so it dies with this process
                 stdout=subprocess.PIPE,
@@ -116,7 +118,7 @@ class Box:
         return Path(f"/proc/{self.init}/root{path}")
 
 
-def _paths_to_keep() -> Iterable[str]:
+def _paths_to_keep(shared: Path | None) -> Iterable[str]:
     """Directories that must stay visible although the host mounts its own /tmp and /run."""
-    needed = {_REPOSITORY, Path(sys.prefix), Path(sys.base_prefix)}
+    needed = {_REPOSITORY, Path(sys.prefix), Path(sys.base_prefix), shared or _REPOSITORY}
     return sorted(str(path) for path in needed if path.parts[1] in ("tmp", "run"))

@@ -16,7 +16,7 @@ T = TypeVar("T")
 def until(condition: Callable[[], T], timeout: float, what: str, *, every: float = 0.2) -> T:
     """Poll the condition and return its first true value; fail with `what` after `timeout` seconds.
 
-    An AssertionError or a failed command counts as false. The interval grows to 1 s, because a `weave`
+    An AssertionError or a failed command counts as false. The interval grows to 2 s, because a `weave`
     command in a tight loop takes half a core from other tests.
     """
     began = time.monotonic()
@@ -32,7 +32,7 @@ def until(condition: Callable[[], T], timeout: float, what: str, *, every: float
             last = error
         if time.monotonic() >= deadline:
             raise AssertionError(f"not within {timeout:g} s: {what}; last seen: {last}")
-        time.sleep(max(every, min((time.monotonic() - began) / 4, 1)))
+        time.sleep(max(every, min((time.monotonic() - began) / 4, 2)))
 
 
 def assert_refused(result: Result, message: str, status: int = 1) -> None:

@@ -8,9 +8,13 @@ from typing import TYPE_CHECKING, Final
 from docker import APIClient
 from docker.errors import APIError, DockerException
 
+from weave_cli.base.names import MESH_NETWORK, SHARED_LABEL
+
 if TYPE_CHECKING:
     from tests.lab.hosts import LabHost
 
+#: Docker creates it for the first container of any plugin.
+GATEWAY_NETWORK: Final = "docker_gwbridge"
 _WEAVE_CONTAINERS: Final = {"/weave", "/weaveplugin", "/weaveproxy"}
 #: Prints nothing on a clean host.
 _OUTSIDE_OF_DOCKER: Final = """
@@ -19,10 +23,29 @@ ls -d /etc/systemd/system/weave* /run/docker/plugins/weave* 2>/dev/null || true
 """
 
 
+def connect(host: LabHost) -> APIClient:
+    """Return a client of the host's engine."""
+    return APIClient(f"unix://{host.outside('/run/docker.sock')}")
+
+
+def remove_users_objects(host: LabHost) -> None:
+    """Remove containers, networks and volumes, except weave's own. Raises DockerException."""
+    with closing(connect(host)) as docker:
+        _remove_containers(docker, keep=_WEAVE_CONTAINERS)
+        for network in docker.networks(filters={"type": "custom"}):
+            if (
+                network["Name"] not in (MESH_NETWORK, GATEWAY_NETWORK)
+                and SHARED_LABEL not in network["Labels"]
+            ):
+                docker.remove_network(network["Id"])
+        for volume in docker.volumes(filters={"dangling": True})["Volumes"] or ():
+            docker.remove_volume(volume["Name"])
+
+
 def remove_everything(host: LabHost) -> str | None:
     """Remove containers, weave, networks and volumes. Returns an error message, or None."""
     try:
-        with closing(APIClient(f"unix://{host.outside('/run/docker.sock')}")) as docker:
+        with closing(connect(host)) as docker:
             return _remove(host, docker) if _find(host, docker) else None
     except DockerException as error:
         return str(error)

@@ -1,4 +1,4 @@
-"""Fixtures of the lab tier: hosts that live for the whole run and are clean again after each test.
+"""Fixtures of the lab tier: hosts that are used again and again, and are clean at the start of each test.
 
 `--engine` selects the engine. A test that runs on several uses `@every_engine` (from tests.lab.matrix) or
 parametrises the `engine` fixture itself.
@@ -6,13 +6,84 @@ parametrises the `engine` fixture itself.
 
 from __future__ import annotations
 
+import os
 import warnings
-from collections.abc import Callable, Generator, Iterator
+from collections.abc import Generator, Iterator
+from contextlib import closing
+from pathlib import Path
+from typing import Final
 
 import pytest
 
-from tests.lab import engines
+from tests.lab import engines, fork_server
 from tests.lab.hosts import Lab, LabHost
+from tests.lab.mesh import Mesh
+
+#: The fixtures on which weave keeps running, and their numbers of hosts.
+_MESH_SIZES: Final = {"launched_pair": 2, "launched_host": 1}
+#: Fixtures that take long to set up, and that consecutive tests share.
+_SHARED: Final = (*_MESH_SIZES, "cluster")
+_HAS_FAILED: Final = pytest.StashKey[bool]()
+
+
+class Labs:
+    """This process's only lab, since idle engines take CPU time, and the mesh that runs in it."""
+
+    def __init__(self, image_cache: Path, variables: dict[str, str]) -> None:
+        self._variables = variables
+        self._image_cache = image_cache
+        self._lab: Lab | None = None
+        self._mesh: Mesh | None = None
+
+    def prepare(self, version: str, mesh_size: int) -> Lab:
+        """Return a lab with this engine, in which weave runs on the first `mesh_size` hosts only."""
+        engine = engines.prepare(version)
+        if self._lab is None or self._lab.engine != engine:
+            self.close()
+            self._lab = Lab(engine, image_cache=self._image_cache)
+            self._lab.variables = self._variables
+        if self._mesh is None or len(self._mesh.hosts) != mesh_size:
+            self.clean()
+            self._mesh = Mesh(self._lab, mesh_size) if mesh_size else None
+        return self._lab
+
+    def clean(self, *, may_keep_mesh: bool = False) -> None:
+        """Undo what a test has done, and remove weave unless the mesh can be used again."""
+        assert self._lab is not None
+        mesh, self._mesh = self._mesh, None
+        errors = []
+        if may_keep_mesh and mesh is not None and all(host.is_on for host in mesh.hosts):
+            errors += self._lab.clean(keep=mesh.hosts)
+            self._mesh = mesh if mesh.restore() else None
+        if self._mesh is None:
+            errors += self._lab.clean()
+        for error in errors:
+            warnings.warn(f"a host could not be cleaned and was replaced: {error}", stacklevel=1)
+
+    def close(self) -> None:
+        """Stop all hosts."""
+        lab, self._lab, self._mesh = self._lab, None, None
+        if lab is not None:
+            lab.close()
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Sort the tests by engine and shared fixture. `--dist loadgroup` gives each fixture to one worker."""
+    groups = {item: _find_group(item) for item in items}
+    for item, (engine, shared) in groups.items():
+        if shared:
+            item.add_marker(pytest.mark.xdist_group(shared + engine))
+    items.sort(key=groups.__getitem__, reverse=True)
+
+
+def _find_group(item: pytest.Item) -> tuple[str, str]:
+    """The test's engine unless it is the default, and its shared fixture."""
+    if not isinstance(item, pytest.Function) or not item.path.is_relative_to(Path(__file__).parent):
+        return "", ""
+    engine = str(item.callspec.params.get("engine", "")) if hasattr(item, "callspec") else ""
+    shared = next((name for name in _SHARED if name in item.fixturenames), "")
+    return "" if engine == item.config.getoption("--engine") else engine, shared
 
 
 @pytest.hookimpl(wrapper=True)
@@ -21,7 +92,8 @@ def pytest_runtest_makereport(
 ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
     """Add diagnostics from the hosts to a failure report, before the hosts are cleaned."""
     report = yield
-    lab = getattr(item, "funcargs", {}).get("lab")
+    item.stash[_HAS_FAILED] = report.failed
+    lab = (getattr(item, "funcargs", None) or {}).get("lab")
     if call.when == "call" and report.failed and isinstance(lab, Lab):
         for name, diagnostics in lab.describe().items():
             report.sections.append((f"{name} when the test failed", diagnostics))
@@ -29,24 +101,20 @@ def pytest_runtest_makereport(
 
 
 @pytest.fixture(scope="session")
-def lab_of(
-    tmp_path_factory: pytest.TempPathFactory, worker_id: str, cleanup_on_sigterm: None
-) -> Iterator[Callable[[str], Lab]]:
-    """Return the session's lab for an engine version. All labs are closed at exit, even on SIGTERM."""
-    labs: dict[str, Lab] = {}
+def image_cache(tmp_path_factory: pytest.TempPathFactory, worker_id: str) -> Path:
+    """The directory in which all labs of this run share their images. Hosts can see it."""
     base = tmp_path_factory.getbasetemp()
-    shared = base if worker_id == "master" else base.parent
+    directory = (base if worker_id == "master" else base.parent) / "images"
+    directory.mkdir(exist_ok=True)
+    return directory
 
-    def find(version: str) -> Lab:
-        if version not in labs:
-            labs[version] = Lab(engines.prepare(version), image_cache=shared)
-        return labs[version]
 
-    try:
-        yield find
-    finally:
-        for lab in labs.values():
-            lab.close()
+@pytest.fixture(scope="session")
+def labs(image_cache: Path, cleanup_on_sigterm: None) -> Iterator[Labs]:
+    """The labs of this process. They are closed at exit, even on SIGTERM."""
+    with fork_server.serving(image_cache / f"{os.getpid()}.sock") as variables:
+        with closing(Labs(image_cache, {} if os.environ.get("WEAVE_LAB_NO_FORK") else variables)) as opened:
+            yield opened
 
 
 @pytest.fixture
@@ -58,13 +126,10 @@ def engine(request: pytest.FixtureRequest) -> str:
 
 
 @pytest.fixture
-def lab(engine: str, lab_of: Callable[[str], Lab]) -> Iterator[Lab]:
+def lab(request: pytest.FixtureRequest, engine: str, labs: Labs) -> Iterator[Lab]:
     """The switch and its hosts, which start on first use and are cleaned after the test."""
-    engine_lab = lab_of(engine)
-    engine_lab.clean()  # a no-op unless the previous cleanup was interrupted
-    yield engine_lab
-    for error in engine_lab.clean():
-        warnings.warn(f"a host could not be cleaned and was replaced: {error}", stacklevel=1)
+    yield labs.prepare(engine, max(_MESH_SIZES.get(name, 0) for name in request.fixturenames))
+    labs.clean(may_keep_mesh=not request.node.stash.get(_HAS_FAILED, True))
 
 
 @pytest.fixture
@@ -83,3 +148,15 @@ def two_hosts(lab: Lab) -> tuple[LabHost, LabHost]:
 def three_hosts(lab: Lab) -> tuple[LabHost, LabHost, LabHost]:
     """Three Docker hosts that reach each other."""
     return lab.host(1), lab.host(2), lab.host(3)
+
+
+@pytest.fixture
+def launched_host(host: LabHost) -> LabHost:
+    """A host after `weave launch`. Earlier tests may have used its daemons; see mesh.py."""
+    return host
+
+
+@pytest.fixture
+def launched_pair(two_hosts: tuple[LabHost, LabHost]) -> tuple[LabHost, LabHost]:
+    """Connected hosts after `weave launch` and `weave launch $HOST1`. Earlier tests may have used them."""
+    return two_hosts

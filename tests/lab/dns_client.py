@@ -1,6 +1,5 @@
-"""A DNS client and a fake upstream server that run inside a lab host.
+"""A DNS client and a fake upstream server for lab hosts.
 
-    python -m tests.lab.dns_client ask SERVER     questions as JSON on stdin, answers as JSON on stdout
     python -m tests.lab.dns_client serve ADDRESS [RCODE]
                         a fake upstream that runs until killed; RCODE is its response to every query, or
                         `silent` for none
@@ -10,11 +9,11 @@ Tests call `ask`, and point a host's resolv.conf at `serve`.
 
 from __future__ import annotations
 
-import json
 import signal
 import sys
 from typing import Final
 
+import dns.exception
 import dns.flags
 import dns.message
 import dns.query
@@ -22,7 +21,9 @@ import dns.rcode
 import dns.rrset
 
 from tests.fakes.dns_upstream import Behaviour, fake_upstream
+from tests.kernel.namespaces import call_in
 from tests.lab.hosts import LabHost
+from tests.lab.shell import CommandError
 
 #: Record type, name, transport (`udp` or `tcp`), and EDNS payload size (0 disables EDNS).
 Question = tuple[str, str, str, int]
@@ -39,9 +40,12 @@ OUTSIDE: Final = {
 
 
 def ask(host: LabHost, *questions: Question, server: str = _WEAVE_DNS) -> list[Answer]:
-    """Send the queries and return the responses. A truncated response is retried over TCP."""
-    output = host.run(f"python -m tests.lab.dns_client ask {server}", stdin=json.dumps(questions))
-    return [(rcode, records) for rcode, records in json.loads(output)]
+    """Send the queries and return the responses. A truncated one is retried over TCP. Raises CommandError."""
+    namespace = str(host.outside("/proc/1/ns/net"))
+    try:
+        return call_in(namespace, lambda: [_exchange(question, server) for question in questions])
+    except (OSError, EOFError, dns.exception.DNSException) as error:
+        raise CommandError(f"no response from {server} on {host.name}: {error}") from error
 
 
 def a(name: str, transport: str = "udp", payload: int = 0) -> Question:
@@ -84,8 +88,6 @@ def _always(rcode: str) -> Behaviour:
 
 def main(arguments: list[str]) -> None:
     match arguments:
-        case ["ask", server]:
-            sys.stdout.write(json.dumps([_exchange(question, server) for question in json.load(sys.stdin)]))
         case ["serve", address, *rcodes]:
             with fake_upstream(_always(*rcodes) if rcodes else _resolve_upstream, address=address, port=53):
                 signal.pause()

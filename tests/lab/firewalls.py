@@ -41,10 +41,7 @@ def firewalls_on(host: LabHost) -> Iterator[None]:
     try:
         yield
     finally:
-        host.run(f"rm -rf {_CONFIGURATION}")
-        host.power_off()  # discards all rules and mounts
-        host.boot()
-        host.run("weave setup", timeout=300)  # a launch has built an image that includes nft
+        host.replace()  # discards all rules and mounts, and the image that a launch has built with nft
 
 
 def start_firewalld(host: LabHost) -> None:

@@ -8,7 +8,7 @@ import socket
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from pathlib import Path
 from typing import Final, Protocol
 
@@ -26,6 +26,7 @@ AS_DOCKER_USER: Final = (
 )
 
 _ENGINE_START_S: Final = 90.0
+_WRAPPERS: Final = Path(__file__).with_name("bin")
 
 
 class EngineStartError(Exception):
@@ -158,7 +159,7 @@ class LabHost:
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
-                env={**self._env, **variables},
+                env={**self._env, "PATH": f"{_WRAPPERS}:{self._env['PATH']}", **variables},
                 cwd="/",
                 start_new_session=True,
             )
@@ -302,6 +303,7 @@ class Lab:
         self.engine = engine
         self.slot = slots.claim()
         self._hosts: dict[int, LabHost] = {}
+        self.variables: dict[str, str] = {}  # added to the environment of new hosts
         try:
             self.switch = Switch(self.slot.prefix, self.slot.subnet, mtu)
         except BaseException:
@@ -317,7 +319,7 @@ class Lab:
     def host(self, number: int) -> LabHost:
         """Return host `number` (from 1), starting it on first use."""
         if number not in self._hosts:
-            box = Box(self.slot, self.switch, number)
+            box = Box(self.slot, self.switch, number, self._image_cache)
             new_host = LabHost(box, number, self.switch.address(number), self.engine, self.environment())
             new_host.image_cache = self._image_cache
             try:
@@ -364,14 +366,14 @@ class Lab:
         """Collect diagnostics, by host name."""
         return {host.name: host.describe() for host in self._hosts.values()}
 
-    def clean(self) -> list[str]:
-        """Restore the network and all started hosts. Returns one error message per failed host."""
+    def clean(self, keep: Collection[LabHost] = ()) -> list[str]:
+        """Restore the network, and all started hosts except `keep`. Returns an error per failed host."""
         self.unblock()
         errors = []
         for host in self._hosts.values():
             if host.is_on:
                 self.heal(host)
-            if error := host.clean():
+            if host not in keep and (error := host.clean()):
                 errors.append(error)
             self.set_families(host, 4)
             self.set_mtu(host, self.switch.mtu)
@@ -387,10 +389,11 @@ class Lab:
         """The shell environment of a host, including $HOST1, $HOST2 and so on."""
         return {
             "DOCKER_CONFIG": "/run/docker-config",  # not that of the machine, which may point elsewhere
+            "GOGC": "400",  # Docker's short-lived programs then exit before their first garbage collection
             "HOME": "/root",
             "LANG": "C.UTF-8",
             "PATH": _path(self.engine),
             "TERM": "dumb",
             **{f"HOST{number}": self.switch.address(number) for number in range(1, 10)},
             **{f"HOST{number}_IPV6": self.switch.address6(number) for number in range(1, 10)},
-        }
+        } | self.variables

@@ -1,4 +1,4 @@
-"""Caches images per run and engine version, since copying is ten times faster than building."""
+"""Caches images per run and engine version, so that a new host need not build them."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ _IMAGE_STORE: Final = ("image", "overlay2")
 def copy_or_build(cache: Path, data_directory: Path, build: Callable[[], None]) -> bool:
     """Populate the image store of an engine that has never run. Returns whether the cache was used.
 
+    cache: must be visible on the hosts.
     build: starts the engine and builds them. Other processes wait for it.
     """
     with open(f"{cache}.lock", "w") as lock:
@@ -24,10 +25,19 @@ def copy_or_build(cache: Path, data_directory: Path, build: Callable[[], None]) 
             if (data_directory / "overlay2").exists():  # not with containerd's image store
                 unfinished = Path(f"{cache}.new")
                 _copy(data_directory, unfinished)
+                _link_weaves_files(unfinished, cache)
                 unfinished.rename(cache)
             return False
     _copy(cache, data_directory)
     return True
+
+
+def _link_weaves_files(store: Path, final_path: Path) -> None:
+    """Replace the thousands of files of weave's image by a link, so that all hosts share one copy."""
+    for marker in list(store.glob("overlay2/*/diff/weave")):
+        files = marker.parent
+        files.rename(store / files.parent.name)
+        files.symlink_to(final_path / files.parent.name)
 
 
 def _copy(source: Path, target: Path) -> None:

@@ -82,7 +82,9 @@ def start(host: LabHost, name: str, options: str = "--net=weave") -> str:
 
 def address(host: LabHost, container: str) -> str:
     """The weave address on the container's interface, or "" if it has none."""
-    output = host.run(f"docker exec {container} ip -o -4 address")
+    # This takes a third of the CPU time of `docker exec`.
+    pid = f"$(docker container inspect -f '{{{{.State.Pid}}}}' {container})"
+    output = host.run(f"nsenter --net=/proc/{pid}/ns/net ip -o -4 address")
     return next(
         (
             fields[3].split("/")[0]

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
+import select
 import signal
 import subprocess
 import tempfile
@@ -53,15 +55,14 @@ def run_shell(
             cwd="/",
             start_new_session=True,
         )
-        timed_out = False
+        timed_out = True
         try:
-            status = process.wait(timeout)
-        except subprocess.TimeoutExpired:
-            timed_out, status = True, -signal.SIGKILL
-            _kill_group(process)
-        except BaseException:
-            _kill_group(process)
-            raise
+            timed_out = not _exits_within(process, timeout)
+        finally:
+            if timed_out:
+                with contextlib.suppress(ProcessLookupError):
+                    os.killpg(process.pid, signal.SIGKILL)
+            status = process.wait()
         texts = []
         for file in (out, err):
             file.seek(0)
@@ -72,9 +73,12 @@ def run_shell(
     return result
 
 
-def _kill_group(process: subprocess.Popen[bytes]) -> None:
+def _exits_within(process: subprocess.Popen[bytes], timeout: float) -> bool:
+    """`Popen.wait` with a timeout polls, and notices the exit up to 50 ms late."""
+    descriptor = os.pidfd_open(process.pid)
     try:
-        os.killpg(process.pid, signal.SIGKILL)
-    except ProcessLookupError:
-        pass
-    process.wait()
+        poller = select.poll()
+        poller.register(descriptor, select.POLLIN)
+        return bool(poller.poll(timeout * 1000))
+    finally:
+        os.close(descriptor)

@@ -1,0 +1,79 @@
+"""Hosts on which weave keeps running from one test to the next, since a launch and a reset take seconds.
+
+After each test, its containers, networks and volumes are removed. The hosts are used again only if daemons,
+devices, rules, addresses and names are then as they were after the launch.
+"""
+
+from __future__ import annotations
+
+import json
+from contextlib import closing, suppress
+from typing import Any, Final
+
+from docker.errors import DockerException
+
+from tests.lab import cleanup
+from tests.lab.checks import until
+from tests.lab.hosts import Lab, LabHost
+from tests.lab.operations import launch_joined
+from tests.lab.shell import CommandError
+
+_API: Final = "curl -sf -m 10 -H 'Accept: application/json' --unix-socket /run/weave/router.sock localhost"
+#: Without the devices of isolated networks, which stay for a minute, and Docker's rules for them.
+_IN_KERNEL: Final = """
+ls /sys/class/net | grep -E '^(weave|vethw)' | grep -vE '^weave(br|vx|tp)-'
+cat /sys/class/net/weave/mtu; ip -br address show weave; ls /run/weave /run/docker/plugins
+iptables-save | grep -i weave | grep -v '^:' | sort
+"""
+#: For a restarted router to connect again.
+_SETTLE_S: Final = 10
+
+
+class Mesh:
+    """The first `size` hosts of a lab, launched with the default options and connected."""
+
+    def __init__(self, lab: Lab, size: int) -> None:
+        self.hosts = lab.hosts(size)
+        launch_joined(self.hosts)
+        self._launched = until(self._read_state, _SETTLE_S, "the daemons have registered with the router")
+
+    def restore(self) -> bool:
+        """Remove what a test has added. Returns whether the hosts are as they were after the launch."""
+        with suppress(AssertionError, CommandError, DockerException, OSError):
+            for host in self.hosts:
+                cleanup.remove_users_objects(host)
+            return until(self._is_restored, _SETTLE_S, "the mesh is as it was", every=0.1)
+        return False
+
+    def _is_restored(self) -> bool:
+        first = self.hosts[0]
+        for network in _ask(first, "network"):
+            if not network["removed"]:
+                first.run(f"{_API}/network/{network['name']} -X DELETE")
+        return self._read_state() == self._launched
+
+    def _read_state(self) -> list[dict[str, Any]]:
+        return [_read_host(host) for host in self.hosts]
+
+
+def _ask(host: LabHost, path: str) -> Any:
+    return json.loads(host.run(f"{_API}/{path}"))
+
+
+def _read_host(host: LabHost) -> dict[str, Any]:
+    report = _ask(host, "report")
+    assert {"IPAM", "DNS", "Plugin", "Proxy"} <= report.keys()
+    router = report["Router"]
+    with closing(cleanup.connect(host)) as docker:
+        containers = {(row["Names"][0], row["Command"], row["State"]) for row in docker.containers(all=True)}
+        networks = {row["Name"] for row in docker.networks()} - {cleanup.GATEWAY_NETWORK}
+    return {
+        "containers": containers,
+        "networks": networks,
+        "kernel": host.run(_IN_KERNEL),
+        "sections": report.keys(),
+        "targets": router["Targets"],
+        "connections": [(row["State"], row.get("Fallback")) for row in router["Connections"]],
+        "addresses": report["IPAM"]["ActiveIPs"],
+        "names": [entry["Hostname"] for entry in report["DNS"]["Entries"] or () if not entry["Tombstone"]],
+    }
