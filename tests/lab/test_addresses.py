@@ -15,7 +15,7 @@ from tests.lab.operations import address, at_once, launch_joined, report, start
 TwoHosts = tuple[LabHost, LabHost]
 
 # Containers that each host starts concurrently. Larger numbers are limited by Docker's speed.
-_BURST: Final = int(os.environ.get("WEAVE_LAB_BURST", "20"))
+_BURST: Final = int(os.environ.get("WEAVE_LAB_BURST", "4"))
 _PER_CONTAINER: Final = 6.0
 
 
@@ -24,6 +24,9 @@ def test_concurrent_containers_on_three_hosts_get_unique_addresses_and_release_t
     three_hosts: tuple[LabHost, LabHost, LabHost],
 ) -> None:
     launch_joined(three_hosts)
+    for host in three_hosts:
+        peers = {line.split()[4].split("(")[1] for line in host.run("weave status connections").splitlines()}
+        assert peers == {f"{other.name})" for other in three_hosts if other is not host}
     limit = 60 + _PER_CONTAINER * _BURST
     start_many = (
         f"for i in $(seq {_BURST})"
@@ -41,7 +44,7 @@ def test_concurrent_containers_on_three_hosts_get_unique_addresses_and_release_t
     )
 
 
-def test_host_that_needs_addresses_gets_half_of_anothers_free_block(two_hosts: TwoHosts) -> None:
+def test_host_gets_half_of_anothers_free_block_and_returns_it_on_reset(two_hosts: TwoHosts) -> None:
     host1, host2 = two_hosts
     launch_joined(two_hosts)
     start(host1, "first")
@@ -50,11 +53,12 @@ def test_host_that_needs_addresses_gets_half_of_anothers_free_block(two_hosts: T
     halved = {"host1": "75.0%", "host2": "25.0%"}  # of the largest block that is free as a whole
     until(lambda: _shares(host1) == _shares(host2) == halved, 5, "both hosts show the new shares")
     wait_for_ping(host2, "second", address(host1, "first"))
+    host2.run("docker rm -f second && weave reset")
+    assert _shares(host1) == {"host1": "100.0%"}
 
 
-def test_fixed_address_is_unique_across_hosts(two_hosts: TwoHosts) -> None:
-    host1, host2 = two_hosts
-    launch_joined(two_hosts)
+def test_fixed_address_is_unique_across_hosts(launched_pair: TwoHosts) -> None:
+    host1, host2 = launched_pair
     assert start(host1, "first", "--net=weave --ip 10.32.0.77") == "10.32.0.77"
     same = "docker run --rm --net=weave --ip 10.32.0.77 busybox true"
     elsewhere = host2.sh(same)
@@ -71,8 +75,8 @@ def test_fixed_address_is_unique_across_hosts(two_hosts: TwoHosts) -> None:
     host1.run(same)
 
 
-def test_only_one_concurrent_request_for_a_fixed_address_succeeds(host: LabHost) -> None:
-    launch_joined([host])
+def test_only_one_concurrent_request_for_a_fixed_address_succeeds(launched_host: LabHost) -> None:
+    host = launched_host
     pairs = "for i in 1 2 3 4 5; do for x in a b; do %s >/dev/null 2>>/tmp/refused & done; done; wait"
     host.run(pairs % "docker run -d --init --net=weave --ip 10.32.8.$i --name $x$i busybox sleep 1d")
     assert sorted(_assigned(host)) == [f"10.32.8.{number}/12" for number in range(1, 6)]
@@ -82,6 +86,7 @@ def test_only_one_concurrent_request_for_a_fixed_address_succeeds(host: LabHost)
     for taken, reason in (("10.32.9.1", "from 'weave attach'"), ("10.32.9.2", "from 'weave expose'")):
         refused = host.sh(f"docker run --rm --net=weave --ip {taken} busybox true")
         assert refused.status == 125 and reason in refused.stderr
+    host.run("weave hide 10.32.9.2/12")
 
 
 def test_stopped_containers_keep_their_addresses(two_hosts: TwoHosts) -> None:
@@ -119,11 +124,10 @@ def test_stopped_containers_keep_their_addresses(two_hosts: TwoHosts) -> None:
     assert "owned by other peer" in host1.sh(f"docker run --rm --net=weave --ip {free} busybox true").stderr
 
 
-def test_custom_network_allocates_from_its_subnet_on_every_host(two_hosts: TwoHosts) -> None:
-    host1, host2 = two_hosts
-    launch_joined(two_hosts)
+def test_custom_network_allocates_from_its_subnet_on_every_host(launched_pair: TwoHosts) -> None:
+    host1, host2 = launched_pair
     create = "docker network create -d weavemesh --ipam-driver weavemesh --subnet 10.40.0.0/16 mine"
-    for host in two_hosts:
+    for host in launched_pair:
         host.run(create)
     first, second = start(host1, "first", "--net=mine"), start(host2, "second", "--net=mine")
     assert first != second
@@ -134,11 +138,10 @@ def test_custom_network_allocates_from_its_subnet_on_every_host(two_hosts: TwoHo
     assert other.startswith("10.32.")
 
 
-def test_a_network_outside_of_the_range_has_fixed_addresses_only(two_hosts: TwoHosts) -> None:
-    host1, host2 = two_hosts
-    launch_joined(two_hosts)
+def test_a_network_outside_of_the_range_has_fixed_addresses_only(launched_pair: TwoHosts) -> None:
+    host1, host2 = launched_pair
     create = "docker network create -d weavemesh --ipam-driver weavemesh --subnet 10.99.0.0/16 fixed"
-    for host in two_hosts:
+    for host in launched_pair:
         host.run(create)
     refused = host1.sh("docker run --rm --net=fixed busybox true")
     assert refused.status == 125

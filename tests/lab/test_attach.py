@@ -75,6 +75,7 @@ def test_fixed_addresses_work_before_launch_and_are_claimed_by_it(host: LabHost)
     refused = host.sh("weave attach bb")
     assert refused.status == 1 and refused.stdout == "", refused
     assert refused.stderr.startswith("weave container is not present. Have you launched it?"), refused
+    assert_refused(host.sh("weave dns-add 10.2.1.27 -h box.weave.local"), "weave container is not present.")
     assert ps_addresses(host, "bb") == ["10.32.0.2/12"], "a failed attach keeps existing addresses"
     host.run("weave launch", timeout=120)
     assert report(host)["IPAM"]["ActiveIPs"] == 2
@@ -84,8 +85,8 @@ def test_fixed_addresses_work_before_launch_and_are_claimed_by_it(host: LabHost)
     wait_for_ping(host, "cc", "10.32.0.1")
 
 
-def test_failed_attach_is_reported_and_rolled_back(host: LabHost) -> None:
-    host.run("weave launch-router", timeout=120)
+def test_failed_attach_is_reported_and_rolled_back(launched_host: LabHost) -> None:
+    host = launched_host
     run_unattached(host, "aa")
     run_unattached(host, "hosted", "--net=host")
     host.run("docker create --name idle busybox")

@@ -6,7 +6,6 @@ from pathlib import Path
 from typing import Final
 
 from tests.lab.hosts import LabHost
-from tests.lab.operations import launch_joined
 from tests.lab.terminal import Terminal
 
 _SCRIPTS: Final = Path(__file__).parents[2] / "completions"
@@ -23,9 +22,8 @@ _TYPED: Final = (
 )
 
 
-def test_shells_complete_live_objects(two_hosts: tuple[LabHost, LabHost]) -> None:
-    host1, host2 = two_hosts
-    launch_joined(two_hosts)
+def test_shells_complete_live_objects(launched_pair: tuple[LabHost, LabHost]) -> None:
+    host1, host2 = launched_pair
     host1.run(f"weave connect {host2.ip}")
     host1.run("docker run -tdi --net weave --name web-1 -h web-1.weave.local busybox")
     host1.run("docker create --name sleeper busybox")
@@ -35,6 +33,7 @@ def test_shells_complete_live_objects(two_hosts: tuple[LabHost, LabHost]) -> Non
     for line, word in typed:
         offered = host1.run(f"fish --no-config -c 'source {_SCRIPTS}/weave.fish; complete -C \"{line}\"'")
         assert word.split()[-1] in [row.partition("\t")[0] for row in offered.splitlines()]
+    host1.run(f"weave forget {host2.ip}")
 
 
 def test_completion_is_silent_without_docker_and_router(host: LabHost) -> None:

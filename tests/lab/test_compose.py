@@ -8,7 +8,7 @@ from pathlib import Path
 from tests.lab.checks import resolves, until, wait_for_ping
 from tests.lab.hosts import LabHost
 from tests.lab.leftovers import owned
-from tests.lab.operations import address, launch_joined
+from tests.lab.operations import address
 
 PAGE = Path(__file__).parents[2] / "docs/networks.md"
 LIVE = "mkdir -p /etc/docker && cat >/etc/docker/daemon.json && kill -HUP $(cat /run/docker.pid)"
@@ -36,9 +36,8 @@ def read_example() -> str:
     return PAGE.read_text().partition("\n```yaml\n")[2].partition("```\n")[0]
 
 
-def test_the_compose_file_of_the_documentation(two_hosts: tuple[LabHost, LabHost]) -> None:
-    host1, host2 = two_hosts
-    launch_joined(two_hosts)
+def test_the_compose_file_of_the_documentation(launched_pair: tuple[LabHost, LabHost]) -> None:
+    host1, host2 = launched_pair
     host1.run("mkdir -p /tmp/site && cat >/tmp/site/docker-compose.yml", stdin=SITE + read_example())
     host1.run("cd /tmp/site && docker-compose up -d")
     web_ip = host1.run("docker exec site_web_1 ip -o -4 address show ethwe0").split()[3].split("/")[0]

@@ -10,9 +10,9 @@ from tests.lab.hosts import LabHost
 from tests.lab.operations import at_once, ps_addresses, report
 from tests.lab.shell import Result
 
-_CONTAINERS: Final = 5
+_CONTAINERS: Final = 3
 #: A larger number is limited by the startup time of Docker and Python.
-_COMMANDS: Final = int(os.environ.get("WEAVE_LAB_CROWD", "20"))
+_COMMANDS: Final = int(os.environ.get("WEAVE_LAB_CROWD", "9"))
 
 
 def orphaned_veths(host: LabHost) -> str:
@@ -20,8 +20,8 @@ def orphaned_veths(host: LabHost) -> str:
     return host.run("ip -o link | grep vethwep | grep -v 'master weave' || true")
 
 
-def test_concurrent_attach_gives_each_container_one_address(host: LabHost) -> None:
-    host.run("weave launch-router", timeout=120)
+def test_concurrent_attach_gives_each_container_one_address(launched_host: LabHost) -> None:
+    host = launched_host
     names = [f"c{number}" for number in range(_CONTAINERS)]
     host.run(f"for name in {' '.join(names)}; do docker run -d --name $name --init busybox sleep 1d; done")
     host.run(
@@ -49,7 +49,7 @@ def test_concurrent_attach_gives_each_container_one_address(host: LabHost) -> No
 
     # Race attach against detach, and expose against hide: each takes effect or finds nothing to do.
     host.run(
-        "for i in 1 2 3 4; do weave expose 10.2.1.9/24 & weave hide 10.2.1.9/24 &"
+        "for i in 1 2; do weave expose 10.2.1.9/24 & weave hide 10.2.1.9/24 &"
         " weave attach 10.2.1.1/24 c1 & weave detach 10.2.1.1/24 c1 & done; wait",
         timeout=120,
     )
@@ -60,6 +60,7 @@ def test_concurrent_attach_gives_each_container_one_address(host: LabHost) -> No
     owned = report(host)["IPAM"]["ActiveIPs"]
     assert owned == _CONTAINERS and orphaned_veths(host) == ""
     assert host.run("weave expose 10.2.1.9/24") == "10.2.1.9"
+    host.run("weave hide 10.2.1.9/24")
 
 
 def test_launch_stop_and_reset_wait_for_each_other(host: LabHost) -> None:

@@ -79,6 +79,8 @@ def test_doctors_commands_let_the_network_through(
         run_container(host1, "bar")
         fixes = find_fixes(host1)
         assert set(fixes) == blocked
+        if start is start_nftables:  # without root, doctor uses the programs of the image
+            assert find_fixes(host1, AS_DOCKER_USER) == fixes
         stderr = host1.sh("weave status connections").stderr
         assert all(fix in stderr for fix in fixes.values())
         for fix in fixes.values():
@@ -90,24 +92,14 @@ def test_doctors_commands_let_the_network_through(
         run_container(host2, "far")
         until(lambda: "vxlan" in host2.run("weave status connections"), 60, "the hosts are connected")
         wait_for_ping(host2, "far", "foo.weave.local")
+        if start is start_ufw:
+            check_wireguard_port_with_trusted_subnets(host1)
 
 
-def test_doctor_asks_for_the_wireguard_port_with_trusted_subnets(host: LabHost) -> None:
-    with firewalls_on(host):
-        start_ufw(host)
-        host.run("ufw allow 6783:6784/tcp; ufw allow 6783:6784/udp")
-        host.run("weave launch --password guess --trusted-subnets 10.0.0.0/8", timeout=120)
-        fix = find_fixes(host)["firewall.policy"]
-        assert "6785" in fix and "6784" not in fix
-        host.run(fix.partition(" (")[0])
-        assert find_fixes(host) == {}
-
-
-def test_doctor_reads_nftables_without_being_root(host: LabHost) -> None:
-    """Doctor then inspects from a container, with the programs of the image."""
-    with firewalls_on(host):
-        start_nftables(host)
-        host.run("weave launch", timeout=120)
-        fixes = find_fixes(host)
-        assert "firewall.policy" in fixes
-        assert find_fixes(host, AS_DOCKER_USER) == fixes
+def check_wireguard_port_with_trusted_subnets(host: LabHost) -> None:
+    host.run("ufw allow 6783:6784/tcp; ufw allow 6783:6784/udp")
+    host.run("weave stop-router && weave launch-router --password guess --trusted-subnets 10.0.0.0/8")
+    fix = find_fixes(host)["firewall.policy"]
+    assert "6785" in fix and "6784" not in fix
+    host.run(fix.partition(" (")[0])
+    assert find_fixes(host) == {}

@@ -87,8 +87,10 @@ def test_failures_are_detected_and_the_suggested_fixes_work(two_hosts: tuple[Lab
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL])
-def test_interrupted_connectivity_test_leaves_no_containers(host: LabHost, number: signal.Signals) -> None:
-    host.run("weave launch")
+def test_interrupted_connectivity_test_leaves_no_containers(
+    launched_host: LabHost, number: signal.Signals
+) -> None:
+    host = launched_host
     host.run(
         "python3 -c '"
         "import signal, subprocess, sys; "

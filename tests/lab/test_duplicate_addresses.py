@@ -6,7 +6,7 @@ import json
 
 from tests.lab.checks import resolves, until, wait_for_ping
 from tests.lab.hosts import LabHost
-from tests.lab.operations import launch_joined, start, wait_for_connections
+from tests.lab.operations import start, wait_for_connections
 
 
 def findings(host: LabHost) -> dict[str, tuple[str, str]]:
@@ -18,10 +18,9 @@ def wait_for_name(host: LabHost, name: str, address: str) -> None:
     until(lambda: address in host.run(f"weave dns-lookup {name}").split(), 30, f"{name} is {address}")
 
 
-def test_an_address_from_docker_is_not_used_on_two_hosts(two_hosts: tuple[LabHost, LabHost]) -> None:
-    host1, host2 = two_hosts
-    launch_joined(two_hosts)
-    for host in two_hosts:
+def test_an_address_from_docker_is_not_used_on_two_hosts(launched_pair: tuple[LabHost, LabHost]) -> None:
+    host1, host2 = launched_pair
+    for host in launched_pair:
         for options in (
             # Without --subnet, the engine's choice depends on the networks that earlier tests created.
             "-d weavemesh --subnet 172.28.0.0/24 shop",

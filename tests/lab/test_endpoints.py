@@ -18,8 +18,8 @@ def traffic(host: LabHost, container: str) -> str:
 
 
 @every_engine
-def test_a_disconnected_container_keeps_its_statistics_and_connects_again(host: LabHost) -> None:
-    host.run("weave launch")
+def test_a_disconnected_container_keeps_its_statistics_and_connects_again(launched_host: LabHost) -> None:
+    host = launched_host
     host.run("docker run -d --init --name db --net=weave busybox sleep 1d")
     host.run("docker run -d --init --name app busybox sleep 1d")
     gateway = host.run("docker inspect -f '{{.NetworkSettings.Networks.bridge.Gateway}}' app")

@@ -72,6 +72,7 @@ def _wait_for_baseline(host: LabHost, baseline: dict[str, Any]) -> None:
     until(lambda: state_of(host) == baseline, 120, f"{host.name} is as before: {baseline}", every=1)
 
 
+@pytest.mark.night
 @pytest.mark.timeout(3600)
 def test_nothing_leaks_when_daemons_are_killed_during_container_churn(
     two_hosts: tuple[LabHost, LabHost],

@@ -6,7 +6,7 @@ from tests.lab.checks import until
 from tests.lab.engines import VERSIONS
 from tests.lab.hosts import LabHost
 from tests.lab.matrix import on_engines
-from tests.lab.operations import at_once, established, report, start
+from tests.lab.operations import report, start
 from tests.lab.shell import CommandError
 
 TwoHosts = tuple[LabHost, LabHost]
@@ -30,22 +30,6 @@ def test_containers_on_two_hosts_connect_by_name_and_status_agrees(two_hosts: Tw
         _check_names(host)
         _check_ipam(host, other)
         _check_overview(host)
-
-
-def test_three_hosts_that_know_only_the_first_are_all_connected(
-    three_hosts: tuple[LabHost, LabHost, LabHost],
-) -> None:
-    first, *others = three_hosts
-    first.run("weave launch", timeout=120)
-    at_once(*(lambda host=host: host.run("weave launch $HOST1", timeout=120) for host in others))
-    until(
-        lambda: [established(host) for host in three_hosts] == [2, 2, 2], 5, "every host has two connections"
-    )
-    for host in three_hosts:
-        lines = host.run("weave status connections").splitlines()
-        assert {line.split()[4].split("(")[1] for line in lines} == {
-            f"{other.name})" for other in three_hosts if other is not host
-        }
 
 
 def _wait_for_reply(host: LabHost, command: str) -> None:

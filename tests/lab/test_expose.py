@@ -5,7 +5,7 @@ from __future__ import annotations
 from tests.lab.checks import until, wait_for_ping
 from tests.lab.hosts import LabHost
 from tests.lab.matrix import every_engine
-from tests.lab.operations import launch_joined, names, report
+from tests.lab.operations import names, report
 
 TwoHosts = tuple[LabHost, LabHost]
 
@@ -36,9 +36,8 @@ def rules(host: LabHost) -> str:
     return host.run("iptables -w -S | grep -i weave; iptables -w -t nat -S | grep -i weave")
 
 
-def test_the_host_reaches_only_the_subnets_that_it_is_exposed_to(two_hosts: TwoHosts) -> None:
-    host1, host2 = two_hosts
-    launch_joined(two_hosts)
+def test_the_host_reaches_only_the_subnets_that_it_is_exposed_to(launched_pair: TwoHosts) -> None:
+    host1, host2 = launched_pair
     run_attached(host1, "red", "10.2.1.1/24")
     run_attached(host2, "far", "10.2.1.2/24")
     run_attached(host2, "blue", "10.2.2.1/24 net:default")
@@ -77,6 +76,7 @@ def test_the_host_reaches_only_the_subnets_that_it_is_exposed_to(two_hosts: TwoH
     again = host1.run("weave expose --without-masquerade")
     assert exposed(host1) == [f"{again}/12"]
     assert "MASQUERADE" not in rules(host1)
+    host1.run("weave hide")
 
 
 def test_exposed_addresses_survive_crashes_and_reboots(host: LabHost) -> None:
@@ -110,10 +110,9 @@ def test_exposed_addresses_survive_crashes_and_reboots(host: LabHost) -> None:
     assert report(host)["IPAM"]["ActiveIPs"] == 1
 
 
-def test_exposing_a_part_of_the_range_cuts_no_container_off(two_hosts: TwoHosts) -> None:
+def test_exposing_a_part_of_the_range_cuts_no_container_off(launched_pair: TwoHosts) -> None:
     """Containers inside and outside that part stay connected, also on an isolated network."""
-    host1, host2 = two_hosts
-    launch_joined(two_hosts)
+    host1, host2 = launched_pair
     host1.run("weave network create works --subnet 10.32.0.0/16")
     until(lambda: "works" in host2.run("docker network ls --format '{{.Name}}'").split(), 20, "network works")
     for host, number in ((host1, 1), (host2, 2)):
@@ -124,12 +123,14 @@ def test_exposing_a_part_of_the_range_cuts_no_container_off(two_hosts: TwoHosts)
         wait_for_ping(host1, name, f"10.32.2.{last}")
         wait_for_ping(host2, name, f"10.32.1.{last}")
     wait_until_reachable(host1, "10.32.1.6")
+    host1.run("weave hide 10.32.1.1/24")
 
 
 @every_engine
-def test_network_without_a_subnet_is_refused_where_docker_would_retry_forever(host: LabHost) -> None:
-    host.run("weave launch && weave expose", timeout=120)
+def test_network_without_a_subnet_is_refused_where_docker_would_retry_forever(launched_host: LabHost) -> None:
+    host = launched_host
+    host.run("weave expose")
     refused = host.sh("docker network create -d weave --ipam-driver weave shop", timeout=30)
     assert refused.status == 1 and "specify it with --subnet 10.32.0.0/12" in refused.stderr, refused
     host.run("docker network create -d weave --ipam-driver weave --subnet 10.32.0.0/12 shop")
-    host.run("docker run --rm --net=shop busybox true")
+    host.run("docker run --rm --net=shop busybox true && weave hide")

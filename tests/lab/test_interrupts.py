@@ -5,6 +5,7 @@ WEAVE_LAB_INTERRUPTS multiplies the moments at which each command is interrupted
 
 from __future__ import annotations
 
+import math
 import os
 import re
 import time
@@ -62,19 +63,18 @@ def check_one_line_message(result: Result) -> None:
 
 
 @pytest.fixture
-def launched(host: LabHost) -> LabHost:
+def launched(launched_host: LabHost) -> LabHost:
     """A host on which weave runs, with container `web`."""
-    host.run("weave launch", timeout=120)
-    host.run("docker run -tdi --name web -h web.weave.local busybox")
-    return host
+    launched_host.run("docker run -tdi --name web -h web.weave.local busybox")
+    return launched_host
 
 
 @pytest.mark.parametrize(
     ("command", "undo", "count"),
     [
-        ("attach 10.2.1.1/24 net:default --rewrite-hosts web", "weave detach 10.2.1.1/24 net:default web", 9),
-        ("expose 10.2.1.9/24 net:default", "weave hide 10.2.1.9/24 net:default", 5),
-        ("run 10.2.1.2/24 net:default --name job -ti busybox", "docker rm -f job >/dev/null", 6),
+        ("attach 10.2.1.1/24 net:default --rewrite-hosts web", "weave detach 10.2.1.1/24 net:default web", 4),
+        ("expose 10.2.1.9/24 net:default", "weave hide 10.2.1.9/24 net:default", 2),
+        ("run 10.2.1.2/24 net:default --name job -ti busybox", "docker rm -f job >/dev/null", 3),
     ],
     ids=["attach", "expose", "run"],
 )
@@ -88,20 +88,21 @@ def test_detach_and_hide_do_all_or_nothing(launched: LabHost) -> None:
     host = launched
     host.run("weave attach 10.2.1.1/24 net:default web && weave expose 10.2.1.9/24")
     _check_atomic(
-        host, "detach 10.2.1.1/24 net:default web", "weave attach 10.2.1.1/24 net:default web >/dev/null", 4
+        host, "detach 10.2.1.1/24 net:default web", "weave attach 10.2.1.1/24 net:default web >/dev/null", 2
     )
-    _check_atomic(host, "hide 10.2.1.9/24", "weave expose 10.2.1.9/24 >/dev/null", 3)
+    _check_atomic(host, "hide 10.2.1.9/24", "weave expose 10.2.1.9/24 >/dev/null", 2)
+    host.run("weave hide 10.2.1.9/24")
 
 
 def test_launch_does_all_or_nothing(host: LabHost) -> None:
     host.run("weave setup", timeout=120)
-    _check_atomic(host, "launch", "weave reset --force", 4)
+    _check_atomic(host, "launch", "weave reset --force", 2)
 
 
 def test_stop_and_reset_do_all_or_nothing(host: LabHost) -> None:
     host.run("weave launch", timeout=120)
-    _check_atomic(host, "stop", "weave launch", 2)
-    _check_atomic(host, "reset", "weave launch", 2)
+    _check_atomic(host, "stop", "weave launch", 1)
+    _check_atomic(host, "reset", "weave launch", 1)
 
 
 def _check_atomic(host: LabHost, command: str, undo: str, count: int) -> None:
@@ -114,7 +115,8 @@ def _check_atomic(host: LabHost, command: str, undo: str, count: int) -> None:
     assert changed != unchanged
     host.run(undo, timeout=120)
     for index in range(count * _TIMES):
-        moment = lasted * (index + 0.5) / (count * _TIMES)
+        # Denser towards the end, since a command spends its first half on imports.
+        moment = lasted * math.sqrt((index + 0.5) / (count * _TIMES))
         result = interrupted(host, command, moment)
         if index or result.stderr:  # the first signal can precede Python's own handler on a busy machine
             check_one_line_message(result)

@@ -31,7 +31,7 @@ def wait_for_aaaa(host: LabHost, name: str, *wanted: str) -> None:
     until(lambda: find() == set(wanted), 15, f"{name} is {wanted} on {host.name}")
 
 
-@pytest.mark.parametrize("has_password", [False, True])
+@pytest.mark.parametrize("has_password", [False, pytest.param(True, marks=pytest.mark.night)])
 def test_containers_reach_each_other_in_both_families(
     lab: Lab, two_hosts: TwoHosts, has_password: bool
 ) -> None:
@@ -65,9 +65,8 @@ def test_containers_reach_each_other_in_both_families(
     wait_for_aaaa(host2, "foo")
 
 
-def test_without_the_option_only_manual_records_have_ipv6(two_hosts: TwoHosts) -> None:
-    host1, host2 = two_hosts
-    launch_joined(two_hosts)
+def test_without_the_option_only_manual_records_have_ipv6(launched_pair: TwoHosts) -> None:
+    host1, host2 = launched_pair
     assert start6(host1, "foo") == ""
     wait_for_ping(host1, "foo", "foo")
     wait_for_aaaa(host2, "foo")
@@ -80,6 +79,7 @@ def test_without_the_option_only_manual_records_have_ipv6(two_hosts: TwoHosts) -
     host1.run("weave dns-remove 2001:db8::7 -h far.weave.local")
     wait_for_aaaa(host2, "far")
     assert host2.run("weave dns-lookup far") == "10.9.9.9"
+    host1.run("weave dns-remove 10.9.9.9 -h far.weave.local")
 
 
 def test_attach_proxy_and_expose_give_and_take_ipv6_with_ipv4(two_hosts: TwoHosts) -> None:
@@ -114,9 +114,8 @@ def test_attach_proxy_and_expose_give_and_take_ipv6_with_ipv4(two_hosts: TwoHost
 
 
 @every_engine
-def test_networks_with_ipv6_are_isolated(two_hosts: TwoHosts) -> None:
-    host1, host2 = two_hosts
-    launch_joined(two_hosts)
+def test_networks_with_ipv6_are_isolated(launched_pair: TwoHosts) -> None:
+    host1, host2 = launched_pair
     subnet6 = host1.run("weave network create --ipv6 shop").split()[1]
     host1.run("weave network create --internal --subnet fd00:2::/64 vault")
     assert_refused(host1.sh("weave network create --subnet fd00:2::/48 other"), "overlaps with fd00:2::/64")

@@ -28,7 +28,7 @@ def check_packet_sizes(host: LabHost, container: str, target: str) -> None:
         wait_for_ping(host, container, f"-s {size} {target}", timeout=10)
 
 
-@pytest.mark.parametrize("has_password", [False, True])
+@pytest.mark.parametrize("has_password", [False, pytest.param(True, marks=pytest.mark.night)])
 def test_a_host_without_ipv4_runs_the_example_with_one_that_has_both(
     lab: Lab, two_hosts: TwoHosts, has_password: bool
 ) -> None:
@@ -89,6 +89,14 @@ def test_hosts_without_a_common_family_reach_each_other_through_a_third(
         "the status names the cause",
     )
     assert "no address family in common" in old.sh("weave doctor", timeout=120).stdout
+    # A host that keeps its MTU, as earlier releases do, loses no large packets.
+    old.run("docker rm -f foo && weave reset && WEAVE_MTU=1450 weave launch --wait $HOST1", timeout=180)
+    start(both, "near", FOO)
+    start(old, "large", BAR)
+    wait_for_overlays(both, (4, "sleeve"), (6, "vxlan"), timeout=60)
+    check_packet_sizes(old, "large", "foo")
+    assert "set WEAVE_MTU lower" in old.run("weave status connections")
+
     new.run("weave forget $HOST1_IPV6")
     assert new.run("weave status targets") == ""
 
@@ -127,14 +135,14 @@ def test_a_name_with_both_records_takes_ipv6_only_if_ipv4_fails(lab: Lab, two_ho
     host2.run("cp /etc/hosts /run/hosts; printf '%s first\\n' $HOST1_IPV6 $HOST1 >>/etc/hosts")
     try:
         # In this order: a router that starts between the attempts in the two families is reached by IPv6.
-        host1.run("weave launch", timeout=120)
-        host2.run("weave launch first", timeout=120)
+        host1.run("weave launch-router", timeout=120)
+        host2.run("weave launch-router first", timeout=120)
         wait_for_overlays(host2, (4, "vxlan"))
         assert host2.run("cat /sys/class/net/weave/mtu") == "1450"
         assert "weave-vxlan6" not in host2.run("ip link")
         host2.run("weave stop")
         lab.switch.block_family(4)
-        host2.run("weave launch --wait=20s first", timeout=120)
+        host2.run("weave launch-router --wait=20s first", timeout=120)
         wait_for_overlays(host2, (6, "vxlan"))
         until(lambda: len(connections(host2)) == 1, 20, "the other address is no longer dialed")
     finally:
@@ -160,8 +168,10 @@ def test_port_guards_also_apply_to_ipv6(lab: Lab, two_hosts: TwoHosts) -> None:
     for host in two_hosts:
         lab.set_families(host, 6)
     trusted = "--trusted-subnets $HOST1_IPV6/128,$HOST2_IPV6/128"
-    host1.run(f"weave launch {write_password(host1, 'corr3ct-h0rse')} {trusted}", timeout=120)
-    host2.run(f"weave launch {write_password(host2, 'corr3ct-h0rse')} {trusted} $HOST1_IPV6", timeout=120)
+    host1.run(f"weave launch-router {write_password(host1, 'corr3ct-h0rse')} {trusted}", timeout=120)
+    host2.run(
+        f"weave launch-router {write_password(host2, 'corr3ct-h0rse')} {trusted} $HOST1_IPV6", timeout=120
+    )
     wait_for_overlays(host2, (6, "vxlan"))
     assert "unencrypted" in host2.run("weave status connections")
 
@@ -223,18 +233,3 @@ def test_containers_reconnect_after_an_address_change_and_a_power_cut(lab: Lab, 
         host2.boot()
     for family in ("-6", "-4"):
         wait_for_ping(host1, "foo", f"{family} bar", timeout=90)
-
-
-def test_a_host_that_keeps_its_mtu_loses_no_large_packets(lab: Lab, three_hosts: ThreeHosts) -> None:
-    """Earlier releases keep their MTU as well."""
-    both, new, old = three_hosts
-    lab.set_families(both, 4, 6)
-    lab.set_families(new, 6)
-    both.run("weave launch", timeout=120)
-    new.run("weave launch --wait $HOST1_IPV6", timeout=120)
-    old.run("WEAVE_MTU=1450 weave launch --wait $HOST1", timeout=120)
-    start(both, "foo", FOO)
-    start(old, "bar", BAR)
-    wait_for_overlays(both, (4, "sleeve"), (6, "vxlan"), timeout=60)
-    check_packet_sizes(old, "bar", "foo")
-    assert "set WEAVE_MTU lower" in old.run("weave status connections")

@@ -22,7 +22,7 @@ _SECURITY_DOC: Final = Path(__file__).parents[2] / "docs" / "security.md"
 _WITH_IPV6: Final = "--sysctl net.ipv6.conf.all.disable_ipv6=0"
 
 
-@on_engines("20.10", "28.5")
+@on_engines("28.5", night=("20.10",))
 def test_containers_stay_in_their_networks(lab: Lab, two_hosts: tuple[LabHost, LabHost], engine: str) -> None:
     host1, host2 = two_hosts
     lab.set_families(host1, 4, 6)  # so that docker_gwbridge gets IPv6, where Docker manages ip6tables

@@ -7,7 +7,7 @@ address after each kind of stop, and how soon both clients reached it after each
 from __future__ import annotations
 
 import ipaddress
-import os
+import itertools
 import sys
 import time
 from collections.abc import Callable
@@ -33,11 +33,17 @@ _PING: Final = "ping -i 0.1 $0 | while read -r line; do read -r now _ </proc/upt
 _SERVE: Final = f"busybox sh -c '{_BEGIN}; exec sleep 1d'"
 
 _OVERLAYS: Final = {"vxlan": "", "sealed": "--password=secret"}
-_CASES: Final = (
-    [(overlay, network) for overlay in _OVERLAYS for network in ("weave", "shop")]
-    if os.environ.get("WEAVE_LAB_MOVES") == "all"
-    else [("vxlan", "weave"), ("sealed", "shop")]
-)
+
+
+def _cases(*usual: str) -> pytest.MarkDecorator:
+    """Run the test with this overlay and network in `make test`, and with the other pairs in `make night`."""
+    return pytest.mark.parametrize(
+        ("overlay", "network"),
+        [
+            pytest.param(*case, marks=() if case == usual else pytest.mark.night)
+            for case in itertools.product(_OVERLAYS, ("weave", "shop"))
+        ],
+    )
 
 
 class MovingContainer:
@@ -143,7 +149,7 @@ def _launch(hosts: TwoHosts, overlay: str, network: str) -> None:
         until(lambda: network in hosts[1].run("docker network ls"), 30, "both hosts have the network")
 
 
-@pytest.mark.parametrize(("overlay", "network"), _CASES)
+@_cases("vxlan", "weave")
 def test_a_container_that_comes_back_is_reached_at_once(
     two_hosts: TwoHosts, overlay: str, network: str
 ) -> None:
@@ -188,7 +194,7 @@ def test_a_container_that_comes_back_is_reached_at_once(
     db.is_reached(host2, "after the other host lost power")
 
 
-@pytest.mark.parametrize(("overlay", "network"), _CASES)
+@_cases("sealed", "shop")
 def test_a_host_that_loses_power_is_forgotten_at_once(
     lab: Lab, two_hosts: TwoHosts, overlay: str, network: str
 ) -> None:

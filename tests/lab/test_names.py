@@ -38,8 +38,8 @@ def hostname(host: LabHost, options: str) -> str:
     return fqdn.rstrip(".")
 
 
-def test_names_resolve_in_every_form_and_are_removed_with_their_containers(host: LabHost) -> None:
-    host.run("weave launch", timeout=120)
+def test_names_resolve_in_every_form_and_are_removed_with_their_containers(launched_host: LabHost) -> None:
+    host = launched_host
     run(host, "10.2.0.78/24", "--name=one -h seeone.weave.local")
     run(host, "10.2.0.34/24", "--name=two")
 
@@ -99,6 +99,7 @@ def test_names_resolve_in_every_form_and_are_removed_with_their_containers(host:
     wait_for_name(host, "printer.weave.local.")
     wait_for_name(host, "seeone.weave.local.", "10.2.0.78")
     assert resolves(host, "two", "seeone") == "10.2.0.78"
+    host.run("weave hide 10.2.0.1/24")
 
 
 def test_host_names_domains_and_external_names(host: LabHost) -> None:
@@ -156,12 +157,10 @@ def test_reused_address_is_reachable_immediately(host: LabHost) -> None:
     assert host.run("docker ps -aq --filter label=works.weave") == ""
 
 
-def test_names_on_a_network_of_one_host_stay_there(two_hosts: tuple[LabHost, LabHost]) -> None:
+def test_names_on_a_network_of_one_host_stay_there(launched_pair: tuple[LabHost, LabHost]) -> None:
     """Docker assigns the same addresses on both hosts, so containers only get those that they can reach."""
-    two_hosts[0].run("weave launch", timeout=120)
-    two_hosts[1].run("weave launch $HOST1", timeout=120)
     shared = []
-    for host in two_hosts:
+    for host in launched_pair:
         host.run("docker network create --driver weave --subnet 172.30.0.0/24 shop")
         host.run(
             f"docker run -d --init --net=shop $(weave dns-args) --name only{host.number} busybox sleep 1d"
@@ -169,13 +168,13 @@ def test_names_on_a_network_of_one_host_stay_there(two_hosts: tuple[LabHost, Lab
         host.run("docker run -d --init --net=shop $(weave dns-args) --name db busybox sleep 1d")
         host.run("docker network connect weave db && weave dns-add db -h store.weave.local")
         shared.append(host.run("docker inspect -f '{{.NetworkSettings.Networks.weave.IPAddress}}' db"))
-    for host in two_hosts:
+    for host in launched_pair:
         for name in ("db", "store"):
             wait_for_name(host, f"{name}.weave.local.", "172.30.0.3", *shared)
         wait_for_name(host, f"only{host.number}.weave.local.", "172.30.0.2")
         assert ask(host, a(f"only{3 - host.number}.weave.local.")) == [("NXDOMAIN", _NOTHING)]
 
-    host1 = two_hosts[0]
+    host1 = launched_pair[0]
     host1.run("docker run -d --init --net=weave $(weave dns-args) --name outer busybox sleep 1d")
     host1.run("docker run -d --init $(weave dns-args) --name bridged busybox sleep 1d")
     host1.run("weave run --init --name attached busybox sleep 1d")
@@ -187,3 +186,4 @@ def test_names_on_a_network_of_one_host_stay_there(two_hosts: tuple[LabHost, Lab
         ("bridged", ["172.30.0.3", *shared]),  # reaches none of them, as far as we know
     ):
         assert lookup_in(host1, client, "db.weave.local") == sorted(["192.0.2.7", *records]), client
+    host1.run("weave dns-remove 192.0.2.7 -h db.weave.local")

@@ -76,8 +76,8 @@ def test_port_nickname_and_domain_are_those_that_were_given(two_hosts: TwoHosts)
     until(lambda: resolves(host2, "client", "web") == target, 10, "the name is known on the other host")
 
 
-def test_names_come_and_go_with_the_containers_and_their_connections(host: LabHost) -> None:
-    host.run("weave launch", timeout=120)
+def test_names_come_and_go_with_the_containers_and_their_connections(launched_host: LabHost) -> None:
+    host = launched_host
     first = start(host, "first", "--net=weave -h web.weave.local --network-alias=www")
     _wait_for_names(host, {("first", first), ("web", first)})
     host.run("docker stop -t0 first")

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from tests.lab.checks import until, wait_for_ping
 from tests.lab.hosts import Lab, LabHost
+from tests.lab.operations import connections, names
 
 
 def start(host: LabHost, name: str) -> str:
@@ -16,7 +19,10 @@ def start(host: LabHost, name: str) -> str:
 
 
 def established(host: LabHost, overlay: str = "vxlan") -> int:
-    return host.sh("weave status connections").stdout.count(f" established {overlay} ")
+    return sum(
+        connection["State"] == "established" and connection["Info"].split()[0] == overlay
+        for connection in connections(host)
+    )
 
 
 def test_partitioned_hosts_allocate_apart_and_join_again(lab: Lab) -> None:
@@ -38,11 +44,12 @@ def test_partitioned_hosts_allocate_apart_and_join_again(lab: Lab) -> None:
     given += [start(host, f"after{host.number}") for host in (host1, host2, host3)]
     assert len(set(given)) == 9
     for host in (host1, host2, host3):
-        for target in given:
-            wait_for_ping(host, f"after{host.number}", target)
+        pings = f"for target in {' '.join(given)}; do ping -c1 -W2 -q $target || exit; done"
+        command = f"docker exec after{host.number} sh -c '{pings}'"
+        until(partial(host.run, command), 60, f"the container on {host.name} reaches all others")
         for name in ("before1", "apart1", "apart2", "apart3", "after3"):
             until(
-                lambda host=host, name=name: host.run(f"weave dns-lookup {name}"),  # type: ignore[misc]
+                lambda host=host, name=name: f"{name}.weave.local." in str(names(host)),  # type: ignore[misc]
                 40,
                 f"{name} is known on {host.name}",
             )
@@ -89,8 +96,8 @@ def test_both_data_ports_blocked_is_reported(lab: Lab) -> None:
     host1, host2 = lab.hosts(2)
     for port in (6783, 6784):
         lab.block_udp(port)
-    host1.run("weave launch")
-    host2.run("weave launch $HOST1")
+    host1.run("weave launch-router")
+    host2.run("weave launch-router $HOST1")
     until(
         lambda: "vxlan=no heartbeats" in host2.sh("weave status connections").stdout,
         20,

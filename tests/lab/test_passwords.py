@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import json
 
-from tests.lab.checks import assert_refused, until, wait_for_ping
+import pytest
+
+from tests.lab.checks import assert_refused, until
 from tests.lab.hosts import LabHost
 from tests.lab.matrix import every_engine
-from tests.lab.operations import report, start, wait_for_connections, write_password
-from tests.sealed_overlay import sealed_overlay
+from tests.lab.operations import report, wait_for_connections, write_password
 
 TwoHosts = tuple[LabHost, LabHost]
 
@@ -84,6 +85,7 @@ def test_password_file_that_others_can_read_starts_nothing(host: LabHost) -> Non
     assert host.run("docker ps -aq") == ""
 
 
+@pytest.mark.night  # the kernel tier checks the same without Docker
 def test_password_mismatch_is_reported(two_hosts: TwoHosts) -> None:
     host1, host2 = two_hosts
     host1.run(f"weave launch-router {write_password(host1, PASSWORD)}", timeout=120)
@@ -96,23 +98,6 @@ def test_password_mismatch_is_reported(two_hosts: TwoHosts) -> None:
     host2.run("weave stop-router && weave launch-router $HOST1")
     reason = "no password specified, but peer requested an encrypted connection"
     until(lambda: reason in host2.run("weave status connections"), 20, "the missing password is reported")
-
-
-def test_same_password_gives_encrypted_traffic(two_hosts: TwoHosts) -> None:
-    host1, host2 = two_hosts
-    host1.run(f"weave launch {write_password(host1, PASSWORD)}", timeout=120)
-    host2.run(f"weave launch {write_password(host2, PASSWORD)} $HOST1", timeout=120)
-    wait_for_connections(host1, 1)
-    wait_for_connections(host2, 1)
-    start(host1, "foo", "--net=weave -h foo.weave.local")
-    start(host2, "bar", "--net=weave $(weave dns-args)")
-    wait_for_ping(host2, "bar", "foo")
-    for host in (host1, host2):
-        until(
-            lambda: f" established encrypted   {sealed_overlay()} " in host.run("weave status connections"),  # noqa: B023
-            30,
-            "frames are encrypted",
-        )
 
 
 def test_trusted_hosts_send_unencrypted_traffic(two_hosts: TwoHosts) -> None:

@@ -49,7 +49,7 @@ def test_a_peer_whose_name_is_unknown_stops_the_launch(host: LabHost) -> None:
 
 def test_unreachable_peer_is_shown_with_a_reason_and_connects_later(two_hosts: TwoHosts) -> None:
     host1, host2 = two_hosts
-    host1.run("weave launch $HOST2 $HOST9", timeout=120)
+    host1.run("weave launch-router $HOST2 $HOST9", timeout=120)
     until(lambda: len(_lines(host1)) == 2, 5, "both targets are shown")
 
     def reasons() -> dict[str, str]:
@@ -64,16 +64,16 @@ def test_unreachable_peer_is_shown_with_a_reason_and_connects_later(two_hosts: T
     until(
         lambda: any("no route to host" in text for text in reasons().values()), 10, "the other has no route"
     )
-    host2.run("weave launch", timeout=120)
+    host2.run("weave launch-router", timeout=120)
     until(lambda: established(host1) == 1 and established(host2) == 1, 12, "the late peer connects")
 
 
 def test_peer_with_another_range_is_refused_and_both_report_why(two_hosts: TwoHosts) -> None:
     host1, host2 = two_hosts
-    host1.run("weave launch", timeout=120)
-    start(host1, "first")
-    host2.run("weave launch --ipalloc-range 10.50.0.0/16", timeout=120)
-    start(host2, "second")
+    host1.run("weave launch-router", timeout=120)
+    host1.run("weave expose")
+    host2.run("weave launch-router --ipalloc-range 10.50.0.0/16", timeout=120)
+    host2.run("weave expose")
     host2.run("weave connect $HOST1")
     reason = "Incompatible IP allocation ranges (received: 10.32.0.0/12, ours: 10.50.0.0/16)"
     until(lambda: reason in host2.run("weave status connections"), 10, "the reason is shown")

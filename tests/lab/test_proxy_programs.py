@@ -5,8 +5,6 @@ from __future__ import annotations
 import shlex
 from typing import Final
 
-import pytest
-
 from tests.lab.checks import until
 from tests.lab.hosts import LabHost
 from tests.lab.operations import address
@@ -53,16 +51,8 @@ _SIGNALLED: Final = (
 )
 
 
-@pytest.fixture
-def with_proxy(host: LabHost) -> LabHost:
-    """A host with router and proxy."""
-    host.run("weave launch-router --ipalloc-range=10.32.0.0/16", timeout=120)
-    host.run("weave launch-proxy", timeout=120)
-    return host
-
-
-def test_610_620_program_runs_as_without_the_proxy(with_proxy: LabHost) -> None:
-    host = with_proxy
+def test_610_620_program_runs_as_without_the_proxy(launched_host: LabHost) -> None:
+    host = launched_host
     host.run("mkdir -p /tmp/images && cp /bin/busybox /tmp/images")
     for name, recipe in _IMAGES.items():
         build = "DOCKER_BUILDKIT=0 docker build -q -f - /tmp/images -t"
@@ -95,8 +85,8 @@ def test_610_620_program_runs_as_without_the_proxy(with_proxy: LabHost) -> None:
     host.run(f"docker rm -f signalled healthy failing; docker rmi -f committed {' '.join(_IMAGES)}")
 
 
-def test_640_containers_are_attached_again_when_docker_starts_again(with_proxy: LabHost) -> None:
-    host = with_proxy
+def test_640_containers_are_attached_again_when_docker_starts_again(launched_host: LabHost) -> None:
+    host = launched_host
     shown = "ip -4 -o addr show ethwe; exec sleep 1d"
     for name, options in (("always", "--restart=always"), ("later", "--restart=no")):
         host.run(f"{_PROXY} run -d --init --name {name} {options} busybox sh -c '{shown}'")
@@ -122,8 +112,8 @@ def _count_starts(host: LabHost) -> int:
     return host.run("docker logs always").count("inet 10.32.")
 
 
-def test_a_linked_name_follows_its_container(with_proxy: LabHost) -> None:
-    host = with_proxy
+def test_a_linked_name_follows_its_container(launched_host: LabHost) -> None:
+    host = launched_host
     host.run(f"{_PROXY} run -d --init --name web busybox sleep 1d")
     host.run(f"{_PROXY} run -d --init --name user --link web:db busybox sleep 1d")
     host.run(f"{_PROXY} stop web; {_PROXY} run -d --init --name other busybox sleep 1d; {_PROXY} start web")

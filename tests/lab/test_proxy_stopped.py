@@ -25,8 +25,8 @@ def test_stopping_the_proxy_lists_dependent_containers(host: LabHost) -> None:
     assert "10.32." in host.run("docker exec web ip -4 -o addr show ethwe")
 
 
-def test_names_are_the_same_through_the_proxy_and_the_plugin(host: LabHost) -> None:
-    host.run("weave launch", timeout=120)
+def test_names_are_the_same_through_the_proxy_and_the_plugin(launched_host: LabHost) -> None:
+    host = launched_host
     host.run(f"{_PROXY} run -d --init --name db -h db busybox sleep 1d")
     host.run("docker run -d --init --name db2 -h db2 --net=weave $(weave dns-args) busybox sleep 1d")
     until(lambda: host.run("weave dns-lookup db") and host.run("weave dns-lookup db2"), 10, "both have names")

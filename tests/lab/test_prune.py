@@ -8,7 +8,7 @@ from typing import Any
 from tests.lab.checks import until, wait_for_ping
 from tests.lab.hosts import LabHost
 from tests.lab.matrix import on_engines
-from tests.lab.operations import launch_joined, start
+from tests.lab.operations import start
 
 TwoHosts = tuple[LabHost, LabHost]
 
@@ -23,10 +23,9 @@ def networks(host: LabHost) -> dict[str, dict[str, Any]]:
     }
 
 
-def test_pruned_networks_come_back_with_their_containers(two_hosts: TwoHosts) -> None:
+def test_pruned_networks_come_back_with_their_containers(launched_pair: TwoHosts) -> None:
     """Docker prunes a network although stopped containers belong to it."""
-    host1, host2 = two_hosts
-    launch_joined(two_hosts)
+    host1, host2 = launched_pair
     host1.run("weave network create works")
     before = networks(host1)
     assert sorted(before) == ["weave", "works"]
@@ -80,8 +79,8 @@ def test_stopped_containers_keep_their_settings(host: LabHost, engine: str) -> N
     assert "container by-id refers to the ID of an earlier network weave" in host.sh("weave doctor").stdout
 
 
-def test_explicitly_removed_network_is_recreated_only_at_plugin_start(host: LabHost) -> None:
-    host.run("weave launch", timeout=120)
+def test_explicitly_removed_network_is_recreated_only_at_plugin_start(launched_host: LabHost) -> None:
+    host = launched_host
     host.run("docker network rm weave")
     seen = host.sh("weave doctor")
     assert "network weave is missing" in seen.stdout, seen

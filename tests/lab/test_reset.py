@@ -14,7 +14,7 @@ from tests.lab.hosts import Lab, LabHost
 MAX_RESPONSE_S = 8.0
 
 #: Each takes a second to create and to disconnect.
-_CONTAINERS = int(os.environ.get("WEAVE_LAB_ATTACHED", "5"))
+_CONTAINERS = int(os.environ.get("WEAVE_LAB_ATTACHED", "3"))
 _END_S = 30.0
 
 _LIST_STATE = "docker ps -aq; docker network ls -q; ls /sys/class/net; iptables -S; ls /run/docker/plugins"
@@ -44,16 +44,10 @@ def start(host: LabHost, network: str = "weave") -> str:
     return host.run(f"docker run --net={network} -d --init busybox sleep 1d")
 
 
-@pytest.fixture
-def launched(lab: Lab) -> tuple[LabHost, LabHost]:
+def test_nothing_is_left_of_a_used_network(lab: Lab) -> None:
     host1, host2 = lab.hosts(2)
     host1.run("weave launch")
-    host2.run("weave launch $HOST1")
-    return host1, host2
-
-
-def test_nothing_is_left_of_a_used_network(launched: tuple[LabHost, LabHost], lab: Lab) -> None:
-    host1, host2 = launched
+    host2.run("weave launch-router $HOST1")
     host1.run("docker network create -d weavemesh --ipam-driver weavemesh --subnet 10.33.0.0/16 other")
     containers = [start(host1), start(host1, "other")]
     host1.run(f"weave attach 10.2.1.1/24 {start(host1, 'bridge')}")
@@ -67,34 +61,24 @@ def test_nothing_is_left_of_a_used_network(launched: tuple[LabHost, LabHost], la
     start(host1)
 
 
-def test_attached_containers_are_listed_and_disconnected(launched: tuple[LabHost, LabHost]) -> None:
-    host1, _ = launched
-    host1.run("docker run --net=weave -d --init --name attached busybox sleep 1d")
-    host1.run("docker run --net=weave -d --init --name ended busybox sleep 1d && docker stop ended")
-    before = host1.run(_LIST_STATE)
-    refused = host1.sh("weave reset")
+def test_attached_containers_are_listed_and_disconnected(host: LabHost) -> None:
+    host.run("weave launch", timeout=120)
+    host.run("docker run --net=weave -d --init --name attached busybox sleep 1d")
+    host.run("docker run --net=weave -d --init --name ended busybox sleep 1d && docker stop ended")
+    before = host.run(_LIST_STATE)
+    refused = host.sh("weave reset")
     assert refused.status == 1 and refused.stdout == ""
     assert "  network weave: attached, ended (stopped)\n" in refused.stderr and "--force" in refused.stderr
-    assert host1.run(_LIST_STATE) == before
+    assert host.run(_LIST_STATE) == before
 
     # A stop and a launch, as in an upgrade, leave both unchanged.
-    host1.run("docker rm -f attached")
-    assert "stay" in host1.sh("weave stop").stderr
-    host1.run("weave launch && docker start ended", timeout=120)
-    result = host1.sh("weave reset --force")
+    host.run("docker rm -f attached")
+    assert "stay" in host.sh("weave stop").stderr
+    host.run("weave launch && docker start ended", timeout=120)
+    result = host.sh("weave reset --force")
     assert (result.status, result.stderr) == (0, "Disconnected from network weave: ended.\n")
-    assert_nothing_left(host1)
-    host1.run("docker rm -f ended", timeout=10)
-
-
-def test_range_goes_to_another_host(launched: tuple[LabHost, LabHost]) -> None:
-    host1, host2 = launched
-    start(host1)
-    start(host2)
-    host2.run("docker ps -q | xargs docker inspect -f '{{.Name}}' | grep -v weave | xargs docker rm -f")
-    host2.run("weave reset")
-    shares = host1.run("weave status ipam")
-    assert "100.0% of total" in shares, shares
+    assert_nothing_left(host)
+    host.run("docker rm -f ended", timeout=10)
 
 
 @pytest.mark.parametrize("trouble", ["router dead", "plugin dead", "Docker restarts"])

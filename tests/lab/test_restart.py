@@ -11,11 +11,9 @@ TwoHosts = tuple[LabHost, LabHost]
 
 
 @pytest.fixture
-def joined(two_hosts: TwoHosts) -> TwoHosts:
+def joined(launched_pair: TwoHosts) -> TwoHosts:
     """Two hosts in one mesh; `foo` (foo.weave.local) on the first, `bar` on the second."""
-    host1, host2 = two_hosts
-    host1.run("weave launch")
-    host2.run("weave launch $HOST1")
+    host1, host2 = launched_pair
     host1.run(
         "docker run --net=weave -h foo.weave.local $(weave dns-args) -d --init --restart=always"
         " --name foo busybox sleep 1d"
@@ -38,18 +36,14 @@ def process_of(host: LabHost, container: str) -> str:
     return host.run(f"docker inspect -f '{{{{.State.Pid}}}}' {container}")
 
 
-def test_containers_reach_each_other_while_routers_are_down(joined: TwoHosts) -> None:
-    host1, host2 = joined
-    host1.run("weave stop-router")
-    host2.run("weave stop-router")
-    assert ping(host2, "bar", address(host1, "foo"))
-
-
-def test_relaunched_router_restores_its_state(joined: TwoHosts) -> None:
+def test_traffic_continues_without_routers_and_a_relaunch_restores_their_state(joined: TwoHosts) -> None:
     host1, host2 = joined
     before = address(host1, "foo")
     host1.run("weave stop-router")
+    host2.run("weave stop-router")
+    assert ping(host2, "bar", before)
     host1.run("weave launch-router")
+    host2.run("weave launch-router $HOST1")
     until(lambda: is_joined(host1) and is_joined(host2), 20, "the hosts are connected again")
     until(lambda: host2.run("weave dns-lookup foo") == before, 20, "the name is known again")
     assert address(host1, "foo") == before
@@ -111,9 +105,9 @@ def test_host_that_lost_power_comes_back_with_its_containers(joined: TwoHosts) -
 
 def test_launched_peers_are_dialled_again_after_a_restart(lab: Lab) -> None:
     host1, host2, host3 = lab.hosts(3)
-    host1.run("weave launch")
-    host2.run("weave launch")
-    host3.run("weave launch $HOST1")
+    host1.run("weave launch-router")
+    host2.run("weave launch-router")
+    host3.run("weave launch-router $HOST1")
     host3.run("weave connect $HOST2")
     host3.run("weave forget $HOST1")
     host3.run(f"kill -KILL {process_of(host3, 'weave')}")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from tests.lab.checks import assert_refused, resolves, until, wait_for_ping
 from tests.lab.hosts import LabHost
-from tests.lab.operations import launch_joined, names, ps_addresses, report
+from tests.lab.operations import names, ps_addresses, report
 
 TwoHosts = tuple[LabHost, LabHost]
 
@@ -18,9 +18,8 @@ def wait_for_name(host: LabHost, name: str, addresses: list[str]) -> None:
     until(lambda: lookup(host, name) == addresses, 10, f"{name} is {addresses} on {host.name}")
 
 
-def test_containers_are_run_started_and_restarted_with_addresses_and_names(two_hosts: TwoHosts) -> None:
-    host1, host2 = two_hosts
-    launch_joined(two_hosts)
+def test_containers_are_run_started_and_restarted_with_addresses_and_names(launched_pair: TwoHosts) -> None:
+    host1, host2 = launched_pair
     container_id = host1.run(
         "weave run 10.2.1.1/24 net:default --name web --add-host box:10.9.9.9 -ti busybox"
     )
@@ -59,8 +58,8 @@ def test_containers_are_run_started_and_restarted_with_addresses_and_names(two_h
     assert "created by Weave" not in host1.run("docker exec other cat /etc/hosts")
 
 
-def test_failed_run_is_reported_and_the_container_killed(host: LabHost) -> None:
-    host.run("weave launch-router", timeout=120)
+def test_failed_run_is_reported_and_the_container_killed(launched_host: LabHost) -> None:
+    host = launched_host
     for arguments, status, message in (
         ("run", 1, "missing image"),
         ("run 10.2.1.1/24", 1, "missing image"),
@@ -80,11 +79,8 @@ def test_failed_run_is_reported_and_the_container_killed(host: LabHost) -> None:
     assert report(host)["IPAM"]["ActiveIPs"] == 0
 
 
-def test_names_are_added_and_removed_by_hand(two_hosts: TwoHosts) -> None:
-    host1, host2 = two_hosts
-    refused = host1.sh("weave dns-add 10.2.1.27 -h box.weave.local")
-    assert refused.status == 1 and refused.stderr.startswith("weave container is not present."), refused
-    launch_joined(two_hosts)
+def test_names_are_added_and_removed_by_hand(launched_pair: TwoHosts) -> None:
+    host1, host2 = launched_pair
     assert host2.sh("weave prime").stdout == ""
     host1.run("weave run 10.2.1.1/24 10.2.2.1/24 -h own.weave.local --name web -ti busybox")
     host1.run("docker create --name idle busybox")
@@ -127,6 +123,7 @@ def test_names_are_added_and_removed_by_hand(two_hosts: TwoHosts) -> None:
         refused = host1.sh(f"weave {arguments}")
         assert (refused.status, refused.stdout) == (status, ""), refused
         assert message in refused.stderr, refused
-    host1.run("docker update --restart=no weave && docker stop -t 1 weave")
+    host1.run("weave dns-remove 10.2.1.28 -h box.weave.local && docker stop weave")
     refused = host1.sh("weave dns-add web")
     assert (refused.status, refused.stderr.splitlines()[0]) == (2, "weave container is not running."), refused
+    host1.run("docker start weave")

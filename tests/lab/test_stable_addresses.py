@@ -21,18 +21,18 @@ def _call_ipam(host: LabHost, method: str, subnet: str, **fields: object) -> str
     return str(response.get("Address", "")).partition("/")[0]
 
 
-def test_explicitly_released_address_is_allocated_again(host: LabHost) -> None:
-    launch_joined([host])
+def test_explicitly_released_address_is_allocated_again(launched_host: LabHost) -> None:
+    host = launched_host
     host.run("docker run -d --init --name c1 busybox sleep 1d")
-    subnet = "net:10.32.8.0/24"
+    subnet = "net:10.32.80.0/24"
     for _ in range(2):
-        assert host.run(f"weave attach {subnet} c1") == "10.32.8.1"
+        assert host.run(f"weave attach {subnet} c1") == "10.32.80.1"
         host.run(f"weave detach {subnet} c1")
-        assert host.run(f"weave expose {subnet}") == "10.32.8.1"
+        assert host.run(f"weave expose {subnet}") == "10.32.80.1"
         host.run(f"weave hide {subnet}")
     api = "curl -sSf --unix-socket /run/weave/router.sock"
-    for path in ("script", "script/10.32.8.1", "script"):
-        assert host.run(f"{api} -X POST localhost/ip/script/10.32.8.0/24") == "10.32.8.1/24"
+    for path in ("script", "script/10.32.80.1", "script"):
+        assert host.run(f"{api} -X POST localhost/ip/script/10.32.80.0/24") == "10.32.80.1/24"
         host.run(f"{api} -X DELETE localhost/ip/{path}")
 
     # What Docker releases is allocated last.
@@ -42,8 +42,8 @@ def test_explicitly_released_address_is_allocated_again(host: LabHost) -> None:
     assert start(host, "second") != first
 
 
-def test_container_keeps_its_address_when_the_router_is_slow(host: LabHost) -> None:
-    launch_joined([host])
+def test_container_keeps_its_address_when_the_router_is_slow(launched_host: LabHost) -> None:
+    host = launched_host
     before = start(host, "web")
     host.run("docker stop -t0 web && docker pause weave")
     host.run("(sleep 4; docker unpause weave) & docker start web; wait")

@@ -8,11 +8,8 @@ from __future__ import annotations
 import shlex
 from typing import Final
 
-import pytest
-
 from tests.lab.checks import until
 from tests.lab.hosts import LabHost
-from tests.lab.operations import launch_joined
 from weave_cli.base.names import image_name
 
 TwoHosts = tuple[LabHost, LabHost]
@@ -75,15 +72,8 @@ print(100 << 20, digest.hexdigest())
 """
 
 
-@pytest.fixture
-def joined(two_hosts: TwoHosts) -> TwoHosts:
-    """Two hosts of one network."""
-    launch_joined(two_hosts)
-    return two_hosts
-
-
-def test_multicast_reaches_a_member_on_the_other_host(joined: TwoHosts) -> None:
-    receiving, sending = joined
+def test_multicast_reaches_a_member_on_the_other_host(launched_pair: TwoHosts) -> None:
+    receiving, sending = launched_pair
     _listen(receiving, _JOIN_AND_LISTEN)
 
     def is_received() -> bool:  # retried, since datagrams can be lost
@@ -93,8 +83,8 @@ def test_multicast_reaches_a_member_on_the_other_host(joined: TwoHosts) -> None:
     until(is_received, 20, "the member receives the multicast")
 
 
-def test_the_largest_datagram_and_100_megabytes_arrive_as_sent(joined: TwoHosts) -> None:
-    receiving, sending = joined
+def test_the_largest_datagram_and_100_megabytes_arrive_as_sent(launched_pair: TwoHosts) -> None:
+    receiving, sending = launched_pair
     target = _listen(receiving, _LISTEN_FOR_DATAGRAM)
 
     def arrived() -> bool:
