@@ -7,7 +7,7 @@ PYTHON ?= python3
 VENV ?= .venv
 ENGINE ?= 20.10
 SECONDS ?= 600
-WORKERS ?= 3
+WORKERS ?= 4
 RETRIES ?= 0
 STEPS ?= 100000
 MINUTES ?= 60
@@ -26,6 +26,7 @@ RUN := $(VENV)/bin/python
 RUNNABLE := $(VENV)/.runnable
 INSTALLED := $(VENV)/.installed
 PYTEST := $(RUN) -m pytest $(PYTEST_FLAGS)
+STEP_FLAGS := --no-print-directory --keep-going
 # With this variable set, every `weave` command in the tests would recompile its modules.
 unexport PYTHONDONTWRITEBYTECODE
 
@@ -68,15 +69,19 @@ sim: venv ## run the simulations with many routers in one process
 	$(PYTEST) tests/sim
 
 .PHONY: night
+night: export WEAVE_LAB_NO_FORK = 1
 night: venv needs ## run the long tests: more engines, 1000 simulations, the full matrix, MINUTES=60 of random steps; root
-	$(PYTEST) -n $(WORKERS) -m night tests/sim tests/kernel tests/lab --engine $(ENGINE)
+	$(PYTEST) -n $(WORKERS) --dist loadgroup -m night tests/sim tests/kernel tests/lab --engine $(ENGINE)
+	WEAVE_LAB_BURST=20 WEAVE_LAB_CROWD=20 WEAVE_LAB_ATTACHED=20 WEAVE_LAB_INTERRUPTS=3 $(PYTEST) \
+	    $(patsubst %,tests/lab/test_%.py,addresses concurrent_commands reset interrupts) --engine $(ENGINE)
 	$(PYTEST) tests/sim/test_router_cores.py --sim-seeds 1000
 	WEAVE_LAB_COMBINATIONS=all $(PYTEST) tests/lab/test_combinations.py
 	WEAVE_LAB_STEPS=$(STEPS) WEAVE_LAB_MINUTES=$(MINUTES) WEAVE_LAB_SEED=$(SEED) \
 	    $(PYTEST) -s tests/lab/test_random_steps.py --engine $(ENGINE)
 
 .PHONY: pythons
-pythons: venv needs ## run unit and surface tests on Python 3.11 to 3.14; root; select with ROWS='3.12-newest 3.11-oldest'
+pythons: venv ## run unit and surface tests on Python 3.11 to 3.14; root; select with ROWS='3.12-newest 3.11-oldest'
+	@$(PYTHON) tests/lab/needs.py all
 	$(RUN) -m tests.pythons $(ROWS)
 
 .PHONY: kernel lab
@@ -86,7 +91,8 @@ lab: venv needs ## run the tests that use several Docker hosts; root; ENGINE=20.
 	$(PYTEST) tests/lab --engine $(ENGINE)
 
 .PHONY: machines
-machines: venv needs ## test on emulated machines, minutes each; root; select with ROWS=5.10-none
+machines: venv ## test on emulated machines, minutes each; root; select with ROWS=5.10-none
+	@$(PYTHON) tests/lab/needs.py all
 	$(PYTEST) -s tests/machines $(if $(ROWS),-k '$(ROWS)')
 
 .PHONY: interop
@@ -94,21 +100,24 @@ interop: venv needs ## test against the Go router WEAVER=/path/to/weaver; root
 	WEAVER=$(WEAVER) $(PYTEST) tests/interop
 
 .PHONY: quick
-quick: venv ## run lint, types, unit and surface tests; needs neither root nor Docker
-	$(RUN) -m compileall -q weave_cli
-	$(MAKE) --no-print-directory check & check=$$!; \
-	status=0; $(PYTEST) -q -n auto --dist worksteal -m 'not night' tests/unit tests/surface || status=$$?; \
-	wait $$check; exit $$status
+quick: bytecode ## run lint, types, unit and surface tests; needs neither root nor Docker
+	$(MAKE) $(STEP_FLAGS) --jobs 2 check unprivileged TIERS='tests/unit tests/surface'
 
-# The two runs are sequential because tests with real timeouts fail on an overloaded machine.
+# The last two steps are sequential because tests with real timeouts fail on an overloaded machine.
 .PHONY: test
-test: needs check ## run everything that CI runs; root
+test: $(RUNNABLE) ## run everything that CI runs; root
+	$(MAKE) $(STEP_FLAGS) --jobs 2 needs bytecode check
+	$(MAKE) $(STEP_FLAGS) unprivileged privileged TIERS='tests/unit tests/surface tests/sim'
+
+# Steps of `quick` and `test`. Each is one command, to which make passes on a SIGTERM.
+.PHONY: bytecode unprivileged privileged
+bytecode: venv
 	$(RUN) -m compileall -q weave_cli
-	status=0; \
-	$(PYTEST) -n auto --dist worksteal -m 'not night' tests/unit tests/surface tests/sim || status=$$?; \
-	$(PYTEST) -n $(WORKERS) --maxschedchunk 1 --reruns $(RETRIES) -m 'not night' \
-	    tests/kernel tests/lab --engine $(ENGINE) || status=$$?; \
-	exit $$status
+unprivileged:
+	$(PYTEST) -q -n auto --dist worksteal -m 'not night' $(TIERS)
+privileged:
+	$(PYTEST) -n $(WORKERS) --dist loadgroup --reruns $(RETRIES) -m 'not night' \
+	    tests/lab tests/kernel --engine $(ENGINE)
 
 .PHONY: demo
 demo: $(RUNNABLE) ## run the example from README.md on two Docker hosts; root
@@ -126,7 +135,8 @@ packaging: venv deb ## test the Debian package, the Ansible play, pipx and migra
 	$(PYTEST) tests/packaging --engine $(ENGINE)
 
 .PHONY: bench
-bench: venv needs ## run the benchmarks; they print ratios to a baseline from the same run; root
+bench: venv ## run the benchmarks; they print ratios to a baseline from the same run; root
+	@$(PYTHON) tests/lab/needs.py all
 	@for file in tests/bench/bench_*.py; do \
 	    $(RUN) -m "tests.bench.$$(basename "$$file" .py)"; done
 

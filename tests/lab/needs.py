@@ -24,28 +24,24 @@ _LAB: Final = (
 )
 _TESTS: Final = (
     "chromium",  # for tests of the status page
-    "cpio",
     "curl",
     "dbus",  # for firewalld on lab hosts
-    "dnsperf",
     "docker-compose",
     "fish",  # for tests of shell completion
     "gcc",  # builds programs for user-mode Linux machines
     # builds the entrypoint wrapper for the other processor
     "gcc-x86-64-linux-gnu" if os.uname().machine == "aarch64" else "gcc-aarch64-linux-gnu",
-    "iperf3",
     "iputils-ping",
     "libc6-dev",
-    "mmdebstrap",  # builds the disks of virtual machines
     "polkitd",  # authorizes requests to firewalld
     "python3-dbus",
     "python3-gi",
     "python3-venv",
-    "qemu-system-x86",
     "qemu-user",  # runs the entrypoint wrapper of another processor
     "systemd",  # runs on lab hosts in boot tests; need not be the machine's init
     "zsh",
 )
+_MACHINES_AND_BENCHMARKS: Final = ("cpio", "dnsperf", "iperf3", "mmdebstrap", "qemu-system-x86")
 _PACKAGING: Final = (
     "man-db",
     "mmdebstrap",
@@ -54,8 +50,13 @@ _PACKAGING: Final = (
     "sudo",
     "systemd",
 )
-#: By the target of the Makefile that needs them.
-PACKAGES: Final = {"demo": _LAB, "test": (*_LAB, *_TESTS), "packaging": (*_LAB, *_PACKAGING)}
+#: By the target of the Makefile that needs them; `all` is for machines, pythons and bench.
+PACKAGES: Final = {
+    "demo": _LAB,
+    "test": (*_LAB, *_TESTS),
+    "packaging": (*_LAB, *_PACKAGING),
+    "all": (*_LAB, *_TESTS, *_MACHINES_AND_BENCHMARKS),
+}
 
 # Loaded here because an engine in a namespace may not load modules. Built-in ones are skipped.
 MODULES: Final = ("br_netfilter", "overlay", "veth", "vxlan", "xt_addrtype", "xt_conntrack", "xt_MASQUERADE")
