@@ -66,7 +66,9 @@ def _resume(host: LabHost) -> None:
     until(lambda: host.sh("weave status").status == 0, 60, "the router is ready")
 
 
-@pytest.mark.parametrize("commit", RELEASES[1:])
+@pytest.mark.parametrize(
+    "commit", [*(pytest.param(older, marks=pytest.mark.night) for older in RELEASES[1:-1]), RELEASES[-1]]
+)
 def test_upgrade_keeps_state_and_names(
     upgraded: LabHost, two_hosts: tuple[LabHost, LabHost], commit: str
 ) -> None:
