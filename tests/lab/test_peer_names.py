@@ -48,7 +48,7 @@ def test_all_hosts_can_use_the_same_peer_list(named: tuple[LabHost, LabHost, Lab
 def test_peer_name_can_resolve_to_a_new_address(named: tuple[LabHost, LabHost, LabHost]) -> None:
     host1, host2, _ = named
     host2.run("weave launch-router --no-discovery", timeout=120)
-    host1.run("echo $HOST9 peer >>/etc/hosts; weave launch-router --no-discovery peer", timeout=120)
+    host1.run("echo $HOST9 peer >>/etc/hosts; weave launch --no-discovery peer", timeout=120)
     until(
         lambda: [line for line in connections(host1) if line["State"] == "failed"], 20, "the connection fails"
     )
