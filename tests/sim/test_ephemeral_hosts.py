@@ -150,6 +150,16 @@ def test_a_launch_without_the_option_withdraws_the_lease(loses_data: bool) -> No
     settle(network)
 
 
+def test_a_host_that_lost_its_data_does_not_trust_the_ring_of_the_minority() -> None:
+    network = joined("pppe")
+    network.partition([1, 2], [3, 4])
+    network.run_for(EXPIRY_S)
+    network.restart_with(4, DiskCopy())
+    assert not network.allocates(4)
+    settle(network)
+    assert network.allocates(4)
+
+
 def test_a_lease_is_not_withdrawn_without_a_majority() -> None:
     network = joined("ppe")
     network.partition([1, 2], [3])

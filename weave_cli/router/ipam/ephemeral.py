@@ -7,7 +7,7 @@ import logging
 from collections.abc import Set
 
 from weave_cli.base.host_port import host_of
-from weave_cli.base.names import BRIDGE, PeerName
+from weave_cli.base.names import BRIDGE, PeerName, format_peer_name
 from weave_cli.daemon.tasks import Tasks
 from weave_cli.host.devices.bridge_addresses import list_addresses_or_warn
 from weave_cli.host.netlink.links import remove_link
@@ -41,8 +41,10 @@ class LeaseEffects:
         """Part of the router's instance ID, so that plugin and proxy register everything again."""
 
     def on_removing(self, host: PeerName) -> None:
-        addresses = [peer.address for peer in self._peers.contacts.unreachable() if peer.name == host]
-        asyncio.get_running_loop().call_soon(self._forget, host, addresses)
+        for peer in self._peers.contacts.unreachable():
+            if peer.name == host:
+                log.info("ephemeral host %s(%s) was removed", format_peer_name(host), peer.nickname)
+                asyncio.get_running_loop().call_soon(self._forget, host, peer.address)
 
     def on_lapsed(self, missing: Set[PeerName]) -> None:
         """Dial the voters: they stop dialling a removed host, and its own targets may be gone."""
@@ -58,9 +60,9 @@ class LeaseEffects:
     def on_address_lost(self, owner: str, cidr: Cidr) -> None:
         self._tasks.begin(self._disconnect(owner, cidr))
 
-    def _forget(self, host: PeerName, addresses: list[str]) -> None:
+    def _forget(self, host: PeerName, address: str) -> None:
         self._peers.contacts.forgotten([host])
-        self._peers.targets.forget(self._node.unconnected_targets(host, *addresses))
+        self._peers.targets.forget(self._node.unconnected_targets(host, address))
 
     async def _dial(self, addresses: list[str]) -> None:
         await self._peers.targets.connect(addresses, replace=False)

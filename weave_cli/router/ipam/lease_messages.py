@@ -17,6 +17,7 @@ from weave_cli.router.wire.gob_encode import encode_stream
 from weave_cli.router.wire.gob_types import BOOL, UINT, SliceOf, StructOf
 
 CHANNEL: Final = "leases"
+MAX_ROUND: Final = (1 << 62) - 1
 
 _BALLOT: Final = StructOf("Ballot", (("Round", UINT), ("Proposer", UINT)))
 _MESSAGE: Final = StructOf(
@@ -125,7 +126,7 @@ def decode_message(data: bytes) -> Message:
 
 
 def _decode_ballot(value: dict[str, Any]) -> Ballot:
-    if value["Round"] >= 1 << 63:  # no higher round could be encoded
+    if value["Round"] > MAX_ROUND:
         raise RemoteProtocolError(f"lease round {value['Round']} is too high")
     return Ballot(value["Round"], decode_peer(value["Proposer"]))
 

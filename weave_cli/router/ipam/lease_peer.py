@@ -5,6 +5,7 @@ No I/O. This module runs the rounds, as proposer and as voter; `Leases` decides 
 
 from __future__ import annotations
 
+import logging
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
@@ -13,6 +14,7 @@ from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName
 from weave_cli.router.ipam.allocator import Allocator
 from weave_cli.router.ipam.lease_messages import (
+    MAX_ROUND,
     Ballot,
     Kind,
     Lease,
@@ -23,6 +25,8 @@ from weave_cli.router.ipam.lease_messages import (
 )
 from weave_cli.router.ipam.lease_table import LeaseStore, LeaseTable
 from weave_cli.router.mesh.gossip import Gossiper
+
+log = logging.getLogger(__name__)
 
 
 @dataclass(slots=True, kw_only=True)
@@ -58,6 +62,8 @@ class LeasePeer(Gossiper, ABC):
         self._is_reachable = is_reachable
         self._table = LeaseTable(us, store, uptime, lambda: allocator.ring, is_reachable)
         self._rounds: dict[PeerName, Round] = {}
+        #: The uptime until which our own lease lets us allocate.
+        self._valid_until = float("-inf")
         #: Hosts that `weave rmpeer` is removing: voters do not wait for their leases to expire.
         self._forced: set[PeerName] = set()
         #: Hosts that have offered to vote on our lease.
@@ -151,7 +157,7 @@ class LeasePeer(Gossiper, ABC):
 
     def _begin(self, host: PeerName, now: float) -> None:
         record = self._table.open(host, Lease())
-        ballot = Ballot(record.promised.round + 1, self._us)
+        ballot = Ballot(min(record.promised.round + 1, MAX_ROUND), self._us)
         self._table.promise(host, ballot)
         self._rounds[host] = Round(ballot=ballot, lease=record.lease, accepted=record.accepted)
         self._send(host, now)
@@ -183,7 +189,12 @@ class LeasePeer(Gossiper, ABC):
             return
         if current.is_prepared:
             if current.lease.change is not None and self._is_pending(current.lease):
-                self._allocator.apply_change(current.lease.change, now)
+                try:
+                    self._allocator.apply_change(current.lease.change, now)
+                except RemoteProtocolError as error:
+                    log.warning("invalid change in the lease of %s: %s", self._allocator.label(host), error)
+                    del self._rounds[host]
+                    return
             self._on_chosen(host, current, sent_at, now)
             return
         # A change that is missing from the ring may have been chosen, so it is proposed again.
@@ -206,10 +217,12 @@ class LeasePeer(Gossiper, ABC):
             return
         record = self._table.open(host, Lease())
         record.busy_at = self._uptime()
-        if response.accepted > record.accepted:
+        if is_newer := response.accepted > record.accepted:
             self._table.accept(host, response.accepted, response.lease)
         self._table.promise(host, response.ballot)
         self._rounds.pop(host, None)
         if host == self._us:
+            if is_newer:
+                self._valid_until = float("-inf")  # our renewals were for a lease that is not the latest
             self._begin(host, now)
             self.wake(now)

@@ -25,7 +25,7 @@ _TICK_S: Final = 1.0
 #: After the start, requests wait this long for the voters. The plugin's time limit is a little longer.
 _START_S: Final = 7.0
 #: After a new connection, the lease is announced with every tick for this long, while routes appear.
-_ANNOUNCE_S: Final = 5.0
+_ANNOUNCE_S: Final = 3.0
 #: Each voter leaves this much time to those with lower names, so that proposals rarely compete.
 _TURN_S: Final = 3.0
 #: How long the record of a removed host is kept, and its vote counts.
@@ -86,8 +86,9 @@ class Leases(LeasePeer):
         self._is_refused = is_refused
         self._listener = listener
         self.was_ephemeral = self.is_ephemeral
-        self._started_at = self._announce_until = uptime()
-        self._valid_until = self._share_requested_at = float("-inf")
+        self._started_at = uptime()
+        self._announce_until = self._started_at + _ANNOUNCE_S
+        self._share_requested_at = float("-inf")
         self._has_lapsed = self._is_leaving = False
         self._chosen = Ballot()
         #: Space requests that wait for our next proposal.
@@ -110,9 +111,11 @@ class Leases(LeasePeer):
         is_starting = self._uptime() < self._started_at + _START_S
         if not self.is_ephemeral or self._is_valid() or is_starting or self._allocator.ring.is_empty:
             return None
+        if not (missing := self._list_missing()):
+            return None
         return (
             "this ephemeral host has lost contact with the majority, which may take over its addresses:"
-            f" waiting for {', '.join(sorted(map(self._allocator.name_of, self._list_missing())))}"
+            f" waiting for {', '.join(sorted(map(self._allocator.name_of, missing)))}"
         )
 
     def request_grant(self, wanted: Range, requester: PeerName, now: float) -> bool:
@@ -159,6 +162,9 @@ class Leases(LeasePeer):
         """The other ephemeral hosts that have not been removed."""
         records = self._table.records.items()
         return {host for host, record in records if host != self._us and _is_open(record)}
+
+    def is_removed(self, host: PeerName) -> bool:
+        return host != self._us and host in self._table.records and self._table.records[host].is_closed
 
     def view(self) -> list[LeaseView]:
         uptime, sees_majority = self._uptime(), self._table.sees_majority()
@@ -224,7 +230,7 @@ class Leases(LeasePeer):
         return voters - self._list_reachable(lease) or voters
 
     def _is_valid(self) -> bool:
-        return self._uptime() < self._valid_until
+        return self._uptime() < self._valid_until and bool(self._own_lease().voters)
 
     def _renew(self, now: float) -> None:
         current, uptime = self._rounds.get(self._us), self._uptime()
@@ -262,7 +268,10 @@ class Leases(LeasePeer):
             return voters
         present = {owner for owner in owners - {self._us} if owner in voters or self._is_reachable(owner)}
         ephemeral = set(filter(table.is_ephemeral, present))
-        return frozenset(((present - ephemeral) & (voters | self._permanent)) or {self._us, *ephemeral})
+        permanent = (present - ephemeral) & (voters | self._permanent)
+        if not (voters or permanent or ephemeral) and self._uptime() < self._announce_until:
+            return voters  # new neighbours may yet offer to vote, or know a lease that this host has lost
+        return frozenset(permanent or {self._us, *ephemeral})
 
     def _request_share(self, owners: set[PeerName]) -> None:
         """Only owners vote: the ring shows when one of them has left."""
@@ -301,7 +310,6 @@ class Leases(LeasePeer):
             if is_due and self._us in lease.voters and idle_s >= turn * _TURN_S and not self._is_leaving:
                 self._begin(host, now)
         elif _is_open(record) and not self._is_known(host):
-            log.info("ephemeral host %s was removed", self._allocator.label(host))
             self._listener.on_removing(host)
             self._table.close(host)
         elif remaining_s < -_RETENTION_S:
@@ -332,7 +340,10 @@ class Leases(LeasePeer):
         change = allocator.ring.plan_transfer(host, self._us, _VERSION_JUMP + _VERSIONS_PER_S * lease.seconds)
         if host in self._forced:
             return replace(lease, seconds=0, has_left=True, change=change)
-        return replace(lease, change=change) if lease.seconds else lease
+        if change is None or not lease.seconds:
+            return lease
+        log.warning("ephemeral host %s has expired: taking over its addresses", allocator.label(host))
+        return replace(lease, change=change)
 
     def _on_chosen(self, host: PeerName, current: Round, sent_at: float, now: float) -> None:
         lease, is_new, current.is_chosen = current.lease, not current.is_chosen, True
@@ -340,8 +351,6 @@ class Leases(LeasePeer):
             del self._rounds[host]
             if lease.has_left:
                 self._forced.discard(host)
-            elif lease.change is not None:
-                log.warning("taking over the addresses of ephemeral host %s", self._allocator.label(host))
             self.wake(now)
             return
         was_valid, self._chosen = self._is_valid(), current.ballot
@@ -355,10 +364,11 @@ class Leases(LeasePeer):
         if self._has_lapsed and self.refusal() is None:
             log.info("a majority is reachable again: allocating addresses")
             self._has_lapsed = False
-        if is_new or not was_valid:
+        has_returned = self.may_allocate() and not was_valid
+        if is_new or has_returned:
             self._allocator.resume(now)
             self.wake(now)
-        if not was_valid:
+        if has_returned:
             self._listener.on_rejoined()
 
 

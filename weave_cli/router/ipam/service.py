@@ -173,7 +173,7 @@ class AllocatorService:
         """Like `take_over`, but for an ephemeral peer, wait for its voters. They may choose another heir."""
         before = self._allocator.count_owned()
         gained = self.take_over(peer)
-        if not await self._wait_for_voters():
+        if not gained and not await self._wait_for_voters():
             raise RouterError(f"the other hosts have not yet agreed to remove {peer}: see 'weave status'")
         return gained or max(0, self._allocator.count_owned() - before)
 
