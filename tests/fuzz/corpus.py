@@ -25,6 +25,7 @@ PARSERS: Final = (
     "carrier",
     "inquiry",
     "rejections",
+    "leases",
     "members",
     "join",
     "networks",

@@ -222,6 +222,14 @@ def _read_mac(client: Docker, details: Facts) -> str:
     return config.get("MacAddress") or ""
 
 
+def renumber(client: Docker, container_id: str, network: str) -> None:
+    """Connect a running container to a network again, which gives it a new address. Raises DockerError."""
+    details = inspect_container(client, container_id)
+    if details is not None and details["State"]["Running"] and network in read_networks(details):
+        name, endpoint = details["Name"].removeprefix("/"), _read_endpoint(client, details, network)
+        reconnect(client, DisconnectedContainer(container_id, name, endpoint), network)
+
+
 def reconnect(client: Docker, container: DisconnectedContainer, network: str) -> None:
     """Connect the container to the current network of that name, with all settings of its endpoint."""
     api: Any = client.api

@@ -29,7 +29,10 @@ from weave_cli.engine.attachments import (
 )
 from weave_cli.engine.client import read_engine_facts
 from weave_cli.engine.facts import CONTAINER_ID
+from weave_cli.engine.lookup import list_running
+from weave_cli.engine.recovery import renumber
 from weave_cli.host.devices.bridge_addresses import list_addresses_or_warn
+from weave_cli.host.devices.veth import is_link_present
 from weave_cli.net.addresses import Cidr, format_address, is_address6, parse_cidr
 from weave_cli.plugin.ipam.address_keeper import AddressKeeper
 from weave_cli.plugin.ipam.allocations import ReleaseQueue
@@ -38,6 +41,7 @@ from weave_cli.plugin.network_config import default_config, parse_config
 from weave_cli.plugin.recovery.orphans import LeakCounter, Orphans, OrphanTracker
 from weave_cli.plugin.veth_pairs import VethPairs
 from weave_cli.router_api.aio import AsyncRouterClient
+from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
 from weave_cli.router_api.report.address_use import RECOVERED_OWNER
 
 log = logging.getLogger(__name__)
@@ -233,6 +237,17 @@ class Reconciler:
                 cidr,
                 describe_error(error),
             )
+            if isinstance(error, RequestRefusedError) and error.reason is Reason.OWNED_BY_PEER:
+                await self._renumber(format_address(held.address))
+
+    async def _renumber(self, address: str) -> None:
+        """The router of an ephemeral host removes an interface whose address was given away."""
+        for container in await self._docker.call(lambda client: list(list_running(client))):
+            for endpoint in container.endpoints:
+                is_lost = endpoint.address == address and not is_link_present(host_link(endpoint.id))
+                if is_lost and not endpoint.is_fixed:
+                    log.warning("giving container %s a new address instead of %s", container.name, address)
+                    await self._docker.call(renumber, container.id, endpoint.network_name)
 
     async def _remove(self, orphans: Orphans) -> None:
         # An address allocated again since the check has a new serial and stays.

@@ -30,6 +30,7 @@ from weave_cli.router_api.report.connections import (
     find_slowdown,
     is_self,
 )
+from weave_cli.router_api.report.leases import describe_removal, find_lease
 from weave_cli.router_api.report.report_states import (
     REVOKED,
     RingState,
@@ -39,7 +40,14 @@ from weave_cli.router_api.report.report_states import (
     identify_owner,
     list_owners,
 )
-from weave_cli.router_api.report.reports import ROUND_TRIP, FallbackCode, LocalConnection, Report, Router
+from weave_cli.router_api.report.reports import (
+    ROUND_TRIP,
+    FallbackCode,
+    Lease,
+    LocalConnection,
+    Report,
+    Router,
+)
 
 #: After this time a host counts as gone. Until then it may be restarting or under maintenance, and taking
 #: over its addresses would allocate them twice.
@@ -134,6 +142,7 @@ class _Evidence:
     refusal: Failure = NO_FAILURE
     silent_s: int | None = None
     absent_s: int | None = None
+    lease: Lease | None = None
 
 
 def list_hosts(report: Report) -> list[Host]:
@@ -223,6 +232,7 @@ def _list_peers(report: Report) -> list[_Evidence]:
                 refusal=find_refusal(absent[name]) if name in absent else NO_FAILURE,
                 silent_s=silent[name]["Seconds"] if name in silent else None,
                 absent_s=absent[name]["Seconds"] if name in absent else None,
+                lease=find_lease(report.get("IPAM"), name),
             )
         )
     return entries
@@ -338,6 +348,8 @@ def _assess_absent(host: Host, evidence: _Evidence, router: Router) -> Host:
                 "start it; or, if it never comes back, on one host only:"
                 f" weave rmpeer {evidence.rmpeer_argument}"
             )
+    if evidence.lease is not None:
+        fix = f"wait: {describe_removal(evidence.lease)}"
     return replace(
         host, state=state, reason=reason or failure.message or NO_RESPONSE, fix=fix, seconds=seconds
     )
