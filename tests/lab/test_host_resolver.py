@@ -72,7 +72,7 @@ def test_changes_to_resolv_conf_are_followed(configured: LabHost) -> None:
         host.run("mkdir -p /run/systemd/resolve")
         host.run("echo nameserver 127.0.0.53 >/run/systemd/resolve/stub-resolv.conf")
         host.run("ln -sf ../run/systemd/resolve/stub-resolv.conf /etc/resolv.conf")
-        host.run("weave launch-router", timeout=120)
+        host.run("weave launch", timeout=120)
         assert ask(host, a(_NAME)) == [_EXPECTED]
     for number, change in enumerate(
         (
