@@ -5,6 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 
+import pytest
+
 from tests.kernel.programs import eventually
 from tests.kernel.routers import Router
 
@@ -12,6 +14,7 @@ from tests.kernel.routers import Router
 _COUNT = 13
 
 
+@pytest.mark.night
 def test_full_mesh_forms_and_notices_a_blocked_port(router: Callable[..., Router]) -> None:
     first, *others = [router() for _ in range(_COUNT)]
     first.start()

@@ -5,6 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final
 
+import pytest
+
 from tests.lab.checks import until, wait_for_ping
 from tests.lab.hosts import LabHost
 from tests.lab.mesh_claims import NICKNAME
@@ -71,6 +73,7 @@ def test_peer_names_are_escaped_for_shells_and_terminals(two_hosts: tuple[LabHos
     assert ";" not in offered
 
 
+@pytest.mark.night  # 1,024 networks take most of a minute; unit tests check the limit
 def test_network_beyond_the_limit_is_refused_and_harms_no_connection(
     two_hosts: tuple[LabHost, LabHost],
 ) -> None:
