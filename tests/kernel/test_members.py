@@ -233,3 +233,20 @@ def test_an_earlier_release_is_cut_off_only_by_force(router: Make, tmp_path: Pat
     assert (plan["isDone"], plan["cutOff"], len(list_peers(one))) == (False, ["old"], 3)
     assert post(one, "/revoke", host="host2", force="true")["isDone"]
     eventually(lambda: list_peers(one) == {"host1"} and list_peers(old) <= {"old", "host2"}, old.log)
+
+
+@pytest.mark.night
+def test_ephemeral_hosts_join_with_one_token_and_are_revoked_or_removed(router: Make) -> None:
+    one, two, three = found(router()), router(), router()
+    assert one.ask("POST", f"/ip/{'a' * 12}")[0] == 200
+    token = invite(one, uses=2)
+    for here, lease in ((two, "1h"), (three, "10s")):
+        redeem(here, token)
+        start(here, f"--ephemeral={lease}", one.host.address)
+        assert here.ask("POST", f"/ip/{'a' * 12}", timeout_s=30)[0] == 200
+    wait_for_mesh(one, two, three)
+    eventually(lambda: len(list_owners(one)) == 3, one.log)
+    three.kill()
+    assert post(one, "/revoke", host="host2")["isDone"]
+    eventually(lambda: list_owners(one) == {"host1"}, one.log, timeout_s=90)
+    eventually(lambda: not report(one)["Router"].get("UnreachablePeers"), one.log)

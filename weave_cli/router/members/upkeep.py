@@ -51,7 +51,7 @@ class Upkeep:
         """Call this when the roster or the topology has changed."""
         if self._allocator is not None:
             self._without_range.update(self._context.node.map_uids())
-            self._without_range -= self._allocator.other_owners()
+            self._without_range -= self._list_owners()
         self._schedule(_STABLE_S)
 
     def stop(self) -> None:
@@ -61,10 +61,9 @@ class Upkeep:
 
     def list_awaited(self) -> set[PeerName]:
         """The absent hosts that may have received addresses from a revoked host without our knowledge."""
-        owners = self._allocator.other_owners() if self._allocator else set()
         if self._allocator and (leases := self._allocator.lease):
             self._without_range = {name for name in self._without_range if not leases.is_removed(name)}
-        names = (owners - self._list_revoked()) | (self._without_range & self._list_names())
+        names = (self._list_owners() - self._list_revoked()) | (self._without_range & self._list_names())
         return {name for name in names if not self._context.node.is_known(name)}
 
     def found(self, address: str) -> None:
@@ -97,6 +96,10 @@ class Upkeep:
             self._schedule(min(2 * waited_s, _MAX_INTERVAL_S))
         self._context.pump.run()
 
+    def _list_owners(self) -> set[PeerName]:
+        """The other hosts that own addresses, and the ephemeral ones, whose leases must be ended."""
+        return set(self._peers.contacts.owners())
+
     def _list_names(self) -> set[PeerName]:
         """The members that have not left."""
         profiles = (profile for key, profile in self._roster.profiles.items() if key in self._roster.members)
@@ -114,13 +117,13 @@ class Upkeep:
         the same. So this waits for such hosts, and then the owner with the lowest name acts.
         """
         node, allocator = self._context.node, self._allocator
-        if allocator is None or not (revoked := self._list_revoked() & allocator.other_owners()):
+        if allocator is None or not (revoked := self._list_revoked() & self._list_owners()):
             return False
         candidates = {entry.peer for entry in allocator.view().entries if entry.peer} - revoked
         candidates = candidates or set(filter(node.is_known, self._list_names()))
         if not self.list_awaited() and min(candidates, default=None) == self._context.name:
             for name in map(format_peer_name, sorted(revoked)):
-                with suppress(WeaveError):  # it is still in the topology
+                with suppress(WeaveError):  # it is still in the topology, or its lease has too few voters
                     if gained := allocator.take_over(name, self._context.clock(), find_refusal=lambda _: ""):
                         log.info("reclaimed %d addresses of the revoked host %s", gained, name)
         return True
