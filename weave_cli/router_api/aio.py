@@ -1,23 +1,26 @@
 """Asynchronous client of the router's HTTP API, for daemons.
 
-Connections are reused. Cancelling a call closes its connection, which cancels the request in the router.
+Each call has its own connection. Cancelling a call closes its connection, which cancels the request in the
+router. It uses the standard library, because aiohttp would cost the proxy 0.2 s and 8 MB.
 """
 
 from __future__ import annotations
 
 import asyncio
+import http.client
+import io
 from collections.abc import Callable, Coroutine, Iterable
+from contextlib import closing, suppress
+from types import SimpleNamespace
 from typing import Any, Concatenate, Final, ParamSpec, Self, TypeVar
-
-import aiohttp
-from yarl import URL
+from weakref import WeakSet
 
 from weave_cli.base.errors import RouterError, describe_error
+from weave_cli.base.host_port import parse_host_port
 from weave_cli.router_api import endpoints
 from weave_cli.router_api.endpoints import Call
-from weave_cli.router_api.error_reasons import ERROR_HEADER
 from weave_cli.router_api.responses import AllocatorStatus, Response
-from weave_cli.router_api.sync import RouterUnreachableError, find_control_socket
+from weave_cli.router_api.sync import RouterUnreachableError, find_control_socket, read_response
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -27,7 +30,7 @@ ROUTER_NOT_RUNNING: Final = "the weave router is not running; start it with 'wea
 
 _CONNECT_TIMEOUT_S: Final = 3.0
 _RESPONSE_TIMEOUT_S: Final = 5.0
-_KEEPALIVE_S: Final = 60.0
+_BACKLOG_RETRY_S: Final = 0.01
 _STATUS_TIMEOUT_S: Final = 1.0
 _REGISTER_RETRY_S: Final = 1.0
 #: Routers of 0.2.0 and earlier do not support registration.
@@ -54,9 +57,7 @@ class AsyncRouterClient:
     def __init__(self, address: str) -> None:
         """address: `ip:port` of the API."""
         self._address = address
-        self._base = f"http://{address}"
-        self._sessions: dict[str | None, aiohttp.ClientSession] = {}
-        """By path of the router's socket; None for TCP."""
+        self._writers: WeakSet[asyncio.StreamWriter] = WeakSet()
 
     async def __aenter__(self) -> Self:
         return self
@@ -65,8 +66,9 @@ class AsyncRouterClient:
         await self.close()
 
     async def close(self) -> None:
-        while self._sessions:
-            await self._sessions.popitem()[1].close()
+        """Abort the calls in progress."""
+        for writer in self._writers:
+            writer.close()
 
     contact = _method(endpoints.get_contact)
     own_name = _method(endpoints.get_own_name)
@@ -96,59 +98,53 @@ class AsyncRouterClient:
 
         `timeout_s` does not apply to blocking calls.
         """
-        limits = aiohttp.ClientTimeout(
-            total=None if call.is_blocking else timeout_s, sock_connect=_CONNECT_TIMEOUT_S
-        )
         try:
-            try:
-                response = await self._request(call, limits)
-            except (aiohttp.ServerDisconnectedError, ConnectionResetError):
-                # The router was restarted, which closed the connection that we tried to reuse.
-                response = await self._request(call, limits)
-        except aiohttp.ClientConnectorError as error:
-            raise RouterUnreachableError(ROUTER_NOT_RUNNING) from error
+            async with asyncio.timeout(None if call.is_blocking else timeout_s):
+                try:
+                    response = await self._request(call)
+                except ConnectionError:  # the router may be restarting
+                    response = await self._request(call)
         # engine/recovery.py also matches the next two messages in the errors that Docker stores.
         except TimeoutError as error:
             raise RouterUnreachableError(
                 f"the router did not answer {call.method} {call.path} in time"
             ) from error
-        except (aiohttp.ClientError, OSError, ValueError) as error:
+        except (http.client.HTTPException, OSError, ValueError) as error:
             raise RouterUnreachableError(
                 f"the router did not answer {call.method} {call.path}: {describe_error(error)}"
             ) from error
         return call.read(response)
 
-    async def _request(self, call: Call[T], limits: aiohttp.ClientTimeout) -> Response:
-        path = find_control_socket(self._address)
-        if path is not None:
+    async def _request(self, call: Call[T]) -> Response:
+        body = call.body or ""  # URL-encoded, so its length is in bytes
+        headers = {"Host": self._address, "Connection": "close", "Content-Length": len(body), **call.headers}
+        lines = [
+            f"{call.method} {call.target} HTTP/1.1",
+            *(f"{name}: {value}" for name, value in headers.items()),
+        ]
+        reader, writer = await self._connect()
+        self._writers.add(writer)
+        with closing(writer):
+            writer.write("\r\n".join((*lines, "", body)).encode())
+            data = await reader.read()
+        source: Any = SimpleNamespace(makefile=lambda _: io.BytesIO(data))
+        response = http.client.HTTPResponse(source)
+        response.begin()
+        return read_response(response)
+
+    async def _connect(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+        async with asyncio.timeout(_CONNECT_TIMEOUT_S):
+            with suppress(OSError):  # stale socket
+                while (path := find_control_socket(self._address)) is not None:
+                    reader, writer = await asyncio.open_unix_connection(path)
+                    if writer.get_extra_info("peername") is not None:
+                        return reader, writer
+                    writer.close()  # asyncio does not notice when the listener's backlog is full
+                    await asyncio.sleep(_BACKLOG_RETRY_S)
             try:
-                return await self._request_via(path, call, limits)
-            except aiohttp.ClientConnectorError:
-                pass  # stale socket
-        return await self._request_via(None, call, limits)
-
-    async def _request_via(self, path: str | None, call: Call[T], limits: aiohttp.ClientTimeout) -> Response:
-        url = URL(self._base + call.target, encoded=True)
-        async with self._get_session(path).request(
-            call.method, url, data=call.body, headers=call.headers, timeout=limits, allow_redirects=False
-        ) as response:
-            return Response(
-                status=response.status,
-                text=await response.text(encoding="utf-8", errors="replace"),
-                instance=response.headers.get(endpoints.INSTANCE_HEADER, ""),
-                error_header=response.headers.get(ERROR_HEADER),
-            )
-
-    def _get_session(self, path: str | None) -> aiohttp.ClientSession:
-        if path not in self._sessions:
-            # No limit: each pending allocation holds a connection.
-            connector = (
-                aiohttp.TCPConnector(limit=0, keepalive_timeout=_KEEPALIVE_S)
-                if path is None
-                else aiohttp.UnixConnector(path, limit=0, keepalive_timeout=_KEEPALIVE_S)
-            )
-            self._sessions[path] = aiohttp.ClientSession(connector=connector, loop=asyncio.get_running_loop())
-        return self._sessions[path]
+                return await asyncio.open_connection(*parse_host_port(self._address))
+            except OSError as error:
+                raise RouterUnreachableError(ROUTER_NOT_RUNNING) from error
 
 
 async def keep_daemon_registered(http_address: str, daemon: str, facts: Iterable[tuple[str, str]]) -> None:

@@ -53,6 +53,11 @@ def find_control_socket(address: str) -> str | None:
     return next((path for path in candidates if os.access(path, os.R_OK | os.W_OK)), None)
 
 
+def read_response(raw: http.client.HTTPResponse) -> Response:
+    text, instance = raw.read().decode(errors="replace"), raw.getheader(endpoints.INSTANCE_HEADER, "")
+    return Response(status=raw.status, text=text, instance=instance, error_header=raw.getheader(ERROR_HEADER))
+
+
 def _method(endpoint: Callable[P, Call[T]]) -> Callable[Concatenate[RouterClient, P], T]:
     """Turn an endpoint into a method that takes the same arguments and sends the call."""
 
@@ -130,9 +135,7 @@ class RouterClient:
             connection = self._connect()
             connection.sock.settimeout(None if call.is_blocking else _RESPONSE_TIMEOUT_S)
             connection.request(call.method, call.target, body=call.body, headers=call.headers)
-            raw = connection.getresponse()
-            text = raw.read().decode("utf-8", "replace")
-            response = Response(status=raw.status, text=text, error_header=raw.getheader(ERROR_HEADER))
+            response = read_response(connection.getresponse())
         except (OSError, http.client.HTTPException) as error:
             reason = getattr(error, "strerror", None) or describe_error(error)
             raise RouterUnreachableError(

@@ -3,6 +3,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from pathlib import Path
 
 import pytest
 
@@ -130,3 +131,19 @@ async def test_malformed_response_is_a_router_error(reply: bytes) -> None:
         ):
             with pytest.raises(RouterError):
                 await call
+
+
+async def test_calls_wait_while_the_backlog_is_full(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        await reader.readuntil(b"\r\n\r\n")
+        writer.write(b"HTTP/1.1 200 OK\r\nContent-Length: 12\r\n\r\n10.32.0.0/12")
+        writer.close()
+
+    path = str(tmp_path / "router.sock")
+    monkeypatch.setattr("weave_cli.router_api.aio.find_control_socket", lambda _: path)
+    async with (
+        await asyncio.start_unix_server(serve, path, backlog=1),
+        AsyncRouterClient("127.0.0.1:0") as client,
+    ):
+        subnets = await asyncio.gather(*(client.default_subnet() for _ in range(10)))
+    assert set(map(str, subnets)) == {"10.32.0.0/12"}
