@@ -27,6 +27,7 @@ def refusal(explanation: str, status: int = 500) -> APIError:
 class FakeSdkClient:
     """What `FakeEngine.client` returns."""
 
+    api_version = "1.41"
     read_log = Docker.read_log
 
     def __init__(self, engine: FakeEngine) -> None:
@@ -37,6 +38,18 @@ class FakeSdkClient:
 
     def query(self, path: str, action: str) -> tuple[int, Any]:
         return self.api.engine.get(path)
+
+    def request(self, method: str, path: str, action: str, body: Any = None) -> tuple[int, Any]:
+        """Creates or removes a network."""
+        try:
+            if (method, path) == ("POST", "/networks/create"):
+                options = {key.lower(): body[key] for key in ("Driver", "IPAM", "Options", "Labels")}
+                return 201, self.api.create_network(body["Name"], **options)
+            assert method == "DELETE"
+            self.api.remove_network(path.removeprefix("/networks/"))
+        except APIError as error:
+            return error.status_code or 404, {"message": error.args[0]}
+        return 204, None
 
 
 @dataclass

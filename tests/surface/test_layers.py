@@ -54,7 +54,7 @@ BANS = (
 #: Library -> the only packages that may import it.
 LIBRARIES: Mapping[str, tuple[str, ...]] = {
     "docker": ("weave_cli.engine", "weave_cli.deploy", "weave_cli.deploy.image.builder"),
-    "requests": ("weave_cli.engine.client", "weave_cli.deploy.image.builder"),
+    "requests": ("weave_cli.engine.client", "weave_cli.engine.sdk", "weave_cli.deploy.image.builder"),
     "jeepney": ("weave_cli.host.system.system_bus",),
     "pyroute2": ("weave_cli.host",),
     "subprocess": (
@@ -62,7 +62,7 @@ LIBRARIES: Mapping[str, tuple[str, ...]] = {
         "weave_cli.cli.commands.docker_command",
         "weave_cli.engine.ssh_transport",
     ),
-    "aiohttp": ("weave_cli.router_api.aio", "weave_cli.router.http", "weave_cli.plugin.server"),
+    "aiohttp": ("weave_cli.router.http", "weave_cli.plugin.server"),
     "dns": (),
     "prometheus_client": ("weave_cli.router.http.metrics",),
     "nacl": (

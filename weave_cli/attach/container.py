@@ -37,7 +37,6 @@ from weave_cli.base.interrupts import FINISHED, undone_by, uninterruptible
 from weave_cli.base.lock import host_lock, owner_lock
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
-from weave_cli.deploy import own_containers
 from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker
 from weave_cli.engine.facts import RunningContainer
@@ -277,7 +276,9 @@ def _undo_on_failure(
 
 def _kill(client: Docker, container: RunningContainer, on_failure: OnFailure) -> None:
     if on_failure is OnFailure.KILL:
-        own_containers.kill_container(client, container.id)
+        from weave_cli.deploy.own_containers import kill_container  # imports the Docker SDK
+
+        kill_container(client, container.id)
     elif on_failure is OnFailure.KILL_PROCESS:
         with suppress(ProcessLookupError):
             os.kill(container.pid, signal.SIGKILL)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import logging
 import signal
 from collections.abc import Callable, Coroutine
@@ -41,4 +42,6 @@ def run_daemon(
             log.critical("%s", line)
         log.critical("%s", format_exit_record(error))
         return error.exit_status
+    finally:
+        gc.freeze()  # skips the garbage collection of all modules at exit
     return 0

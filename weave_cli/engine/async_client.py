@@ -1,4 +1,4 @@
-"""Docker client for asyncio programs: runs SDK calls and the event stream in threads.
+"""Docker client for asyncio programs: runs calls and the event stream in threads.
 
 The threads are daemon threads, so a hanging call delays neither the program nor its exit.
 """
@@ -42,7 +42,7 @@ class AsyncDockerClient:
     async def call(
         self, function: Callable[Concatenate[Docker, P], T], *args: P.args, **kwargs: P.kwargs
     ) -> T:
-        """Run `function` with an SDK client in a thread. Raises DockerError."""
+        """Run `function` with a client in a thread. Raises DockerError."""
         return await in_thread(lambda: function(self._get_client(), *args, **kwargs), "docker")
 
     async def follow_events(
@@ -77,10 +77,8 @@ class AsyncDockerClient:
             on_subscribed()
 
         def read() -> None:
-            # A separate client, because the stream occupies its connection.
-            client = open_docker(self._settings)
-            self._drop_outdated_client(client)
-            stream = EventStream(client)
+            self._drop_outdated_client(open_docker(self._settings))
+            stream = EventStream(self._settings)
             streams.append(stream)
             loop.call_soon_threadsafe(subscribed)
             for event in stream:
@@ -97,7 +95,7 @@ class AsyncDockerClient:
     def _drop_outdated_client(self, client: Docker) -> None:
         """The engine may have been replaced by one that rejects the old client's API version."""
         with self._client_lock:
-            if self._client is not None and self._client.api.api_version != client.api.api_version:
+            if self._client is not None and self._client.api_version != client.api_version:
                 self._client = None
 
     def _get_client(self) -> Docker:

@@ -1,12 +1,14 @@
 """Docker's HTTP API with the standard library only.
 
-For commands that cannot wait for the SDK's import, and for `attach`, which the SDK supports poorly.
+For queries and daemons, which should not pay for the SDK's import, and for `attach`, which the SDK supports
+poorly.
 """
 
 from __future__ import annotations
 
 import http.client
 import json
+import re
 import select
 import socket
 from collections.abc import Iterator
@@ -23,6 +25,8 @@ _TIMEOUT_S: Final = 60.0
 _STREAM_STATUSES: Final = (101, 200)
 #: Reusable ssh connections, by Docker host.
 _idle_connections: Final[dict[str, http.client.HTTPConnection]] = {}
+#: Matches the part of a redirect after the API version.
+_LOCATION: Final = re.compile(r"(?:/v\d+\.\d+)?(/.*)")
 _SSH_HINT: Final = "Check that 'ssh HOST docker version' works without prompting."
 
 
@@ -34,12 +38,45 @@ def call(
     The body of an error is an object with a message. Without DOCKER_API_VERSION the engine uses its newest
     API version.
     """
+    response, data = _exchange(settings, method, path, body, timeout_s)
+    # Docker redirects to the clean form of a path, for example for the container name `/web`.
+    if method == "GET" and response.status == http.HTTPStatus.MOVED_PERMANENTLY:
+        if clean := _LOCATION.fullmatch(response.getheader("Location", "")):
+            response, data = _exchange(settings, method, clean[1], body, timeout_s)
+    try:
+        return response.status, _read_body(response, data, method)
+    except ValueError as error:
+        raise unreachable(settings, error) from error
+
+
+def read_versions(settings: Settings, *, timeout_s: float) -> tuple[str, str]:
+    """Return the engine's version and its newest API version. Raises DockerError."""
+    # For /version, Docker runs runc and docker-init. The headers of a ping cost nothing.
+    response, _ = _exchange(settings, "GET", "/_ping", None, timeout_s)
+    server = re.match(r"Docker/(\S+)", response.getheader("Server", ""))
+    if (
+        response.status == http.HTTPStatus.OK
+        and server
+        and (api_version := response.getheader("Api-Version"))
+    ):
+        return server[1], api_version
+    status, body = call(settings, "GET", "/version", timeout_s=timeout_s)
+    if status != http.HTTPStatus.OK:
+        raise unreachable(settings, ValueError(body["message"]))
+    if not isinstance(body, dict) or not (settings.api_version or body.get("ApiVersion")):
+        raise unreachable(settings, ValueError("the response has no API version"))
+    return str(body.get("Version", "")), str(body.get("ApiVersion", ""))
+
+
+def _exchange(
+    settings: Settings, method: str, path: str, body: object, timeout_s: float | None
+) -> tuple[http.client.HTTPResponse, bytes]:
     connection = _take_idle_connection(settings) or open_connection(settings)
     try:
         assert connection.sock is not None
         connection.sock.settimeout(timeout_s)
         response = send(connection, settings, method, path, body)
-        document = _read_body(response, method)
+        data = response.read()
     except (OSError, http.client.HTTPException, ValueError) as error:
         connection.close()
         raise unreachable(settings, error) from error
@@ -50,12 +87,11 @@ def call(
         _idle_connections[settings.docker_url] = connection
     else:
         connection.close()
-    return response.status, document
+    return response, data
 
 
-def _read_body(response: http.client.HTTPResponse, method: str) -> Any:
+def _read_body(response: http.client.HTTPResponse, data: bytes, method: str) -> Any:
     """Raises ValueError for a response that is not Docker's, such as the error page of a reverse proxy."""
-    data = response.read()
     try:
         body = json.loads(data)
     except ValueError:

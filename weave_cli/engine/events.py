@@ -2,11 +2,17 @@
 
 from __future__ import annotations
 
+import http.client
+import json
+import socket
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import Any, Final, NamedTuple
+from urllib.parse import urlencode
 
-from weave_cli.engine.client import Docker, docker_errors
+from weave_cli.base.settings import Settings
+from weave_cli.engine.client import connection_error
+from weave_cli.engine.engine_http import open_connection, send
 
 #: Container events after which its health may differ.
 HEALTH_ACTIONS: Final = ("health_status", "pause", "unpause")
@@ -45,23 +51,36 @@ Event = ContainerEvent | NetworkEvent
 class EventStream:
     """Yields events from the time it is created until either side closes it."""
 
-    def __init__(self, client: Docker) -> None:
+    def __init__(self, settings: Settings) -> None:
         """Returns once the subscription is active. Raises DockerError."""
         filters = {"type": ["container", "network"], "event": [*_ACTIONS, *HEALTH_ACTIONS]}
-        with docker_errors("subscribe to Docker's events"):
-            self._stream = client.api.events(filters=filters, decode=True)
+        connection = open_connection(settings)
+        self._socket = connection.sock
+        try:
+            self._response = send(
+                connection, settings, "GET", f"/events?{urlencode({'filters': json.dumps(filters)})}"
+            )
+            if self._response.status != http.HTTPStatus.OK:
+                raise ValueError(self._response.read().decode(errors="replace") or self._response.reason)
+        except (OSError, http.client.HTTPException, ValueError) as error:
+            connection.close()
+            raise connection_error("subscribe to Docker's events", error) from error
 
     def __iter__(self) -> Iterator[Event]:
-        with docker_errors("read Docker's events"):
-            for message in self._stream:
-                event = read_event(message)
+        """Raises DockerError for a message that is not JSON."""
+        with self._socket, self._response, suppress(OSError, http.client.HTTPException):
+            for line in self._response:
+                try:
+                    event = read_event(json.loads(line))
+                except ValueError as error:
+                    raise connection_error("read Docker's events", error) from error
                 if event is not None:
                     yield event
 
     def close(self) -> None:
-        """May be called from another thread."""
-        with suppress(Exception):  # the SDK looks for the response's socket, which may be gone
-            self._stream.close()
+        """End the iteration. May be called from another thread."""
+        with suppress(OSError):
+            self._socket.shutdown(socket.SHUT_RDWR)
 
 
 def read_event(message: Mapping[str, Any]) -> Event | None:

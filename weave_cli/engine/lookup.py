@@ -1,7 +1,6 @@
 """Read-only Docker queries for containers, images, networks and the managed plugin.
 
-Each function takes either an SDK client or the settings. With settings it uses only the standard library,
-because importing the SDK takes longer than a simple query. All functions raise DockerError.
+Each function takes either a client or the settings; none imports the SDK. All functions raise DockerError.
 """
 
 from __future__ import annotations

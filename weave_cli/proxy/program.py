@@ -70,7 +70,7 @@ async def _serve(options: ProxyOptions, stop: asyncio.Event) -> None:
 
 
 def _load_rewriter(options: ProxyOptions, settings: Settings) -> Rewriter:
-    """Import the Docker SDK, which takes 0.2 s. Meanwhile `weave launch` continues, and clients wait."""
+    """Import the larger part of the proxy. Meanwhile `weave launch` continues, and clients wait."""
     from weave_cli.proxy.rewriting.rewriter import ContainerRewriter
 
     return ContainerRewriter(options, settings, options.http_address)

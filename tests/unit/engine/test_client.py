@@ -8,7 +8,6 @@ import ssl
 import warnings
 from pathlib import Path
 
-import docker
 import pytest
 import requests
 from docker.errors import DockerException
@@ -125,10 +124,10 @@ def test_invalid_docker_host_is_reported(address: str, monkeypatch: pytest.Monke
     assert "DOCKER_HOST" in (caught.value.hint or "")
 
 
-def test_engine_too_old_for_the_sdk_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(docker.APIClient, "_retrieve_server_version", lambda _: "1.23")
-    with pytest.raises(DockerError, match="too old") as caught:
-        open_docker(read_settings())
+def test_engine_too_old_for_the_sdk_is_reported() -> None:
+    with serving({"GET /version": (200, '{"ApiVersion": "1.23"}')}) as engine:
+        with pytest.raises(DockerError, match="too old") as caught:
+            open_docker(read_settings({"DOCKER_HOST": f"tcp://{engine.address}"}))
     assert "20.10" in (caught.value.hint or "")
 
 

@@ -31,18 +31,25 @@ def api(tmp_path: Path) -> Iterator[FakeDockerApi]:
         yield api
 
 
-@pytest.fixture(params=["standard library", "SDK"])
+@pytest.fixture(params=["settings", "client"])
 def docker(request: pytest.FixtureRequest, api: FakeDockerApi) -> Iterator[Docker | Settings]:
-    if request.param == "SDK":
+    if request.param == "client":
         with closing(open_docker(api.settings())) as client:
             yield client
     else:
         yield api.settings()
 
 
-def test_lookups_do_not_import_the_sdk() -> None:
-    code = "import sys, weave_cli.engine.lookup; print({'docker', 'requests'} & set(sys.modules))"
-    assert subprocess.check_output([sys.executable, "-c", code], text=True) == "set()\n"
+def test_lookups_do_not_import_the_sdk(api: FakeDockerApi) -> None:
+    code = (
+        "import sys; from weave_cli.base.settings import read_settings\n"
+        "from weave_cli.engine import client, lookup\n"
+        "docker = client.open_docker(read_settings())\n"
+        "lookup.get_running(docker, 'box'), client.read_engine_facts(docker)\n"
+        "print({'docker', 'requests'} & set(sys.modules))"
+    )
+    environment = {"DOCKER_HOST": f"unix://{api.path}"}
+    assert subprocess.check_output([sys.executable, "-c", code], env=environment, text=True) == "set()\n"
 
 
 def test_finds_running_containers(docker: Docker | Settings, api: FakeDockerApi) -> None:

@@ -27,7 +27,6 @@ from weave_cli.base.errors import DockerError, HostError, RouterError, WeaveErro
 from weave_cli.base.settings import Settings
 from weave_cli.daemon.proxy_options import RewritingOptions
 from weave_cli.daemon.tasks import cancel, in_thread, wait_for_event
-from weave_cli.deploy.own_containers import kill_container
 from weave_cli.deploy.router_call import explain_unreachable
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.client import Docker
@@ -294,7 +293,7 @@ class Attacher:
         log.warning("cannot attach %s, killing it: %s", container_id[:12], reason)
         if self.is_awaited(container_id):
             try:
-                return await self._docker.call(kill_container, container_id)
+                return await self._docker.call(_kill_container, container_id)
             except DockerError as error:
                 log.warning("killing the process of %s directly: %s", container_id[:12], error)
         if container is not None and container.pid:
@@ -380,3 +379,9 @@ class _LogReporter:
 
     def notice(self, text: str, code: NoticeCode = NoticeCode.NOTE) -> None:
         log.info("%s", text)
+
+
+def _kill_container(client: Docker, container_id: str) -> None:
+    from weave_cli.deploy.own_containers import kill_container  # imports the Docker SDK
+
+    kill_container(client, container_id)
