@@ -17,6 +17,7 @@ from tests.bench import (
     bench_allocator,
     bench_command,
     bench_dns,
+    bench_footprint,
     bench_isolated_networks,
     bench_launch,
     bench_names,
@@ -42,6 +43,7 @@ _ON_HOSTS: Final[dict[str, Callable[[Hosts], list[Row]]]] = {
     "docker run": bench_run.collect,
     "commands": bench_command.collect,
     "launch": bench_launch.collect,
+    "footprint": bench_footprint.collect,
     "proxy": bench_proxy.collect,
 }
 
