@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.lab.hosts import LabHost
 from tests.lab.matrix import every_engine
 from weave_cli.base.names import image_name
@@ -49,6 +51,7 @@ def test_stale_image_is_replaced_and_leaves_nothing_behind(host: LabHost) -> Non
     assert before not in host.run("docker image ls --all --quiet --no-trunc")
 
 
+@pytest.mark.night
 def test_other_name_of_a_stale_image_is_kept(host: LabHost) -> None:
     before = _id(host, "busybox")
     host.sh(f"docker image rm {_IMAGE}")
