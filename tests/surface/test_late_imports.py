@@ -7,20 +7,37 @@ import sys
 
 import pytest
 
-#: The router's API answers before its data path is there. The sleeve process runs on every host beside it.
-_LATER = {
-    # `weave status connections` runs it when a host is not connected
-    "weave_cli.cli.doctor.firewall_facts": ("docker", "requests"),
-    "weave_cli.router.program": ("docker", "prometheus_client", "pyroute2"),
-    "weave_cli.router.datapath.forwarder.program": (
-        *("_hashlib", "aiohttp", "argparse", "asyncio", "docker", "email", "json", "nacl", "pyroute2"),
-        *("sqlite3", "ssl"),
-    ),
-}
+#: Loaded on demand, or not at all. Each costs a process megabytes and tens of milliseconds.
+_HEAVY = (
+    "aiohttp",
+    "click",
+    "docker",
+    "jeepney",
+    "prometheus_client",
+    "pyroute2",
+    "requests",
+    "rich",
+    "urllib3",
+)
+
+#: The modules that a program loads when it starts -> what they must not import.
+_PROGRAMS = {
+    "router.program": set(_HEAVY) - {"aiohttp"},
+    "plugin.program plugin.wiring": {*_HEAVY, "nacl"} - {"aiohttp"},
+    "proxy.program proxy.rewriting.rewriter": {*_HEAVY, "nacl", "sqlite3"},
+    "router.datapath.forwarder.program": {
+        *_HEAVY, "_hashlib", "argparse", "asyncio", "email", "json", "nacl", "sqlite3", "ssl"
+    },
+    "cli.launch.launch cli.launch.reset": {*_HEAVY, "asyncio"} - {"click", "docker", "requests", "urllib3"},
+    "attach.container": {*_HEAVY, "asyncio"},
+    # `weave status connections` runs it when a host is not connected.
+    "cli.doctor.firewall_facts": set(_HEAVY) - {"click"},
+}  # fmt: skip
 
 
-@pytest.mark.parametrize("program", _LATER)
-def test_program_starts_without_heavy_libraries(program: str) -> None:
-    code = f"import sys, {program}\nprint([name for name in {_LATER[program]!r} if name in sys.modules])"
+@pytest.mark.parametrize("modules", _PROGRAMS)
+def test_program_starts_without_heavy_libraries(modules: str) -> None:
+    imports = ", ".join(f"weave_cli.{module}" for module in modules.split())
+    code = f"import sys, {imports}\nprint(*sys.modules)"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
-    assert done.stdout == "[]\n"
+    assert not _PROGRAMS[modules].intersection(done.stdout.split())

@@ -15,9 +15,6 @@ from collections.abc import Collection, Iterator, Mapping
 from typing import Any, Final, NamedTuple
 from urllib.parse import quote
 
-from docker.errors import NotFound
-from docker.utils import version_lt
-
 from weave_cli.base.escaping import quote_argument, quote_word
 from weave_cli.base.names import (
     ABSENCE_FILE,
@@ -27,6 +24,7 @@ from weave_cli.base.names import (
     SWARM_DRIVER,
     SWARM_SOCKET,
 )
+from weave_cli.base.settings import is_older
 from weave_cli.engine.client import Docker, docker_errors
 from weave_cli.engine.facts import MAC_OPTION, Facts, read_networks
 from weave_cli.engine.lookup import inspect_container, list_container_rows, list_network_rows
@@ -131,6 +129,8 @@ def restart_failed(client: Docker, failed: FailedContainer) -> bool:
     details = inspect_container(client, failed.id)
     if details is None or not (failed_without_plugin(details) or _failed(details, _OWNER_STOPPED)):
         return False
+    from docker.errors import NotFound
+
     with docker_errors(f"start container {failed.name}"):
         try:
             client.api.start(failed.id)
@@ -182,7 +182,7 @@ def list_disconnected(client: Docker, network: str) -> Iterator[DisconnectedCont
 
 def _needs_network_id(client: Docker) -> bool:
     """At every start, Docker 25 and later look up the network that `docker run --network` named."""
-    return not version_lt(client.api.api_version, _MAC_IN_ENDPOINT_SINCE)
+    return not is_older(client.api_version, _MAC_IN_ENDPOINT_SINCE)
 
 
 def _is_missing_network_id(mode: str, network_names: Mapping[str, str]) -> bool:
@@ -210,11 +210,11 @@ def _read_mac(client: Docker, details: Facts) -> str:
 
     For a stopped container it appears only in `Config`, and only before API version 1.52.
     """
-    api: Any = client.api
-    if version_lt(api.api_version, _MAC_IN_ENDPOINT_SINCE):
+    if is_older(client.api_version, _MAC_IN_ENDPOINT_SINCE):
         return ""
-    if version_lt(api.api_version, _MAC_HIDDEN_SINCE):
+    if is_older(client.api_version, _MAC_HIDDEN_SINCE):
         return details["Config"].get("MacAddress") or ""
+    api: Any = client.api
     with docker_errors(f"inspect container {details['Name'].removeprefix('/')}"):
         response = api._get(f"{api.base_url}/v{_MAC_IN_ENDPOINT_SINCE}/containers/{details['Id']}/json")
         api._raise_for_status(response)
@@ -232,6 +232,8 @@ def renumber(client: Docker, container_id: str, network: str) -> None:
 
 def reconnect(client: Docker, container: DisconnectedContainer, network: str) -> None:
     """Connect the container to the current network of that name, with all settings of its endpoint."""
+    from docker.errors import NotFound
+
     api: Any = client.api
     with docker_errors(f"connect container {container.name} to network {network}"):
         try:
