@@ -131,6 +131,7 @@ PURE = (
     "weave_cli.router.datapath.vxlan.connection",
     "weave_cli.router.datapath.vxlan.forwarding",
     "weave_cli.router.datapath.vxlan.heartbeat",
+    "weave_cli.router.datapath.vxlan.path_check",
     "weave_cli.router.datapath.vxlan.path_mtu",
     "weave_cli.router.datapath.vxlan.reasons",
     "weave_cli.router.datapath.vxlan.wireguard",

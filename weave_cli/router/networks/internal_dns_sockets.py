@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-import ctypes
 import logging
 import random
 import socket
-import struct
 from collections.abc import Mapping
 from contextlib import suppress
 from functools import partial
@@ -15,6 +13,7 @@ from typing import Final, NamedTuple
 
 from weave_cli.base.errors import UsageError
 from weave_cli.base.names import IPV6_OPTION, PeerName
+from weave_cli.host.netlink.packet_sockets import open_filtered_socket
 from weave_cli.net.addresses import Cidr
 from weave_cli.net.ipv6 import parse_subnet6
 from weave_cli.net.networks import derive_isolated_network
@@ -25,8 +24,6 @@ from weave_cli.router.networks.internal_dns import ETHERTYPE_ARP, InternalDnsHos
 
 log = logging.getLogger(__name__)
 
-_ETH_P_ALL: Final = 3
-_SO_ATTACH_FILTER: Final = 26
 _MAX_FRAME: Final = 1514
 
 #: A frame that cannot be answered yet is tried again, for less than the 4 s that Docker waits.
@@ -131,7 +128,6 @@ def _find_binding(name: str, definition: Definition) -> _Binding | None:
 
 def _open_socket(bridge: str, address: int) -> socket.socket:
     """Receive only frames for this IPv4 address, so that the network's broadcasts do not wake the router."""
-    # Classic BPF (the kernel's Documentation/networking/filter.rst): opcode, jump if true, if false, operand.
     program = (
         (0x28, 0, 0, 12),  # load the EtherType
         (0x15, 0, 2, ETHERTYPE_ARP),
@@ -142,14 +138,4 @@ def _open_socket(bridge: str, address: int) -> socket.socket:
         (0x06, 0, 0, _MAX_FRAME),  # accept
         (0x06, 0, 0, 0),  # drop
     )
-    code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *step) for step in program))
-    sock = socket.socket(socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_NONBLOCK, 0)
-    try:
-        sock.setsockopt(
-            socket.SOL_SOCKET, _SO_ATTACH_FILTER, struct.pack("HP", len(program), ctypes.addressof(code))
-        )
-        sock.bind((bridge, _ETH_P_ALL))
-    except OSError:
-        sock.close()
-        raise
-    return sock
+    return open_filtered_socket(bridge, program)
