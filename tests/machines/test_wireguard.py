@@ -44,7 +44,9 @@ def machine(row: Row, lab: Lab) -> Iterator[Machine]:
 @pytest.mark.timeout(4 * 3600)
 @pytest.mark.parametrize("row", _ROWS, ids=str)
 @pytest.mark.parametrize(
-    "scenarios", [("switching", "guards", "reconnecting"), ("families",)], ids=["ipv4", "ipv6"]
+    "scenarios",
+    [("switching", "guards", "reconnecting"), ("families",), ("revoking",), ("revoking ipv6",)],
+    ids=["ipv4", "ipv6", "revoke4", "revoke6"],
 )
 def test_wireguard_encrypts_between_hosts_with_a_password(
     machine: Machine, scenarios: tuple[str, ...]

@@ -77,7 +77,7 @@ class Host:
         self.address = address
         self.name = f"host{number}"
         self.container = f"container{number}"
-        self._directory = _WORK / self.name
+        self.directory = _WORK / self.name
         self._router: subprocess.Popen[bytes] | None = None
 
     def plug_in(self) -> None:
@@ -102,11 +102,11 @@ class Host:
         """Start or restart the router. After an earlier run, it uses its stored peers."""
         if self._router is not None:
             self.stop()
-        self._directory.mkdir(parents=True, exist_ok=True)
-        file = self._directory / "password"
+        self.directory.mkdir(parents=True, exist_ok=True)
+        file = self.directory / "password"
         file.touch(mode=0o600)
         file.write_text(password)
-        with open(self._directory / "log", "ab") as log:
+        with open(self.directory / "log", "ab") as log:
             self._router = subprocess.Popen(
                 [
                     *(*ENTER, self.name),
@@ -114,7 +114,7 @@ class Host:
                     *(f"--nickname={self.name}", f"--name=7a:00:00:00:00:0{self.number}"),
                     *("--password-file=password", *(peer.address for peer in peers)),
                 ],
-                cwd=self._directory,
+                cwd=self.directory,
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
@@ -133,7 +133,7 @@ class Host:
         return subprocess.run(command, capture_output=True, text=True, check=False).stdout
 
     def log(self) -> str:
-        file = self._directory / "log"
+        file = self.directory / "log"
         return file.read_text() if file.exists() else ""
 
     def wait_for(self, overlay: str, *others: Host, seconds: float = 300) -> None:
