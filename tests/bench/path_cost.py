@@ -1,0 +1,96 @@
+"""Measures the CPU cost of network paths side by side.
+
+One pinned thread holds both ends of each TCP connection. Between namespaces the kernel delivers a packet
+inside the send call, so elapsed time is the CPU cost of the whole path. The paths take turns every
+millisecond or two, which exposes all of them to the same noise.
+"""
+
+from __future__ import annotations
+
+import itertools
+import os
+import socket
+import statistics
+import time
+from collections.abc import Callable, Mapping
+from contextlib import ExitStack
+from functools import partial
+from typing import Final
+
+from tests.bench.measure import alternate
+from tests.kernel.namespaces import call_in
+
+_SLICES: Final = 300
+_BLOCK: Final = bytes(65536)
+
+#: Samples by measure and path.
+Samples = dict[str, dict[str, list[float]]]
+
+
+class Connection:
+    """Both ends of a TCP connection between namespaces. Measurements return microseconds per operation."""
+
+    def __init__(self, near: str, far: str, address: str, stack: ExitStack) -> None:
+        self._near = near
+        self._listener = stack.enter_context(call_in(far, lambda: socket.create_server((address, 0))))
+        self._target = self._listener.getsockname()
+        self._client = stack.enter_context(call_in(near, lambda: socket.create_connection(self._target)))
+        self._server = stack.enter_context(self._listener.accept()[0])
+        self._buffer = bytearray(1 << 20)
+        for end in (self._client, self._server):
+            end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+
+    def time_round_trip(self) -> float:
+        return _time(self._round_trip, 21)
+
+    def time_block(self) -> float:
+        return _time(self._send_block, 7)
+
+    def time_connect(self) -> float:
+        return call_in(self._near, lambda: _time(self._connect, 7))
+
+    def _round_trip(self) -> None:
+        for sender, receiver in ((self._client, self._server), (self._server, self._client)):
+            sender.send(b"x")
+            receiver.recv(1)
+
+    def _send_block(self) -> None:
+        remaining = len(_BLOCK)
+        while remaining:
+            in_flight = self._client.send(_BLOCK[:remaining], socket.MSG_DONTWAIT)
+            remaining -= in_flight
+            while in_flight:
+                in_flight -= self._server.recv_into(self._buffer)
+
+    def _connect(self) -> None:
+        with socket.socket() as client:
+            client.connect(self._target)
+            self._listener.accept()[0].close()
+
+
+MEASURES: Final = {
+    "round trip": Connection.time_round_trip,
+    "64 kB": Connection.time_block,
+    "new connection": Connection.time_connect,
+}
+
+
+def measure_costs(connections: Mapping[str, Connection]) -> Samples:
+    cpus = os.sched_getaffinity(0)
+    os.sched_setaffinity(0, {min(cpus)})
+    try:
+        return {
+            name: alternate(_SLICES, **{key: partial(measure, value) for key, value in connections.items()})
+            for name, measure in MEASURES.items()
+        }
+    finally:
+        os.sched_setaffinity(0, cpus)
+
+
+def _time(operation: Callable[[], None], count: int) -> float:
+    """Return the median, which leaves out operations that another process interrupted."""
+    times = [time.perf_counter()]
+    for _ in range(count):
+        operation()
+        times.append(time.perf_counter())
+    return statistics.median(end - start for start, end in itertools.pairwise(times)) * 1e6
