@@ -156,7 +156,7 @@ def _list_rows(title: str, samples: Mapping[str, list[float]], unit: str, target
         has_target = bool(target) and name in ("weave", _ISOLATED)
         yield Row(
             measure=f"{title}: {name}",
-            value=f"{statistics.median(values):.1f} us" if target else spread(values, unit, unit != "ms"),
+            value=f"{statistics.median(values):.1f} us" if target else spread(values, unit, 1),
             compared=f"{ratio:.3f} x overlay",
             target=f"<= {target}" if has_target else "",
             is_met=ratio <= target if has_target else None,

@@ -19,6 +19,7 @@ from typing import Final
 from tests.bench.measure import BenchError, Row, paired_ratio, run_benchmark
 from tests.bench.path_cost import Connection, measure_costs
 from tests.kernel.namespaces import Host, Underlay, call_in
+from weave_cli.base.names import VXLAN_DEVICE
 from weave_cli.host.devices.port_guard import guard_port
 from weave_cli.host.netlink.links import get_link, list_links, pack_mac
 from weave_cli.router.datapath.shortcut.flows import FlowCache
@@ -52,7 +53,8 @@ def _connect(underlay: Underlay, stack: ExitStack, *, has_shortcut: bool, is_cro
         host.run("sysctl -qw net.bridge.bridge-nf-call-iptables=0 net.ipv6.conf.default.disable_ipv6=1")
         host.run("ip link add weave up mtu 1450 type bridge")
         host.run(
-            f"ip link add vx up master weave mtu 1450 type vxlan id 1 dstport 6784 remote {peer.address}"
+            f"ip link add {VXLAN_DEVICE} up master weave mtu 1450"
+            f" type vxlan id 1 dstport 6784 remote {peer.address}"
         )
     near, far = (host.container() for host in hosts)
     connection = Connection(near, far, f"10.32.{hosts[1].number}.1", stack)
@@ -72,7 +74,7 @@ def _add_crowd(host: Host, own: bytes, remote: bytes) -> list[bytes]:
         f"link add {port} up master weave mtu 1450 type veth peer name x{port}" for port in ports.values()
     ]
     links += [f"link set x{port} up" for port in ports.values()]
-    entries = [f"fdb add {mac.hex(':')} dev {ports.get(mac, 'vx')} master dynamic" for mac in macs]
+    entries = [f"fdb add {mac.hex(':')} dev {ports.get(mac, VXLAN_DEVICE)} master dynamic" for mac in macs]
     for program, lines in (("ip", links), ("bridge", entries)):
         subprocess.run(
             [program, "-n", host.namespace, "-b", "-"], input="\n".join(lines).encode(), check=True
@@ -86,7 +88,7 @@ def _add_flows(others: list[bytes], measured: list[bytes]) -> None:
     for link in list_links():
         if link.master:
             guard_port(link)
-    cache, vxlan = FlowCache(), get_link("vx").index
+    cache, vxlan = FlowCache(), get_link(VXLAN_DEVICE).index
     cache.add(vxlan, others)
     if not all(cache.add(vxlan, [flow]) for flow in measured):
         raise BenchError("the measured flows got no shortcut")
