@@ -17,6 +17,7 @@ from weave_cli.base.names import PeerName
 from weave_cli.router.datapath import host_upkeep
 from weave_cli.router.datapath.datapath import DataPath
 from weave_cli.router.datapath.settings import DataPathSettings
+from weave_cli.router.datapath.shortcut.service import Shortcut
 from weave_cli.router.wire.intro import Features
 
 #: Short, because tests wait for it.
@@ -95,6 +96,8 @@ async def run(name: int, linger_s: float) -> None:
     except HostError as error:
         emit("error", text=error.message)
         return
+    shortcut = Shortcut(is_enabled=True)
+    shortcut.start()
     emit("ready", mtu=datapath.mtu)
     reader = asyncio.StreamReader()
     await asyncio.get_running_loop().connect_read_pipe(
@@ -102,6 +105,7 @@ async def run(name: int, linger_s: float) -> None:
     )
     while line := await reader.readline():
         handle_message(datapath, json.loads(line))
+    await shortcut.stop()
     await datapath.close()
 
 

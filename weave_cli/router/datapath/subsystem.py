@@ -40,7 +40,7 @@ class DataPathSubsystem:
         )
         self.core = DataPath(settings, rng=random.Random(context.uid + 1))
         self.mac_withdrawal = MacWithdrawal(context.name, self.core.forget_macs, pump.run)
-        self.shortcut = Shortcut(is_enabled=False)
+        self.shortcut = Shortcut(is_enabled=options.wants_shortcut)
         self.exposures = ExposureManager(
             context.store, self.core.upkeep.set_exposures, pump.run_for_caller, ipv6_subnets
         )

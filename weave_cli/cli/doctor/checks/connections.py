@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from weave_cli.base.durations import describe_duration
+from weave_cli.cli.doctor.checks.shortcut import check_shortcut
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, failure, note, ok, warning
 from weave_cli.host.devices.bridge import read_bridge
@@ -37,6 +38,8 @@ def check_mesh(context: CheckContext) -> Iterator[Finding]:
         mtu = bridge.mtu if (bridge := read_bridge()) else None
         yield from check_connections(context.report["Router"], mtu=mtu, underlay_mtu=read_underlay_mtu())
         yield from check_absent_hosts(context.report)
+        if shortcut := context.report["Router"].get("Shortcut"):
+            yield from check_shortcut(shortcut)
 
 
 def check_connections(router: Router, *, mtu: int | None, underlay_mtu: int) -> Iterator[Finding]:

@@ -1,0 +1,169 @@
+"""The shortcut around the bridge: frames take it, and go wherever the bridge would have sent them."""
+
+from __future__ import annotations
+
+import json
+import re
+import socket
+import subprocess
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+
+from tests.kernel.datapath_traffic import exchange, stream
+from tests.kernel.namespaces import Host, Underlay, call_in
+from tests.kernel.programs import eventually
+from tests.kernel.routers import Router
+from weave_cli.host.devices.veth import create_endpoint_veth
+from weave_cli.host.netlink.links import get_link, pack_mac
+from weave_cli.router.datapath.shortcut import flows
+
+MAC = "02:00:00:00:00:99"
+MOVING = "10.32.9.9"
+
+
+def count_redirected(host: Host, *ports: str) -> int:
+    """The fewest frames that the current filters of any of these ports have redirected."""
+    outputs = (host.run(f"tc -s filter show dev {port} ingress") for port in ports)
+    return min(sum(map(int, re.findall(r"Sent \d+ bytes (\d+) pkt", output))) for output in outputs)
+
+
+def has_filters(host: Host, *ports: str) -> bool:
+    return any("u32" in host.run(f"tc filter show dev {port} ingress") for port in ports)
+
+
+def pings(namespace: str, address: str) -> bool:
+    command = ["ip", "netns", "exec", namespace, "busybox", "ping", "-c1", "-W1", address]
+    return subprocess.run(command, capture_output=True, check=False).returncode == 0
+
+
+def wait_for_shortcut(router: Router, container: str, address: str, port: str = "vethwl1") -> None:
+    eventually(
+        lambda: pings(container, address) and count_redirected(router.host, port, "weave-vxlan"), router.log
+    )
+
+
+def read_report(router: Router) -> dict[str, Any]:
+    return dict(json.loads(router.ask("GET", "/report", headers={"Accept": "application/json"})[1])["Router"])
+
+
+def start_moving_container(host: Host, name: str) -> str:
+    """Start a container with the fixed MAC and IP address. It does not announce itself."""
+    namespace = host.underlay.namespace(name)
+    call_in(host.namespace, lambda: create_endpoint_veth(f"vethwl{name}", "guest", mac=MAC))
+    host.run(f"ip link set guest netns {namespace} name eth0")
+    host.underlay.run_in(namespace, f"ip addr add {MOVING}/16 dev eth0")
+    host.underlay.run_in(namespace, "ip link set eth0 up")
+    return namespace
+
+
+def test_frames_take_the_shortcut_only_where_the_bridge_would_send_them(
+    router: Callable[..., Router],
+) -> None:
+    one, two = router(), router()
+    host = one.host
+    host.run("sysctl -qw net.bridge.bridge-nf-call-iptables=1")
+    host.run("iptables -t mangle -A FORWARD -i eth0 -o weave -j DROP")  # as in security.md; no obstacle
+    one.start()
+    two.start(host.address)
+    client, server = host.container(), start_moving_container(two.host, "a")
+    wait_for_shortcut(one, client, MOVING)
+    wait_for_shortcut(two, server, "10.32.1.1", "vethwla")
+    assert read_report(one)["Shortcut"] == {"Enabled": True, "Flows": 2, "Obstacles": []}
+    exchange(client, server, MOVING)
+    before = count_redirected(host, "vethwl1")
+    with stream(client, server, MOVING) as connection:
+        connection.wait_for_progress()
+    assert count_redirected(host, "vethwl1") > before + 5
+
+    # An operator's filter on the port comes first.
+    drop_all = ["bpf", "direct-action", "bytecode", "1,6 0 0 2"]
+    subprocess.run(
+        ["tc", "-n", host.namespace, *"filter add dev vethwl1 ingress pref 9".split(), *drop_all], check=True
+    )
+    assert has_filters(host, "vethwl1") and not pings(client, MOVING)
+    host.run("tc filter del dev vethwl1 ingress pref 9")
+
+    # Rules and settings that only the bridge applies end the shortcut, without waiting for traffic.
+    rule = f"FORWARD -d {MOVING}/32 -j DROP"
+    host.run(f"iptables -t mangle -A {rule}")
+    eventually(lambda: not has_filters(host, "vethwl1", "weave-vxlan"), one.log)
+    assert not pings(client, MOVING)
+    assert read_report(one)["Shortcut"]["Obstacles"][0]["Detail"].endswith(f"-t mangle -A {rule}")
+    host.run(f"iptables -t mangle -D {rule}")
+    wait_for_shortcut(one, client, MOVING)
+    host.run("bridge link set dev vethwl1 isolated on")
+    eventually(lambda: not has_filters(host, "vethwl1", "weave-vxlan"), one.log)
+    assert not pings(client, MOVING)
+    host.run("bridge link set dev vethwl1 isolated off")
+    wait_for_shortcut(one, client, MOVING)
+
+    # The address moves here and back while both ports stay up, as a floating MAC address does.
+    here = start_moving_container(host, "b")
+    assert pings(here, "10.32.1.1") or pings(here, "10.32.1.1")
+    exchange(client, here, MOVING)
+    assert not has_filters(host, "vethwl1")
+    host.run("ip link del vethwlb")
+    wait_for_shortcut(one, client, MOVING)
+
+    # A killed router leaves its filters. They must not hide a container that starts meanwhile.
+    one.kill()
+    assert pings(client, MOVING) and has_filters(host, "vethwl1")
+    two.host.run("ip link del vethwla")
+    exchange(client, start_moving_container(host, "c"), MOVING)
+    host.run("ip link del vethwlc")
+    server = start_moving_container(two.host, "d")
+    one.start(two.host.address)
+    wait_for_shortcut(one, client, MOVING)
+
+    one.kill()
+    one.start("--no-shortcut", two.host.address)
+    eventually(lambda: not has_filters(host, "vethwl1", "weave-vxlan"), one.log)
+    wait_for_shortcut(two, server, "10.32.1.1", "vethwld")
+    assert read_report(one)["Shortcut"] == {"Enabled": False, "Flows": 0, "Obstacles": []}
+
+    # The path changes to sleeve and back.
+    host.block_udp(6784)
+    eventually(lambda: not has_filters(two.host, "vethwld") and pings(server, "10.32.1.1"), two.log)
+    host.unblock_udp(6784)
+    wait_for_shortcut(two, server, "10.32.1.1", "vethwld")
+
+    assert two.stop() == 0
+    assert not has_filters(two.host, "vethwld", "weave-vxlan") and pings(client, MOVING)
+    assert "ERRO" not in one.log() + two.log()
+
+
+def test_packets_that_stay_on_the_bridge_and_expiry(
+    underlay: Underlay, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """One host, on which a second container's port stands in for the VXLAN device."""
+    host = underlay.host()
+    host.run("ip link add weave up mtu 1450 type bridge")
+    sender, receiver = host.container(), host.container()
+    for number, container in enumerate((sender, receiver), 1):
+        underlay.run_in(container, f"ip addr add fd00::{number}/64 dev eth0 nodad")
+    assert pings(sender, "10.32.1.2") and pings(sender, "fd00::2")
+    macs = b"".join(pack_mac(call_in(name, lambda: get_link("eth0").mac)) for name in (receiver, sender))
+    uplink, cache = call_in(host.namespace, lambda: get_link("vethwl2").index), flows.FlowCache()
+    unknown = bytes.fromhex("020000000001")
+    assert call_in(host.namespace, lambda: cache.add(uplink, [unknown + macs[6:], macs[:6] + unknown, macs]))
+    assert len(cache) == 1
+
+    def is_redirected(address: str, size: int) -> bool:
+        before = count_redirected(host, "vethwl1")
+        family = socket.AF_INET6 if ":" in address else socket.AF_INET
+        with call_in(sender, lambda: socket.socket(family, socket.SOCK_DGRAM)) as sock:
+            sock.sendto(bytes(size), (address, 9))
+        return count_redirected(host, "vethwl1") > before
+
+    for address in ("10.32.1.2", "fd00::2"):
+        assert [is_redirected(address, size) for size in (1, 1350, 1500)] == [True, True, False], address
+
+    # Once the flow has expired, the bridge sees its source again.
+    host.run(f"bridge fdb del {macs[6:].hex(':')} dev vethwl1 master")
+    assert call_in(host.namespace, lambda: cache.expire(uplink))
+    monkeypatch.setattr(flows, "LIFETIME_S", 0)
+    assert not call_in(host.namespace, lambda: cache.expire(uplink))
+    assert not has_filters(host, "vethwl1") and pings(sender, "10.32.1.2")
+    assert macs[6:].hex(":") in host.run("bridge fdb show dev vethwl1")

@@ -1,0 +1,45 @@
+"""The shortcut around the bridge on the oldest and the newest kernel."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from tests.lab.checks import until
+from tests.lab.hosts import LabHost
+from tests.machines.checks import SETTLE_S, wait_for_ping
+from tests.machines.machine import Machine
+from tests.machines.matrix import DEBIAN_12, DEBIAN_UNSTABLE, Row
+
+_ROWS = (
+    Row(userland=DEBIAN_12, kernel="bullseye", firewall="legacy"),
+    Row(userland=DEBIAN_UNSTABLE, kernel="sid", firewall="none"),
+)
+_COUNT_BUSY_FILTERS = (
+    "for port in $(ls /sys/class/net/weave/brif); do tc -s filter show dev $port ingress; done"
+    " | grep -c 'Sent [1-9]' || true"
+)
+
+
+@pytest.mark.timeout(3600)
+@pytest.mark.parametrize("row", _ROWS, ids=str)
+def test_frames_take_the_shortcut_until_a_rule_applies(machine: Machine, peer: LabHost) -> None:
+    peer.run("weave launch --proxy=false", timeout=600)
+    machine.run(f"modprobe br_netfilter; weave launch --proxy=false {peer.ip}", timeout=600)
+    for host in (machine, peer):
+        host.run("docker run -d --init --name box --net=weave busybox sleep 1d", timeout=300)
+    far = peer.run("docker inspect -f '{{.NetworkSettings.Networks.weave.IPAddress}}' box")
+    ping = f"docker exec box ping -c3 -i0.2 -W2 -q {far}"
+    wait_for_ping(machine, ping)
+    until(lambda: machine.run(ping) and machine.run(_COUNT_BUSY_FILTERS) == "2", SETTLE_S, "both directions")
+    assert "bypasses the bridge" in _ask_doctor(machine)
+
+    machine.run(f"iptables -t mangle -A FORWARD -d {far} -j DROP")
+    until(lambda: machine.sh(ping).status, SETTLE_S, "the rule applies")
+    assert "-t mangle -A FORWARD" in _ask_doctor(machine)
+
+
+def _ask_doctor(machine: Machine) -> str:
+    findings = json.loads(machine.sh("weave doctor -o json", timeout=300).stdout)["data"]["findings"]
+    return str([finding for finding in findings if finding["code"] == "connections.shortcut"])

@@ -1,0 +1,23 @@
+"""Doctor says which path is in use, and never warns about the bridge."""
+
+from __future__ import annotations
+
+from weave_cli.cli.doctor.checks.shortcut import check_shortcut
+from weave_cli.router_api.report.shortcut import ShortcutObstacle
+
+
+def check(*obstacles: ShortcutObstacle, flows: int = 0, is_enabled: bool = True) -> list[str]:
+    findings = check_shortcut({"Enabled": is_enabled, "Flows": flows, "Obstacles": list(obstacles)})
+    return [
+        f"{item.verdict.name.lower()}: {item.message.removeprefix('traffic between hosts ')}"
+        for item in findings
+    ]
+
+
+def test_each_path_is_named() -> None:
+    rule: ShortcutObstacle = {"Bridge": "weave", "Code": "filtered", "Detail": "rule {0}"}
+    blocked = "note: passes the bridge weave: a shortcut would skip rule {0}"
+    assert check(is_enabled=False) == ["ok: passes the bridge: the shortcut is off"]
+    assert check(rule) == [blocked]
+    assert check(rule, flows=2) == ["ok: bypasses the bridge (active flows: 2)", blocked]
+    assert check({**rule, "Code": "newer"}) == ["note: passes the bridge weave: rule {0}"]
