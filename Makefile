@@ -7,7 +7,7 @@ PYTHON ?= python3
 VENV ?= .venv
 ENGINE ?= 20.10
 SECONDS ?= 600
-WORKERS ?= 4
+WORKERS ?= 6
 RETRIES ?= 0
 STEPS ?= 100000
 MINUTES ?= 60
@@ -71,7 +71,7 @@ sim: venv ## run the simulations with many routers in one process
 .PHONY: night
 night: export WEAVE_LAB_NO_FORK = 1
 night: venv needs ## run the long tests: more engines, 1000 simulations, the full matrix, MINUTES=60 of random steps; root
-	$(PYTEST) -n $(WORKERS) --dist loadgroup -m night tests/sim tests/kernel tests/lab --engine $(ENGINE)
+	$(PYTEST) -n auto --dist loadgroup -m night tests/sim tests/kernel tests/lab --engine $(ENGINE)
 	WEAVE_LAB_BURST=20 WEAVE_LAB_CROWD=20 WEAVE_LAB_ATTACHED=20 WEAVE_LAB_INTERRUPTS=3 $(PYTEST) \
 	    $(patsubst %,tests/lab/test_%.py,addresses concurrent_commands reset interrupts) --engine $(ENGINE)
 	$(PYTEST) tests/sim/test_router_cores.py --sim-seeds 1000
