@@ -43,17 +43,22 @@ class HostsFiles:
             self._joined_at[endpoint_id] = time.time()
 
     async def correct(self, endpoint_id: str, address: str) -> None:
-        """Correct the line of an endpoint that has just joined."""
+        """Correct the line of an endpoint that has just joined.
+
+        It reads only the newest files, which takes less time than a switch to another thread on a busy host.
+        """
         joined_at = self._joined_at.pop(endpoint_id, None)
         if joined_at is not None and address:
-            self._corrected[endpoint_id] = await asyncio.to_thread(self._correct, address, joined_at)
+            self._corrected[endpoint_id] = self._correct(address, joined_at)
 
     async def remove(self, endpoint_id: str, address: str) -> None:
         """Remove the line of an endpoint that leaves, because Docker no longer recognizes it."""
         self._joined_at.pop(endpoint_id, None)
         paths = self._corrected.pop(endpoint_id, None)
-        if self._directory is not None and address:
-            await asyncio.to_thread(self._remove, address, paths)
+        if paths is not None:
+            self._remove(address, paths)
+        elif self._directory is not None and address:  # it joined before the plugin's start: read all files
+            await asyncio.to_thread(self._remove, address, None)
 
     def _correct(self, address: str, joined_at: float) -> list[Path]:
         field = f"{address}\t".encode()
