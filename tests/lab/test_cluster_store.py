@@ -23,11 +23,11 @@ TwoHosts = tuple[LabHost, LabHost]
 
 
 @pytest.fixture(scope="module")
-def cluster() -> Iterator[TwoHosts]:
+def cluster(image_cache: Path) -> Iterator[TwoHosts]:
     """Two hosts whose engines share a store, and whose routers are connected."""
     with (
         tempfile.TemporaryDirectory(prefix="weave-etcd-") as directory,
-        Lab(engines.prepare("20.10")) as lab,
+        Lab(engines.prepare("20.10"), image_cache=image_cache) as lab,
         Etcd(lab.switch, Path(directory)) as etcd,
     ):
         hosts = lab.host(1), lab.host(2)

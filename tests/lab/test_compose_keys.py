@@ -10,7 +10,7 @@ from tests.lab import compose_plugin
 from tests.lab.checks import until
 from tests.lab.hosts import LabHost
 from tests.lab.lookups import look_up, wait_for_answer
-from tests.lab.operations import address, launch_joined, networks
+from tests.lab.operations import address, networks
 
 _FILE: Final = """
 services:
@@ -41,12 +41,11 @@ networks:
     [("28.5", "docker compose"), pytest.param("20.10", "docker-compose", marks=pytest.mark.night)],
     indirect=["engine"],
 )
-def test_names_from_a_compose_file(two_hosts: tuple[LabHost, LabHost], compose: str) -> None:
-    near, far = two_hosts
-    launch_joined(two_hosts, "--proxy=false")
+def test_names_from_a_compose_file(launched_pair: tuple[LabHost, LabHost], compose: str) -> None:
+    near, far = launched_pair
     near.run("weave network create shop")
     until(lambda: "shop" in networks(far), 30, "both hosts have the network")
-    for host in two_hosts:
+    for host in launched_pair:
         compose_plugin.install(host)
         host.run("mkdir -p /tmp/keys && cat >/tmp/keys/docker-compose.yml", stdin=_FILE)
     project = f"cd /tmp/keys && {compose}"
