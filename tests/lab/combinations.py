@@ -14,8 +14,11 @@ class Configuration(NamedTuple):
 
     engine: Literal["20.10", "28.5"]
     underlay: Literal["ipv4", "ipv6", "dual"]
-    encryption: Literal["none", "password", "trusted"]
-    """trusted: a password, two hosts that trust each other, and a third that is not trusted."""
+    encryption: Literal["none", "password", "trusted", "invited"]
+    """trusted: a password, two hosts that trust each other, and a third that is not trusted.
+
+    invited: `--encrypt` on the first host, and `--join` on the others.
+    """
     network: Literal["automatic", "isolated", "internal"]
     """The kind of network that is used besides the automatic one."""
     bind: Literal["all", "address", "family"]
@@ -30,6 +33,9 @@ class Configuration(NamedTuple):
     """Containers get weaveDNS from `weave dns-default` instead of `weave dns-args`."""
     forward: bool = False
     """`weave forward` is checked."""
+    ephemeral: bool = False
+    """All hosts but the first are ephemeral."""
+    no_shortcut: bool = False
 
     @property
     def families(self) -> tuple[int, ...]:
@@ -70,7 +76,7 @@ def _parse(table: str) -> tuple[Configuration, ...]:
 #: `make test` runs these.
 QUICK: Final = _parse("""
 20.10 ipv6 password isolated  all     default  plugin ipv6 expose dns_default forward
-28.5  dual none     internal  family  default  proxy  ipv6 expose
+28.5  dual none     internal  family  default  proxy  ipv6 expose ephemeral
 """)
 
 #: `make night` runs these.
@@ -78,13 +84,16 @@ ALL: Final = QUICK + _parse("""
 20.10 ipv4 none     automatic all     default  plugin
 20.10 ipv4 password internal  all     underlay attach expose dns_default forward
 20.10 dual password isolated  all     option   proxy  forward
-20.10 ipv6 password internal  address option   plugin ipv6
-20.10 ipv6 trusted  automatic family  underlay proxy  ipv6 dns_default forward
-28.5  dual trusted  internal  all     default  attach ipv6
-28.5  ipv4 trusted  automatic address default  proxy  expose dns_default
-28.5  ipv6 none     automatic family  option   attach dns_default forward
+20.10 ipv6 password internal  address option   plugin ipv6 ephemeral no_shortcut
+20.10 ipv6 trusted  automatic family  underlay proxy  ipv6 dns_default forward ephemeral
+28.5  dual trusted  internal  all     default  attach ipv6 ephemeral no_shortcut
+28.5  ipv4 trusted  automatic address default  proxy  expose dns_default no_shortcut
+28.5  ipv6 none     automatic family  option   attach dns_default forward no_shortcut
 28.5  ipv4 trusted  isolated  family  option   plugin ipv6 expose
 28.5  dual none     isolated  address underlay attach ipv6 forward
-28.5  dual password automatic family  underlay plugin ipv6 expose dns_default
+28.5  dual password automatic family  underlay plugin ipv6 expose dns_default ephemeral
 28.5  ipv4 none     automatic all     default  plugin
+20.10 ipv4 invited  isolated  address underlay proxy  ipv6 forward ephemeral no_shortcut
+28.5  ipv6 invited  automatic all     option   plugin ipv6 dns_default
+28.5  dual invited  internal  family  default  attach expose ephemeral
 """)

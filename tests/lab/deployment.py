@@ -91,8 +91,10 @@ class Deployment:
         first, *others = self.members
         if self.config.dns_default:
             at_once(*(partial(self._make_dns_default, host) for host in self.members))
-        self._launch(first, "")
-        at_once(*(partial(self._launch, host, f"--wait {self.address(first)}") for host in others))
+        is_invited = self.config.encryption == "invited"
+        self._launch(first, "--encrypt" if is_invited else "")
+        peer = f"--join {first.run('weave invite -q')}" if is_invited else f"--wait {self.address(first)}"
+        at_once(*(partial(self._launch, host, peer) for host in others))
         for host in self.members:
             wait_for_connections(host, len(others), timeout=60)
         self.shared = at_once(*(partial(self._run_shared, host) for host in self.members))
@@ -118,10 +120,16 @@ class Deployment:
         host.run("weave dns-default enable --no-fallback")
         host.restart_engine()
 
-    def _launch(self, host: LabHost, peers: str) -> None:
+    def _launch(self, host: LabHost, arguments: str) -> None:
         config = self.config
-        options = ["--ipv6"] if config.ipv6 else []
-        if config.has_password:
+        is_first = host is self.members[0]
+        # A host that joins gets this option from the inviter.
+        options = ["--ipv6"] if config.ipv6 and (is_first or config.encryption != "invited") else []
+        if config.ephemeral and not is_first:
+            options.append("--ephemeral=10m")
+        if config.no_shortcut:
+            options.append("--no-shortcut")
+        if config.encryption in ("password", "trusted"):
             options.append(write_password(host, "corr3ct-h0rse"))
         if config.encryption == "trusted" and host in self.members[:2]:
             bits = 128 if config.mesh_family == 6 else 32
@@ -132,7 +140,7 @@ class Deployment:
         elif config.bind == "family":
             options.append("--host ::" if config.mesh_family == 6 else "--host 0.0.0.0")
         variables = f"WEAVE_MTU={LOW_MTU}" if config.mtu == "option" else ""
-        host.run(f"{variables} weave launch {' '.join(options)} {peers}", timeout=180)
+        host.run(f"{variables} weave launch {' '.join(options)} {arguments}", timeout=180)
 
     def _run_shared(self, host: LabHost) -> Container:
         name = f"web{host.number}"

@@ -22,7 +22,7 @@ from tests.lab.deployment import ALIAS, LOW_MTU, LOW_UNDERLAY_MTU, NETWORK, Addr
 from tests.lab.host_snapshot import take_snapshot
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.lookups import look_up, wait_for_answer
-from tests.lab.operations import at_once
+from tests.lab.operations import at_once, report
 from tests.lab.remote_docker import has_no_helper
 from tests.lab.shell import CommandError
 from tests.sealed_overlay import sealed_overlay
@@ -170,6 +170,10 @@ def check_status(deployment: Deployment) -> None:
     for command in _COMMANDS:
         host.run(f"weave {command}")
         assert json.loads(host.run(f"weave {command} -o json"))["data"], command
+    if deployment.config.has_password:
+        members = host.run("weave status members")
+        assert all(member.name in members for member in deployment.members), members
+    assert report(host)["Router"]["Shortcut"]["Enabled"] != deployment.config.no_shortcut
     names = host.run("weave status dns")
     overview = host.run("curl -sf 127.0.0.1:6784/overview")
     assert json.loads(overview)
