@@ -38,7 +38,7 @@ from weave_cli.base.lock import host_lock, owner_lock
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.engine import lookup
-from weave_cli.engine.client import Docker
+from weave_cli.engine.client import Docker, load_sdk
 from weave_cli.engine.facts import RunningContainer
 from weave_cli.host.devices.guest import (
     attach_guest,
@@ -276,7 +276,8 @@ def _undo_on_failure(
 
 def _kill(client: Docker, container: RunningContainer, on_failure: OnFailure) -> None:
     if on_failure is OnFailure.KILL:
-        from weave_cli.deploy.own_containers import kill_container  # imports the Docker SDK
+        load_sdk()
+        from weave_cli.deploy.own_containers import kill_container
 
         kill_container(client, container.id)
     elif on_failure is OnFailure.KILL_PROCESS:

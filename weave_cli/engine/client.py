@@ -6,6 +6,8 @@ does the routine work of the plugin and the proxy.
 
 from __future__ import annotations
 
+import importlib
+import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
@@ -28,6 +30,13 @@ _RESPONSE_TIMEOUT_S: Final = 180
 #: The oldest that the SDK supports.
 _MIN_API_VERSION: Final = "1.24"
 _TOO_OLD_HINT: Final = f"weave needs Docker Engine {MIN_ENGINE_VERSION} or newer."
+_IMPORT_LOCK: Final = threading.Lock()
+
+
+def load_sdk() -> None:
+    """Call this before a late import from the SDK: threads that import its parts at once can deadlock."""
+    with _IMPORT_LOCK:
+        importlib.import_module("weave_cli.engine.sdk")
 
 
 class Docker:
@@ -39,6 +48,7 @@ class Docker:
 
     @cached_property
     def _sdk(self) -> DockerClient:
+        load_sdk()
         from weave_cli.engine.sdk import SdkClient
 
         return SdkClient(
@@ -76,6 +86,7 @@ class Docker:
 
     def read_log(self, container_id: str, *, tail: int) -> bytes:
         """The end of a container's log; empty if the container does not exist."""
+        load_sdk()
         from docker.errors import NotFound
 
         with docker_errors(f"read the log of container {container_id}"):
@@ -117,6 +128,7 @@ def check_engine_version(version: str) -> None:
 @contextmanager
 def docker_errors(action: str) -> Iterator[None]:
     """Turn the SDK's errors into a DockerError: `cannot ACTION: Docker's message`."""
+    load_sdk()
     import requests
     from docker.errors import APIError, DockerException
 

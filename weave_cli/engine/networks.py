@@ -18,7 +18,7 @@ from weave_cli import __version__
 from weave_cli.base.errors import DockerError
 from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, GLOBAL_DRIVER, LABEL, MESH_DRIVER, SWARM_DRIVER
 from weave_cli.engine import lookup
-from weave_cli.engine.client import Docker, docker_errors
+from weave_cli.engine.client import Docker, docker_errors, load_sdk
 from weave_cli.engine.facts import read_endpoints
 from weave_cli.engine.lookup import list_container_rows, list_network_rows
 
@@ -162,6 +162,7 @@ def create_gateway_network(
 
     old: the inspected network that it replaces. Its IPv4 subnet, options and non-weave labels are kept.
     """
+    load_sdk()
     from docker.types import IPAMConfig, IPAMPool
 
     template = old or _GATEWAY_DEFAULTS
@@ -192,6 +193,7 @@ def remove_network(client: Docker, network_id: str, *, name: str = "") -> None:
 
 def disconnect(client: Docker, network: WeaveNetwork, attached: ConnectedContainer) -> None:
     """Disconnect a container; also works for stale endpoints."""
+    load_sdk()
     from docker.errors import APIError, NotFound
 
     # Docker lists a stale endpoint as `ep-ENDPOINT`, and expects its name as the ID.

@@ -29,7 +29,7 @@ from weave_cli.daemon.proxy_options import RewritingOptions
 from weave_cli.daemon.tasks import cancel, in_thread, wait_for_event
 from weave_cli.deploy.router_call import explain_unreachable
 from weave_cli.engine.async_client import AsyncDockerClient
-from weave_cli.engine.client import Docker
+from weave_cli.engine.client import Docker, load_sdk
 from weave_cli.host.devices.guest import is_entrypoint_released, release_entrypoint
 from weave_cli.host.netlink.interfaces import find_interface_address
 from weave_cli.net.addresses import Fixed
@@ -382,6 +382,7 @@ class _LogReporter:
 
 
 def _kill_container(client: Docker, container_id: str) -> None:
-    from weave_cli.deploy.own_containers import kill_container  # imports the Docker SDK
+    load_sdk()
+    from weave_cli.deploy.own_containers import kill_container
 
     kill_container(client, container_id)
