@@ -235,7 +235,7 @@ def test_container_already_in_the_subnet_keeps_its_docker_address(
     for arguments in ("box", "10.32.0.9/12 box", "net:10.32.0.0/12 box"):
         assert list(map(str, attach(engine, api.address, arguments))) == ["10.32.0.9/12"]
     assert guests.attached == {} and not any("/ip/" in request for request in requests_to(api, box))
-    with pytest.raises(UsageError, match=r"already, with 10\.32\.0\.9/12, and cannot have 10\.32\.7\.7/12"):
+    with pytest.raises(UsageError, match=r"network, with 10\.32\.0\.9/12, and cannot have 10\.32\.7\.7/12"):
         attach(engine, api.address, "10.32.7.7/12 box")
     cidrs = attach(engine, api.address, "10.2.1.1/24 net:default net:10.32.8.0/24 box")
     assert list(map(str, cidrs)) == ["10.2.1.1/24", "10.32.0.9/12", "10.32.8.1/24"]
