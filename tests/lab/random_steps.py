@@ -242,6 +242,8 @@ DISRUPTIONS: Final[Sequence[Kind]] = (
     Kind(1, _always("relaunch"), is_action=True),
     Kind(1, _always("lose-volume"), is_action=True),
     Kind(1, _always("isolate"), is_action=True),
+    Kind(1, _always("expire-off"), is_action=True),
+    Kind(1, _always("expire-cut"), is_action=True),
 )
 
 

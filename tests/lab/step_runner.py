@@ -36,6 +36,9 @@ _DISRUPTED_S: Final = 120.0
 _EVENTUAL_S: Final = 150.0
 _COMMAND_S: Final = 60.0
 _SHOWN_ROUNDS: Final = 40
+#: The last host is always ephemeral, with a lease that no isolation outlasts. Any host may get the short one.
+_LONG_LEASE: Final = "--ephemeral=1h"
+_SHORT_LEASE_S: Final = 10
 
 
 class Runner:
@@ -207,15 +210,57 @@ class Runner:
         # Other hosts may have allocated addresses that this host's containers still use.
         self._follow_advice(host, self._launch_on(host))
 
+    def _expire_off(self, host: LabHost) -> None:
+        self._expire(host, host.power_off, host.boot)
+
+    def _expire_cut(self, host: LabHost) -> None:
+        self._expire(host, lambda: self._cut_off(host), lambda: self._heal(host))
+
+    def _expire(self, host: LabHost, leave: Callable[[], None], come_back: Callable[[], None]) -> None:
+        """Let the others remove the host and use half of its addresses; then it returns."""
+        other = next(other for other in self._hosts if other is not host)
+        before = self.seen[host.number - 1]
+        used = {ip for entry in before.containers for ip in entry.addresses if ip.startswith("10.32.0.")}
+        host.run("weave stop", timeout=_DISRUPTED_S)
+        self._launch_on(host, f"--ephemeral={_SHORT_LEASE_S}s")
+        until(lambda: _find_lease_s(other, before.peer) == _SHORT_LEASE_S, _DISRUPTED_S, "the lease is known")
+        host.run("weave prime", timeout=_DISRUPTED_S)
+        leave()
+        until(lambda: not _is_owner(other, before.peer), _DISRUPTED_S, f"{host.name} is removed")
+        for address in sorted(used | before.exposed)[::2]:
+            other.sh(f"docker run -d --init --label heir --net weave --ip {address} busybox sleep 1d")
+        come_back()
+        until(lambda: "Refusal" not in report(host)["IPAM"], _DISRUPTED_S, f"{host.name} has rejoined")
+        until(lambda: not report(host)["IPAM"]["PendingClaims"], _DISRUPTED_S, "its claims are settled")
+        until(self._has_no_duplicates, _DISRUPTED_S, "no address is used twice")
+        other.run("docker ps -aq --filter label=heir | xargs -r docker rm -f")
+        # Containers with --ip, and those of the proxy, are left without their interface.
+        for container in self._observers[host.number - 1].observe().containers:
+            if container.is_running and (container.wanted - container.addresses or container.is_proxied):
+                host.sh(f"docker restart -t 1 {container.name}")
+        for observer in self._observers:
+            observer.forget_all()
+        self._relaunch(host)
+        # The others have stopped dialling it.
+        for peer in self._hosts:
+            if peer is not host:
+                peer.run(f"weave connect {host.ip}")
+
+    def _has_no_duplicates(self) -> bool:
+        seen = [host for observer in self._observers if (host := _try_observe(observer))]
+        rules = {fault.rule for fault in find_faults(seen)} if len(seen) == len(self._hosts) else None
+        return rules is not None and rules.isdisjoint({"shared IP address", "granted twice"})
+
     def _follow_advice(self, host: LabHost, output: str) -> None:
         """Run the commands that weave suggested for giving containers new addresses."""
         for command in re.findall(r"another one: (.+)", output):
             host.sh(command)
 
-    def _launch_on(self, host: LabHost) -> str:
+    def _launch_on(self, host: LabHost, lease: str = "") -> str:
         """Launch weave and return its output."""
+        lease = lease or (_LONG_LEASE if host is self._hosts[-1] else "")
         others = " ".join(other.ip for other in self._hosts if other is not host)
-        return host.run(f"{_LAUNCH} {others} 2>&1", timeout=_DISRUPTED_S)
+        return host.run(f"{_LAUNCH} {lease} {others} 2>&1", timeout=_DISRUPTED_S)
 
     def _cut_off(self, host: LabHost) -> None:
         self._cut.add(host.number)
@@ -241,7 +286,25 @@ _ACTIONS: Final[Mapping[str, Callable[[Runner, LabHost], None]]] = {
     "lose-volume": Runner._lose_volume,
     "isolate": Runner._cut_off,
     "heal": Runner._heal,
+    "expire-off": Runner._expire_off,
+    "expire-cut": Runner._expire_cut,
 }
+
+
+def _find_lease_s(host: LabHost, peer: str) -> int:
+    leases = report(host)["IPAM"].get("Leases", ())
+    return next((lease["Seconds"] for lease in leases if lease["Name"] == peer), 0)
+
+
+def _is_owner(host: LabHost, peer: str) -> bool:
+    return any(entry["Peer"] == peer for entry in report(host)["IPAM"]["Entries"] or ())
+
+
+def _try_observe(observer: Observer) -> Host | None:
+    try:
+        return observer.observe()
+    except ObservationError:
+        return None
 
 
 def _is_consistent(observers: Iterable[Observer]) -> bool:
