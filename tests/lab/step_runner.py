@@ -232,11 +232,14 @@ class Runner:
         come_back()
         until(lambda: "Refusal" not in report(host)["IPAM"], _DISRUPTED_S, f"{host.name} has rejoined")
         until(lambda: not report(host)["IPAM"]["PendingClaims"], _DISRUPTED_S, "its claims are settled")
-        until(self._has_no_duplicates, _DISRUPTED_S, "no address is used twice")
+        seen = until(self._observe_without_duplicates, _DISRUPTED_S, "no address is used twice")
         other.run("docker ps -aq --filter label=heir | xargs -r docker rm -f")
-        # Containers with --ip, and those of the proxy, are left without their interface.
-        for container in self._observers[host.number - 1].observe().containers:
-            if container.is_running and (container.wanted - container.addresses or container.is_proxied):
+        # Containers with --ip, and those of the proxy, have lost their interface or have failed to start.
+        running = {container.id for container in before.containers if container.is_running}
+        for container in seen[host.number - 1].containers:
+            if (container.is_running or container.id in running) and (
+                container.wanted - container.addresses or container.is_proxied
+            ):
                 host.sh(f"docker restart -t 1 {container.name}")
         for observer in self._observers:
             observer.forget_all()
@@ -246,10 +249,13 @@ class Runner:
             if peer is not host:
                 peer.run(f"weave connect {host.ip}")
 
-    def _has_no_duplicates(self) -> bool:
-        seen = [host for observer in self._observers if (host := _try_observe(observer))]
-        rules = {fault.rule for fault in find_faults(seen)} if len(seen) == len(self._hosts) else None
-        return rules is not None and rules.isdisjoint({"shared IP address", "granted twice"})
+    def _observe_without_duplicates(self) -> list[Host]:
+        try:
+            seen = [observer.observe() for observer in self._observers]
+        except ObservationError:
+            return []
+        rules = {fault.rule for fault in find_faults(seen)}
+        return seen if rules.isdisjoint({"shared IP address", "granted twice"}) else []
 
     def _follow_advice(self, host: LabHost, output: str) -> None:
         """Run the commands that weave suggested for giving containers new addresses."""
@@ -298,13 +304,6 @@ def _find_lease_s(host: LabHost, peer: str) -> int:
 
 def _is_owner(host: LabHost, peer: str) -> bool:
     return any(entry["Peer"] == peer for entry in report(host)["IPAM"]["Entries"] or ())
-
-
-def _try_observe(observer: Observer) -> Host | None:
-    try:
-        return observer.observe()
-    except ObservationError:
-        return None
 
 
 def _is_consistent(observers: Iterable[Observer]) -> bool:

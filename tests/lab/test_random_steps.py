@@ -8,6 +8,7 @@ from __future__ import annotations
 import os
 import sys
 import time
+from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
@@ -54,4 +55,7 @@ def test_docker_kernel_and_router_agree_after_random_steps(
         saved.write_text(format_rounds(runner.rounds) + "\n")
         error.add_note(f"seed {_SEED}; the same steps again: WEAVE_LAB_STEPS_FILE={saved}")
         raise
-    sys.stdout.write(f"{sum(map(len, runner.rounds))} steps in {len(runner.rounds)} rounds\n")
+    actions = Counter(step.command for steps in runner.rounds for step in steps if step.is_action)
+    sys.stdout.write(
+        f"{sum(map(len, runner.rounds))} steps in {len(runner.rounds)} rounds; {dict(actions)}\n"
+    )
