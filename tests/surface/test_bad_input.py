@@ -162,6 +162,12 @@ _VARIABLES = [
 ]
 
 
+@pytest.fixture
+def as_root(monkeypatch: pytest.MonkeyPatch) -> None:
+    """For other users who can reach Docker, commands run in a helper container."""
+    monkeypatch.setattr("os.geteuid", lambda: 0)
+
+
 @pytest.fixture(autouse=True)
 def isolated(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     """No router, no Docker, and none of the developer's settings."""
@@ -211,6 +217,7 @@ def test_error_is_json_regardless_of_option_position(line: str, code: str, capsy
     ],
 )
 @pytest.mark.parametrize("line", _ROUTER_COMMANDS)
+@pytest.mark.usefixtures("as_root")
 def test_missing_router_is_reported_like_the_original_script(
     served_engine: FakeEngine, capsys: Captured, line: str, state: str | None, message: str, code: str
 ) -> None:

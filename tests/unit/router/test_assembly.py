@@ -99,7 +99,7 @@ async def test_launch_keeps_the_stored_peers_only_with_resume(
 async def test_connect_during_a_restart_forgets_no_peer(
     make_router: Callable[..., Router], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    router = make_router(is_restart=True)
+    router = make_router("--no-dns", is_restart=True)
     router._context.store.save_targets(["10.9.9.1"])
     router._context.store.commit()
 

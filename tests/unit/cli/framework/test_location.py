@@ -127,8 +127,8 @@ def test_local_option_prevents_forwarding(
 
 def test_docker_variables_are_not_forwarded() -> None:
     environment = {
-        "WEAVE_MTU": "1400", "DOCKER_BRIDGE": "br0", "DOCKER_HOST": "tcp://10.0.0.1:2376", "HOME": "/root",
-        "DOCKER_TLS_VERIFY": "1", "DOCKER_CERT_PATH": "/root/certs", "NO_COLOR": "1",
+        "WEAVE_MTU": "1400", "DOCKER_BRIDGE": "br0", "DOCKER_HOST": "tcp://10.0.0.1:2376", "HOME": "/home/me",
+        "DOCKER_TLS_VERIFY": "1", "DOCKER_CERT_PATH": "/srv/certs", "NO_COLOR": "1",
     }  # fmt: skip
     assert forwarded_environment(environment) == {
         "WEAVE_MTU": "1400",

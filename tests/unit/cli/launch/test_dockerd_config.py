@@ -139,7 +139,9 @@ def test_another_process_is_not_mistaken_for_dockerd(tmp_path: Path) -> None:
         listener.listen()
 
         server = find_server(path)
-        assert server is not None
+        assert (server is not None) == (os.geteuid() == 0), "only a server of root is trusted"
+        if server is None:
+            return
         assert (server.pid, server.directory) == (os.getpid(), str(Path.cwd()))
         assert server.environment["PATH"] == os.environ["PATH"]
         assert 0 < server.age_s < time.clock_gettime(time.CLOCK_BOOTTIME)

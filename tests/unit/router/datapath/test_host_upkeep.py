@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+import socket
 import time
 from dataclasses import replace
+from functools import partial
 
 import pytest
 
@@ -119,6 +121,8 @@ async def test_unchanged_host_is_fully_checked_only_with_legacy_iptables(
     monkeypatch.setattr(host_upkeep, "ensure_network", ensure)
     monkeypatch.setattr(host_upkeep, "take_snapshot", take_snapshot)
     monkeypatch.setattr(host_upkeep, "has_legacy_tables", lambda: is_legacy)
+    silent = partial(socket.socket, socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
+    monkeypatch.setattr(host_upkeep, "open_firewall_events", silent)  # the real socket needs root
     monkeypatch.setattr(host_upkeep, "ensure_sysctls", lambda: [])
     monkeypatch.setattr(host_upkeep, "UPKEEP_INTERVAL_S", 0.001)
     monkeypatch.setattr(host_upkeep, "_MIN_INTERVAL_S", 0.001)

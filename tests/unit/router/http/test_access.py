@@ -131,10 +131,10 @@ def test_closed_connection_has_no_owner() -> None:
 
 
 async def test_changes_from_root_can_be_allowed_over_tcp(path: Path) -> None:
-    """Covers only the user that runs this test; the lab tests cover others."""
+    """The lab tests cover other users."""
     async with running(ApiRouter(path, setup=InitialRing(seeds=(US,)), changes=TcpChanges.ROOT)) as request:
         for target in ("/ip/c1", "/forget"):
-            assert (await request("POST", target)).status == (200 if os.getuid() == 0 else 403)
+            assert (await request("POST", target)).status == 200
 
 
 async def test_clients_make_changes_through_the_root_socket(
