@@ -25,7 +25,7 @@ from weave_cli.base.names import (
     SWARM_SOCKET,
 )
 from weave_cli.base.settings import is_older
-from weave_cli.engine.client import Docker, docker_errors
+from weave_cli.engine.client import Docker, docker_errors, load_sdk
 from weave_cli.engine.facts import MAC_OPTION, Facts, read_networks
 from weave_cli.engine.lookup import inspect_container, list_container_rows, list_network_rows
 
@@ -129,6 +129,7 @@ def restart_failed(client: Docker, failed: FailedContainer) -> bool:
     details = inspect_container(client, failed.id)
     if details is None or not (failed_without_plugin(details) or _failed(details, _OWNER_STOPPED)):
         return False
+    load_sdk()
     from docker.errors import NotFound
 
     with docker_errors(f"start container {failed.name}"):
@@ -232,6 +233,7 @@ def renumber(client: Docker, container_id: str, network: str) -> None:
 
 def reconnect(client: Docker, container: DisconnectedContainer, network: str) -> None:
     """Connect the container to the current network of that name, with all settings of its endpoint."""
+    load_sdk()
     from docker.errors import NotFound
 
     api: Any = client.api
