@@ -73,14 +73,14 @@ def _compare(
     for host in hosts:
         wait_for_weave_rules(host)
     connections = {name: _connect(path, stack) for name, path in paths.items()}
-    for name in ("weave", _ISOLATED):
-        until(partial(_has_shortcut, paths[name], connections[name]), 60, f"{name} takes the shortcut")
 
     for enabled, label in ((0, "without"), (1, "with")):
         for host in hosts:
             # The overlay's bridge is in a namespace of its own.
             sysctl = f"sysctl -qw net.bridge.bridge-nf-call-iptables={enabled}"
             host.run(f"{sysctl}; for name in /run/docker/netns/1-*; do nsenter --net=$name {sysctl}; done")
+        for name in ("weave", _ISOLATED):
+            until(partial(_has_shortcut, paths[name], connections[name]), 60, f"{name} takes the shortcut")
         costs = measure_costs(connections)
         for measure, samples in costs.items():
             title = f"{prefix}{measure}, {label} br_netfilter"

@@ -19,6 +19,7 @@ from typing import Final
 from tests.bench.measure import BenchError, Row, paired_ratio, run_benchmark
 from tests.bench.path_cost import Connection, measure_costs
 from tests.kernel.namespaces import Host, Underlay, call_in
+from tests.lab.checks import until
 from weave_cli.base.names import VXLAN_DEVICE
 from weave_cli.host.devices.port_guard import guard_port
 from weave_cli.host.netlink.links import get_link, list_links, pack_mac
@@ -75,13 +76,16 @@ def _add_crowd(host: Host, own: bytes, remote: bytes) -> list[bytes]:
     ]
     links += [f"link set x{port} up" for port in ports.values()]
     entries = [f"fdb add {mac.hex(':')} dev {ports.get(mac, VXLAN_DEVICE)} master dynamic" for mac in macs]
-    for program, lines in (("ip", links), ("bridge", entries)):
-        subprocess.run(
-            [program, "-n", host.namespace, "-b", "-"], input="\n".join(lines).encode(), check=True
-        )
+    _run_batch(host, "ip", links)
+    until(lambda: "state disabled" not in host.run("bridge link"), 60, "all ports forward", every=1)
+    _run_batch(host, "bridge", entries)
     flows = [flow for mac in remotes for flow in (_RANDOM.choice(local) + mac, mac + own)]
     # Keep room for the measured flows in their second bucket.
     return [flow for flow in flows if flow[5] not in (own[5], remote[5])]
+
+
+def _run_batch(host: Host, program: str, lines: list[str]) -> None:
+    subprocess.run([program, "-n", host.namespace, "-b", "-"], input="\n".join(lines).encode(), check=True)
 
 
 def _add_flows(others: list[bytes], measured: list[bytes]) -> None:
