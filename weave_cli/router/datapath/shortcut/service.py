@@ -33,7 +33,8 @@ T = TypeVar("T")
 #: A packet socket slows down every frame, so it stays open only this long after the first one.
 _SAMPLE_S: Final = 0.02
 _SAMPLE_SIZE: Final = 64
-#: The pause after a sample with new flows, and after one without.
+#: The pause is short after a sample with new flows, or with so many frames that it may have missed some.
+_BUSY_FRAMES: Final = 8
 _SHORT_PAUSE_S, _LONG_PAUSE_S = 1.0, 4.0
 #: The polling interval for iptables-legacy and sysctls, which cause no event.
 _POLL_S: Final = 20.0
@@ -145,13 +146,13 @@ class Shortcut:
             if not await self._check(vxlan, network):
                 return _LONG_PAUSE_S
             try:
-                is_new = await self._call(self._cache.add, vxlan, sampled)
+                is_new = await self._call(self._cache.add, vxlan, dict.fromkeys(sampled))
             except OSError as error:
                 self._block(vxlan, network, ObstacleCode.UNSUPPORTED, str(error))
                 return _POLL_S
         if is_new:
             self._obstacles.pop(vxlan, None)
-        return _SHORT_PAUSE_S if is_new else _LONG_PAUSE_S
+        return _SHORT_PAUSE_S if is_new or len(sampled) >= _BUSY_FRAMES else _LONG_PAUSE_S
 
     async def _check(self, vxlan: int, network: Network) -> bool:
         """Return whether the firewall allows a shortcut. If not, remove the device's flows."""
@@ -189,7 +190,7 @@ async def _wait_for_change(events: socket.socket | None) -> bool:
 
 
 async def _sample(device: str, timeout_s: float | None) -> list[bytes]:
-    """Wait for traffic on the device, and return the distinct MAC address pairs of a few frames."""
+    """Wait for traffic on the device, and return the MAC addresses of a few frames."""
     sampled = []
     frames = open_filtered_socket(device, _UNICAST_IP)
     try:
@@ -202,4 +203,4 @@ async def _sample(device: str, timeout_s: float | None) -> list[bytes]:
                 sampled.append(frames.recv(12))
     finally:
         await asyncio.to_thread(frames.close)  # the kernel takes milliseconds
-    return list(dict.fromkeys(sampled))
+    return sampled
