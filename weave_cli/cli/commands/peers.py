@@ -149,11 +149,11 @@ def _is_waiting_for_hosts_file(peers: Sequence[str]) -> bool:
     """Whether all peers that the router refused are valid, with names from the host's /etc/hosts."""
     from weave_cli.deploy.status import read_report
 
-    refused = set(peers).difference(read_report(read_settings())["Router"]["Targets"] or ())
     try:
+        refused = set(peers).difference(read_report(read_settings())["Router"]["Targets"] or ())
         names = {parse_host_port(peer.lower(), default_port=0)[0] for peer in refused}
         lines = on_host("/etc/hosts").read_text("utf-8", errors="replace").lower().splitlines()
-    except (UsageError, OSError):
+    except (RouterError, UsageError, OSError):
         return False
     known = {name for line in lines for name in line.partition("#")[0].split()[1:]}
     return bool(names) and names <= known
