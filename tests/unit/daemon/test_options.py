@@ -25,6 +25,7 @@ _EXAMPLES = {
     "HOW": "observer",
     "N": "2",
     "SECONDS": "2",
+    "--ephemeral": "5m",
     "--ipv6-subnet": "fd00:1::/64",
     "--log-level": "debug",
     "--mtu": "1300",
@@ -51,7 +52,9 @@ def _parse(component: Component, arguments: list[str]) -> object:
 def test_option_of_launch_reaches_the_daemon(component: Component, option: Option) -> None:
     value = _EXAMPLES.get(option.flag) or _EXAMPLES.get(option.metavar or "", "example")
     argument = option.flag if option.is_switch else f"{option.flag}={value}"
-    options = make_launch_options(**launch.make_context("launch", [argument]).params)
+    values = launch.make_context("launch", [argument]).params
+    del values["join"], values["join_file"]  # the command reads the token itself
+    options = make_launch_options(**values)
     arguments = make_daemon(component, options, _SETTINGS).arguments
     assert len(arguments) == 1
     assert _parse(component, list(arguments)) != _parse(component, [])

@@ -239,6 +239,7 @@ async def test_without_an_allocator_no_peer_has_anything_to_take_over(path: Path
             SimpleNamespace(
                 instance="1",
                 addresses=None,
+                members=None,
                 names=None,
                 exposures=None,
                 isolated_networks=None,
