@@ -98,7 +98,7 @@ async def _check_reaction(
     message: InquiryRequest | InquiryResponse,
 ) -> None:
     assert decode_message(encode_message(message)).number == message.number
-    await service._tasks.ended()
+    await service._tasks.wait()
     if isinstance(message, InquiryRequest):
         (response,) = channel.sent[1:]
         assert decode_message(response).number == message.number

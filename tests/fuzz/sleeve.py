@@ -74,7 +74,7 @@ def _receive(frames: list[PeerFrame]) -> None:
     neighbour = Neighbour(
         conn_id=1, uid=_CONNECTION_UID, name=_THEM, nickname="them", address="10.0.0.2", udp_port=6783
     )
-    connection = SleeveConnection(neighbour, us=_US, is_initiator=False, is_sealed=False)
+    connection = SleeveConnection(neighbour, is_initiator=False, is_sealed=False)
     connection.start(0.0)
     switch = FrameSwitch(_US)
     switch.set_routes({_US: PeerName(0), _THEM: _THEM, _BEHIND: _THEM}, (_THEM,))

@@ -174,7 +174,7 @@ class SleeveMesh:
                 )
                 is_initiator = here is one
                 sleeve = SleeveConnection(
-                    neighbour, us=here.name, is_initiator=is_initiator, is_sealed=session_key is not None
+                    neighbour, is_initiator=is_initiator, is_sealed=session_key is not None
                 )
                 here.ends[conn_id] = _End(
                     conn_id,

@@ -50,7 +50,7 @@ class End:
         )
         self._path = path
         self.vxlan = VxlanConnection(neighbour, us=us, mtu=MTU, rng=random.Random(number))
-        self.sleeve = SleeveConnection(neighbour, us=us, is_initiator=number == 1, is_sealed=False)
+        self.sleeve = SleeveConnection(neighbour, is_initiator=number == 1, is_sealed=False)
         self.switch = OverlaySwitch((VXLAN, SLEEVE), {})
         self.other: End
         self.changes: list[BestChanged] = []

@@ -38,7 +38,7 @@ def main() -> int:
     attach_terminals(request.terminals, request.input)
     try:
         threading.Thread(target=_deliver_signals, name="signals", daemon=True).start()
-        return run(["--local", *request.words])
+        return run(["--local", *request.arguments])
     except KeyboardInterrupt:  # before the command began
         print_stderr("interrupted")
         return ExitStatus.INTERRUPTED

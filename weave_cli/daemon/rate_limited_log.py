@@ -39,7 +39,7 @@ class RateLimitedLog:
         self._interval_s = interval_s
         self._kinds: dict[str, _Counter] = {}
 
-    def tell(self, kind: str, text: str) -> None:
+    def log(self, kind: str, text: str) -> None:
         """Log `text` unless its kind has reached the limit. The kind may come from untrusted input."""
         if kind not in self._kinds:
             kind = kind if len(self._kinds) < _MAX_KINDS else ""

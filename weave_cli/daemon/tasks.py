@@ -45,14 +45,14 @@ class Tasks:
         self._failure = failure
         self._running: set[asyncio.Task[None]] = set()
 
-    def begin(self, work: Coroutine[object, object, None]) -> asyncio.Task[None]:
+    def start(self, work: Coroutine[object, object, None]) -> asyncio.Task[None]:
         """Start a task. The caller need not keep a reference to it."""
         task = asyncio.get_running_loop().create_task(work)
         self._running.add(task)
         task.add_done_callback(self._on_done)
         return task
 
-    async def ended(self) -> None:
+    async def wait(self) -> None:
         """Wait until all current tasks have finished, successfully or not."""
         await asyncio.gather(*self._running, return_exceptions=True)
 

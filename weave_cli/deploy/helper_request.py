@@ -27,7 +27,7 @@ _MAX_BYTES: Final = 1 << 24
 class HelperRequest:
     """A command to run on Docker's host as if it had been typed there."""
 
-    words: tuple[str, ...]
+    arguments: tuple[str, ...]
     environment: Mapping[str, str] = field(default_factory=dict, repr=False)
     """The user's variables; weave's other variables are unset."""
     input: bytes = field(default=b"", repr=False)
@@ -39,7 +39,7 @@ class HelperRequest:
 def pack_request(request: HelperRequest) -> bytes:
     body = json.dumps(
         {
-            "words": request.words,
+            "words": request.arguments,
             "environment": dict(request.environment),
             "input": base64.b64encode(request.input).decode(),
             "terminals": sorted(request.terminals),
@@ -55,7 +55,7 @@ def read_request(read: Callable[[int], bytes]) -> HelperRequest:
         raise UsageError("invalid request to the helper container")
     body = json.loads(_read_exactly(read, size))
     return HelperRequest(
-        words=tuple(body["words"]),
+        arguments=tuple(body["words"]),
         environment=body["environment"],
         input=base64.b64decode(body["input"]),
         terminals=frozenset(body["terminals"]),

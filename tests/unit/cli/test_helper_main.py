@@ -15,7 +15,9 @@ _PROGRAM = [sys.executable, "-m", "weave_cli.cli.helper_main"]
 
 def run(command: str, stdin: bytes = b"", **environment: str) -> subprocess.CompletedProcess[bytes]:
     """Send the request, and keep stdin open until the command exits."""
-    request = pack_request(HelperRequest(words=tuple(command.split()), environment=environment, input=stdin))
+    request = pack_request(
+        HelperRequest(arguments=tuple(command.split()), environment=environment, input=stdin)
+    )
     reader, writer = os.pipe()
     try:
         os.write(writer, request)
@@ -53,7 +55,7 @@ def test_closed_stdin_ends_the_command() -> None:
     with subprocess.Popen(_PROGRAM, stdin=subprocess.PIPE, stderr=subprocess.PIPE) as process:
         assert process.stdin is not None
         process.stdin.write(
-            pack_request(HelperRequest(words=("prime",), environment={"WEAVE_HTTP_ADDR": "127.0.0.1:1"}))
+            pack_request(HelperRequest(arguments=("prime",), environment={"WEAVE_HTTP_ADDR": "127.0.0.1:1"}))
         )
         process.stdin.close()
         assert process.wait(60) in (1, -1)  # it may fail before the signal arrives

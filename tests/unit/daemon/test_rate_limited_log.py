@@ -18,12 +18,12 @@ def test_three_lines_are_logged_then_a_summary(caplog: pytest.LogCaptureFixture)
     async def scenario() -> None:
         limited = RateLimitedLog(log, logging.INFO, interval_s=0.05)
         for number in range(1000):
-            limited.tell("192.0.2.1", f"refused {number}")
-        limited.tell("192.0.2.2", "wrong password")
+            limited.log("192.0.2.1", f"refused {number}")
+        limited.log("192.0.2.2", "wrong password")
         assert lines(caplog) == ["refused 0", "refused 1", "refused 2", "wrong password"]
         await asyncio.sleep(0.2)
         assert lines(caplog)[4:] == ["refused 999 (and 996 more of this kind in 0 s)"]
-        limited.tell("192.0.2.1", "refused again")
+        limited.log("192.0.2.1", "refused again")
         assert lines(caplog)[5:] == ["refused again"]
 
     with caplog.at_level(logging.INFO):
@@ -42,7 +42,7 @@ def test_kinds_beyond_the_limit_share_a_counter(caplog: pytest.LogCaptureFixture
     async def scenario() -> None:
         limited = RateLimitedLog(log, logging.INFO, interval_s=60)
         for number in range(100_000):
-            limited.tell(f"address {number}", "refused")
+            limited.log(f"address {number}", "refused")
 
     with caplog.at_level(logging.INFO):
         asyncio.run(scenario())

@@ -22,7 +22,7 @@ from weave_cli.deploy.helper_container import (
 from weave_cli.deploy.helper_request import HelperRequest, pack_request, read_request
 
 REQUEST = HelperRequest(
-    words=("launch", "--nickname", "a\nb\udcff"),
+    arguments=("launch", "--nickname", "a\nb\udcff"),
     environment={"WEAVE_PASSWORD": "secret"},
     input=b"\x00password\n",
     terminals=frozenset({"stderr"}),

@@ -80,8 +80,8 @@ def forward(*, target: str, local_port: int | None, network: str | None, attach:
 
         progress.progress(f"connecting to {target}")
         image = ensure_helper_image(settings, progress)
-        words = RelayRequest(name, str(port), network or "", attach or "", image)
-        request = HelperRequest(words=words, environment=forwarded_environment())
+        arguments = RelayRequest(name, str(port), network or "", attach or "", image)
+        request = HelperRequest(arguments=arguments, environment=forwarded_environment())
         try:
             with open_helper(settings, image, _RELAY, request) as stream:
                 serve(stream, listeners, on_ready=on_ready, on_refused=print_error)

@@ -218,7 +218,7 @@ def main() -> int:
         with suppress(KeyboardInterrupt):
             request = read_request(partial(os.read, 0))
             adopt_environment(request.environment, root="/proc/1/root")
-            _Relay(_StandardStreams(), read_settings(), RelayRequest(*request.words)).run()
+            _Relay(_StandardStreams(), read_settings(), RelayRequest(*request.arguments)).run()
     except WeaveError as error:
         print_stderr(error.message)
         return error.exit_status

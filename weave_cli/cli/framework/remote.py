@@ -65,7 +65,7 @@ def forward(
         size = shutil.get_terminal_size()
         environment |= {"COLUMNS": str(size.columns), "LINES": str(size.lines)}
     request = HelperRequest(
-        words=tuple(command.arguments), environment=environment, input=command.stdin, terminals=terminals
+        arguments=tuple(command.arguments), environment=environment, input=command.stdin, terminals=terminals
     )
     with Progress(get_output().notice) as progress:
 

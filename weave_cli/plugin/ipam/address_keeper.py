@@ -79,7 +79,7 @@ class AddressKeeper:
             self._created += event.action == "create"
             self._wake.set()
         if event.action == "connect" and event.container_id:
-            self._tasks.begin(self._update_when_connected(event.container_id))
+            self._tasks.start(self._update_when_connected(event.container_id))
 
     async def _update_when_connected(self, container_id: str) -> None:
         """Docker reports a connection before its list of containers has it. `inspect` waits for that."""

@@ -115,17 +115,17 @@ class DataPath:
         await self.connections.sleeve.open(self.mtu)
         await self.isolated_networks.open()
         self._repair_tasks = (
-            self._tasks.begin(self.upkeep.repair_forever(self.connections.resume)),
-            self._tasks.begin(follow_guest_mtus(lambda: self.mtu)),
-            self._tasks.begin(keep_ports_guarded()),
-            self._tasks.begin(self.isolated_networks.repair_forever()),
-            self._tasks.begin(self._traffic.run()),
+            self._tasks.start(self.upkeep.repair_forever(self.connections.resume)),
+            self._tasks.start(follow_guest_mtus(lambda: self.mtu)),
+            self._tasks.start(keep_ports_guarded()),
+            self._tasks.start(self.isolated_networks.repair_forever()),
+            self._tasks.start(self._traffic.run()),
         )
 
     def use_ipv6(self) -> None:
         """Prepare the devices for an IPv6 underlay. New connections wait until that is done."""
         self.connections.vxlan.uses_ipv6 = True
-        self.connections.preparation = self._tasks.begin(self.upkeep.use_ipv6(self._on_ipv6_ready))
+        self.connections.preparation = self._tasks.start(self.upkeep.use_ipv6(self._on_ipv6_ready))
 
     async def _on_ipv6_ready(self, network: HostNetwork) -> None:
         await self.isolated_networks.repair()
@@ -137,7 +137,7 @@ class DataPath:
         for task in self._repair_tasks:
             task.cancel()
         self.connections.clear()
-        await self._tasks.ended()
+        await self._tasks.wait()
         self.connections.vxlan.close()
         await self.connections.kernel.close()
         await self.connections.sleeve.close()

@@ -45,7 +45,7 @@ class MacWithdrawal:
 
     def start(self) -> None:
         """Follow the kernel's events until `stop`."""
-        self._running = self._tasks.begin(self._run())
+        self._running = self._tasks.start(self._run())
 
     def stop(self) -> None:
         if self._running is not None:

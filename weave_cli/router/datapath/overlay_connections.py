@@ -173,7 +173,7 @@ class OverlayConnections:
         connection.switch = OverlaySwitch(tried, obstacles)
         self._connections[conn_id] = connection
         if tried:
-            connection.start = self._tasks.begin(self._start(conn_id, connection))
+            connection.start = self._tasks.start(self._start(conn_id, connection))
         elif common:
             reason = f"{kernel_overlay}: {obstacles.get(kernel_overlay)}"
             self._fail(conn_id, f"no working forwarders to {connection.label}: {reason}")
@@ -191,7 +191,7 @@ class OverlayConnections:
             return
         name, sub_tag, body = connection.controls.decode(tag, payload)
         if name == WIREGUARD and sub_tag == SUB_TAG_KEY:
-            self._tasks.begin(self._admit(conn_id, connection, body))
+            self._tasks.start(self._admit(conn_id, connection, body))
         else:
             self._paths(name).receive_control(conn_id, sub_tag, body)
 
@@ -323,7 +323,7 @@ class OverlayConnections:
             case IntervalChanged(factor=factor):
                 self.sleeve.drive(conn_id, lambda sleeve, now: sleeve.slow_down(factor, now))
             case Established() if overlay != SLEEVE:
-                self._tasks.begin(self._carry(conn_id, connection))
+                self._tasks.start(self._carry(conn_id, connection))
             case Established():
                 self._apply_switch_event(conn_id, connection, switch.established(overlay))
                 self._choose_relays()
@@ -390,7 +390,7 @@ class OverlayConnections:
         if event.before == overlay:
             self.kernel.hold(conn_id)
         elif event.now == overlay and connection.switch.has_black_hole(overlay):
-            self._tasks.begin(self._carry(conn_id, connection))
+            self._tasks.start(self._carry(conn_id, connection))
 
     def _fail(self, conn_id: int, reason: str) -> None:
         asyncio.get_running_loop().call_soon(self._on_failed, conn_id, reason)

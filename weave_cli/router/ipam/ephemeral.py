@@ -52,13 +52,13 @@ class LeaseEffects:
         addresses -= {"", *self._dialled, *(host_of(target.address) for target in self._node.targets())}
         if addresses:
             self._dialled |= addresses
-            self._tasks.begin(self._dial(sorted(addresses)))
+            self._tasks.start(self._dial(sorted(addresses)))
 
     def on_rejoined(self) -> None:
         self.rejoins += 1
 
     def on_address_lost(self, owner: str, cidr: Cidr) -> None:
-        self._tasks.begin(self._disconnect(owner, cidr))
+        self._tasks.start(self._disconnect(owner, cidr))
 
     def _forget(self, host: PeerName, address: str) -> None:
         self._peers.contacts.forgotten([host])

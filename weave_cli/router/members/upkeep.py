@@ -80,7 +80,7 @@ class Upkeep:
             targets, _ = await resolve_targets(self._peers.targets.wanted())
             self._peers.targets.forget([t.text for t in targets if ips & {*map(host_of, t.addresses)}])
 
-        self._tasks.begin(resolve_and_forget())
+        self._tasks.start(resolve_and_forget())
 
     def _schedule(self, delay_s: float) -> None:
         if self._timer:

@@ -116,7 +116,7 @@ class InquiryService(Gossiper):
             log.info("too many concurrent inquiries: ignoring one from %s", format_peer_name(source))
         else:
             self._active_requests += 1
-            self._tasks.begin(self._handle_request(source, message))
+            self._tasks.start(self._handle_request(source, message))
 
     def _on_response(self, source: PeerName, response: InquiryResponse, now: float) -> None:
         inquiry = self._inquiries.get(response.number)

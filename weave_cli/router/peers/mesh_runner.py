@@ -224,7 +224,7 @@ class MeshRunner:
                 log.info("%s", message)
                 self._node.dial_failed(link.address, failure, self._clock())
             else:
-                self._refusals.tell(message_kind(link.remote_ip, failure.message), message)
+                self._refusals.log(message_kind(link.remote_ip, failure.message), message)
         self._pump()
 
     def is_encrypted(self, conn_id: int) -> bool:

@@ -109,7 +109,7 @@ class Transport:
         # No other router runs on this host. If there is a password, it authenticates the peer instead.
         if self._introduction.make_secret is None and link.is_from_unprivileged_user():
             self.forget(link)
-            self._refusals.tell(
+            self._refusals.log(
                 "local user", "refused a local process on the mesh port: it does not run as root"
             )
             link.close(Failure("local processes must run as root"))
@@ -122,7 +122,7 @@ class Transport:
         if len(handshakes) <= _MAX_HANDSHAKES:
             return
         (busiest, count), *_ = Counter(link.remote_ip for link in handshakes).most_common(1)
-        self._refusals.tell(
+        self._refusals.log(
             busiest,
             f"too many connections without introduction: refusing one from {busiest}, which has {count}",
         )

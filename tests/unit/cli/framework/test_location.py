@@ -145,7 +145,7 @@ def test_svg_is_written_locally(monkeypatch: pytest.MonkeyPatch, tmp_path: Path)
     def run_on_docker_host(
         _: object, request: HelperRequest, on_output: OnOutput, *__: object, **___: object
     ) -> int:
-        assert request.words == ("status", "topology", "--svg=-")
+        assert request.arguments == ("status", "topology", "--svg=-")
         on_output(1, b"<svg")
         on_output(1, b"/>")
         return 0

@@ -29,7 +29,7 @@ def send(served_engine: FakeEngine, monkeypatch: pytest.MonkeyPatch) -> Send:
         return 0
 
     def send(*, needs_host: bool) -> tuple[str, dict[str, str]]:
-        request = HelperRequest(words=("status",), environment={"DOCKER_HOST": "unix:///srv/d.sock"})
+        request = HelperRequest(arguments=("status",), environment={"DOCKER_HOST": "unix:///srv/d.sock"})
         runs.clear()
         remote.run_on_docker_host(
             read_settings(), request, lambda *_: None, FakeReporter(), needs_host=needs_host

@@ -99,13 +99,13 @@ async def test_ten_thousand_random_packets_do_no_harm(
     caplog.set_level(logging.INFO)
     rng = random.Random(1)
     lines: list[str] = []
-    write = RateLimitedLog.tell
+    write = RateLimitedLog.log
 
     def tell(limited: RateLimitedLog, kind: str, text: str) -> None:
         lines.append(text)
         write(limited, kind, text)
 
-    monkeypatch.setattr(RateLimitedLog, "tell", tell)
+    monkeypatch.setattr(RateLimitedLog, "log", tell)
     async with connected_peers() as (host1, host2):
         links = [*host1.links, *host2.links]
         for _ in range(80):

@@ -23,7 +23,6 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from weave_cli.base.host_port import join_host_port
-from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import is_ipv6
 from weave_cli.net.overlays import IPV6_OVERHEAD
 from weave_cli.router.datapath.forwarder.sleeve_packets import (
@@ -111,14 +110,12 @@ class SleeveConnection:
         self,
         neighbour: Neighbour,
         *,
-        us: PeerName,
         is_initiator: bool,
         is_sealed: bool,
         latency: Latency | None = None,
     ) -> None:
         self.neighbour = neighbour
         self._latency = latency or Latency()
-        self._us = us
         self._overhead = path_overhead(is_sealed)
         self._events: deque[SleeveEvent] = deque()
         self._search = PathMtuSearch(overhead=self._overhead, mtu=MAX_IP_PACKET)

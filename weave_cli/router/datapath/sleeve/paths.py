@@ -140,7 +140,6 @@ class SleevePaths(Paths[SleeveConnection]):
         conn_id = neighbour.conn_id
         overlay = self.overlays[conn_id] = SleeveConnection(
             neighbour,
-            us=self._us,
             is_initiator=is_initiator,
             is_sealed=session_key is not None,
             latency=self._latency,

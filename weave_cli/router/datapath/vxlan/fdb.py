@@ -93,7 +93,7 @@ class VxlanFdb:
         for task in self._delayed:
             task.cancel()
         # Finish removing the entries of connections that have just ended.
-        await self._tasks.ended()
+        await self._tasks.wait()
         if self._next_update is not None:
             await asyncio.gather(self._next_update, return_exceptions=True)
         self._thread.shutdown()
@@ -175,14 +175,14 @@ class VxlanFdb:
         for address, network in itertools.product(self._find_addresses((peer,)), self._networks):
             if withdrawn := macs.get(network.vni):
                 device = network.vxlan_to(address)
-                self._tasks.begin(self._in_thread(forget_learned, withdrawn, (address,), device))
+                self._tasks.start(self._in_thread(forget_learned, withdrawn, (address,), device))
 
     def forget_all_macs(self, peers: Container[PeerName]) -> None:
         """Forget which MAC addresses are at these peers, until frames from them arrive."""
         if addresses := self._find_addresses(peers):
             # One task per device, so that a removed device does not block the others.
             for device in {network.vxlan_to(ip) for network in self._networks for ip in addresses}:
-                self._tasks.begin(self._in_thread(forget_hosts, addresses, device))
+                self._tasks.start(self._in_thread(forget_hosts, addresses, device))
 
     def modes(self) -> dict[int, VxlanMode]:
         """What the kernel should carry, by connection ID."""
@@ -283,11 +283,11 @@ class VxlanFdb:
             self._apply_later(delay_s + recheck_s)
 
     def _apply_soon(self) -> None:
-        self._tasks.begin(self.apply())
+        self._tasks.start(self.apply())
 
     def _apply_later(self, delay_s: float, change: Callable[[], None] | None = None) -> None:
         """After the delay, make the optional change to the plan and reconcile the kernel's entries."""
-        task = self._tasks.begin(self._change_later(delay_s, change))
+        task = self._tasks.start(self._change_later(delay_s, change))
         self._delayed.add(task)
         task.add_done_callback(self._delayed.discard)
 

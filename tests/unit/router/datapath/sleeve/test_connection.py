@@ -45,7 +45,6 @@ def neighbour(name: str) -> Neighbour:
 def connection(us: str, other: str, *, is_sealed: bool = False) -> SleeveConnection:
     return SleeveConnection(
         neighbour(other),
-        us=PeerName(0x7A0000000000 + ord(us)),
         is_initiator=us == "a",
         is_sealed=is_sealed,
     )
