@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import base64
 import os
+import re
 import sys
 import time
 from array import array
@@ -34,12 +35,9 @@ _TARGET_MB: Final = 100
 #: The plugin starts its periodic work after the launch has returned.
 _SETTLE_S: Final = 3.0
 _BASELINE: Final = "/var/lib/baseline"
-_MODULES: Final = {
-    "weave_cli.router": "router",
-    "weave_cli.proxy": "proxy",
-    "weave_cli.plugin": "plugin",
-    "weave_cli.router.datapath.forwarder": "sleeve",
-}
+#: The module of the fourth process, sleeve, differs between releases.
+_PROGRAMS: Final = ("router", "proxy", "plugin")
+_NAMES: Final = (*_PROGRAMS, "sleeve")
 _PAGE_SIZE: Final = os.sysconf("SC_PAGE_SIZE")
 #: Parts of an entry in /proc/PID/pagemap.
 _PRESENT, _FRAME_MASK = 1 << 63, (1 << 55) - 1
@@ -132,14 +130,12 @@ def _read_memory_mb(host: LabHost) -> dict[str, float]:
     frames: dict[str, set[int]] = {}
     for process in _list_processes(host):
         with suppress(FileNotFoundError, ProcessLookupError):
-            for module in _MODULES.keys() & (process / "cmdline").read_text().split("\0"):
-                frames[_MODULES[module]] = set(_read_frames(process))
-    if len(frames) != len(_MODULES) or any(len(pages) < 2 for pages in frames.values()):
+            if match := re.search(r"\0-m\0weave_cli\.([\w.]+)", (process / "cmdline").read_text()):
+                frames[match[1] if match[1] in _PROGRAMS else "sleeve"] = set(_read_frames(process))
+    if len(frames) != len(_NAMES) or any(len(pages) < 2 for pages in frames.values()):
         raise BenchError(f"cannot read the pages of all daemons on {host.name}")
     users = Counter(frame for pages in frames.values() for frame in pages)
-    sizes = {
-        name: sum(_PAGE_SIZE / users[frame] for frame in frames[name]) / 1e6 for name in _MODULES.values()
-    }
+    sizes = {name: sum(_PAGE_SIZE / users[frame] for frame in frames[name]) / 1e6 for name in _NAMES}
     return {**sizes, "total": sum(sizes.values())}
 
 
