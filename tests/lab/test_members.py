@@ -109,7 +109,11 @@ def test_hosts_join_with_a_token_and_one_is_revoked(
     assert "revoked" in " ".join(list_problems(two))
     for host in (one, three):
         assert not [entry for entry in names(host) if entry["Hostname"].startswith(two.name)]
-        assert [problem for problem in list_problems(host, "") if "no WireGuard" not in problem] == []
+        assert [
+            problem
+            for problem in list_problems(host, "connections", "daemons", "names")
+            if "no WireGuard" not in problem
+        ] == []
 
     # After a reset it has no secret, and can be invited again.
     two.run(f"docker rm -f {two.name} && weave reset")
