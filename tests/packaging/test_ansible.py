@@ -37,7 +37,7 @@ def _add_to_inventory(host: LabHost, directory: Path, **variables: object) -> No
 
 def _play(directory: Path, package: Path) -> list[int]:
     """Run the playbook and return the number of changed tasks for each host."""
-    variables = json.dumps({"weave_package": str(package), "weave_password": "Jq1/8mZ0pXw4+Tb7 it's $long"})
+    variables = json.dumps({"weave_package": str(package)})
     result = subprocess.run(
         [sys.executable, "-m", "ansible", "playbook", "-i", "inventory.ini", "weave.yml", "-e", variables],
         cwd=directory,
@@ -58,7 +58,7 @@ def test_the_play_is_idempotent(lab: Lab, package: Path, tmp_path: Path) -> None
     one, two, three = hosts = [prepare_host(lab, number) for number in (1, 2, 3)]
     for host in hosts:
         _add_to_inventory(host, tmp_path)
-    assert _play(tmp_path, package) == [6, 6, 6]
+    assert _play(tmp_path, package) == [5, 5, 5]
     for host, name in ((one, "foo"), (three, "bar")):
         host.run(f"docker run -d --init --name {name} --net=weave $(weave dns-args) busybox sleep 1d")
     wait_for_ping(three, "bar", "foo")
@@ -70,6 +70,7 @@ def test_the_play_is_idempotent(lab: Lab, package: Path, tmp_path: Path) -> None
     two.run("weave stop")
     _add_to_inventory(three, tmp_path, weave_options=["--nickname", "third"])
     assert _play(tmp_path, package) == [0, 2, 3]
+    assert one.run("weave invite ls") == ""
     router = json.loads(three.run("weave status -o json"))["data"]["router"]
     assert (router["nickname"], router["encryption"]) == ("third", True)
     wait_for_ping(three, "bar", "foo")
