@@ -159,7 +159,6 @@ def test_membership_survives_services_reboots_and_copies(
         boot_with_systemd(one)
         one.run(f"weave launch {write_password(one, 'correct horse')} && weave install-service", timeout=180)
         two.run(one.run("weave invite"), timeout=120)
-        two.run("docker run --rm --net=weave busybox true")
         two.power_off()
         copy = copy_host(lab, two, 3)
         two.boot()

@@ -16,6 +16,7 @@ from weave_cli.base.settings import Settings
 from weave_cli.cli.launch.stop import find_component
 from weave_cli.deploy import own_containers
 from weave_cli.deploy.router_call import call_router
+from weave_cli.deploy.status import read_report
 from weave_cli.engine.client import Docker
 from weave_cli.host.system import systemd
 from weave_cli.router_api.endpoints import rejoin
@@ -30,6 +31,7 @@ _JOIN_TIMEOUT_S: Final = 60.0
 
 def rejoin_mesh(client: Docker, settings: Settings, reporter: Reporter) -> bool:
     """Reclaim the containers' addresses and report those that were lost; False if there was nothing to do."""
+    had_ring = _has_ring(read_report(settings))
     outcome = call_router(lambda api: api.send(rejoin()), settings)
     if outcome is RejoinResult.NOTHING:
         reporter.notice("Nothing to do: this host has its own name and addresses.", NoticeCode.NOTHING_TO_DO)
@@ -40,7 +42,7 @@ def rejoin_mesh(client: Docker, settings: Settings, reporter: Reporter) -> bool:
             _restart_router(client, settings, reporter)
             _wait(api.is_ready, _START_TIMEOUT_S, "the router is not ready")
         reporter.progress("waiting for another host")
-        _wait(lambda: _has_joined(api), _JOIN_TIMEOUT_S, "no other host is connected")
+        _wait(lambda: _has_joined(api, needs_ring=had_ring), _JOIN_TIMEOUT_S, "no other host is connected")
     return True
 
 
@@ -55,14 +57,18 @@ def _restart_router(client: Docker, settings: Settings, reporter: Reporter) -> N
         own_containers.restart_container(client, router.id)
 
 
-def _has_joined(api: RouterClient) -> bool:
-    """Whether another host is connected and the address ring is known."""
+def _has_ring(report: Report) -> bool:
+    """False without an allocator, and until the first allocation divides the range."""
+    return "IPAM" in report and bool(report["IPAM"]["Entries"])
+
+
+def _has_joined(api: RouterClient, *, needs_ring: bool) -> bool:
     with suppress(RouterError):
         report: Report = json.loads(api.get_report())
         is_connected = any(
             connection["State"] == "established" for connection in report["Router"]["Connections"]
         )
-        return is_connected and ("IPAM" not in report or bool(report["IPAM"]["Entries"]))
+        return is_connected and (_has_ring(report) or not needs_ring)
     return False
 
 
