@@ -227,7 +227,8 @@ class Runner:
         host.run("weave prime", timeout=_DISRUPTED_S)
         leave()
         until(lambda: not _is_owner(other, before.peer), _DISRUPTED_S, f"{host.name} is removed")
-        for address in sorted(used | before.exposed)[::2]:
+        given = sorted(used | before.exposed)[::2]
+        for address in given:
             other.sh(f"docker run -d --init --label heir --net weave --ip {address} busybox sleep 1d")
         come_back()
         until(lambda: "Refusal" not in report(host)["IPAM"], _DISRUPTED_S, f"{host.name} has rejoined")
@@ -242,7 +243,7 @@ class Runner:
             ):
                 host.sh(f"docker restart -t 1 {container.name}")
         for observer in self._observers:
-            observer.forget_all()
+            observer.forget_taken(dict.fromkeys(given, "the heir's container"))
         self._relaunch(host)
         # The others have stopped dialling it.
         for peer in self._hosts:
