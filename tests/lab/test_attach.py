@@ -61,7 +61,7 @@ def test_containers_on_two_hosts_connect_with_every_address_form(two_hosts: TwoH
     address = start(host1, "docked")
     assert host1.run("weave attach docked") == address
     assert_refused(
-        host1.sh("weave attach 10.2.3.200/24 docked"), f"already, with {address}/24, and cannot have"
+        host1.sh("weave attach 10.2.3.200/24 docked"), f"that network, with {address}/24, and cannot have"
     )
     assert host1.run("docker exec docked ip -o link | grep -c ethwe") == "1"
 
