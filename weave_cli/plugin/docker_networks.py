@@ -86,28 +86,30 @@ class DefaultNetwork(_Networks):
         self._name = name
         self._options = {MULTICAST_OPTION: "true"} if wants_multicast_route else {}
         self._wake = asyncio.Event()
-        self._wake.set()
+        self.check_again()
 
     def check_again(self) -> None:
+        self._may_create = True
         self._wake.set()
 
     async def run(self) -> None:
         """Check the network after each `check_again`, forever."""
-        asyncio.get_running_loop().call_later(_RECHECK_S, self._wake.set)
+        asyncio.get_running_loop().call_later(_RECHECK_S, self._wake.set)  # only looks for duplicates
         while True:
             await self._wake.wait()
             self._wake.clear()
+            may_create, self._may_create = self._may_create, False
             try:
-                await self._ensure()
+                await self._ensure(may_create=may_create)
             except Exception:
-                self._wake.set()  # unexpected error: check again when restarted
+                self.check_again()  # unexpected error: this task is restarted
                 raise
 
-    async def _ensure(self) -> None:
+    async def _ensure(self, *, may_create: bool) -> None:
         delay_s, last_message = _RETRY_S, ""
         while True:
             try:
-                await self._ensure_once()
+                await self._ensure_once(may_create=may_create)
                 return
             except (DockerError, RouterError) as error:
                 if error.message != last_message:
@@ -116,12 +118,14 @@ class DefaultNetwork(_Networks):
             await asyncio.sleep(delay_s)
             delay_s = min(delay_s * 2, _MAX_RETRY_S)
 
-    async def _ensure_once(self) -> None:
+    async def _ensure_once(self, *, may_create: bool) -> None:
         networks = await self._docker.call(list_driver_networks)
         if existing := [network for network in networks if network.name == self._name]:
             self._log_existing(existing[0].driver)
             await self._remove_duplicates([entry.id for entry in existing if entry.driver == MESH_DRIVER])
             await self._reconnect(self._name)
+            return
+        if not may_create:
             return
         subnet = await self._router.default_subnet()
         subnet6 = await self._router.find_subnet6()

@@ -101,3 +101,14 @@ async def test_network_of_another_driver_is_reported_and_kept(caplog: pytest.Log
         assert "its driver is overlay, not weavemesh" in caplog.text
         assert len(host.engine.network_rows) == 2
         task.cancel()
+
+
+async def test_removed_network_is_not_created_by_the_recheck(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("weave_cli.plugin.docker_networks._RECHECK_S", 0.5)
+    async with running_host() as host:
+        task = asyncio.create_task(host.default_network().run())
+        await until(lambda: len(host.engine.network_rows) == 2)
+        host.engine.network_rows.pop()
+        await asyncio.sleep(1)  # past the recheck
+        assert len(host.engine.network_rows) == 1
+        task.cancel()
