@@ -162,7 +162,7 @@ def test_a_revoked_host_stays_out_and_a_member_that_was_off_returns(router: Make
     eventually(
         lambda: list_owners(one) == list_owners(three) == {"host1", "host3"}, lambda: logs_of(one, three)
     )
-    assert report(three)["Router"]["Targets"] in (None, [f"{one.host.address}:6783"])
+    assert report(three)["Router"]["Targets"] in ([], [f"{one.host.address}:6783"])
     assert read_secret(one) and read_secret(one) not in (two.state / MEMBERS_FILE).read_text()
 
     # Neither the password nor even the new secret helps under another name.
