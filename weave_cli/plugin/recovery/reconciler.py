@@ -237,15 +237,23 @@ class Reconciler:
                 cidr,
                 describe_error(error),
             )
-            if isinstance(error, RequestRefusedError) and error.reason is Reason.OWNED_BY_PEER:
-                await self._renumber(format_address(held.address))
+            if not (isinstance(error, RequestRefusedError) and error.reason is Reason.OWNED_BY_PEER):
+                return
+        await self._renumber(format_address(held.address))
 
     async def _renumber(self, address: str) -> None:
-        """The router of an ephemeral host removes an interface whose address was given away."""
-        for container in await self._docker.call(lambda client: list(list_running(client))):
+        """The router of an ephemeral host removes an interface whose address was given away.
+
+        The interface stays missing even if the address has become free again.
+        """
+        lost = {
+            endpoint_id
+            for endpoint_id, used in self._journal.list_endpoint_addresses()
+            if used == address and not is_link_present(host_link(endpoint_id))
+        }
+        for container in await self._docker.call(lambda client: list(list_running(client))) if lost else ():
             for endpoint in container.endpoints:
-                is_lost = endpoint.address == address and not is_link_present(host_link(endpoint.id))
-                if is_lost and not endpoint.is_fixed:
+                if endpoint.id in lost and not endpoint.is_fixed:
                     log.warning("giving container %s a new address instead of %s", container.name, address)
                     await self._docker.call(renumber, container.id, endpoint.network_name)
 
