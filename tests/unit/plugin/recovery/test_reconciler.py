@@ -228,6 +228,27 @@ def test_address_lost_by_the_router_is_claimed_again(tmp_path: Path) -> None:
     with_host(tmp_path, scenario)
 
 
+def test_container_without_its_interface_is_reconnected_although_its_address_is_free(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    reconnected = []
+    monkeypatch.setattr(
+        "weave_cli.plugin.recovery.reconciler.renumber",
+        lambda _, container, _name: reconnected.append(container),
+    )
+
+    async def scenario(host: Host) -> None:
+        host.journal.save_address(LIVE, 12)
+        host.journal.save_endpoint("net-a", "net", "10.32.0.1/12")  # this machine has no such interface
+        container = host.engine.add("a", addresses={"net": "10.32.0.1"})
+        task = await start(host.reconciler())
+        await until(lambda: reconnected == [container.id])
+        assert "10.32.0.1" in host.router.owned
+        task.cancel()
+
+    with_host(tmp_path, scenario)
+
+
 def test_nothing_is_released_while_docker_is_unavailable(tmp_path: Path) -> None:
     async def scenario(host: Host) -> None:
         host.allocate(DEAD)
