@@ -308,6 +308,9 @@ def is_failure_expected(step: Step, before: Sequence[Host], after: Sequence[Host
         address for container in others for address in container.addresses | container.wanted | container.kept
     }
     held |= {address for host in (*before, *after) for address in host.exposed}
+    # A restart removes the interface of `weave attach`, but the router keeps its address for the container.
+    ids = {container.id for container in others if container.is_running}
+    held |= {address for host in before for owner in ids for address in host.owned.get(owner, ())}
     # A crash can leave an address allocated for a while. The rule "leftover address" limits that time.
     held |= {fault.about for fault in find_faults(before) if fault.rule == "leftover address"}
     return bool(wanted & held)
