@@ -7,8 +7,9 @@
     options: "{{ weave_options | default([]) | map('quote') | join(' ') }}"
     # The first host of the inventory starts the network and invites the others.
     first: "{{ groups.weave[0] }}"
-    # A host launches again when this changes.
-    launch_id: "{{ [weave_package | basename, options] | to_json | hash('sha256') }}"
+    peers: "{{ groups.weave | difference([inventory_hostname]) | map('extract', hostvars, 'weave_address') | sort }}"
+    # A host launches again when this changes. Peers are left out: a new host connects to the old ones.
+    launch_id: "{{ [weave_package | basename, weave_password | default(''), options] | to_json | hash('sha256') }}"
 
   tasks:
     - name: Copy the package
@@ -29,17 +30,35 @@
       check_mode: false
       changed_when: false
       failed_when: false
+      no_log: true # the ID may be derived from a password
 
     - name: Build the image while the old router still runs
       ansible.builtin.command: weave setup
       when: current.rc != 0
 
+    - name: Launch with a shared password
+      when: current.rc != 0 and weave_password is defined
+      block:
+        - name: Write the password
+          ansible.builtin.copy:
+            content: "{{ weave_password }}"
+            dest: /etc/weave-password
+            mode: "0600"
+          diff: false
+
+        - name: Launch, one host at a time
+          ansible.builtin.shell:
+            cmd: >-
+              weave stop &&
+              weave launch --password-file /etc/weave-password {{ options }} {{ peers | map('quote') | join(' ') }}
+          throttle: 1
+
     - name: Launch the first host
       ansible.builtin.shell: weave stop && weave launch --encrypt {{ options }}
-      when: current.rc != 0 and inventory_hostname == first
+      when: current.rc != 0 and weave_password is undefined and inventory_hostname == first
 
     - name: Launch the other hosts
-      when: current.rc != 0 and inventory_hostname != first and not ansible_check_mode
+      when: current.rc != 0 and weave_password is undefined and inventory_hostname != first and not ansible_check_mode
       block:
         - name: Create an invitation
           ansible.builtin.command: weave invite -o json --address {{ hostvars[first].weave_address | quote }}
@@ -71,7 +90,8 @@
       ansible.builtin.copy:
         content: "{{ launch_id }}"
         dest: /var/lib/weave-launch-id
-        mode: "0644"
+        mode: "0600"
+      diff: false
 
     - name: Wait until all hosts are connected
       ansible.builtin.command: weave status -o json

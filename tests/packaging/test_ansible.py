@@ -74,3 +74,15 @@ def test_the_play_is_idempotent(lab: Lab, package: Path, tmp_path: Path) -> None
     router = json.loads(three.run("weave status -o json"))["data"]["router"]
     assert (router["nickname"], router["encryption"]) == ("third", True)
     wait_for_ping(three, "bar", "foo")
+
+
+@pytest.mark.timeout(1800)
+def test_the_play_accepts_a_password(lab: Lab, package: Path, tmp_path: Path) -> None:
+    shutil.copytree(REPOSITORY / "docs/ansible", tmp_path, dirs_exist_ok=True)
+    password = "Jq1/8mZ0pXw4+Tb7 it's $long"
+    hosts = [prepare_host(lab, number) for number in (1, 2, 3)]
+    for host in hosts:
+        _add_to_inventory(host, tmp_path, weave_password=password)
+    assert _play(tmp_path, package) == [6, 6, 6]
+    assert hosts[1].run("cat /etc/weave-password") == password
+    assert _play(tmp_path, package) == [0, 0, 0]
