@@ -54,7 +54,7 @@ class FakeRunner(MeshRunner):
 
 def free_port() -> int:
     with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
+        probe.bind(("", 0))  # the listener uses all addresses, and other tests hold ports on 127.0.0.2
         port: int = probe.getsockname()[1]
         return port
 
