@@ -89,7 +89,7 @@ class LoopbackPeer:
     ) -> None:
         self.name = PeerName(0x7A0000000000 + number)
         with socket.socket() as probe:
-            probe.bind(("127.0.0.1", 0))
+            probe.bind(("", 0))
             self.port: int = probe.getsockname()[1]
         self.uid = random.getrandbits(63) + 1
         self.node = MeshNode(
