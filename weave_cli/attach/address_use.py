@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import json
 import time
 from collections.abc import Iterator, Sequence, Set
 from contextlib import suppress
-from typing import Final, cast
+from typing import Final
 
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import UsageError
@@ -26,7 +25,6 @@ from weave_cli.router_api.report.address_use import (
     find_shared,
     find_unrecorded,
 )
-from weave_cli.router_api.report.reports import Report
 from weave_cli.router_api.sync import RouterClient
 
 #: Time for a router without state to connect to its peers and claim addresses from them.
@@ -89,7 +87,7 @@ def list_unrecorded(
     client: Docker, api: RouterClient, used: Sequence[UsedAddress]
 ) -> tuple[UnrecordedAddress, ...]:
     """The addresses in `used` that the router has no record of; empty if it has no allocator."""
-    report = _read_report(api)
+    report = api.read_report()
     if "IPAM" not in report:
         return ()
     owned = api.list_owned()
@@ -139,7 +137,7 @@ def _wait_for_claims(api: RouterClient, addresses: Set[int], reporter: Reporter)
 
 
 def _list_pending(api: RouterClient) -> Set[int]:
-    report = _read_report(api)
+    report = api.read_report()
     claims = (report["IPAM"]["PendingClaims"] or ()) if "IPAM" in report else ()
     return {_read_claimed(claim["Ident"], claim["CIDR"]["Addr"]) for claim in claims}
 
@@ -159,7 +157,3 @@ def _list_outside(api: RouterClient) -> dict[Cidr, Cidr]:
         if "allocatedFrom" in row:
             outside.setdefault(parse_cidr(row["subnet"]), parse_cidr(row["allocatedFrom"]))
     return outside
-
-
-def _read_report(api: RouterClient) -> Report:
-    return cast(Report, json.loads(api.get_report()))

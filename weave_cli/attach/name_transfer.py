@@ -48,7 +48,7 @@ def save_names(client: Docker, settings: Settings, reporter: Reporter) -> None:
     if not router.is_service and not is_older(router.version or "0", _PERSISTENT_SINCE):
         return
     try:
-        report: Report = json.loads(RouterClient(settings.http_address).get_report())
+        report = RouterClient(settings.http_address).read_report()
         if is_older(report["Version"], _PERSISTENT_SINCE):
             _write(list(_list_added(client, report)))
     except (WeaveError, OSError) as error:

@@ -131,11 +131,7 @@ def complete() -> NoReturn:
         os._exit(0)
 
 
-def main(directory: Path) -> None:
-    """Write the scripts for all shells."""
+if __name__ == "__main__":
+    directory = Path(sys.argv[1] if len(sys.argv) > 1 else "completions")
     for shell in SHELLS:
         (directory / f"weave.{shell}").write_text(render(shell))
-
-
-if __name__ == "__main__":
-    main(Path(sys.argv[1] if len(sys.argv) > 1 else "completions"))

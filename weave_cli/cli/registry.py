@@ -1,4 +1,4 @@
-"""The table of commands: their functions, their groups in `weave help`, and suggestions for typos.
+"""The table of commands: their modules, their groups in `weave help`, and suggestions for typos.
 
 Each module is imported when its command runs, so that `weave dns-args` does not load the code of `weave
 launch`. The summaries repeat the first line of each command's help; a test compares them.
@@ -14,83 +14,66 @@ from weave_cli.base.errors import UsageError
 
 
 class Entry(NamedTuple):
-    """The location of a command's function, and its summary in `weave help`."""
+    """The module that declares a command, and the command's summary in `weave help`."""
 
     module: str
-    function: str
     summary: str = ""
 
 
 GROUPS: Final[Mapping[str, Mapping[str, Entry]]] = {
     "Start and stop": {
-        "launch": Entry("launch.commands", "launch", "Start the router, network plugin and Docker API proxy"),
-        "stop": Entry("launch.stop_commands", "stop", "Stop the router, plugin and proxy"),
-        "reset": Entry("launch.stop_commands", "reset", "Leave the mesh and remove everything weave created"),
-        "launch-router": Entry("launch.commands", "launch_router", "Start the router only"),
-        "launch-plugin": Entry("launch.commands", "launch_plugin", "Start the network plugin only"),
-        "launch-proxy": Entry("launch.commands", "launch_proxy", "Start the Docker API proxy only"),
-        "stop-router": Entry("launch.stop_commands", "stop_router", "Stop the router only"),
-        "stop-plugin": Entry("launch.stop_commands", "stop_plugin", "Stop the network plugin only"),
-        "stop-proxy": Entry("launch.stop_commands", "stop_proxy", "Stop the Docker API proxy only"),
+        "launch": Entry("launch.commands", "Start the router, network plugin and Docker API proxy"),
+        "stop": Entry("launch.stop_commands", "Stop the router, plugin and proxy"),
+        "reset": Entry("launch.stop_commands", "Leave the mesh and remove everything weave created"),
+        "launch-router": Entry("launch.commands", "Start the router only"),
+        "launch-plugin": Entry("launch.commands", "Start the network plugin only"),
+        "launch-proxy": Entry("launch.commands", "Start the Docker API proxy only"),
+        "stop-router": Entry("launch.stop_commands", "Stop the router only"),
+        "stop-plugin": Entry("launch.stop_commands", "Stop the network plugin only"),
+        "stop-proxy": Entry("launch.stop_commands", "Stop the Docker API proxy only"),
     },
     "Containers": {
-        "run": Entry("commands.run", "run", "Run a container in the background on the weave network"),
-        "attach": Entry(
-            "commands.attach", "attach_command", "Attach a running container to the weave network"
-        ),
-        "detach": Entry(
-            "commands.attach", "detach_command", "Remove weave addresses from a running container"
-        ),
-        "ps": Entry("commands.ps", "ps", "List containers with their weave addresses"),
-        "start": Entry("commands.run", "start", "Start a stopped container and attach it to the network"),
-        "restart": Entry("commands.run", "restart", "Restart a container and keep its addresses"),
-        "network": Entry(
-            "commands.network", "network", "Create, list or remove networks shared by all hosts"
-        ),
-        "expose": Entry("commands.expose", "expose", "Give this host addresses on the weave network"),
-        "hide": Entry("commands.expose", "hide", "Remove this host's addresses on the weave network"),
-        "forward": Entry("forward.command", "forward", "Forward a local port to a container on any host"),
-        "env": Entry(
-            "launch.proxy_commands", "env", "Print the shell command that points docker at the proxy"
-        ),
-        "config": Entry(
-            "launch.proxy_commands", "config", "Print the option that points docker at the proxy"
-        ),
+        "run": Entry("commands.run", "Run a container in the background on the weave network"),
+        "attach": Entry("commands.attach", "Attach a running container to the weave network"),
+        "detach": Entry("commands.attach", "Remove weave addresses from a running container"),
+        "ps": Entry("commands.ps", "List containers with their weave addresses"),
+        "start": Entry("commands.run", "Start a stopped container and attach it to the network"),
+        "restart": Entry("commands.run", "Restart a container and keep its addresses"),
+        "network": Entry("commands.network", "Create, list or remove networks shared by all hosts"),
+        "expose": Entry("commands.expose", "Give this host addresses on the weave network"),
+        "hide": Entry("commands.expose", "Remove this host's addresses on the weave network"),
+        "forward": Entry("forward.command", "Forward a local port to a container on any host"),
+        "env": Entry("launch.proxy_commands", "Print the shell command that points docker at the proxy"),
+        "config": Entry("launch.proxy_commands", "Print the option that points docker at the proxy"),
     },
     "Names": {
-        "dns-lookup": Entry("commands.dns", "dns_lookup", "Look up a name in weaveDNS"),
-        "dns-add": Entry("commands.dns", "dns_add", "Add a name to weaveDNS"),
-        "dns-remove": Entry("commands.dns", "dns_remove", "Remove names from weaveDNS"),
-        "dns-args": Entry("commands.dns", "dns_args", "Print the 'docker run' options that enable weaveDNS"),
-        "dns-default": Entry(
-            "dns_default.command", "dns_default", "Make weaveDNS the default name server of containers"
-        ),
+        "dns-lookup": Entry("commands.dns", "Look up a name in weaveDNS"),
+        "dns-add": Entry("commands.dns", "Add a name to weaveDNS"),
+        "dns-remove": Entry("commands.dns", "Remove names from weaveDNS"),
+        "dns-args": Entry("commands.dns", "Print the 'docker run' options that enable weaveDNS"),
+        "dns-default": Entry("dns_default.command", "Make weaveDNS the default name server of containers"),
     },
     "State": {
-        "status": Entry("status.command", "status", "Show the state of the router, plugin and proxy"),
-        "doctor": Entry("doctor.command", "doctor", "Find problems on this host and between hosts"),
-        "connectivity": Entry(
-            "doctor.connectivity.command", "connectivity", "Test connections between containers"
-        ),
-        "report": Entry("status.report", "report", "Print the full state of the router as JSON"),
+        "status": Entry("status.command", "Show the state of the router, plugin and proxy"),
+        "doctor": Entry("doctor.command", "Find problems on this host and between hosts"),
+        "connectivity": Entry("doctor.connectivity.command", "Test connections between containers"),
+        "report": Entry("status.report", "Print the full state of the router as JSON"),
     },
     "Mesh": {
-        "invite": Entry("members.commands", "invite", "Print the command with which another host joins"),
-        "revoke": Entry("members.commands", "revoke", "Lock a host out of an encrypted network"),
-        "connect": Entry("commands.peers", "connect", "Add peers to connect to"),
-        "forget": Entry("commands.peers", "forget", "Stop trying to connect to peers"),
-        "rmpeer": Entry("commands.peers", "rmpeer", "Take over the addresses of permanently removed hosts"),
-        "rejoin": Entry("commands.peers", "rejoin", "Bring a copied or removed host back into the mesh"),
-        "prime": Entry("commands.peers", "prime", "Wait until addresses can be allocated"),
+        "invite": Entry("members.commands", "Print the command with which another host joins"),
+        "revoke": Entry("members.commands", "Lock a host out of an encrypted network"),
+        "connect": Entry("commands.peers", "Add peers to connect to"),
+        "forget": Entry("commands.peers", "Stop trying to connect to peers"),
+        "rmpeer": Entry("commands.peers", "Take over the addresses of permanently removed hosts"),
+        "rejoin": Entry("commands.peers", "Bring a copied or removed host back into the mesh"),
+        "prime": Entry("commands.peers", "Wait until addresses can be allocated"),
     },
     "Service": {
-        "install-service": Entry(
-            "launch.commands", "install_service", "Run the router and plugin as systemd services"
-        ),
-        "setup": Entry("setup", "setup", "Build the image for the router, plugin and proxy"),
-        "version": Entry("setup", "version", "Show the versions of weave and its daemons"),
-        "completion": Entry("setup", "completion", "Print the completion script for a shell"),
-        "help": Entry("setup", "show_help", "Show help for weave or a command"),
+        "install-service": Entry("launch.commands", "Run the router and plugin as systemd services"),
+        "setup": Entry("setup", "Build the image for the router, plugin and proxy"),
+        "version": Entry("setup", "Show the versions of weave and its daemons"),
+        "completion": Entry("setup", "Print the completion script for a shell"),
+        "help": Entry("setup", "Show help for weave or a command"),
     },
 }
 
@@ -101,16 +84,16 @@ COMMANDS: Final[Mapping[str, Entry]] = {
 
 #: Commands that `weave help` does not list: steps of other commands, and removed commands.
 HIDDEN: Final[Mapping[str, Entry]] = {
-    "setup-cni": Entry("commands.hidden", "setup_cni"),
-    "create-bridge": Entry("commands.hidden", "create_bridge"),
-    "attach-bridge": Entry("commands.hidden", "attach_bridge"),
-    "attach-router": Entry("commands.hidden", "attach_router"),
-    "bridge-type": Entry("commands.hidden", "bridge_type"),
-    "docker-bridge-ip": Entry("commands.hidden", "docker_bridge_ip"),
-    "proxy-env": Entry("launch.proxy_commands", "proxy_env"),
-    "proxy-config": Entry("launch.proxy_commands", "proxy_config"),
-    "launch-dns": Entry("commands.hidden", "launch_dns"),
-    "stop-dns": Entry("commands.hidden", "stop_dns"),
+    "setup-cni": Entry("commands.hidden"),
+    "create-bridge": Entry("commands.hidden"),
+    "attach-bridge": Entry("commands.hidden"),
+    "attach-router": Entry("commands.hidden"),
+    "bridge-type": Entry("commands.hidden"),
+    "docker-bridge-ip": Entry("commands.hidden"),
+    "proxy-env": Entry("launch.proxy_commands"),
+    "proxy-config": Entry("launch.proxy_commands"),
+    "launch-dns": Entry("commands.hidden"),
+    "stop-dns": Entry("commands.hidden"),
 }
 
 #: Commands of docker, tailscale, cilium, linkerd and Kubernetes -> the weave command that does the same.

@@ -6,7 +6,7 @@ import os
 import sys
 from collections.abc import Sequence
 from importlib import import_module
-from typing import TYPE_CHECKING, NoReturn
+from typing import TYPE_CHECKING
 
 import click
 
@@ -39,11 +39,12 @@ class CommandTree(click.Group):
         return list(COMMANDS)
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
-        entry = COMMANDS.get(cmd_name.lower()) or HIDDEN.get(cmd_name.lower())
+        name = cmd_name.lower()
+        entry = COMMANDS.get(name) or HIDDEN.get(name)
         if entry is None:
             return None
-        command: WeaveCommand = getattr(import_module(f"weave_cli.cli.{entry.module}"), entry.function)
-        return command
+        members = vars(import_module(f"weave_cli.cli.{entry.module}")).values()
+        return next(item for item in members if isinstance(item, WeaveCommand) and item.name == name)
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         width = max(map(len, COMMANDS))  # so that the summaries of all groups are aligned
@@ -65,13 +66,6 @@ class CommandTree(click.Group):
         if args[0].lower() not in {*COMMANDS, *HIDDEN} and not ctx.resilient_parsing:
             raise unknown_command(args[0])
         return super().resolve_command(ctx, [args[0].lower(), *args[1:]])
-
-
-def _fail_missing_command(context: click.Context) -> NoReturn:
-    if get_output(context).is_json:
-        raise UsageError("missing command", hint="'weave help' lists the commands.", code=Code.USAGE)
-    print_stderr(context.get_help())
-    context.exit(ExitStatus.FAILURE)
 
 
 def _show_version(context: click.Context, _: click.Parameter, is_set: bool) -> None:
@@ -117,7 +111,10 @@ def weave(context: click.Context) -> None:
     Run 'weave COMMAND --help' for details of a command.
     """
     if context.invoked_subcommand is None:
-        _fail_missing_command(context)
+        if get_output(context).is_json:
+            raise UsageError("missing command", hint="'weave help' lists the commands.", code=Code.USAGE)
+        print_stderr(context.get_help())
+        context.exit(ExitStatus.FAILURE)
 
 
 def run(arguments: Sequence[str]) -> int:
@@ -129,14 +126,11 @@ def run(arguments: Sequence[str]) -> int:
         output.finish()
         sys.stdout.flush()
         return status
-    except BrokenPipeError:
-        # The pipe was closed. Redirect stdout, which the interpreter flushes again at exit.
-        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
-        return ExitStatus.FAILURE
     except OSError as error:
         # Redirect stdout, or the interpreter's flush at exit would fail again.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
-        print_stderr(f"cannot write output: {error.strerror or error}")
+        if not isinstance(error, BrokenPipeError):
+            print_stderr(f"cannot write output: {error.strerror or error}")
         return ExitStatus.FAILURE
 
 
@@ -154,7 +148,9 @@ def _run(arguments: Sequence[str], output: Output) -> int:
     except click.UsageError as error:
         # click may fail before it has parsed --output.
         output.is_json = output.is_json or asks_for_json(arguments)
-        _report_usage_error(error, output)
+        context = error.ctx
+        hint = None if context is None else f"{context.get_usage()}\nTry '{context.command_path} --help'."
+        output.fail(UsageError(error.format_message(), hint=hint))
     except WeaveError as error:
         output.is_json = output.is_json or asks_for_json(arguments)
         output.fail(error)
@@ -176,10 +172,3 @@ def _run(arguments: Sequence[str], output: Output) -> int:
         if not output.is_json or wants_traceback():
             print_bug(error, wants_trace=wants_traceback())
     return ExitStatus.FAILURE
-
-
-def _report_usage_error(error: click.UsageError, output: Output) -> None:
-    usage = None if error.ctx is None else error.ctx.get_usage()
-    help_hint = None if error.ctx is None else f"Try '{error.ctx.command_path} --help'."
-    hint = "\n".join(line for line in (usage, help_hint) if line)
-    output.fail(UsageError(error.format_message(), hint=hint or None))

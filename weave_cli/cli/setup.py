@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext, suppress
+
 import click
 
 from weave_cli import __version__
@@ -13,7 +15,6 @@ from weave_cli.cli.framework.output_options import get_output
 from weave_cli.cli.framework.session import any_docker_session
 from weave_cli.cli.framework.suggestions import command_names
 from weave_cli.cli.output.progress import Progress
-from weave_cli.cli.output.result import Output
 from weave_cli.cli.registry import unknown_command
 
 
@@ -40,43 +41,29 @@ def version() -> None:
 
 
 def show_versions(*, needs_docker: bool = True) -> None:
-    """Print all versions. With needs_docker, fail if Docker is unreachable."""
-    output = get_output()
-    output.show(f"weave script {__version__}")
-    versions: dict[str, str | None] = {
-        "script": __version__,
-        "router": None,
-        "plugin": None,
-        "proxy": None,
-        "swarmPlugin": None,
-    }
-    outdated: list[str] = []
-    try:
-        outdated = _read_versions(output, versions)
-    except WeaveError:
-        if needs_docker:
-            raise
-    output.emit("Versions", {**versions, "outdated": outdated})
-
-
-def _read_versions(output: Output, versions: dict[str, str | None]) -> list[str]:
-    """Print and store the daemons' versions, and return the keys of outdated ones.
+    """Print all versions. With needs_docker, fail if Docker is unreachable.
 
     The router's line has Weave Net 2's format, because programs parse it. Other daemons are printed only if
-    their version differs. Raises WeaveError if Docker is unreachable.
+    their version differs.
     """
     from weave_cli.deploy.builds import SWARM_PLUGIN, warn_about_outdated
     from weave_cli.deploy.status import list_versions
 
-    settings, keys = read_settings(), {SWARM_PLUGIN: "swarmPlugin"}
-    with Progress(output.notice) as progress:
+    output = get_output()
+    output.show(f"weave script {__version__}")
+    keys = {"router": "router", "plugin": "plugin", "proxy": "proxy", SWARM_PLUGIN: "swarmPlugin"}
+    versions: dict[str, str | None] = dict.fromkeys(keys.values())
+    outdated: list[str] = []
+    with nullcontext() if needs_docker else suppress(WeaveError), Progress(output.notice) as progress:
+        settings = read_settings()
         for component, number in list_versions(settings, progress):
-            versions[keys.get(component, component)] = number
+            versions[keys[component]] = number
             if component == "router":
                 output.show(f"weave {number}")
             elif number != versions["router"]:
                 output.show(f"weave {component} {number}")
-        return [keys.get(component, component) for component in warn_about_outdated(settings, progress)]
+        outdated = [keys[component] for component in warn_about_outdated(settings, progress)]
+    output.emit("Versions", {"script": __version__, **versions, "outdated": outdated})
 
 
 @command("completion", needs=Needs.NOTHING)
@@ -96,16 +83,12 @@ def completion(*, shell: str) -> None:
 @click.pass_context
 def show_help(context: click.Context, *, name: str | None) -> None:
     """Show help for weave or a command."""
-    root = context.find_root()
-    if name is None:
-        _emit_help(root.get_help())
-        return
-    assert isinstance(root.command, click.Group)
-    subcommand = root.command.get_command(root, name)
-    if subcommand is None:
-        raise unknown_command(name)
-    _emit_help(subcommand.get_help(click.Context(subcommand, info_name=name, parent=root)))
-
-
-def _emit_help(text: str) -> None:
+    page = root = context.find_root()
+    if name is not None:
+        assert isinstance(root.command, click.Group)
+        subcommand = root.command.get_command(root, name)
+        if subcommand is None:
+            raise unknown_command(name)
+        page = click.Context(subcommand, info_name=name, parent=root)
+    text = page.get_help()
     get_output().emit("Help", {"text": text}, text=f"{text}\n")

@@ -53,7 +53,6 @@ _SECURITY: Final = ("apparmor=unconfined", "label=disable")
 _FRAME: Final = struct.Struct(">BxxxI")
 STDOUT: Final = 1
 STDERR: Final = 2
-_STREAMS: Final = "stream=1&stdin=1&stdout=1&stderr=1"
 _FORWARDED_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 _MAX_INTERRUPTS: Final = 3  # after this many, stop waiting for the helper
 _OK, _CREATED, _NO_CONTENT = 200, 201, 204
@@ -68,9 +67,21 @@ def run_in_helper(settings: Settings, image: str, request: HelperRequest, on_out
 
     Interrupts are forwarded to the helper, which cleans up. Raises DockerError if it cannot be started.
     """
-    with forwarded_signals() as signal_fd:
+    with forwarded_signals() as signal_fd, ExitStack() as stack:
         container_id = _create(settings, make_container_config(settings, image))
-        return _start_and_wait(settings, container_id, request, on_output, signal_fd)
+        try:
+            stream = stack.enter_context(closing(_attach(settings, container_id)))
+            waiting = stack.enter_context(closing(open_connection(settings)))
+            # Docker sends the headers once it is waiting, and the exit status at the end.
+            response = send(waiting, settings, "POST", f"/containers/{container_id}/wait?condition=removed")
+            _expect(_OK, response.status, "wait for the helper container", None)
+            start_container(settings, container_id)
+        except BaseException:
+            stack.close()
+            remove_container(settings, container_id)
+            raise
+        forward_streams(stream, request, on_output, signal_fd)
+        return _read_status(response)
 
 
 @contextmanager
@@ -84,8 +95,8 @@ def open_helper(
     with ExitStack() as stack:
         with uninterruptible():
             container_id = _create(settings, {**make_container_config(settings, image), "Cmd": program})
-            with undone_by(partial(_remove, settings, container_id)):
-                stream = open_stream(settings, f"/containers/{container_id}/attach?{_STREAMS}")
+            with undone_by(partial(remove_container, settings, container_id)):
+                stream = _attach(settings, container_id)
                 stack.callback(stream.close)
                 start_container(settings, container_id)
             stack.callback(_wait_until_removed, settings, container_id)
@@ -103,30 +114,14 @@ def _wait_until_removed(settings: Settings, container_id: str) -> None:
         call(settings, "POST", path, timeout_s=STOP_GRACE_S * 3)
 
 
-def _remove(settings: Settings, container_id: str) -> None:
+def _attach(settings: Settings, container_id: str) -> socket.socket:
+    return open_stream(settings, f"/containers/{container_id}/attach?stream=1&stdin=1&stdout=1&stderr=1")
+
+
+def remove_container(settings: Settings, name_or_id: str) -> None:
+    """Remove a helper container, ignoring errors."""
     with suppress(DockerError):
-        call(settings, "DELETE", f"/containers/{container_id}?force=1")
-
-
-def _start_and_wait(
-    settings: Settings, container_id: str, request: HelperRequest, on_output: OnOutput, signal_fd: int
-) -> int:
-    is_started = False
-    try:
-        with (
-            closing(open_stream(settings, f"/containers/{container_id}/attach?{_STREAMS}")) as stream,
-            closing(open_connection(settings)) as waiting,
-        ):
-            # Docker sends the headers once it is waiting, and the exit status at the end.
-            response = send(waiting, settings, "POST", f"/containers/{container_id}/wait?condition=removed")
-            _expect(_OK, response.status, "wait for the helper container", None)
-            start_container(settings, container_id)
-            is_started = True
-            forward_streams(stream, request, on_output, signal_fd)
-            return _read_status(response)
-    finally:
-        if not is_started:
-            _remove(settings, container_id)
+        call(settings, "DELETE", f"/containers/{name_or_id}?force=1")
 
 
 def run_in_container(
@@ -232,11 +227,12 @@ def forward_streams(
     signal_fd: the file descriptor from `forwarded_signals`.
     """
     connection.sendall(pack_request(request))
-    frames = FrameReader(on_output)
+    frames = FrameReader()
     interrupts = 0
+    watched: list[Any] = [connection, signal_fd]
     pending = getattr(connection, "pending", lambda: 0)  # select does not see data in TLS buffers
     while True:
-        ready: list[object] = [connection] if pending() else _wait_readable(connection, signal_fd)
+        ready = [connection] if pending() else select.select(watched, [], [])[0]
         if signal_fd in ready:
             numbers = os.read(signal_fd, 64)
             interrupts += numbers.count(signal.SIGINT)
@@ -247,31 +243,28 @@ def forward_streams(
             raw = connection.recv(65536)
             if not raw:
                 return
-            frames.receive(raw)
-
-
-def _wait_readable(connection: socket.socket, signal_fd: int) -> list[object]:
-    waiting: list[Any] = [connection, signal_fd]
-    return list(select.select(waiting, [], [])[0])
+            for stream, data in frames.receive(raw):
+                on_output(stream, data)
 
 
 class FrameReader:
     """Splits Docker's multiplexed stream: 1 or 2, three zero bytes, the length, the output."""
 
-    def __init__(self, on_output: OnOutput) -> None:
-        self._on_output = on_output
+    def __init__(self) -> None:
         self._buffer = b""
 
-    def receive(self, data: bytes) -> None:
-        """Pass on complete frames."""
+    def receive(self, data: bytes) -> list[tuple[int, bytes]]:
+        """Return the stream and output of each frame that is now complete."""
         self._buffer += data
+        frames = []
         while len(self._buffer) >= _FRAME.size:
             stream, length = _FRAME.unpack_from(self._buffer)
             end = _FRAME.size + length
             if len(self._buffer) < end:
-                return
-            self._on_output(STDERR if stream == STDERR else STDOUT, self._buffer[_FRAME.size : end])
+                break
+            frames.append((STDERR if stream == STDERR else STDOUT, self._buffer[_FRAME.size : end]))
             self._buffer = self._buffer[end:]
+        return frames
 
 
 @contextmanager
@@ -286,7 +279,7 @@ def forwarded_signals() -> Iterator[int]:
     previous_fd = signal.set_wakeup_fd(writer, warn_on_full_buffer=False)
     try:
         for number in previous_handlers:
-            signal.signal(number, _ignore_signal)
+            signal.signal(number, lambda *_: None)  # the wakeup file descriptor gets the number
         yield reader
     finally:
         for number, handler in previous_handlers.items():
@@ -294,10 +287,6 @@ def forwarded_signals() -> Iterator[int]:
         signal.set_wakeup_fd(previous_fd)
         os.close(reader)
         os.close(writer)
-
-
-def _ignore_signal(*_: object) -> None:
-    """The wakeup file descriptor already has the signal's number."""
 
 
 def _read_status(response: http.client.HTTPResponse) -> int:

@@ -14,10 +14,11 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, cast
 
-from docker.errors import APIError, NotFound
+from docker.errors import NotFound
 
 from weave_cli import __version__
 from weave_cli.base.names import COMPONENT_LABEL, LABEL, SWARM_DRIVER
+from weave_cli.deploy.own_containers import ignoring_error
 from weave_cli.engine.client import Docker, docker_errors
 from weave_cli.engine.lookup import find_managed
 from weave_cli.engine.managed_spec import ManagedPlugin
@@ -62,24 +63,15 @@ def create_managed(client: Docker, config: Mapping[str, Any], *, image: str) -> 
 
 def enable_managed(client: Docker) -> None:
     """Enable the plugin and wait until it listens. Raises DockerError with Docker's message."""
-    with docker_errors(f"enable plugin {SWARM_DRIVER}"):
-        try:
-            client.api.enable_plugin(SWARM_DRIVER, timeout=_CALL_TIMEOUT_S)
-        except APIError as error:
-            if "already enabled" not in str(error.explanation):
-                raise
+    with docker_errors(f"enable plugin {SWARM_DRIVER}"), ignoring_error(text="already enabled"):
+        client.api.enable_plugin(SWARM_DRIVER, timeout=_CALL_TIMEOUT_S)
 
 
 def disable_managed(client: Docker) -> None:
     """Disable the plugin, even if networks use it."""
-    with docker_errors(f"disable plugin {SWARM_DRIVER}"):
-        try:
+    with docker_errors(f"disable plugin {SWARM_DRIVER}"), suppress(NotFound):
+        with ignoring_error(text="already disabled"):
             client.api.disable_plugin(SWARM_DRIVER, force=True)
-        except NotFound:
-            return
-        except APIError as error:
-            if "already disabled" not in str(error.explanation):
-                raise
 
 
 def remove_managed(client: Docker) -> None:

@@ -19,7 +19,7 @@ from docker.utils import version_lt
 from weave_cli import __version__
 from weave_cli.base.error_codes import Code, ExitStatus
 from weave_cli.base.errors import DockerError
-from weave_cli.base.names import COMPONENT_LABEL, LABEL, PASSWORD_FILE, STATE_VOLUME
+from weave_cli.base.names import COMPONENT_LABEL, LABEL, PASSWORD_FILE, image_name
 from weave_cli.base.settings import RESTARTED
 from weave_cli.deploy.extra_options import add_to_host_config
 from weave_cli.deploy.specs import (
@@ -67,7 +67,7 @@ def create_container(client: Docker, spec: ContainerSpec) -> str:
     mapped = MAPPED_CAPABILITIES if read_engine_facts(client).maps_user_ids else ()
     policy = {"Name": "always" if spec.restarts else "no", "MaximumRetryCount": 0}
     is_restarted = spec.extra.host_config.get("RestartPolicy", policy)["Name"] in ("always", "unless-stopped")
-    environment = {**({RESTARTED: "yes"} if is_restarted else {}), **dict(spec.environment)}
+    environment = {**({RESTARTED: "yes"} if is_restarted else {}), **spec.environment}
     with docker_errors(f"create container {spec.name}"):
         host_config = client.api.create_host_config(
             network_mode="host",
@@ -85,10 +85,10 @@ def create_container(client: Docker, spec: ContainerSpec) -> str:
         )
         add_to_host_config(host_config, spec.extra)
         response: dict[str, Any] = client.api.create_container(
-            spec.image,
+            image_name(),
             command=list(spec.command),
             name=spec.name,
-            labels={**spec.extra.labels, **spec.labels},
+            labels={**spec.extra.labels, LABEL: __version__, COMPONENT_LABEL: spec.component},
             environment={**environment, **spec.extra.environment},
             stop_timeout=PLUGIN_STOP_GRACE_S if spec.component == "plugin" else STOP_GRACE_S,
             host_config=host_config,
@@ -118,19 +118,14 @@ def stop_container(client: Docker, name: str) -> None:
 
 def kill_container(client: Docker, container_id: str) -> None:
     with docker_errors(f"kill container {container_id}"), suppress(NotFound):
-        with _conflict_ignored():  # it is not running
+        with ignoring_error(status=_CONFLICT):  # it is not running
             client.api.kill(container_id)
 
 
 def remove_container(client: Docker, name_or_id: str) -> None:
-    with docker_errors(f"remove container {name_or_id}"):
-        try:
+    with docker_errors(f"remove container {name_or_id}"), suppress(NotFound):
+        with ignoring_error(status=_CONFLICT, text="already in progress"):
             client.api.remove_container(name_or_id, force=True, v=True)
-        except NotFound:
-            return
-        except APIError as error:
-            if error.status_code != _CONFLICT or "already in progress" not in str(error.explanation):
-                raise
 
 
 def end_container(client: Docker, container_id: str) -> None:
@@ -145,29 +140,28 @@ def ensure_volume(client: Docker, name: str) -> str:
     return str(volume["Mountpoint"])
 
 
-def remove_volume(client: Docker, name: str = STATE_VOLUME) -> None:
-    """Delete the state of router and plugin."""
+def remove_volume(client: Docker, name: str) -> None:
     with docker_errors(f"remove volume {name}"), suppress(NotFound):
         client.api.remove_volume(name, force=True)
 
 
 def remove_unused_volume(client: Docker, name: str) -> None:
     """Remove a volume unless containers use it."""
-    with docker_errors(f"remove volume {name}"), suppress(NotFound), _conflict_ignored():
+    with docker_errors(f"remove volume {name}"), suppress(NotFound), ignoring_error(status=_CONFLICT):
         client.api.remove_volume(name)
 
 
 @contextmanager
-def _conflict_ignored() -> Iterator[None]:
-    """Ignore status 409, which Docker returns for a volume in use or a container that is not running."""
+def ignoring_error(*, status: int | None = None, text: str = "") -> Iterator[None]:
+    """Ignore an error response from Docker that has this status, if given, and contains this text."""
     try:
         yield
     except APIError as error:
-        if error.status_code != _CONFLICT:
+        if status not in (None, error.status_code) or text not in str(error.explanation):
             raise
 
 
-def has_volume(client: Docker, name: str = STATE_VOLUME) -> bool:
+def has_volume(client: Docker, name: str) -> bool:
     """Return whether the volume exists."""
     return find_volume(client, name) is not None
 

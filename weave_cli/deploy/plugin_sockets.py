@@ -7,6 +7,7 @@ the driver. So stopping the plugin includes removing its sockets and networks.
 from __future__ import annotations
 
 import http.client
+import json
 import socket
 import threading
 from collections.abc import Iterator
@@ -34,23 +35,18 @@ def is_plugin_listening(*, directory: Path = DIRECTORY) -> bool:
     return _responds(directory / f"{MESH_DRIVER}.sock")
 
 
-def find_socket_state(path: Path) -> Literal["answers", "silent", "dead"] | None:
+def find_socket_state(path: Path) -> Literal["responds", "silent", "dead"] | None:
     """Probe a socket. silent: accepts but does not respond; dead: no listener; None: not a socket."""
     if not Path(resolve_plugin_socket(path, HOST_PROC_MOUNT)).is_socket():
         return None
     if _responds(path):
-        return "answers"
+        return "responds"
     return "silent" if _accepts(path) else "dead"
 
 
 def read_leaks(*, directory: Path = DIRECTORY) -> Leaks | None:
     """Return the plugin's leak counters; None if it does not respond or does not report any."""
-    text = _call(directory / f"{MESH_DRIVER}.sock", LEAKS_CALL)
-    if text is None:
-        return None
-    import json  # imported late: not needed without a plugin
-
-    counts = json.loads(text)
+    counts = json.loads(_call(directory / f"{MESH_DRIVER}.sock", LEAKS_CALL) or "{}")
     if "suspected" not in counts:
         return None
     return Leaks(suspected=counts["suspected"], removed=counts["removed"])
@@ -109,8 +105,7 @@ def serve_fallback_at(path: Path) -> Iterator[None]:
     with ExitStack() as stack:
         path.unlink(missing_ok=True)
         stack.callback(path.unlink, missing_ok=True)
-        server = FallbackServer(path)
-        stack.callback(server.server_close)
+        server = stack.enter_context(FallbackServer(path))
         thread = threading.Thread(target=server.serve_forever, args=(0.05,), name=f"fallback {path.name}")
         thread.start()
         stack.callback(thread.join)

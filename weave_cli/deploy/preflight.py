@@ -130,14 +130,12 @@ def check_dns_clients(options: LaunchOptions, reporter: Reporter) -> None:
     elif any(subnet.prefix_len == 0 for subnet in parse_trusted_subnets(allowed or "")):
         reporter.notice(
             f"WARNING: weaveDNS is an open resolver for all machines that reach {address}, and can be used to"
-            " flood others. Limit --dns-allow-recursion to your own subnets.",
-            NoticeCode.NOTE,
+            " flood others. Limit --dns-allow-recursion to your own subnets."
         )
     else:
         reporter.notice(
             f"All machines that reach {address} can look up containers in weaveDNS. It resolves other names"
-            f" only for this host, its containers and {allowed or 'subnets in --dns-allow-recursion'}.",
-            NoticeCode.NOTE,
+            f" only for this host, its containers and {allowed or 'subnets in --dns-allow-recursion'}."
         )
 
 
@@ -228,11 +226,7 @@ def check_subnet(address_range: str | None, subnet: str | None) -> None:
     """Raise UsageError if the default subnet is outside the allocation range."""
     if subnet is None:
         return
-    if address_range == "":
-        raise UsageError(
-            f"--ipalloc-default-subnet {subnet} needs an allocation range",
-            hint="Leave it out, or give --ipalloc-range.",
-        )
+    _require_range(address_range, f"--ipalloc-default-subnet {subnet}")
     allocation_range = parse_cidr(DEFAULT_RANGE if address_range is None else address_range)
     if not allocation_range.network.overlaps(parse_cidr(subnet).network):
         raise UsageError(
@@ -244,11 +238,13 @@ def check_subnet(address_range: str | None, subnet: str | None) -> None:
 
 def check_ipalloc_init(address_range: str | None, init: str | None) -> None:
     """Raise UsageError for --ipalloc-init without an allocation range."""
-    if address_range == "" and init is not None:
-        raise UsageError(
-            f"--ipalloc-init {init} needs an allocation range",
-            hint="Leave it out, or give --ipalloc-range.",
-        )
+    if init is not None:
+        _require_range(address_range, f"--ipalloc-init {init}")
+
+
+def _require_range(address_range: str | None, option: str) -> None:
+    if address_range == "":
+        raise UsageError(f"{option} needs an allocation range", hint="Leave it out, or give --ipalloc-range.")
 
 
 def find_overlap(cidr: Cidr) -> tuple[Cidr, str] | None:
@@ -263,29 +259,19 @@ def check_peers(peers: Sequence[str], settings: Settings) -> None:
     """Raise UsageError only for peers that the router would refuse as well."""
     names = []
     for host, _ in map(split_target, peers):
-        if re.fullmatch(r"\d+(\.\d+)+", host):
-            _check_address(host)
-        elif is_ipv6(host):
-            _check_ipv6(host)
-        else:
-            names.append(host)
+        try:
+            if re.fullmatch(r"\d+(\.\d+)+", host):
+                socket.inet_aton(host)
+            elif is_ipv6(host):
+                make_socket_address(host, 0)
+            else:
+                names.append(host)
+        except OSError:
+            reason = ": this host has no such interface" if is_ipv6(host) else ""
+            raise _invalid_peer(f"invalid peer address: {host}{reason}") from None
     # WEAVE_DOCKER_ARGS can give the router names that this host does not know.
     if not settings.router_arguments:
         _check_names(names)
-
-
-def _check_address(host: str) -> None:
-    try:
-        socket.inet_aton(host)
-    except OSError:
-        raise _invalid_peer(f"invalid peer address: {host}") from None
-
-
-def _check_ipv6(host: str) -> None:
-    try:
-        make_socket_address(host, 0)
-    except OSError:
-        raise _invalid_peer(f"invalid peer address: {host}: this host has no such interface") from None
 
 
 def _check_names(names: Sequence[str]) -> None:

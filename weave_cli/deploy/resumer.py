@@ -29,7 +29,6 @@ from weave_cli.deploy.specs import LOG_LIMITS
 from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker, docker_errors
 from weave_cli.engine.facts import RESUMER
-from weave_cli.engine.lookup import list_container_rows
 
 _RECORD: Final = Path("/weave/resume")
 #: Runs only in an image of this build, so the module's path may change between releases.
@@ -110,7 +109,7 @@ def create_resumer(client: Docker, settings: Settings, copies: Sequence[Containe
 
 def list_resumers(client: Docker) -> list[str]:
     """Return the names of the resumers. There are several if one was killed while it ran."""
-    rows = list_container_rows(client, all=True, filters={"label": f"{COMPONENT_LABEL}={RESUMER}"})
+    rows = lookup.list_container_rows(client, all=True, filters={"label": f"{COMPONENT_LABEL}={RESUMER}"})
     return [row["Names"][0].removeprefix("/") for row in rows if row["Names"]]
 
 

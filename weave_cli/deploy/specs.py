@@ -6,17 +6,15 @@ Least privilege: never `--privileged`, and only the listed capabilities.
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from weave_cli import __version__
 from weave_cli.base.control_socket import ROUTER_DIRECTORY, control_socket
+from weave_cli.base.host_files import HOST_FILES
 from weave_cli.base.names import (
-    COMPONENT_LABEL,
     DOCKER_DIRECTORY,
     HOST_PROC_MOUNT,
-    LABEL,
     MESH_NETWORK,
     PASSWORD_FILE,
     PLUGIN_CONTAINER,
@@ -28,7 +26,6 @@ from weave_cli.base.names import (
     TUN_CONTROL,
     WAIT_DIRECTORY,
     WAIT_VOLUME,
-    image_name,
 )
 from weave_cli.base.settings import HOST_ROOT, Settings
 from weave_cli.daemon.plugin_options import CONTAINERS_MOUNT
@@ -36,9 +33,6 @@ from weave_cli.deploy.extra_options import ExtraOptions, parse_extra_options
 
 if TYPE_CHECKING:
     from weave_cli.deploy.launch_options import Daemon
-
-#: The host's files appear in the router's container under this directory.
-HOST_FILES: Final = "/weave/host"
 
 _ROUTER_CAPABILITIES: Final = (
     "NET_ADMIN",  # bridge, VXLAN and TAP devices, forwarding entries, firewall
@@ -98,9 +92,8 @@ class Mount(NamedTuple):
 class ContainerSpec:
     name: str
     component: str
-    image: str
     command: tuple[str, ...]
-    environment: tuple[tuple[str, str], ...]
+    environment: Mapping[str, str]
     capabilities: tuple[str, ...]
     mounts: tuple[Mount, ...]
     hidden: tuple[str, ...] = ()
@@ -133,10 +126,6 @@ class ContainerSpec:
         given = {re.split("[=:]", argument)[0] for argument in self.extra.host_config.get("SecurityOpt", ())}
         return tuple(argument for argument in ours if argument.partition("=")[0] not in given)
 
-    @property
-    def labels(self) -> dict[str, str]:
-        return {LABEL: __version__, COMPONENT_LABEL: self.component}
-
 
 def make_router_spec(router: Daemon, settings: Settings, identity_files: Sequence[str]) -> ContainerSpec:
     """Describe the router's container. identity_files: the files from which the peer name is derived.
@@ -149,7 +138,6 @@ def make_router_spec(router: Daemon, settings: Settings, identity_files: Sequenc
     return ContainerSpec(
         name=settings.router_container,
         component="router",
-        image=image_name(),
         command=(
             *("python", "-m", "weave_cli.router"),
             *router.arguments,
@@ -162,7 +150,7 @@ def make_router_spec(router: Daemon, settings: Settings, identity_files: Sequenc
             *([] if has_own_names else ["--follow-host-names"]),
             *router.peers,
         ),
-        environment=(("WEAVE_CIDR", "none"),),
+        environment={"WEAVE_CIDR": "none"},
         capabilities=_ROUTER_CAPABILITIES,
         devices=(TUN_CONTROL,),  # TAP device for sleeve
         mounts=(
@@ -186,13 +174,12 @@ def make_plugin_spec(
     return ContainerSpec(
         name=PLUGIN_CONTAINER,
         component="plugin",
-        image=image_name(),
         command=("python", "-m", "weave_cli.plugin", *plugin.arguments),
-        environment=(
-            ("WEAVE_CIDR", "none"),
-            ("WEAVE_HTTP_ADDR", plugin.http_address),
-            ("DOCKER_HOST", docker_host),
-        ),
+        environment={
+            "WEAVE_CIDR": "none",
+            "WEAVE_HTTP_ADDR": plugin.http_address,
+            "DOCKER_HOST": docker_host,
+        },
         capabilities=_PLUGIN_CAPABILITIES,
         mounts=(
             Mount(source=settings.state_volume, target=STATE_DIRECTORY),
@@ -231,13 +218,12 @@ def make_proxy_spec(proxy: Daemon, settings: Settings, docker_socket: str) -> Co
     return ContainerSpec(
         name=PROXY_CONTAINER,
         component="proxy",
-        image=image_name(),
         command=(
             *("python", "-m", "weave_cli.proxy"),
             *proxy.arguments,
             *(f"--{option}={mount.target}" for option, mount in certificates.items()),
         ),
-        environment=tuple((name, text) for name, text in environment.items() if text is not None),
+        environment={name: text for name, text in environment.items() if text is not None},
         capabilities=_PROXY_CAPABILITIES,
         sees_host=True,
         mounts=(

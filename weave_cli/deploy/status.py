@@ -44,10 +44,7 @@ def read_daemon_status(settings: Settings) -> DaemonStatus:
 
 def read_report(settings: Settings) -> Report:
     """Return the router's full report. Raises RouterError if it is unreachable."""
-    import json  # imported late: plain text does not need it
-
-    report: Report = json.loads(call_router(lambda api: api.get_report(), settings))
-    return report
+    return call_router(lambda api: api.read_report(), settings)
 
 
 def list_versions(settings: Settings, reporter: Reporter) -> Iterator[tuple[str, str]]:

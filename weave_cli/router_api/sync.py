@@ -6,10 +6,11 @@ It uses http.client, because importing requests takes longer than all of `weave 
 from __future__ import annotations
 
 import http.client
+import json
 import os
 import socket
 from collections.abc import Callable
-from typing import Concatenate, Final, ParamSpec, TypeVar
+from typing import TYPE_CHECKING, Concatenate, Final, ParamSpec, TypeVar
 
 from weave_cli.base.control_socket import ROUTER_DIRECTORY, control_socket
 from weave_cli.base.error_codes import Code
@@ -22,6 +23,9 @@ from weave_cli.router_api import endpoints
 from weave_cli.router_api.endpoints import Call
 from weave_cli.router_api.error_reasons import ERROR_HEADER
 from weave_cli.router_api.responses import NoAllocatorError, Response
+
+if TYPE_CHECKING:
+    from weave_cli.router_api.report.reports import Report
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -104,6 +108,10 @@ class RouterClient:
             return self.get_status().status == 200
         except RouterUnreachableError:
             return False
+
+    def read_report(self) -> Report:
+        report: Report = json.loads(self.get_report())
+        return report
 
     def find_domain(self) -> str | None:
         """weaveDNS's domain with trailing dot; None if weaveDNS is disabled."""

@@ -81,9 +81,9 @@ def test_helper_gets_the_users_extra_options() -> None:
 def test_frames_are_split_at_any_chunk_size(size: int) -> None:
     frames = frame(1, b"one") + frame(2, b"two") + frame(1, b"") + frame(1, b"three")
     output: list[tuple[int, bytes]] = []
-    reader = FrameReader(lambda stream, data: output.append((stream, data)))
+    reader = FrameReader()
     for start in range(0, len(frames), size):
-        reader.receive(frames[start : start + size])
+        output += reader.receive(frames[start : start + size])
     assert output == [(1, b"one"), (2, b"two"), (1, b""), (1, b"three")]
 
 

@@ -12,9 +12,8 @@ from weave_cli.deploy.specs import ContainerSpec, Mount
 _SPEC = ContainerSpec(
     name="weave",
     component="router",
-    image="weave-cli:1",
     command=("python",),
-    environment=(),
+    environment={},
     capabilities=("NET_ADMIN",),
     mounts=(
         Mount(source="weavedb", target="/weavedb"),

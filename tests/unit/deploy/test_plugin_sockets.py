@@ -92,4 +92,4 @@ def test_link_to_a_running_process_is_followed(tmp_path: Path, monkeypatch: pyte
         assert not is_plugin_listening(directory=docker)
         monkeypatch.setattr(plugin_sockets, "HOST_PROC_MOUNT", str(processes))
         assert is_plugin_listening(directory=docker)
-        assert find_socket_state(docker / "weavemesh.sock") == "answers"
+        assert find_socket_state(docker / "weavemesh.sock") == "responds"

@@ -141,8 +141,8 @@ def test_plugin_and_proxy_mount_the_directory_of_dockers_socket() -> None:
     for spec, directory in ((plugin, "/srv"), (proxy, "/run/user")):
         (mount,) = [mount for mount in spec.mounts if mount.target == "/weave/docker"]
         assert (mount.source, mount.is_read_only, mount.is_nonrecursive) == (directory, True, True)
-        assert ("DOCKER_HOST", "unix:///weave/docker/d.sock") in spec.environment
-    assert ("WEAVE_HTTP_ADDR", "127.0.0.1:7001") in plugin.environment
+        assert spec.environment["DOCKER_HOST"] == "unix:///weave/docker/d.sock"
+    assert plugin.environment["WEAVE_HTTP_ADDR"] == "127.0.0.1:7001"
 
 
 @pytest.mark.parametrize(

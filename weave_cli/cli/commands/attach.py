@@ -8,24 +8,25 @@ from contextlib import contextmanager, nullcontext
 import click
 
 from weave_cli.cli.framework.command import command
-from weave_cli.cli.framework.options import (
-    add_host_option,
-    addresses_and_container,
-    multicast_option,
-    split_container,
-)
+from weave_cli.cli.framework.options import addresses_and_container, multicast_option, split_container
 from weave_cli.cli.framework.output_options import dry_run_option, emit_addresses, print_dry_run
 from weave_cli.cli.framework.session import docker_session
+from weave_cli.cli.framework.suggestions import running_containers
 
 
 @command("attach")
 @click.option("--rewrite-hosts", is_flag=True, help="Write addresses and name to its /etc/hosts")
-@add_host_option
+@click.option(
+    "--add-host",
+    multiple=True,
+    metavar="NAME:ADDRESS",
+    help="Extra line for the rewritten /etc/hosts; repeatable",
+)
 @multicast_option
 @click.option("--without-dns", is_flag=True, help="Do not add its name to weaveDNS")
 @click.option("--or-die", is_flag=True, hidden=True, help="Kill the container if attaching fails")
 @click.option("--or-kill", is_flag=True, hidden=True, help="Kill the container's process if attaching fails")
-@addresses_and_container
+@addresses_and_container(running_containers)
 def attach_command(
     *,
     arguments: tuple[str, ...],
@@ -62,7 +63,7 @@ def attach_command(
 
 @command("detach")
 @dry_run_option
-@addresses_and_container
+@addresses_and_container(running_containers)
 def detach_command(*, arguments: tuple[str, ...], dry_run: bool) -> None:
     """Remove weave addresses from a running container.
 

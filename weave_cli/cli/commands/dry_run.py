@@ -12,7 +12,6 @@ from weave_cli.base.errors import RouterError
 from weave_cli.base.names import BRIDGE, EXPOSE_OWNER, GUEST_LINK
 from weave_cli.base.plan import PlannedAction, removal
 from weave_cli.base.settings import Settings
-from weave_cli.deploy.router_call import call_router
 from weave_cli.deploy.status import read_report
 from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker
@@ -61,11 +60,9 @@ def plan_hide(settings: Settings, specs: Sequence[AddressSpec]) -> Iterator[Plan
     allocated, cidrs = find_addresses(api, EXPOSE_OWNER, specs, settings)
     before = read_exposures()
     after = tuple(exposure for exposure in before if exposure.cidr not in cidrs)
-    yield from (
-        removal("address", str(exposure.cidr), f"from {BRIDGE}")
-        for exposure in before
-        if exposure not in after
-    )
+    for exposure in before:
+        if exposure not in after:
+            yield removal("address", str(exposure.cidr), f"from {BRIDGE}")
     kept = {chain.name: chain.rules for chain in wanted_chains(firewall_facts(settings, after))}
     for chain in wanted_chains(firewall_facts(settings, before)):
         for rule in chain.rules:
@@ -107,7 +104,7 @@ def _plan_address_release(
     """Plan removing the owner's DNS names for the addresses, then releasing the addresses."""
     if not cidrs or not api.is_ready():
         return
-    report = call_router(lambda _: read_report(settings), settings)
+    report = read_report(settings)
     addresses = {format_address(cidr.address): cidr for cidr in cidrs}
     is_container = owner != EXPOSE_OWNER
     for entry in list_live_names(report["DNS"]) if "DNS" in report else ():

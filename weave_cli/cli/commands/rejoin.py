@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import time
 from collections.abc import Callable
 from contextlib import suppress
@@ -29,13 +28,13 @@ _START_TIMEOUT_S: Final = 60.0
 _JOIN_TIMEOUT_S: Final = 60.0
 
 
-def rejoin_mesh(client: Docker, settings: Settings, reporter: Reporter) -> bool:
-    """Reclaim the containers' addresses and report those that were lost; False if there was nothing to do."""
+def rejoin_mesh(client: Docker, settings: Settings, reporter: Reporter) -> None:
+    """Reclaim the containers' addresses and report those that were lost."""
     had_ring = _has_ring(read_report(settings))
     outcome = call_router(lambda api: api.send(rejoin()), settings)
     if outcome is RejoinResult.NOTHING:
         reporter.notice("Nothing to do: this host has its own name and addresses.", NoticeCode.NOTHING_TO_DO)
-        return False
+        return
     api = RouterClient(settings.http_address)
     with registering_addresses(client, api, reporter):
         if outcome is RejoinResult.RENAMED:
@@ -43,7 +42,6 @@ def rejoin_mesh(client: Docker, settings: Settings, reporter: Reporter) -> bool:
             _wait(api.is_ready, _START_TIMEOUT_S, "the router is not ready")
         reporter.progress("waiting for another host")
         _wait(lambda: _has_joined(api, needs_ring=had_ring), _JOIN_TIMEOUT_S, "no other host is connected")
-    return True
 
 
 def _restart_router(client: Docker, settings: Settings, reporter: Reporter) -> None:
@@ -64,10 +62,8 @@ def _has_ring(report: Report) -> bool:
 
 def _has_joined(api: RouterClient, *, needs_ring: bool) -> bool:
     with suppress(RouterError):
-        report: Report = json.loads(api.get_report())
-        is_connected = any(
-            connection["State"] == "established" for connection in report["Router"]["Connections"]
-        )
+        report = api.read_report()
+        is_connected = any(entry["State"] == "established" for entry in report["Router"]["Connections"])
         return is_connected and (_has_ring(report) or not needs_ring)
     return False
 

@@ -13,16 +13,21 @@ from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.interrupts import FINISHED, Interrupted, undoing, undone_by, uninterruptible
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli.commands.attach import explaining_early_exit
+from weave_cli.cli.framework.arguments import list_option_values
 from weave_cli.cli.framework.command import LOCAL, command
 from weave_cli.cli.framework.location import Needs, runs_remotely
-from weave_cli.cli.framework.options import addresses_and_stopped, multicast_option, split_container
+from weave_cli.cli.framework.options import addresses_and_container, multicast_option, split_container
 from weave_cli.cli.framework.output_options import get_output
 from weave_cli.cli.framework.session import docker_session
-from weave_cli.cli.framework.suggestions import complete_from, docker_run_arguments, running_containers
+from weave_cli.cli.framework.suggestions import (
+    complete_from,
+    docker_run_arguments,
+    running_containers,
+    stopped_containers,
+)
 from weave_cli.net.addresses import Fixed, check_assignable, is_address_spec, split_address_specs
 
 if TYPE_CHECKING:
-    from weave_cli.attach.hosts_file import ExtraHost
     from weave_cli.engine.client import Docker
 
 
@@ -55,13 +60,15 @@ def run(
     Prints the container ID. Put weave's options first, then addresses as for 'weave attach', then the
     arguments for 'docker run -d'. The container is killed if it cannot be attached.
     """
+    from weave_cli.attach.hosts_file import parse_extra_host
+
     if with_dns:
         get_output().notice("Warning: --with-dns is deprecated; it is on by default", NoticeCode.DEPRECATED)
     specs, docker_args = split_address_specs(arguments)
     check_assignable(specs)
     if not docker_args:
         raise click.UsageError("missing image")
-    extra_hosts = tuple(_find_extra_hosts(docker_args))
+    extra_hosts = tuple(map(parse_extra_host, list_option_values(docker_args, "--add-host")))
     settings = read_settings()
     if not click.get_current_context().meta.get(LOCAL) and runs_remotely(Needs.HOST, settings):
         attach_args = [
@@ -128,19 +135,8 @@ def _docker_run(docker: Docker, settings: Settings, docker_args: Sequence[str]) 
         yield container_id
 
 
-def _find_extra_hosts(docker_args: Sequence[str]) -> Iterator[ExtraHost]:
-    """Yield the values of `--add-host` among the arguments of `docker run`."""
-    from weave_cli.attach.hosts_file import parse_extra_host
-
-    rest = iter(docker_args)
-    for argument in rest:
-        option, equals, value = argument.partition("=")
-        if option == "--add-host":
-            yield parse_extra_host(value if equals else next(rest, ""))
-
-
 @command("start")
-@addresses_and_stopped
+@addresses_and_container(stopped_containers)
 def start(*, arguments: tuple[str, ...]) -> None:
     """Start a stopped container and attach it to the network.
 

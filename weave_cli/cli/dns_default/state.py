@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
 from weave_cli.base.settings import Settings
 from weave_cli.cli.dns_default import daemon_json, files
+from weave_cli.cli.framework.arguments import list_option_values
 from weave_cli.host.system.unix_sockets import Server, find_server
 
 RESTART: Final = "systemctl restart docker"
@@ -58,15 +58,8 @@ def derive_docker_dns(dockerd: Server | None) -> DockerDns:
     record = files.read_record()
     file, flags = record.file if record else files.DAEMON_JSON, []
     if dockerd is not None:
-        paths = [files.DAEMON_JSON, *_list_values(dockerd.arguments, "--config-file")]
+        paths = [files.DAEMON_JSON, *list_option_values(dockerd.arguments, "--config-file")]
         file = os.path.join(dockerd.directory, paths[-1])
-        flags = [server for value in _list_values(dockerd.arguments, "--dns") for server in value.split(",")]
+        values = list_option_values(dockerd.arguments, "--dns")
+        flags = [server for value in values for server in value.split(",")]
     return DockerDns(file=file, text=files.read_config(file), flags=flags, record=record, dockerd=dockerd)
-
-
-def _list_values(arguments: Sequence[str], option: str) -> Iterator[str]:
-    rest = iter(arguments)
-    for argument in rest:
-        name, equals, value = argument.partition("=")
-        if name == option:
-            yield value if equals else next(rest, "")

@@ -2,19 +2,16 @@
 
 from __future__ import annotations
 
-import json
-from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from weave_cli.base.errors import DockerError, HostError, RouterError, UsageError
-from weave_cli.base.host_port import host_of
+from weave_cli.base.errors import DockerError, HostError, RouterError
 from weave_cli.base.names import PLUGIN_CONTAINER, PROXY_CONTAINER
 from weave_cli.base.settings import Settings
 from weave_cli.cli.doctor.peer_facts import PeerFacts, read_peers
 from weave_cli.deploy.services import find_service
-from weave_cli.net.addresses import Cidr, parse_address, parse_trusted_subnets
+from weave_cli.net.addresses import Cidr, parse_trusted_subnets
 from weave_cli.router_api.report.reports import Ipam, LocalConnection, Report
 from weave_cli.router_api.sync import RouterClient
 
@@ -87,7 +84,6 @@ def read_context(settings: Settings) -> CheckContext:
     # Imported late: the Docker SDK is slow to import, and `weave status connections` does not need it.
     from weave_cli.engine import lookup
     from weave_cli.engine.client import open_docker
-    from weave_cli.engine.lookup import find_managed
 
     # Services can be examined even if Docker is down.
     router, plugin, proxy = _find_service(settings.router_container), _find_service(PLUGIN_CONTAINER), None
@@ -97,7 +93,7 @@ def read_context(settings: Settings) -> CheckContext:
         router = router or lookup.find_our_container(client, settings.router_container)
         plugin = plugin or lookup.find_our_container(client, PLUGIN_CONTAINER)
         proxy = lookup.find_our_container(client, PROXY_CONTAINER)
-        managed = find_managed(client)
+        managed = lookup.find_managed(client)
     except DockerError as error:
         client, docker_error = None, error
     report = _read_report(settings)
@@ -122,17 +118,8 @@ def _find_service(name: str) -> OurContainer | None:
 
 def _read_report(settings: Settings) -> Report | None:
     try:
-        report: Report = json.loads(RouterClient(settings.http_address).get_report())
+        report = RouterClient(settings.http_address).read_report()
         # Another program may use the router's port.
         return report if "Router" in report else None
     except (RouterError, ValueError):
         return None
-
-
-def read_underlay(context: CheckContext) -> Iterator[tuple[str, int]]:
-    """Yield the endpoint and IP address of each connection or target; IPv4 only."""
-    for connection in context.connections:
-        try:
-            yield connection["Address"], parse_address(host_of(connection["Address"]))
-        except UsageError:
-            continue

@@ -23,7 +23,7 @@ from weave_cli.host.firewall.probe_results import Port, PortProbe
 from weave_cli.host.firewall.probes import Path, find_path, probe_bridge, probe_ports
 from weave_cli.host.firewall.rules import DNS_PORT, with_router_facts
 from weave_cli.host.netlink.interfaces import find_interface_address
-from weave_cli.net.addresses import Cidr, format_address, is_in_subnets, parse_address, parse_cidr
+from weave_cli.net.addresses import format_address, is_in_subnets, parse_address, parse_cidr
 from weave_cli.net.overlays import choose_ports, list_kernel_ports
 from weave_cli.router_api.report.connections import is_self
 from weave_cli.router_api.report.reports import Report
@@ -61,6 +61,7 @@ def read_firewall(context: CheckContext) -> FirewallState:
     is_guarded = not context.router_runs and expected.clear_sources
     ports = (("tcp", port), ("udp", port), *(() if is_guarded else kernel_ports))
     has_bridge = read_bridge() is not None
+    subnet = parse_cidr(context.ipam["DefaultSubnet"] if context.ipam else DEFAULT_RANGE)
     port_probe, probe_error = _probe_ports(context, ports, ipv6=False)
     state = FirewallState(
         backend=backend,
@@ -71,7 +72,7 @@ def read_firewall(context: CheckContext) -> FirewallState:
         ports=ports,
         router_runs=context.router_runs,
         has_bridge=has_bridge,
-        bridge_probe=probe_bridge(_read_subnet(context)) if has_bridge else None,
+        bridge_probe=probe_bridge(subnet) if has_bridge else None,
         port_probe=port_probe,
         probe_error=probe_error,
         dns_probe=_probe_dns(context),
@@ -167,10 +168,3 @@ def _is_blocked_by_firewalld(result: PortProbe) -> bool:
     return any(
         entry.dropping_chain is not None and entry.dropping_chain.is_firewalld for entry in result.blocked
     )
-
-
-def _read_subnet(context: CheckContext) -> Cidr:
-    """Return the default subnet for containers."""
-    if context.report is None or "IPAM" not in context.report:
-        return parse_cidr(DEFAULT_RANGE)
-    return parse_cidr(context.report["IPAM"]["DefaultSubnet"])

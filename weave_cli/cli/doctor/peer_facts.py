@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 import re
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -56,7 +57,5 @@ def _parse_overlaps(routes: Any) -> Iterator[tuple[Cidr, str]]:
     for entry in routes if isinstance(routes, list) else ():
         match entry:
             case {"route": str(route), "device": str(device)} if _DEVICE.fullmatch(device):
-                try:
+                with suppress(UsageError):
                     yield parse_cidr(route), device
-                except UsageError:
-                    continue

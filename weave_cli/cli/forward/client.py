@@ -72,14 +72,7 @@ class _AttachStream:
         self.descriptors = sock.fileno(), sock.fileno()
         self.stderr = b""
         self._sock = sock
-        self._chunks: list[bytes] = []
-        self._reader = FrameReader(self._on_output)
-
-    def _on_output(self, stream: int, data: bytes) -> None:
-        if stream == STDOUT:
-            self._chunks.append(data)
-        else:
-            self.stderr = (self.stderr + data)[-_MAX_STDERR_BYTES:]
+        self._reader = FrameReader()
 
     def read(self) -> bytes:
         # The buffer is larger than a TLS record, so no decrypted data stays hidden from poll.
@@ -91,9 +84,10 @@ class _AttachStream:
             raise LinkClosedError from error
         if not raw:
             raise LinkClosedError
-        self._reader.receive(raw)
-        data, self._chunks = b"".join(self._chunks), []
-        return data
+        frames = self._reader.receive(raw)
+        errors = b"".join(data for stream, data in frames if stream != STDOUT)
+        self.stderr = (self.stderr + errors)[-_MAX_STDERR_BYTES:]
+        return b"".join(data for stream, data in frames if stream == STDOUT)
 
     def write(self, data: bytes) -> int:
         try:

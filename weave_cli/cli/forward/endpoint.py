@@ -10,7 +10,6 @@ import os
 import socket
 import threading
 import uuid
-from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
@@ -19,9 +18,9 @@ from weave_cli.base.errors import DockerError
 from weave_cli.base.names import COMPONENT_LABEL, LABEL
 from weave_cli.base.settings import Settings
 from weave_cli.cli.output.progress import Progress
-from weave_cli.deploy.helper_container import create_container, start_container
+from weave_cli.deploy.helper_container import create_container, remove_container, start_container
 from weave_cli.engine import lookup
-from weave_cli.engine.engine_http import call, open_stream
+from weave_cli.engine.engine_http import open_stream
 from weave_cli.host.netlink.netns import call_in_namespace_fd
 from weave_cli.net.addresses import split_address_specs
 
@@ -68,9 +67,9 @@ class EndpointContainer:
         return call_in_namespace_fd(self._namespace, partial(socket.socket, family))
 
     def remove(self) -> None:
-        with self._lock, suppress(DockerError):
+        with self._lock:
             self._is_removed = True
-            call(self._settings, "DELETE", f"/containers/{self.name}?force=1")
+            remove_container(self._settings, self.name)
 
 
 def _make_config(image: str, network: str) -> dict[str, Any]:

@@ -8,7 +8,6 @@ exits at the end of stdin, so it never outlives the command.
 
 from __future__ import annotations
 
-import json
 import os
 import queue
 import signal
@@ -39,7 +38,7 @@ from weave_cli.cli.forward.targets import Directory, find_destination, is_addres
 from weave_cli.cli.forward.tunnel import Link, LinkClosedError, Tunnel
 from weave_cli.cli.output.console import BUG_HINT, describe_bug, print_stderr
 from weave_cli.deploy.helper_request import read_request
-from weave_cli.deploy.router_call import call_router
+from weave_cli.deploy.status import read_report
 from weave_cli.engine import lookup
 from weave_cli.net.addresses import is_ipv6
 
@@ -104,7 +103,7 @@ class _Resolver:
         networks = lookup.list_network_rows(self._settings)
         if is_address(self._name):
             return Directory(networks=networks)
-        report = json.loads(call_router(lambda api: api.get_report(), self._settings))
+        report = read_report(self._settings)
         container = lookup.inspect_container(self._settings, self._name)
         if "DNS" not in report and container is None:
             raise RouterError(

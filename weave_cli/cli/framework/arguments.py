@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 import click
@@ -83,6 +83,15 @@ def normalize_arguments(command: click.Command, arguments: Sequence[str]) -> lis
         else:
             result.append(argument if argument.startswith("-") else _trim(argument))
     return result
+
+
+def list_option_values(arguments: Sequence[str], option: str) -> Iterator[str]:
+    """Yield the values of `OPTION=VALUE` and `OPTION VALUE` in another program's command line."""
+    rest = iter(arguments)
+    for argument in rest:
+        name, equals, value = argument.partition("=")
+        if name == option:
+            yield value if equals else next(rest, "")
 
 
 def _is_verbatim(option: click.Option) -> bool:

@@ -10,11 +10,7 @@ import click
 from weave_cli.base.durations import looks_like_duration, parse_duration
 from weave_cli.base.errors import UsageError
 from weave_cli.cli.framework.arguments import OptionalValue
-from weave_cli.cli.framework.suggestions import (
-    addresses_then_container,
-    running_containers,
-    stopped_containers,
-)
+from weave_cli.cli.framework.suggestions import Source, addresses_then_container
 from weave_cli.net.addresses import AddressSpec, explain_invalid_address, is_address_spec, split_address_specs
 
 Function = TypeVar("Function", bound=Callable[..., Any])
@@ -48,32 +44,19 @@ def duration_option(name: str, *, bare: str, help: str) -> Callable[[Function], 
 
 
 addresses_argument = click.argument("arguments", nargs=-1, metavar="[ADDRESS]...")
-addresses_and_container = click.argument(
-    "arguments",
-    nargs=-1,
-    metavar="[ADDRESS]... CONTAINER",
-    shell_complete=addresses_then_container(running_containers),
-)
-addresses_and_stopped = click.argument(
-    "arguments",
-    nargs=-1,
-    metavar="[ADDRESS]... CONTAINER",
-    shell_complete=addresses_then_container(stopped_containers),
-)
-
-add_host_option = click.option(
-    "--add-host",
-    multiple=True,
-    metavar="NAME:ADDRESS",
-    help="Extra line for the rewritten /etc/hosts; repeatable",
-)
 multicast_option = click.option("--no-multicast-route", is_flag=True, help="Do not add a multicast route")
+
+
+def addresses_and_container(containers: Source) -> Callable[[Function], Function]:
+    """Declare the argument for `split_container`; the shell completes these containers."""
+    complete = addresses_then_container(containers)
+    return click.argument("arguments", nargs=-1, metavar="[ADDRESS]... CONTAINER", shell_complete=complete)
 
 
 def split_container(arguments: Sequence[str]) -> tuple[tuple[AddressSpec, ...], str]:
     specs, rest = split_address_specs(arguments)
     if not rest:
-        raise click.UsageError("missing container", click.get_current_context())
+        raise click.UsageError("missing container")
     if len(rest) > 1:
         first, *others = rest
         if advice := explain_invalid_address(first):
@@ -82,7 +65,7 @@ def split_container(arguments: Sequence[str]) -> tuple[tuple[AddressSpec, ...], 
         if trailing == others:
             line = f"weave {click.get_current_context().info_name} {' '.join(trailing)} {first}"
             raise UsageError(f"address after the container: {others[0]}", hint=f"Use: {line}")
-        raise click.UsageError(f"more than one container: {' '.join(rest)}", click.get_current_context())
+        raise click.UsageError(f"more than one container: {' '.join(rest)}")
     return specs, rest[0]
 
 
@@ -92,5 +75,5 @@ def split_addresses_only(arguments: Sequence[str]) -> tuple[AddressSpec, ...]:
     if rest and (advice := explain_invalid_address(rest[0])):
         raise UsageError(f"invalid address: {rest[0]}", hint=advice)
     if rest:
-        raise click.UsageError(f"invalid address: {rest[0]}", click.get_current_context())
+        raise click.UsageError(f"invalid address: {rest[0]}")
     return specs

@@ -31,61 +31,50 @@ _STOPPED: Final = ("created", "exited", "dead")
 _NETWORK_OPTIONS: Final = ("--net", "--network")
 
 
-def complete_from(source: Source) -> Complete:
-    """Complete with the source's values, omitting those already given."""
+def _completer(suggest: Callable[[tuple[str, ...], str], Iterable[Suggestion]]) -> Complete:
+    """Make a completer from a function of the parameter's earlier values and the incomplete word."""
 
     def complete(context: click.Context, parameter: click.Parameter, incomplete: str) -> list[CompletionItem]:
-        previous = context.params.get(parameter.name or "") or ()
-        return _offer(
-            source(read_settings()), incomplete, exclude=previous if isinstance(previous, tuple) else ()
-        )
+        given = context.params.get(parameter.name or "")
+        return _offer(suggest(given if isinstance(given, tuple) else (), incomplete), incomplete)
 
     return complete
+
+
+def complete_from(source: Source) -> Complete:
+    """Complete with the source's values, omitting those already given."""
+    return _completer(lambda given, _: (item for item in source(read_settings()) if item[0] not in given))
 
 
 def addresses_then_container(source: Source) -> Complete:
     """Complete `ADDRESS... CONTAINER`."""
 
-    def complete(context: click.Context, parameter: click.Parameter, incomplete: str) -> list[CompletionItem]:
-        _, rest = split_address_specs(context.params.get(parameter.name or "") or ())
-        if rest:
-            return []
-        suggestions = list(source(read_settings()))
-        if incomplete:  # an empty word would otherwise never be completed to the only container
-            suggestions.append(("net:default", "a free address"))
-        return _offer(suggestions, incomplete)
+    def suggest(given: tuple[str, ...], incomplete: str) -> Iterator[Suggestion]:
+        _, rest = split_address_specs(given)
+        if not rest:
+            yield from source(read_settings())
+            if incomplete:  # an empty word would otherwise never be completed to the only container
+                yield "net:default", "a free address"
 
-    return complete
+    return _completer(suggest)
 
 
-def ips_then_container(
-    context: click.Context, parameter: click.Parameter, incomplete: str
-) -> list[CompletionItem]:
+@_completer
+def ips_then_container(given: tuple[str, ...], _incomplete: str) -> Iterable[Suggestion]:
     """Complete `[IP]... [CONTAINER]`."""
-    _, rest = split_addresses(context.params.get(parameter.name or "") or ())
-    return [] if rest else _offer(running_containers(read_settings()), incomplete)
+    _, rest = split_addresses(given)
+    return () if rest else running_containers(read_settings())
 
 
-def docker_run_arguments(
-    context: click.Context, parameter: click.Parameter, incomplete: str
-) -> list[CompletionItem]:
+@_completer
+def docker_run_arguments(given: tuple[str, ...], _incomplete: str) -> Iterable[Suggestion]:
     """Complete the networks of `weave run --net`."""
-    previous = context.params.get(parameter.name or "") or ()
-    return (
-        _offer(weave_networks(read_settings()), incomplete)
-        if previous and previous[-1] in _NETWORK_OPTIONS
-        else []
-    )
+    return weave_networks(read_settings()) if given and given[-1] in _NETWORK_OPTIONS else ()
 
 
 def single_choice(*choices: str) -> Complete:
     """Complete the first argument from fixed choices."""
-
-    def complete(context: click.Context, parameter: click.Parameter, incomplete: str) -> list[CompletionItem]:
-        is_given = bool(context.params.get(parameter.name or ""))
-        return [] if is_given else _offer(((choice, "") for choice in choices), incomplete)
-
-    return complete
+    return _completer(lambda given, _: () if given else ((choice, "") for choice in choices))
 
 
 def command_names(_: click.Context, __: click.Parameter, incomplete: str) -> list[CompletionItem]:
@@ -95,17 +84,14 @@ def command_names(_: click.Context, __: click.Parameter, incomplete: str) -> lis
     return _offer(((name, entry.summary) for name, entry in COMMANDS.items()), incomplete)
 
 
-def _offer(
-    suggestions: Iterable[Suggestion], incomplete: str, *, exclude: Iterable[str] = ()
-) -> list[CompletionItem]:
+def _offer(suggestions: Iterable[Suggestion], incomplete: str) -> list[CompletionItem]:
     from click.shell_completion import CompletionItem
 
-    excluded = set(exclude)
     # The shell inserts the value unquoted.
     matches = {
         value: description
         for value, description in suggestions
-        if value.startswith(incomplete) and value not in excluded and is_plain_word(value)
+        if value.startswith(incomplete) and is_plain_word(value)
     }
     return [CompletionItem(value, help=escape_line(text) or None) for value, text in matches.items()]
 
@@ -154,7 +140,7 @@ def other_hosts(settings: Settings) -> Iterator[Suggestion]:
     router = _report(settings)["Router"]
     for peer in router["Peers"]:
         if peer["Name"] != router["Name"]:
-            yield _name_for_shell(peer["NickName"], peer["Name"]), peer["Name"]
+            yield peer["NickName"] if is_plain_word(peer["NickName"]) else peer["Name"], peer["Name"]
 
 
 def unreachable_owners(settings: Settings) -> Iterator[Suggestion]:
@@ -197,11 +183,6 @@ def qualified_names(settings: Settings) -> Iterator[Suggestion]:
     return (suggestion for suggestion in known_names(settings) if "." in suggestion[0])
 
 
-def _name_for_shell(nickname: str, name: str) -> str:
-    """Return the nickname if it needs no shell quoting, else the peer name."""
-    return nickname if is_plain_word(nickname) else name
-
-
 def _containers(settings: Settings, states: tuple[str, ...]) -> Iterator[Suggestion]:
     from weave_cli.engine.lookup import list_container_rows
 
@@ -216,9 +197,6 @@ def _containers(settings: Settings, states: tuple[str, ...]) -> Iterator[Suggest
 
 
 def _report(settings: Settings) -> Report:
-    import json
-
     from weave_cli.router_api.sync import RouterClient
 
-    report: Report = json.loads(RouterClient(settings.http_address).get_report())
-    return report
+    return RouterClient(settings.http_address).read_report()

@@ -11,7 +11,6 @@ from collections.abc import Iterator
 from typing import Any, Final, NamedTuple
 
 from weave_cli import __version__
-from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import DockerError
 from weave_cli.base.interrupts import uninterruptible
 from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, GLOBAL_DRIVER, LABEL, MESH_DRIVER
@@ -20,8 +19,6 @@ from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import is_older
 from weave_cli.engine import lookup, networks
 from weave_cli.engine.client import Docker, read_engine_facts
-from weave_cli.engine.lookup import list_container_rows
-from weave_cli.engine.networks import create_gateway_network
 from weave_cli.host.firewall.iptables import docker_manages_ipv6
 from weave_cli.host.system.own_addresses import list_external_ipv6
 from weave_cli.host.system.sysctls import list_autoconfigured_interfaces
@@ -72,7 +69,7 @@ def list_obstacles(client: Docker) -> Iterator[Obstacle]:
     if engine.is_in_swarm:
         yield Obstacle("the swarm uses it", "leave the swarm until the next step is done")
     elif endpoints := (_inspect(client) or {}).get("Containers"):
-        names = {row["Id"]: row["Names"][0].removeprefix("/") for row in list_container_rows(client)}
+        names = {row["Id"]: row["Names"][0].removeprefix("/") for row in lookup.list_container_rows(client)}
         running = sorted(names.get(key, key[:12]) for key in endpoints)
         yield Obstacle("containers use it", f"docker stop {' '.join(running)}")
 
@@ -93,15 +90,13 @@ def ensure_gateway_ipv6(client: Docker, reporter: Reporter) -> None:
             obstacles = [Obstacle(error.message, "fix that error")]
         else:
             reporter.notice(
-                f"Created {DOCKER_GATEWAY_BRIDGE} with IPv6. Docker turns on IPv6 forwarding for it.",
-                NoticeCode.NOTE,
+                f"Created {DOCKER_GATEWAY_BRIDGE} with IPv6. Docker turns on IPv6 forwarding for it."
             )
             return
     reporter.notice(
         f"WARNING: {DOCKER_GATEWAY_BRIDGE} has no IPv6, so {NO_IPV6_CONSEQUENCE}.\n"
         f"It was not changed: {'; '.join(obstacle.reason for obstacle in obstacles)}.\n"
-        f"To change it: {describe_fix(obstacles)}",
-        NoticeCode.NOTE,
+        f"To change it: {describe_fix(obstacles)}"
     )
 
 
@@ -112,10 +107,10 @@ def _add_ipv6(client: Docker) -> None:
         if old is not None:
             networks.remove_network(client, old["Id"], name=DOCKER_GATEWAY_BRIDGE)
         try:
-            create_gateway_network(client, old, labels, _SUBNET6)
+            networks.create_gateway_network(client, old, labels, _SUBNET6)
         except DockerError:
             if old is not None and _inspect(client) is None:
-                create_gateway_network(client, old, {})
+                networks.create_gateway_network(client, old, {})
             raise
 
 
@@ -128,7 +123,7 @@ def restore_gateway_bridge(client: Docker, reporter: Reporter) -> None:
     with uninterruptible():
         networks.remove_network(client, bridge["Id"], name=DOCKER_GATEWAY_BRIDGE)
         if _REPLACED_LABEL in bridge["Labels"]:
-            create_gateway_network(client, bridge, {})
+            networks.create_gateway_network(client, bridge, {})
 
 
 def list_gateway_removal(client: Docker) -> Iterator[PlannedAction]:

@@ -38,10 +38,9 @@ def ensure_ipv6(client: Docker, name: str, subnet6: Cidr, reporter: Reporter) ->
                 reconnect(client, container, name)
             except DockerError as error:
                 reporter.notice(
-                    f"WARNING: {error.message}\nTo reconnect it: {container.connect_command(name)}",
-                    NoticeCode.NOTE,
+                    f"WARNING: {error.message}\nTo reconnect it: {container.connect_command(name)}"
                 )
-    reporter.notice(f"Network {name} was recreated with the IPv6 subnet {subnet6}.", NoticeCode.NOTE)
+    reporter.notice(f"Network {name} was recreated with the IPv6 subnet {subnet6}.")
 
 
 def _list_required_commands(client: Docker, name: str, network_id: str) -> list[str]:

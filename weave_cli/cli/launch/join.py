@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import threading
 import time
 from collections.abc import Mapping, Sequence
@@ -74,14 +73,14 @@ def wait_until_joined(
     deadline = time.monotonic() + limit_s
     is_primed = False
     while True:
-        missing: Mapping[str, str] = {"the router": "not responding"}
+        missing = {"the router": "not responding"}
         obstacles: list[_Obstacle | None] = []
         with suppress(RouterError):
-            report: Report = json.loads(api.get_report())
+            report = api.read_report()
             awaited = [resolve(peer, port) for peer in peers]
             missing = find_missing(report, awaited)
             if not needs_ring:
-                missing = {label: reason for label, reason in missing.items() if label != _RING}
+                missing.pop(_RING, None)
             obstacles = [_find_obstacle(report, peer) for peer in awaited]
             if _RING in missing and not is_primed:
                 is_primed = True  # the range is divided only on the first request

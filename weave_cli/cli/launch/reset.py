@@ -28,7 +28,6 @@ from weave_cli.deploy.status import read_report
 from weave_cli.engine import lookup, networks
 from weave_cli.engine.client import Docker
 from weave_cli.engine.facts import OurContainer, RunningContainer
-from weave_cli.engine.lookup import list_container_rows
 from weave_cli.host.devices.guest import read_guest
 from weave_cli.router_api.report.report_states import list_owners
 from weave_cli.router_api.sync import RouterClient
@@ -117,7 +116,7 @@ def _plan_reset(
 
 def _list_wait_volume(client: Docker) -> Iterator[PlannedAction]:
     """The proxy's volume is removed unless containers created through the proxy still use it."""
-    users = list_container_rows(client, all=True, filters={"volume": WAIT_VOLUME})
+    users = lookup.list_container_rows(client, all=True, filters={"volume": WAIT_VOLUME})
     if own_containers.has_volume(client, WAIT_VOLUME) and all(
         f"/{PROXY_CONTAINER}" in row["Names"] for row in users
     ):

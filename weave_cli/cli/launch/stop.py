@@ -209,7 +209,7 @@ def warn_about_proxied(client: Docker, reporter: Reporter) -> None:
 
 
 def find_component(client: Docker, name: str) -> OurContainer | None:
-    """Return the named container, or the service that replaces it. Raises NameTaken if it is not ours."""
+    """Return the named container or its service. Raises NameInUseError if it is not ours."""
     service = services.find_service(name)
     if service is not None:
         return service

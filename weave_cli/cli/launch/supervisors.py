@@ -93,7 +93,7 @@ class Supervisor(ABC):
         """Raise WeaveError if the daemon exited or timed out. One restart counts, as more would follow."""
 
     def check_not_running(self, component: Component, peers: Sequence[str] = ()) -> None:
-        """Raise AlreadyRunning if the daemon is running. peers: those on the command line, for the hint."""
+        """Raise AlreadyRunningError if it is running. peers: those on the command line, for the hint."""
         if (existing := self.find_running(component)) is not None:
             hint = f"You can stop it with 'weave stop-{component}'."
             if peers:

@@ -6,7 +6,7 @@ Tables and drawings are imported late, because the plain pages must be fast.
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import suppress
 from functools import partial
 from typing import Final
@@ -35,11 +35,10 @@ _PAGES: Final = ("targets", "connections", "peers", "members", "dns", "ipam", "t
 class _StatusCommand(WeaveCommand):
     def make_remote_command(self, ctx: click.Context) -> RemoteCommand:
         """--svg names a local file."""
-        arguments: Sequence[str] = ctx.meta[ARGUMENTS]
         path = ctx.params.get("svg")
         if path in (None, "-"):
-            return RemoteCommand(arguments=arguments)
-        return RemoteCommand(arguments=replace_file(arguments, "--svg"), output_path=path)
+            return super().make_remote_command(ctx)
+        return RemoteCommand(arguments=replace_file(ctx.meta[ARGUMENTS], "--svg"), output_path=path)
 
     def invoke(self, ctx: click.Context) -> object:
         if ctx.params["web"]:  # the browser is local, wherever Docker is
@@ -187,8 +186,8 @@ def _draw(page: str, settings: Settings) -> str:
         from weave_cli.cli.status.topology import read_topology
         from weave_cli.cli.status.topology_text import draw_topology
 
-        signs = choose_characters(None if wants_ascii() else encoding)
-        lines = draw_topology(read_topology(report), width=width, signs=signs, paint=paint)
+        glyphs = choose_characters(None if wants_ascii() else encoding)
+        lines = draw_topology(read_topology(report), width=width, glyphs=glyphs, paint=paint)
     elif page == "dns":
         from weave_cli.cli.status.name_table import draw_names
 

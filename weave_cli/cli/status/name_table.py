@@ -12,7 +12,7 @@ from weave_cli.router_api.report.reports import Report
 from weave_cli.router_api.responses import NoDnsError
 
 #: The names are last and unpadded, because one container may have many.
-_HEADER: Final = ("CONTAINER", "HOST", "NETWORK", "SERVICE", "HEALTH", "ADDRESS")
+_HEADER: Final = ["CONTAINER", "HOST", "NETWORK", "SERVICE", "HEALTH", "ADDRESS", "NAMES"]
 _HEALTH_COLUMN: Final = _HEADER.index("HEALTH")
 _STYLES: Final[dict[str, str]] = {
     Health.HEALTHY: "good",
@@ -27,26 +27,17 @@ def draw_names(report: Report, *, paint: Colorize) -> list[str]:
     if "DNS" not in report:
         raise NoDnsError
     nicknames = {peer["Name"]: peer["NickName"] for peer in report["Router"]["Peers"]}
-    rows = sorted(
-        (
-            row.network,
-            row.service,
-            ", ".join(row.names),
-            nicknames.get(host, host),
-            address,
-            owner,
-            row.health,
-        )
-        for (host, owner, address), row in map_named_addresses(report["DNS"]).items()
+    entries = sorted(
+        (row.network, row.service, ", ".join(row.names), nicknames.get(host, host), ip, owner, row.health)
+        for (host, owner, ip), row in map_named_addresses(report["DNS"]).items()
     )
-    cells = [
-        [escape_line(cell) or "-" for cell in (owner[:12], host, network, service, health, address)]
-        for network, service, _, host, address, owner, health in rows
+    rows = [_HEADER] + [
+        [escape_line(cell) or "-" for cell in (owner[:12], host, network, service, health, ip, names)]
+        for network, service, names, host, ip, owner, health in entries
     ]
-    names = ["NAMES", *(escape_line(row[2]) or "-" for row in rows)]
     lines = []
-    for line, last in zip(align([_HEADER, *cells]), names, strict=True):
-        if style := _STYLES.get(line[_HEALTH_COLUMN].rstrip()):
-            line[_HEALTH_COLUMN] = paint(line[_HEALTH_COLUMN], style)
-        lines.append("  ".join([*line, last]))
+    for row, padded in zip(rows, align([row[:-1] for row in rows]), strict=True):
+        if style := _STYLES.get(row[_HEALTH_COLUMN]):
+            padded[_HEALTH_COLUMN] = paint(padded[_HEALTH_COLUMN], style)
+        lines.append("  ".join([*padded, row[-1]]))
     return lines

@@ -5,7 +5,7 @@ A router knows all links in the mesh, but overlay, encryption and round-trip tim
 
 from __future__ import annotations
 
-from collections import Counter, deque
+from collections import deque
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from enum import Enum
@@ -146,7 +146,7 @@ def _links(report: Report, names: Iterable[str]) -> list[Link]:
     links = []
     for ends in sorted(reported, key=lambda ends: (order[ends[0]], order[ends[1]])):
         by_end = reported[ends]
-        established = Counter(is_established for is_established, _ in by_end.values())[True]
+        established = sum(is_established for is_established, _ in by_end.values())
         state = (LinkState.PENDING, LinkState.ONE_SIDED, LinkState.ESTABLISHED)[established]
         detail = details.get(ends[1]) if ends[0] == own_name else None
         address = by_end[ends[0] if ends[0] in by_end else ends[1]][1]

@@ -43,18 +43,15 @@ def _initial_layout(count: int, pairs: Sequence[tuple[int, int]]) -> list[Point]
     for node, other in pairs:
         neighbors[node].append(other)
         neighbors[other].append(node)
-    order: list[int] = []
-    seen: set[int] = set()
+    order: dict[int, int] = {}
     for start in sorted(range(count), key=lambda node: (len(neighbors[node]), node)):
         stack = [start]
         while stack:
             node = stack.pop()
-            if node not in seen:
-                seen.add(node)
-                order.append(node)
+            if node not in order:
+                order[node] = len(order)
                 stack.extend(reversed(neighbors[node]))
-    indexes = {node: index for index, node in enumerate(order)}
-    return [_on_circle(indexes[node], count) for node in range(count)]
+    return [_on_circle(order[node], count) for node in range(count)]
 
 
 def _relax(points: list[Point], pairs: Sequence[tuple[int, int]]) -> list[Point]:

@@ -8,6 +8,7 @@ from __future__ import annotations
 import textwrap
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import starmap
 from typing import Final
 
 from weave_cli.base.durations import describe_duration, format_milliseconds
@@ -24,10 +25,9 @@ _NARROW_CELL: Final = 24
 _MIN_WIDTH: Final = 30
 
 
-def draw_topology(topology: Topology, *, width: int, signs: DrawingCharacters, paint: Colorize) -> list[str]:
+def draw_topology(topology: Topology, *, width: int, glyphs: DrawingCharacters, paint: Colorize) -> list[str]:
     """Lines of at most `width` columns, except for longer names and addresses."""
-    drawing = _Drawing(topology, max(width, _MIN_WIDTH), signs, paint)
-    return list(drawing.lines())
+    return list(_Drawing(topology, max(width, _MIN_WIDTH), glyphs, paint).lines())
 
 
 def label_nodes(topology: Topology) -> Mapping[str, str]:
@@ -45,12 +45,8 @@ def describe_link(link: Link, *, is_mixed: bool) -> str:
     """Describe overlay and encryption briefly. With is_mixed, also mark unencrypted links."""
     if link.state is LinkState.PENDING:
         return "pending"
-    parts = [link.overlay or "none"]
-    if link.is_encrypted:
-        parts.append("encrypted")
-    elif is_mixed:
-        parts.append("not encrypted")
-    return " ".join(parts)
+    encryption = " encrypted" if link.is_encrypted else " not encrypted" if is_mixed else ""
+    return (link.overlay or "none") + encryption
 
 
 def describe_round_trip(link: Link) -> str:
@@ -59,10 +55,10 @@ def describe_round_trip(link: Link) -> str:
 
 
 class _Drawing:
-    def __init__(self, topology: Topology, width: int, signs: DrawingCharacters, paint: Colorize) -> None:
+    def __init__(self, topology: Topology, width: int, glyphs: DrawingCharacters, paint: Colorize) -> None:
         self._topology = topology
         self._width = width
-        self._signs = signs
+        self._glyphs = glyphs
         self._paint = paint
         self._labels = label_nodes(topology)
         self._own_links = topology.own_links()
@@ -79,7 +75,7 @@ class _Drawing:
                 self._relayed.setdefault(node.via, []).append(node)
 
     def lines(self) -> Iterator[str]:
-        yield from self._sentence(self._headline())
+        yield from self._wrap(self._headline())
         yield ""
         yield from self._tree()
         if len(self._topology.nodes) > 2:
@@ -89,7 +85,7 @@ class _Drawing:
             yield ""
             yield from self._absent()
 
-    def _sentence(self, text: str) -> list[str]:
+    def _wrap(self, text: str) -> list[str]:
         return textwrap.wrap(text, self._width)
 
     def _headline(self) -> str:
@@ -120,8 +116,8 @@ class _Drawing:
             node for node in self._topology.nodes if node.hops is None and node.name not in self._own_links
         ]
         # Prefixes for the first line and the following lines of each entry, in reverse order.
-        fork = (self._signs.fork, self._paint(self._signs.trunk, "dim"))
-        branches = [(self._signs.last, "   ")] + [fork] * (len(singles) + len(groups) + len(unreached) - 1)
+        fork = (self._glyphs.fork, self._paint(self._glyphs.trunk, "dim"))
+        branches = [(self._glyphs.last, "   ")] + [fork] * (len(singles) + len(groups) + len(unreached) - 1)
         width = max((width_of(self._labels[link.ends[1]]) for link in singles), default=0)
         for link in singles:
             yield from self._neighbor(link, width, *branches.pop())
@@ -160,10 +156,10 @@ class _Drawing:
         if used + 2 + len(link.address) <= self._width:
             columns.append(link.address)
         yield f"{self._paint(branch, 'dim')}{'  '.join(columns)}".rstrip()
-        yield from self._wrapped(self._remarks(link), trunk)
+        yield from self._warnings(self._remarks(link), trunk)
         relayed = self._relayed.get(link.ends[1], [])
         for node in relayed:
-            inner = self._signs.last if node is relayed[-1] else self._signs.fork
+            inner = self._glyphs.last if node is relayed[-1] else self._glyphs.fork
             hops = f"{node.hops} hops" if node.hops else "cannot be reached"
             yield f"{trunk}{self._paint(inner, 'dim')}{self._labels[node.name]}  {hops}"
 
@@ -186,9 +182,9 @@ class _Drawing:
         if link.trouble:
             yield clean(link.trouble)
 
-    def _wrapped(self, remarks: Iterable[str], trunk: str) -> Iterator[str]:
+    def _warnings(self, remarks: Iterable[str], trunk: str) -> Iterator[str]:
         for remark in remarks:
-            for line in textwrap.wrap(f"{self._signs.alert} {remark}", self._width - 6):
+            for line in textwrap.wrap(f"{self._glyphs.alert} {remark}", self._width - 6):
                 yield f"{trunk}   {self._paint(line, 'warn')}"
 
     def _group(self, kind: tuple[str, ...], links: Sequence[Link], branch: str, trunk: str) -> Iterator[str]:
@@ -198,7 +194,7 @@ class _Drawing:
             span = ""
         description = self._paint(kind[0], "good" if len(kind) == 1 else "warn")
         yield f"{self._paint(branch, 'dim')}{len(links)} hosts via {description}{span}:"
-        yield from self._wrapped(kind[1:], trunk)
+        yield from self._warnings(kind[1:], trunk)
         cells = [(self._labels[link.ends[1]], describe_round_trip(link)) for link in links]
         name_width = max(width_of(name) for name, _ in cells)
         for line in _in_columns(
@@ -211,7 +207,7 @@ class _Drawing:
         missing = list(missing_links(self._topology))
         if not missing:
             subject = "All other hosts" if self._silent else "All hosts"
-            yield from self._sentence(f"{subject} are connected to each other.")
+            yield from self._wrap(f"{subject} are connected to each other.")
             return
         count = len(self._topology.nodes)
         labels = [fit(label, min(width_of(label), _MAX_LABEL_WIDTH)) for label in self._labels.values()]
@@ -223,7 +219,7 @@ class _Drawing:
                 yield from self._matrix(labels, label_width, digits, gap)
                 return
         if len(missing) <= self._topology.count(LinkState.ESTABLISHED):
-            yield from self._sentence("All hosts are connected to each other, except:")
+            yield from self._wrap("All hosts are connected to each other, except:")
             yield from self._adjacency(missing)
         else:
             yield "Links:"
@@ -232,10 +228,10 @@ class _Drawing:
             )
 
     def _matrix(self, labels: Sequence[str], label_width: int, digits: int, gap: str) -> Iterator[str]:
-        signs, nodes = self._signs, self._topology.nodes
+        glyphs, nodes = self._glyphs, self._topology.nodes
         marks = {
             frozenset(link.ends): (
-                (signs.yes, "good") if link.state is LinkState.ESTABLISHED else (signs.partial, "warn")
+                (glyphs.yes, "good") if link.state is LinkState.ESTABLISHED else (glyphs.partial, "warn")
             )
             for link in self._topology.links
         }
@@ -244,18 +240,13 @@ class _Drawing:
             numbers = (f"{number:>{digits}}"[digit] for number in range(1, len(nodes) + 1))
             yield (margin + " " * (digits + 1) + gap.join(numbers)).rstrip()
         for number, (node, label) in enumerate(zip(nodes, labels, strict=True), 1):
-            cells = []
-            for other in nodes:
-                if other is node:
-                    cells.append(self._paint(signs.diagonal, "dim"))
-                    continue
-                sign, style = marks.get(frozenset((node.name, other.name)), (signs.no, "dim"))
-                cells.append(self._paint(sign, style))
-            yield f"{fit(label, label_width)} {number:>{digits}} {gap.join(cells)}"
-        used = [f"{signs.yes} link"]
-        if any(sign == signs.partial for sign, _ in marks.values()):
-            used.append(f"{signs.partial} pending, or one end only")
-        used.append(f"{signs.no} none")
+            cells = [marks.get(frozenset((node.name, other.name)), (glyphs.no, "dim")) for other in nodes]
+            cells[number - 1] = glyphs.diagonal, "dim"
+            yield f"{fit(label, label_width)} {number:>{digits}} {gap.join(starmap(self._paint, cells))}"
+        used = [f"{glyphs.yes} link"]
+        if any(glyph == glyphs.partial for glyph, _ in marks.values()):
+            used.append(f"{glyphs.partial} pending, or one end only")
+        used.append(f"{glyphs.no} none")
         yield f"{margin}{'   '.join(used)}"
 
     def _adjacency(self, pairs: Iterable[tuple[str, str]]) -> Iterator[str]:
@@ -285,7 +276,7 @@ class _Drawing:
         yield "Missing hosts:"
         for peer in self._topology.absent:
             yield from textwrap.wrap(
-                f"{self._signs.alert} {clean(peer.label)}  {clean(peer.reason)}",
+                f"{self._glyphs.alert} {clean(peer.label)}  {clean(peer.reason)}",
                 self._width,
                 initial_indent="  ",
                 subsequent_indent="      ",

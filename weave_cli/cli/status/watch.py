@@ -71,6 +71,4 @@ def _fit_to_screen(head: str, page: str, height: int) -> Text:
     if len(lines) > max_lines:
         lines[max_lines - 1 :] = [f"... {len(lines) - max_lines + 1} more lines; Ctrl-C shows all of them"]
     text = Text.from_ansi("\n".join(lines))
-    text.no_wrap = True
-    text.overflow = "crop"
     return Text.assemble((head, "dim"), "\n\n", text, no_wrap=True, overflow="crop")

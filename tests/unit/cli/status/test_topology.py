@@ -23,7 +23,7 @@ _FIVE = mesh_report(
 
 
 def _draw(report: Report, width: int = 80) -> str:
-    lines = draw_topology(read_topology(report), width=width, signs=ASCII, paint=plain)
+    lines = draw_topology(read_topology(report), width=width, glyphs=ASCII, paint=plain)
     return "\n".join(lines)
 
 
@@ -159,7 +159,7 @@ def test_links_of_a_long_chain_are_listed() -> None:
 @pytest.mark.parametrize("width", [30, 50, 80, 200])
 def test_lines_fit_the_terminal(count: int, width: int) -> None:
     report = mesh_report(count, missing={(2, 4)}, by_sleeve={3, 7}, dead_targets=["10.0.0.250:6783"])
-    lines = draw_topology(read_topology(report), width=width, signs=UNICODE, paint=plain)
+    lines = draw_topology(read_topology(report), width=width, glyphs=UNICODE, paint=plain)
     assert [line for line in lines if width_of(line) > max(width, 30)] == []
 
 
@@ -177,8 +177,8 @@ def test_hosts_with_the_same_nickname_are_distinguished() -> None:
 
 def test_colors_do_not_change_the_text() -> None:
     topology = read_topology(_FIVE)
-    bare = draw_topology(topology, width=80, signs=UNICODE, paint=plain)
-    painted = draw_topology(topology, width=80, signs=UNICODE, paint=colorize)
+    bare = draw_topology(topology, width=80, glyphs=UNICODE, paint=plain)
+    painted = draw_topology(topology, width=80, glyphs=UNICODE, paint=colorize)
     assert painted != bare
     assert [_strip_colors(line) for line in painted] == bare
 

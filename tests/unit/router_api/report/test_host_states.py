@@ -102,7 +102,7 @@ def test_all_views_agree_on_a_host_that_does_not_respond() -> None:
         draw_connections(report, width=80, paint=plain)
     )
     assert "host7  not responding" in "".join(
-        draw_topology(read_topology(report), width=80, signs=ASCII, paint=plain)
+        draw_topology(read_topology(report), width=80, glyphs=ASCII, paint=plain)
     )
     findings = [
         *check_connections(report["Router"], mtu=None, underlay_mtu=1500),

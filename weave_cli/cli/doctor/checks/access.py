@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 
 from weave_cli.base.control_socket import TcpChanges, control_socket
 from weave_cli.base.errors import UsageError
@@ -10,9 +11,10 @@ from weave_cli.base.host_port import host_of, parse_host_port
 from weave_cli.base.plurals import format_count
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, ok, warning
+from weave_cli.cli.framework.arguments import list_option_values
 from weave_cli.host.system.tcp_owner import find_tcp_program
 from weave_cli.net.addresses import is_loopback
-from weave_cli.net.proxy_listeners import ListenAddress, parse_listen_address
+from weave_cli.net.proxy_listeners import parse_listen_address
 from weave_cli.router_api.report.advice import advise_on_refused_change
 from weave_cli.router_api.report.reports import RefusedProgram
 
@@ -41,15 +43,13 @@ def explain_refusal(client: RefusedProgram, process: str, socket: str) -> Findin
 
 
 def _check_proxy(command: Sequence[str]) -> Finding:
-    code = "access.proxy"
-    listeners = [
-        listener for text in _option_values(command, "-H") if (listener := _parse_listener(text)) is not None
-    ]
-    exposed = [
-        listener for listener in listeners if listener.path is None and not is_loopback(listener.address)
-    ]
-    verifies = bool(_option_values(command, "--tlscacert"))
-    if not exposed or verifies:
+    code, exposed = "access.proxy", []
+    for text in list_option_values(command, "-H"):
+        with suppress(UsageError):
+            listener = parse_listen_address(text)
+            if listener.path is None and not is_loopback(listener.address):
+                exposed.append(listener)
+    if not exposed or list(list_option_values(command, "--tlscacert")):
         return ok(code, "the proxy accepts only local clients and clients with a certificate")
     return warning(
         code,
@@ -61,8 +61,8 @@ def _check_proxy(command: Sequence[str]) -> Finding:
 
 def _check_api(command: Sequence[str]) -> Finding:
     code = "access.http-api"
-    address = next(iter(_option_values(command, "--http-addr")), "127.0.0.1:6784")
-    if TcpChanges.ANYONE in _option_values(command, "--http-changes"):
+    address = next(list_option_values(command, "--http-addr"), "127.0.0.1:6784")
+    if TcpChanges.ANYONE in list_option_values(command, "--http-changes"):
         return warning(
             code,
             f"any client that can reach {address} can change the router",
@@ -77,15 +77,3 @@ def _check_api(command: Sequence[str]) -> Finding:
             fix="Launch the router without WEAVE_HTTP_ADDR. For monitoring, use WEAVE_STATUS_ADDR.",
         )
     return ok(code, f"the router's HTTP API is local only ({address})")
-
-
-def _option_values(command: Sequence[str], option: str) -> list[str]:
-    prefix = f"{option}="
-    return [argument.removeprefix(prefix) for argument in command if argument.startswith(prefix)]
-
-
-def _parse_listener(text: str) -> ListenAddress | None:
-    try:
-        return parse_listen_address(text)
-    except UsageError:
-        return None

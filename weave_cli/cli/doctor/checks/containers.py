@@ -19,7 +19,6 @@ from weave_cli.engine import lookup
 from weave_cli.engine.attachments import list_driver_networks
 from weave_cli.engine.client import Docker
 from weave_cli.engine.facts import RunningContainer
-from weave_cli.engine.lookup import inspect_container, list_container_rows
 from weave_cli.engine.networks import inspect_network
 from weave_cli.host.devices.guest_mtu import LargerMtu, find_larger_mtus
 from weave_cli.host.netlink.netns import read_interfaces
@@ -142,12 +141,12 @@ def _check_networks(client: Docker) -> Iterator[Finding]:
     members = {
         net.name: (inspect_network(client, net.id) or {}).get("Containers") or () for net in plugin_networks
     }
-    for row in list_container_rows(client, all=True):
+    for row in lookup.list_container_rows(client, all=True):
         entries = ((row.get("NetworkSettings") or {}).get("Networks") or {}).values()
         if not any(net.id == entry.get("NetworkID") for net in plugin_networks for entry in entries):
             continue
         # The list omits networks that the container failed to connect to.
-        details = inspect_container(client, row["Id"])
+        details = lookup.inspect_container(client, row["Id"])
         if details is None:
             continue
         configured = [

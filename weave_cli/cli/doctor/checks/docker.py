@@ -90,11 +90,8 @@ def check_image(context: CheckContext) -> Iterator[Finding]:
         )
     current = lookup.find_image_id(context.docker, name)
     outdated: dict[str, OurContainer | ManagedPlugin] = {}
-    for component, container in (
-        ("router", context.router),
-        ("plugin", context.plugin),
-        ("proxy", context.proxy),
-    ):
+    daemons = {"router": context.router, "plugin": context.plugin, "proxy": context.proxy}
+    for component, container in daemons.items():
         if container and container.is_ours and container.is_running:
             # A rebuilt image of the same installation has newer system libraries.
             is_rebuilt = not container.is_service and state == "current" and container.image_id != current

@@ -11,7 +11,6 @@ from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, failure, note, warning
 from weave_cli.engine import lookup
 from weave_cli.engine.facts import read_endpoints
-from weave_cli.engine.lookup import list_container_rows
 from weave_cli.host.devices.bridge_addresses import BridgeAddress, list_bridge_addresses
 from weave_cli.net.addresses import format_address, parse_any_address
 from weave_cli.net.networks import list_uncoordinated_subnets
@@ -83,7 +82,7 @@ def check_docker_ipam(context: CheckContext) -> Iterator[Finding]:
         return
     assigned = [
         parse_any_address(address)
-        for container in list_container_rows(context.docker)
+        for container in lookup.list_container_rows(context.docker)
         for endpoint in read_endpoints(container)
         for address, is_fixed in (
             (endpoint.address, endpoint.is_fixed),

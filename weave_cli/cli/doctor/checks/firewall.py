@@ -95,11 +95,8 @@ def check_firewall(state: FirewallState) -> Iterator[Finding]:
         rule_findings = _check_weave_rules(state.ipv6) if state.router_runs else ()
         for finding in (*rule_findings, *_check_ports(state.ipv6)):
             # Unused ports need not be open.
-            verdict = (
-                finding.verdict
-                if state.uses_ipv6 or finding.code == "firewall.rules"
-                else min(finding.verdict, Verdict.NOTE)
-            )
+            matters = state.uses_ipv6 or finding.code == "firewall.rules"
+            verdict = finding.verdict if matters else min(finding.verdict, Verdict.NOTE)
             yield replace(finding, message=f"IPv6: {finding.message}", verdict=verdict)
     if state.dns_probe is not None:
         yield from _check_dns(state.dns_probe, state.docker_bridges)
@@ -223,19 +220,16 @@ def _describe_blocked(
     ports = [entry.port for entry in blocked]
     named = ", ".join(f"{number}/{protocol}" for protocol, number in ports)
     has_ufw = any(line.startswith(("-N ufw-", "-N ufw6-")) for line in state.listing)
-    # If nftables did not drop the packet, iptables-legacy did.
-    culprit = "an iptables-legacy rule" if dropping_chain is None else str(dropping_chain)
-    fix = _open_ports(dropping_chain, ports, zone=state.zone, has_ufw=has_ufw)
     if has_ufw and (dropping_chain is None or dropping_chain.is_iptables):
-        culprit = "ufw"
+        culprit, fix = "ufw", "; ".join(f"ufw allow {number}/{protocol}" for protocol, number in ports)
+    else:
+        # If nftables did not drop the packet, iptables-legacy did.
+        culprit = "an iptables-legacy rule" if dropping_chain is None else str(dropping_chain)
+        fix = _open_ports(dropping_chain, ports, zone=state.zone)
     if state.is_ipv6:
         culprit, fix = (text.replace("iptables", "ip6tables") for text in (culprit, fix))
-    return warning(
-        "firewall.policy",
-        f"{culprit} blocks {named} from other hosts",
-        why=_BLOCKED_PORT_EFFECT,
-        fix=fix,
-    )
+    message = f"{culprit} blocks {named} from other hosts"
+    return warning("firewall.policy", message, why=_BLOCKED_PORT_EFFECT, fix=fix)
 
 
 def find_blocking_rules(listing: Sequence[str], ports: Sequence[Port]) -> Iterator[tuple[str, str, str, int]]:
@@ -263,10 +257,7 @@ def _covers(line: str, port: int) -> bool:
 def _accept_bridges(dropping_chain: DroppingChain) -> str:
     """Return the command that lets containers on one host reach each other."""
     if dropping_chain.is_firewalld:
-        change = (
-            f"--zone=trusted --change-interface={BRIDGE} --zone=trusted --change-interface={BRIDGE_PREFIX}+"
-        )
-        return _configure_firewalld(change)
+        return _trust_devices((BRIDGE, f"{BRIDGE_PREFIX}+"))
     if dropping_chain.is_iptables:
         end = f" -o {BRIDGE}" if dropping_chain.is_leaving else ""
         return f"{_NFT} -t {dropping_chain.table} -I {dropping_chain.base_chain} -i {BRIDGE}{end} -j ACCEPT"
@@ -280,15 +271,11 @@ def _accept_bridges(dropping_chain: DroppingChain) -> str:
     return "; ".join(rules) + _PERSIST_HINT
 
 
-def _open_ports(
-    dropping_chain: DroppingChain | None, ports: Sequence[Port], *, zone: str, has_ufw: bool
-) -> str:
+def _open_ports(dropping_chain: DroppingChain | None, ports: Sequence[Port], *, zone: str) -> str:
     """Return the command that opens ports to other hosts.
 
-    `dropper` is None for rules outside nftables. `zone` is the firewalld zone of the device to other hosts.
+    `dropping_chain` is None outside nftables. `zone` is the firewalld zone of the device to other hosts.
     """
-    if has_ufw and (dropping_chain is None or dropping_chain.is_iptables):
-        return "; ".join(f"ufw allow {number}/{name}" for name, number in ports)
     if dropping_chain is None:
         return _accept_ports("iptables-legacy -I INPUT", ports)
     if dropping_chain.is_firewalld:
@@ -306,15 +293,16 @@ def _accept_from(devices: Sequence[str], port: Port, dropping_chain: DroppingCha
     """Return the command that opens a port to local containers, whose packets arrive on these devices."""
     protocol, number = port
     if dropping_chain is not None and dropping_chain.is_firewalld:
-        changes = " ".join(f"--zone=trusted --change-interface={device}" for device in devices)
-        return _configure_firewalld(changes)
+        return _trust_devices(devices)
     if dropping_chain is None or dropping_chain.is_iptables:
         program = "iptables-legacy" if dropping_chain is None else _NFT
-        return "; ".join(
-            f"{program} -I INPUT -i {device} -p {protocol} --dport {number} -j ACCEPT" for device in devices
-        )
+        return "; ".join(_accept_ports(f"{program} -I INPUT -i {device}", [port]) for device in devices)
     rule = f"'iifname {{ {', '.join(devices)} }} {protocol} dport {number} accept'"
     return f"{dropping_chain.insert} {rule}{_PERSIST_HINT}"
+
+
+def _trust_devices(devices: Sequence[str]) -> str:
+    return _configure_firewalld(" ".join(f"--zone=trusted --change-interface={device}" for device in devices))
 
 
 def _configure_firewalld(change: str) -> str:

@@ -4,19 +4,22 @@ from __future__ import annotations
 
 import pathlib
 from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
 from typing import Final
 
+from weave_cli.base.errors import UsageError
 from weave_cli.base.escaping import quote_word
+from weave_cli.base.host_port import host_of
 from weave_cli.base.names import DEFAULT_RANGE, find_network_id
 from weave_cli.base.settings import MIN_KERNEL_VERSION, is_older
-from weave_cli.cli.doctor.context import CheckContext, DockerRequiredError, read_underlay
+from weave_cli.cli.doctor.context import CheckContext, DockerRequiredError
 from weave_cli.cli.doctor.findings import Finding, failure, note, ok, warning
 from weave_cli.deploy.preflight import list_needed_ports
 from weave_cli.host.devices.bridge_ports import ISOLATED_PORTS_ADVICE, NO_ISOLATED_PORTS
 from weave_cli.host.netlink.interfaces import find_interface_address
 from weave_cli.host.netlink.routes import list_routes
 from weave_cli.host.system.listeners import find_listener, find_owner
-from weave_cli.net.addresses import Cidr, format_address, parse_cidr
+from weave_cli.net.addresses import Cidr, is_in_subnets, parse_cidr
 from weave_cli.router_api.sync import RouterClient
 
 _THIS_HOST: Final = "this host"
@@ -60,10 +63,8 @@ def check_ports(context: CheckContext) -> Iterator[Finding]:
     ):
         code = f"ports.{needed.protocol}-{needed.purpose.split()[-1].lower()}"
         prefix = "" if needed.address is None else f"{needed.address}:"
-        label, why = (
-            f"{prefix}{needed.port}/{needed.protocol} ({needed.purpose})",
-            f"{needed.purpose} needs it",
-        )
+        label = f"{prefix}{needed.port}/{needed.protocol} ({needed.purpose})"
+        why = f"{needed.purpose} needs it"
         process = find_owner(needed.protocol, needed.port, needed.address)
         owner = process or find_listener(needed.protocol, needed.port, needed.address)
         # The kernel owns the VXLAN socket, which stays open while the router is stopped and is then reused.
@@ -123,14 +124,16 @@ def _find_overlaps(context: CheckContext, ip_range: Cidr) -> Iterator[Finding]:
     for host, route, device in routes:
         if route.network.overlaps(ip_range.network):
             yield _explain_route(ip_range, host, route, device, is_launched=context.is_launched)
-    for name, address in read_underlay(context):
-        if address in ip_range.network:
-            yield failure(
-                "ranges.underlay",
-                f"{name} has the address {format_address(address)}, which is in the range {ip_range}",
-                why="containers cannot reach that host, and weave expose would disconnect the mesh",
-                fix="weave reset; weave launch --ipalloc-range=<another range>, on all hosts",
-            )
+    for connection in context.connections:
+        name, address = connection["Address"], host_of(connection["Address"])
+        with suppress(UsageError):  # a host name
+            if is_in_subnets(address, [ip_range]):
+                yield failure(
+                    "ranges.underlay",
+                    f"{name} has the address {address}, which is in the range {ip_range}",
+                    why="containers cannot reach that host, and weave expose would disconnect the mesh",
+                    fix="weave reset; weave launch --ipalloc-range=<another range>, on all hosts",
+                )
     # Networks with a subnet outside the range, which overlapped with no route when they were created.
     for shared in RouterClient(context.settings.http_address).list_networks() if context.ipam else ():
         name, subnet = shared.name, parse_cidr(shared.subnet)

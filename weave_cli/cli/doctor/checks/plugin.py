@@ -62,32 +62,24 @@ def check_plugin(context: CheckContext) -> Iterator[Finding]:
             why=f"it was removed; docker run --net={default} fails",
             fix="docker restart weaveplugin",
         )
-    lost = (
-        (net.name, entry.name)
-        for net in plugin_networks
-        for entry in list_disconnected(client, net.name)
-        if entry.is_lost
-    )
-    for network, container in lost:
-        yield warning(
-            "plugin.lost-container",
-            f"container {container} refers to the ID of an earlier network {network}, which was removed",
-            why="Docker cannot start it any more",
-            fix=f"recreate it with --network={quote_word(network)}",
-        )
-    stale = (
-        (net.name, entry.name)
-        for net in plugin_networks
-        for entry in net.attached
-        if entry.id.startswith("ep-")
-    )
-    for network, endpoint in stale:
-        yield warning(
-            "plugin.endpoint",
-            f"network {network} has an endpoint without a container: {endpoint}",
-            why="its name and address stay in use, and the network cannot be removed",
-            fix=f"docker network disconnect -f {quote_word(network)} {quote_argument(endpoint)}",
-        )
+    for network in plugin_networks:
+        for container in list_disconnected(client, network.name):
+            if container.is_lost:
+                yield warning(
+                    "plugin.lost-container",
+                    f"container {container.name} refers to the ID of an earlier network {network.name},"
+                    " which was removed",
+                    why="Docker cannot start it any more",
+                    fix=f"recreate it with --network={quote_word(network.name)}",
+                )
+    for network in plugin_networks:
+        for endpoint in (entry.name for entry in network.attached if entry.id.startswith("ep-")):
+            yield warning(
+                "plugin.endpoint",
+                f"network {network.name} has an endpoint without a container: {endpoint}",
+                why="its name and address stay in use, and the network cannot be removed",
+                fix=f"docker network disconnect -f {quote_word(network.name)} {quote_argument(endpoint)}",
+            )
 
 
 def _can_correct_hosts_files(client: Docker, plugin: OurContainer) -> bool:
@@ -102,7 +94,7 @@ def _can_correct_hosts_files(client: Docker, plugin: OurContainer) -> bool:
 
 
 def _check_socket(path: Path, state: str, *, is_running: bool) -> Finding:
-    if state == "answers":
+    if state == "responds":
         return ok("plugin.socket", f"{path} responds")
     if path.name not in _OUR_SOCKETS:
         return warning(

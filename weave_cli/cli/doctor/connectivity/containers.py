@@ -17,7 +17,6 @@ from weave_cli.deploy.own_containers import remove_container
 from weave_cli.deploy.plugin_sockets import is_plugin_listening
 from weave_cli.engine import lookup, networks
 from weave_cli.engine.client import Docker, docker_errors
-from weave_cli.engine.lookup import list_container_rows
 from weave_cli.host.netlink.netns import read_guest_addresses
 from weave_cli.net.addresses import FromSubnet, format_address, is_ipv6
 
@@ -99,7 +98,7 @@ def two_containers(
 
 def remove_test_containers(client: Docker) -> list[str]:
     """Remove all test containers, including those of other runs, and return their names."""
-    rows = list_container_rows(client, all=True, filters={"label": TEST_LABEL})
+    rows = lookup.list_container_rows(client, all=True, filters={"label": TEST_LABEL})
     for row in rows:
         remove_container(client, row["Id"])
     return [str(row["Names"][0]).removeprefix("/") for row in rows if row["Names"]]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import selectors
+import select
 import socket
 import threading
 from collections.abc import Iterator
@@ -16,18 +16,16 @@ from weave_cli.net.addresses import format_address, is_ipv6
 @contextmanager
 def echoing(pid: int, address: str) -> Iterator[None]:
     """Serve in the network namespace of process `pid`, in a thread, until the context ends."""
-    sockets = call_in_namespace(pid, lambda: _open(address))
+    udp, listener = call_in_namespace(pid, lambda: _open(address))
     stop_sender, stop_receiver = socket.socketpair()
-    thread = threading.Thread(target=_serve, args=(sockets, stop_receiver), name="echo server", daemon=True)
-    thread.start()
-    try:
-        yield
-    finally:
-        stop_sender.close()
-        thread.join()
-        stop_receiver.close()
-        for sock in sockets:
-            sock.close()
+    with udp, listener, stop_receiver:
+        thread = threading.Thread(target=_serve, args=(udp, listener, stop_receiver), daemon=True)
+        thread.start()
+        try:
+            yield
+        finally:
+            stop_sender.close()
+            thread.join()
 
 
 def _open(address: str) -> tuple[socket.socket, socket.socket]:
@@ -43,24 +41,12 @@ def _open(address: str) -> tuple[socket.socket, socket.socket]:
     return udp, socket.create_server((address, TEST_PORT))
 
 
-def _serve(sockets: tuple[socket.socket, socket.socket], stop_receiver: socket.socket) -> None:
-    udp, listener = sockets
-    with selectors.DefaultSelector() as selector:
-        for sock in (udp, listener, stop_receiver):
-            selector.register(sock, selectors.EVENT_READ)
-        while True:
-            for key, _ in selector.select():
-                if key.fileobj is stop_receiver:
-                    return
-                with suppress(OSError):
-                    if key.fileobj is udp:
-                        payload, sender = udp.recvfrom(65_536)
-                        udp.sendto(payload, sender)
-                    else:
-                        _echo(listener.accept()[0])
-
-
-def _echo(connection: socket.socket) -> None:
-    with connection:
-        connection.settimeout(1.0)
-        connection.sendall(connection.recv(100))
+def _serve(udp: socket.socket, listener: socket.socket, stop_receiver: socket.socket) -> None:
+    while stop_receiver not in (ready := select.select([udp, listener, stop_receiver], [], [])[0]):
+        with suppress(OSError):
+            if udp in ready:
+                udp.sendto(*udp.recvfrom(65_536))
+            if listener in ready:
+                with listener.accept()[0] as connection:
+                    connection.settimeout(1.0)
+                    connection.sendall(connection.recv(100))

@@ -138,7 +138,7 @@ class Prober:
         return call_in_namespace(self._pid, lambda: make_socket_address(f"ff02::1%{device}", TEST_PORT))
 
     def name(self, fqdn: str, address: str, server: str) -> ProbeResult:
-        """Query the DNS server, retrying while names from other hosts propagate. Raises BadName."""
+        """Query the server, retrying while names from other hosts propagate. Raises InvalidNameError."""
         started = time.monotonic()
         ident = int.from_bytes(os.urandom(2), "big")
         question = encode_query(fqdn, ident, ipv6=self._is_ipv6)

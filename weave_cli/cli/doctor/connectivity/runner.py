@@ -20,6 +20,7 @@ from weave_cli.cli.doctor.connectivity.hosts import Hosts, choose_hosts
 from weave_cli.cli.doctor.connectivity.probes import Prober
 from weave_cli.cli.doctor.connectivity.results import (
     Evidence,
+    Leg,
     Link,
     Loss,
     ProbeResult,
@@ -87,8 +88,7 @@ def _test_all(
 ) -> Iterator[TargetResult]:
     api = RouterClient(settings.http_address)
     if pair.plugin_error:
-        loss = Loss(leg="plugin", reason=pair.plugin_error, fix="weave doctor; weave launch-plugin")
-        yield TargetResult(host="", address="", probes=(), loss=loss)
+        yield _unreached("", "plugin", pair.plugin_error, fix="weave doctor; weave launch-plugin")
     targets = [_Target(host="", address=ip, fqdn=pair.second.fqdn) for ip in pair.second.addresses]
     if hosts.names:
         reporter.progress("starting responders on the other hosts")
@@ -102,8 +102,7 @@ def _test_all(
         yield from (offer for offer in offers if isinstance(offer, TargetResult))
     for address, why in hosts.down.items():
         reason = f"no connection to {address}: {why}"
-        loss = Loss(leg="router-router", reason=reason, fix="weave doctor; weave status connections")
-        yield TargetResult(host=address, address="", probes=(), loss=loss)
+        yield _unreached(address, "router-router", reason, fix="weave doctor; weave status connections")
     server = dns and (dns if pair.plugin_error else _DOCKER_DNS)
     for own, local in zip(pair.first.addresses, pair.second.addresses, strict=False):
         family = [target for target in targets if is_ipv6(target.address) == is_ipv6(own)]
@@ -175,12 +174,13 @@ def _read_offers(response: Mapping[str, Any]) -> Sequence[_Target | TargetResult
             reason = (
                 f"the router of {host} cannot respond to probes: {content.get('problem', 'no reason given')}"
             )
-    loss = Loss(
-        leg="peer-router",
-        reason=reason,
-        fix=f"weave doctor (on {quote_word(host)}); docker logs weave (there)",
-    )
-    return [TargetResult(host=host, address="", probes=(), loss=loss)]
+    fix = f"weave doctor (on {quote_word(host)}); docker logs weave (there)"
+    return [_unreached(host, "peer-router", reason, fix=fix)]
+
+
+def _unreached(host: str, leg: Leg, reason: str, *, fix: str) -> TargetResult:
+    """Return the result for a target that cannot be probed."""
+    return TargetResult(host=host, address="", probes=(), loss=Loss(leg=leg, reason=reason, fix=fix))
 
 
 def _read_counters(api: RouterClient, own: str) -> dict[str, dict[str, int]]:

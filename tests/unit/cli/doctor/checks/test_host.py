@@ -66,6 +66,7 @@ def test_ports(
         ("10.40.0.0/16", mesh_report(2), ["ranges.routes warning"]),
         ("10.40.0.0/16", None, ["ranges.routes failure"]),
         ("172.17.0.0/16", mesh_report(1, dead_targets=["10.40.0.9:6783"]), ["ranges.underlay failure"]),
+        ("172.17.0.0/16", mesh_report(1, dead_targets=["host9:6783", "[fe80::9%eth0]:6783"]), []),
     ],
 )
 def test_ranges(

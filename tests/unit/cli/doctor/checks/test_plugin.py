@@ -14,15 +14,15 @@ from weave_cli.engine import lookup, networks
 @pytest.mark.parametrize(
     ("sockets", "runs", "endpoint", "expected"),
     [
-        ({"weave": "answers"}, True, "4711", []),
+        ({"weave": "responds"}, True, "4711", []),
         ({}, False, None, []),
-        ({"weave": "answers"}, True, None, ["plugin.default-network warning"]),
+        ({"weave": "responds"}, True, None, ["plugin.default-network warning"]),
         ({}, True, "4711", ["plugin.socket failure"]),
         ({"weave": "dead"}, True, "4711", ["plugin.socket failure"]),
         ({"weave": "silent"}, True, "4711", ["plugin.socket failure"]),
-        ({"weave": "answers", "other": "dead"}, True, "4711", ["plugin.foreign-socket warning"]),
+        ({"weave": "responds", "other": "dead"}, True, "4711", ["plugin.foreign-socket warning"]),
         ({}, False, "4711", ["plugin.networks failure"]),
-        ({"weave": "answers"}, True, "ep-1", ["plugin.endpoint warning"]),
+        ({"weave": "responds"}, True, "ep-1", ["plugin.endpoint warning"]),
     ],
 )
 def test_plugin(
