@@ -16,7 +16,7 @@ from weave_cli.cli.doctor.context import CheckContext, DockerRequiredError
 from weave_cli.cli.doctor.findings import Finding, failure, note, ok, warning
 from weave_cli.deploy.preflight import list_needed_ports
 from weave_cli.host.devices.bridge_ports import ISOLATED_PORTS_ADVICE, NO_ISOLATED_PORTS
-from weave_cli.host.netlink.interfaces import find_interface_address
+from weave_cli.host.netlink.interfaces import find_dns_address
 from weave_cli.host.netlink.routes import list_routes
 from weave_cli.host.system.listeners import find_listener, find_owner
 from weave_cli.net.addresses import Cidr, is_in_subnets, parse_cidr
@@ -55,7 +55,7 @@ def check_ports(context: CheckContext) -> Iterator[Finding]:
     if context.client is None and context.router is None:
         raise DockerRequiredError  # the router may outlive Docker, but only Docker can identify its processes
     if context.report is None:
-        dns_address = find_interface_address(context.settings.docker_bridge)
+        dns_address = find_dns_address(context.settings.docker_bridge)
     else:
         dns_address = context.report["DNS"]["Address"] if "DNS" in context.report else None
     for needed in list_needed_ports(

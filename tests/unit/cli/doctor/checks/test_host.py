@@ -11,6 +11,7 @@ from tests.unit.cli.doctor.checks.support import list_problems, make_context, st
 from weave_cli.cli.doctor.checks import host
 from weave_cli.cli.doctor.checks.host import check_kernel, check_ports, check_ranges
 from weave_cli.cli.doctor.peer_facts import PeerFacts
+from weave_cli.host.netlink import interfaces
 from weave_cli.net.addresses import parse_cidr
 
 _KERNEL = dict.fromkeys(("bridge", "veth", "vxlan", "tap", "rules"))
@@ -56,6 +57,17 @@ def test_ports(
     assert (
         list_problems(check_ports(make_context() if router_runs else make_context(report=None))) == expected
     )
+
+
+def test_dns_port_is_checked_where_a_launch_would_listen(mocker: MockerFixture) -> None:
+    """Without docker0, weaveDNS listens on the gateway bridge."""
+    mocker.patch.object(interfaces, "find_interface_address", {"docker_gwbridge": "192.0.2.1"}.get)
+    mocker.patch.multiple(
+        host,
+        find_owner=lambda *_: None,
+        find_listener=lambda *port: "dnsmasq" if port == ("tcp", 53, "192.0.2.1") else None,
+    )
+    assert list_problems(check_ports(make_context(report=None))) == ["ports.tcp-weavedns failure"]
 
 
 @pytest.mark.parametrize(
