@@ -188,8 +188,7 @@ def _read_counters(api: RouterClient, own: str) -> dict[str, dict[str, int]]:
     counters: dict[str, dict[str, int]] = {}
     for response in api.inquire("seen"):
         match response["content"]:
-            case {"seen": dict(received)}:
-                counts = received.get(own, {})
+            case {"seen": dict(received)} if isinstance(counts := received.get(own, {}), dict):
                 counters[escape_line(str(response["nickname"] or response["name"]))] = {
                     str(kind): count for kind, count in counts.items() if isinstance(count, int)
                 }
