@@ -10,7 +10,7 @@ from weave_cli.base.names import PeerName
 from weave_cli.net.host_keys import HostKey
 from weave_cli.router.members.channel import Update, decode_update
 from weave_cli.router.members.listing import list_members
-from weave_cli.router.members.roster import Roster
+from weave_cli.router.members.roster import RETENTION_S, Roster
 from weave_cli.router_api.report.report_states import describe_joining
 
 _OURS, _THEIRS = HostKey(bytes(32)), HostKey(b"\1" * 32)
@@ -19,7 +19,7 @@ _DIRECTORY = Mock(is_known=bool)
 
 def seeds() -> list[bytes]:
     roster = Roster(_THEIRS, bytes, None)
-    roster.describe_self(PeerName(2), "\x1b[2J\ud800", ("192.0.2.2", "2001:db8::2"), 1.0)
+    roster.describe_self(PeerName(2), "\x1b[2J\ud800", ("192.0.2.2", "2001:db8::2"), 1.0, is_ephemeral=True)
     roster.admit(_OURS.public, "host1", 2.0)
     roster.admit("00" * 32, "not a key", 2.0)
     roster.revoke(["ab" * 32], [PeerName(3)])
@@ -39,6 +39,7 @@ def check(data: bytes) -> None:
         assert decode_update(update.encode()) == update
         texts = list(update.records)
     roster = Roster(_OURS, bytes, None)
+    roster.set_time(2 * RETENTION_S)
     with suppress(RemoteProtocolError):
         roster.merge(texts)
         roster.introduce("cd" * 32, texts)

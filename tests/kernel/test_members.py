@@ -40,6 +40,7 @@ from weave_cli.cli.members import join_client
 from weave_cli.cli.members.join_client import JoinClient
 from weave_cli.net.join_messages import BUSY, UNREADABLE
 from weave_cli.net.join_token import JOIN_HEADER, MAX_JOIN_REQUEST, Token
+from weave_cli.router.members.roster import RETENTION_S
 
 Make = Callable[[], Router]
 
@@ -79,6 +80,26 @@ def send_request(router: Router, address: str, data: bytes) -> bytes:
                 return file.read(int.from_bytes(file.read(11)[7:], "big"))
             except ConnectionResetError:
                 return b""
+
+
+def start_later(router: Router, *arguments: str) -> None:
+    """Restart a router with its clock set to a time when today's ephemeral records have expired."""
+    program = (
+        f"import runpy, time; now = time.time; time.time = lambda: now() + {RETENTION_S + 7200};"
+        " runpy.run_module('weave_cli.router', run_name='__main__')"
+    )
+    number, password = router.host.number, f"--password-file={router.state / 'password'}"
+    identity = (
+        f"--state-dir={router.state}",
+        f"--nickname=host{number}",
+        f"--name=7a:00:00:00:00:{number:02x}",
+    )
+    router.run([sys.executable, "-c", program, *identity, "--no-dns", "--resume", password, *arguments])
+    router.wait_until_ready()
+
+
+def read_records(router: Router) -> str:
+    return "\n".join(json.loads((router.state / MEMBERS_FILE).read_text())["records"])
 
 
 def test_each_bad_token_has_its_own_error(router: Make, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -250,3 +271,47 @@ def test_ephemeral_hosts_join_with_one_token_and_are_revoked_or_removed(router: 
     assert post(one, "/revoke", host="host2")["isDone"]
     eventually(lambda: list_owners(one) == {"host1"}, one.log, timeout_s=90)
     eventually(lambda: not report(one)["Router"].get("UnreachablePeers"), one.log)
+    assert list_inviters(one) == {"host1": ""}
+
+
+@pytest.mark.night
+def test_a_removed_host_is_dropped_and_returns_until_the_next_revocation(router: Make) -> None:
+    one, two, three = found(router()), router(), router()
+    redeem(two, invite(one))
+    assert post(one, "/revoke", host="host2")["isDone"]  # from now on, the password is not enough
+    assert one.ask("POST", f"/ip/{'a' * 12}")[0] == 200
+    redeem(three, invite(one))
+    start(three, "--ephemeral=10s", one.host.address)
+    address = three.ask("POST", f"/ip/{'b' * 12}", timeout_s=30)[1]
+    key = next(m["Key"] for m in report(one)["Router"]["Members"] if m["NickName"] == "host3")
+    three.kill()
+    assert "host3" in list_inviters(one)
+    eventually(lambda: list_inviters(one) == {"host1": ""}, one.log, timeout_s=90)
+    assert one.ask("PUT", f"/ip/{'c' * 12}/{address}")[0] == 204
+
+    # A host that joins now gets the records of the removed one, and is off when they expire.
+    join(two, one)
+    wait_for_mesh(one, two)
+    assert list_inviters(two).keys() == {"host1", "host2"}
+    for here in (two, one):
+        here.stop()
+        assert key in read_records(here)
+    for here in (one, two):
+        start_later(here)
+    wait_for_mesh(one, two)
+    assert not any(key in read_records(here) for here in (one, two))
+
+    start_later(three, "--ephemeral=10s")
+    wait_for_mesh(one, two, three)
+    assert list_inviters(two)["host3"] == "host1"
+    eventually(lambda: address not in three.ask("GET", "/ip")[1], three.log)
+    status, new_address = three.ask("POST", f"/ip/{'b' * 12}", timeout_s=30)
+    assert status == 200 and new_address != address
+
+    three.kill()
+    eventually(lambda: "host3" not in list_inviters(one), one.log, timeout_s=90)
+    assert post(one, "/revoke", host="host2")["awaited"] == []
+    eventually(lambda: list_owners(one) == {"host1"}, one.log)
+    start_later(three, "--ephemeral=10s")
+    eventually(lambda: not report(three)["Router"]["IsAdmitted"], lambda: logs_of(one, three))
+    assert list_peers(one) == {"host1"}

@@ -66,6 +66,9 @@ class Invitations:
         self.changes += 1
         return len(self.all) < before
 
+    def was_used_by(self, key: str) -> bool:
+        return any(key in invitation.used_by for invitation in self.all.values())
+
     def use(self, request: JoinRequest, now: float) -> Refusal | None:
         """Check the request, and count it if it redeems the invitation. None means that it is granted."""
         invitation = self.all.get(_digest(request.secret))

@@ -18,7 +18,10 @@ _ID_LENGTH: Final = 12
 
 
 class _Host(NamedTuple):
-    """key: empty for Weave Net and earlier versions. name: UNKNOWN_PEER until an invited host connects."""
+    """key: empty for Weave Net and earlier versions. name: UNKNOWN_PEER until an invited host connects.
+
+    has_left: also if it is an ephemeral host that was removed.
+    """
 
     key: str
     name: PeerName
@@ -34,35 +37,42 @@ class _Host(NamedTuple):
         return self.nickname or self.peer or self.key[:_ID_LENGTH]
 
 
-def list_members(roster: Roster, directory: PeerDirectory) -> list[Member]:
-    """The members that have not left, oldest first."""
+def list_members(
+    roster: Roster, directory: PeerDirectory, present: Set[PeerName] | None = None
+) -> list[Member]:
+    """The active members, oldest first. present: see `Roster.list_active`."""
     members: list[Member] = []
-    for host in (_describe(roster, key) for key in roster.members):
+    for host in (_describe(roster, key) for key in roster.list_active(present)):
         admission = min(roster.admissions.get(host.key, ()), key=lambda record: record.time, default=None)
         profile = roster.profiles.get(host.key)
-        if not host.has_left:
-            members.append(
-                {
-                    "Key": host.key[:_ID_LENGTH],
-                    "Name": host.peer,
-                    "NickName": host.nickname,
-                    "Joined": admission.time if admission else profile.since if profile else 0,
-                    "InvitedBy": _describe(roster, admission.signer).label if admission else "",
-                    "IsInMesh": directory.is_known(host.name),
-                }
-            )
+        members.append(
+            {
+                "Key": host.key[:_ID_LENGTH],
+                "Name": host.peer,
+                "NickName": host.nickname,
+                "Joined": admission.time if admission else profile.since if profile else 0,
+                "InvitedBy": _describe(roster, admission.signer).label if admission else "",
+                "IsInMesh": directory.is_known(host.name),
+            }
+        )
     return sorted(members, key=lambda member: (member["Joined"], bool(member["InvitedBy"]), member["Key"]))
 
 
 def plan_revocation(
-    roster: Roster, text: str, peers: Mapping[PeerName, str], absent: Set[PeerName]
+    roster: Roster,
+    text: str,
+    peers: Mapping[PeerName, str],
+    absent: Set[PeerName],
+    present: Set[PeerName] | None = None,
 ) -> tuple[set[str], set[PeerName], RevocationPlan]:
     """Return the keys and peer names to revoke, and the consequences. Raises RouterError.
 
     text: a nickname, peer name or key ID. peers: the nicknames of the hosts that are in the mesh or own
-    addresses. absent: the hosts for which the reclaiming of addresses waits.
+    addresses. absent: the hosts for which the reclaiming of addresses waits. present: see
+    `Roster.list_active`.
     """
-    hosts = [_describe(roster, key) for key in sorted(roster.members)]
+    active = roster.list_active(present)
+    hosts = [_describe(roster, key)._replace(has_left=key not in active) for key in sorted(roster.members)]
     revoked = {name for revocation in roster.revocations for name in revocation.names}
     keyless = peers.keys() - {host.name for host in hosts if not host.has_left} - revoked - {UNKNOWN_PEER}
     hosts += (_Host("", name, escape_line(peers[name])) for name in sorted(keyless))
@@ -100,6 +110,6 @@ def plan_revocation(
 
 def _describe(roster: Roster, key: str) -> _Host:
     if profile := roster.profiles.get(key):
-        return _Host(key, profile.name, escape_line(profile.nickname), profile.has_left)
+        return _Host(key, profile.name, escape_line(profile.nickname))
     admissions = roster.admissions.get(key)
     return _Host(key, UNKNOWN_PEER, escape_line(admissions[0].nickname) if admissions else "")

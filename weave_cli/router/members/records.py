@@ -33,7 +33,10 @@ class Record:
 
 @dataclass(frozen=True, slots=True)
 class Profile(Record):
-    """What a host says about itself; the one with the highest `serial` counts."""
+    """What a host says about itself; the one with the highest `serial` counts.
+
+    renewed: when it was signed; None if the host has ever been permanent, so that it never expires.
+    """
 
     serial: int
     name: PeerName
@@ -41,6 +44,8 @@ class Profile(Record):
     addresses: tuple[str, ...]
     since: int
     has_left: bool
+    is_ephemeral: bool
+    renewed: int | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,11 +59,15 @@ class Admission(Record):
 
 @dataclass(frozen=True, slots=True)
 class Revocation(Record):
-    """names: the peers whose addresses to reclaim. known: all keys that the signer trusted at the time."""
+    """names: the peers whose addresses to reclaim. known: all keys that the signer trusted at the time.
+
+    horizon: the signer may have dropped admissions from before this time.
+    """
 
     keys: frozenset[str]
     names: frozenset[PeerName]
     known: frozenset[str]
+    horizon: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,12 +115,15 @@ def _decode(text: str, signer: str, body: dict[str, Any]) -> Record:
         }:
             ips = tuple(str(ip_address(str(address))) for address in addresses[:MAX_ADDRESSES])
             since = _check_range(since, _MAX_TIME)
-            return Profile(text, signer, serial, _name(name), nickname[:MAX_NICKNAME], ips, since, has_left)
+            renewed = None if body.get("renewed") is None else _check_range(body["renewed"], _MAX_TIME)
+            state = has_left, body.get("ephemeral") is True, renewed
+            return Profile(text, signer, serial, _name(name), nickname[:MAX_NICKNAME], ips, since, *state)
         case {"kind": "admission", "key": key, "nickname": str(nickname), "time": time}:
             time = _check_range(time, _MAX_TIME)
             return Admission(text, signer, _match(_KEY, key), nickname[:MAX_NICKNAME], time)
         case {"kind": "revocation", "keys": list(keys), "names": list(names), "known": list(known)}:
-            return Revocation(text, signer, _keys(keys), frozenset(map(_name, names)), _keys(known))
+            horizon = _check_range(body.get("horizon", 0), _MAX_TIME)
+            return Revocation(text, signer, _keys(keys), frozenset(map(_name, names)), _keys(known), horizon)
         case {
             "kind": "secret",
             "covers": covers,

@@ -2,12 +2,15 @@
 
 Hosts that have the same records reach the same result, in whatever order the records arrived. A revocation is
 never undone. The caller passes only records from hosts that `accepts` allows.
+
+The records of an ephemeral host expire unless it renews its profile. Each host drops them by its own clock,
+so no tombstones are needed, and a host that was off cannot bring them back.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence, Set
 from hashlib import sha256
 from typing import Final
 
@@ -30,6 +33,11 @@ SECRET_SIZE: Final = 32
 _MAX_SIZE: Final = 6 << 20
 #: Limits the signatures that a host which is not a member can make us check.
 _MAX_CHAIN: Final = 64
+_RENEWAL_S: Final = 24 * 3600
+#: Longer than the longest lease plus the time between renewals.
+RETENTION_S: Final = 10 * 24 * 3600
+#: Hosts drop records at the same moments, because they exchange all records while their digests differ.
+_EXPIRY_STEP_S: Final = 3600
 
 
 class Roster:
@@ -50,6 +58,7 @@ class Roster:
         self._random_bytes = random_bytes
         self._texts: set[str] = set()
         self._size = 0
+        self._cutoff = 0
 
     @property
     def is_member(self) -> bool:
@@ -62,6 +71,20 @@ class Roster:
     def accepts(self, key: str | None) -> bool:
         """Whether a host with this key, or without one, may connect. At first the password is enough."""
         return not self.revocations or key in self.members
+
+    def list_active(self, present: Set[PeerName] | None) -> set[str]:
+        """The members, without those that have left or were removed.
+
+        present: the peers that are in the mesh, own addresses or have a lease; None if that is unknown.
+        """
+
+        def is_active(key: str) -> bool:
+            if (profile := self.profiles.get(key)) is None:
+                return True
+            is_removed = profile.is_ephemeral and present is not None and profile.name not in present
+            return not (profile.has_left or is_removed)
+
+        return set(filter(is_active, self.members))
 
     def texts(self) -> list[str]:
         return sorted(self._texts)
@@ -79,33 +102,60 @@ class Roster:
             self._derive_members()
         added += (record for record in records if isinstance(record, Generation) and self._offer(record))
         added += self._ensure_secret()
-        self.changes += bool(added)
-        return [record.text for record in added if record.text in self._texts]
+        if added:
+            self._drop_expired()
+        new = [record.text for record in added if record.text in self._texts]
+        self.changes += bool(new)
+        return new
+
+    def set_time(self, now: float) -> None:
+        """Drop the records that have expired, here and in later merges."""
+        cutoff = max(0, int(now - now % _EXPIRY_STEP_S) - RETENTION_S)
+        if cutoff != self._cutoff:
+            self._cutoff = cutoff
+            self._drop_expired()
+            self.changes += 1
 
     def introduce(self, key: str, texts: Sequence[str]) -> list[str]:
-        """Add the admissions that make a member of a host that we do not know yet, and nothing else."""
+        """Add the admissions that make a member of a host that we do not know, and its profile."""
         offered: dict[str, list[Admission]] = defaultdict(list)
+        profiles: list[Profile] = []
         for record in map(parse_record, texts):
             if isinstance(record, Admission):
                 offered[record.key].append(record)
+            elif isinstance(record, Profile) and record.signer == key:
+                profiles = [record]
         chain = _find_chain(key, offered, self.trusted)
-        if key in self.trusted or key not in self._find_trusted(chain):
+        is_known = key in self.trusted or any(key in revocation.keys for revocation in self.revocations)
+        if is_known or key not in self._find_trusted(chain):
             return []
-        return self.merge(admission.text for admission in chain)
+        return self.merge(record.text for record in (*chain, *profiles))
 
     def list_credentials(self, key: str) -> list[str]:
         """The records for a host that is not a member: why we are one, and its own revocation."""
-        chain = _find_chain(self.key.public, self.admissions, frozenset())
+        chain: list[Record] = [*_find_chain(self.key.public, self.admissions, frozenset())]
+        if profile := self.profiles.get(self.key.public):  # without it, our admission may have expired
+            chain.append(profile)
         return [record.text for record in (*chain, *(r for r in self.revocations if key in r.keys))]
 
     def describe_self(
-        self, name: PeerName, nickname: str, addresses: Sequence[str], now: float, *, has_left: bool = False
+        self,
+        name: PeerName,
+        nickname: str,
+        addresses: Sequence[str],
+        now: float,
+        *,
+        has_left: bool = False,
+        is_ephemeral: bool = False,
     ) -> list[str]:
-        """Add a new profile of this host unless the current one says the same."""
+        """Add a new profile of this host unless the current one says the same and needs no renewal."""
         old, nickname = self.profiles.get(self.key.public), nickname[:MAX_NICKNAME]
-        described = old and (old.name, old.nickname, old.addresses, old.has_left)
-        if described == (name, nickname, tuple(addresses), has_left):
+        described = old and (old.name, old.nickname, old.addresses, old.has_left, old.is_ephemeral)
+        is_due = old and old.renewed is not None and abs(now - old.renewed) >= _RENEWAL_S
+        if described == (name, nickname, tuple(addresses), has_left, is_ephemeral) and not is_due:
             return []
+        # A host that was off may still have a permanent profile, which only a later one keeps out.
+        expires = is_ephemeral and (old is None or old.renewed is not None)
         return self._sign(
             "profile",
             serial=old.serial + 1 if old else 0,
@@ -114,16 +164,23 @@ class Roster:
             addresses=addresses,
             since=old.since if old else int(now),
             left=has_left,
+            ephemeral=is_ephemeral,
+            renewed=int(now) if expires else None,
         )
 
     def admit(self, key: str, nickname: str, now: float) -> list[str]:
         return self._sign("admission", key=key, nickname=nickname[:MAX_NICKNAME], time=int(now))
 
-    def revoke(self, keys: Iterable[str], names: Iterable[PeerName]) -> list[str]:
-        """Also revokes hosts that have left: status omits them, but they may have kept their keys."""
-        left = (key for key in self.members if key in self.profiles and self.profiles[key].has_left)
+    def revoke(
+        self, keys: Iterable[str], names: Iterable[PeerName], present: Set[PeerName] | None = None
+    ) -> list[str]:
+        """Also revokes the members that are not active: status omits them, but they may have their keys."""
         return self._sign(
-            "revocation", keys=sorted({*keys, *left}), names=sorted(names), known=sorted(self.trusted)
+            "revocation",
+            keys=sorted({*keys, *(self.members - self.list_active(present))}),
+            names=sorted(names),
+            known=sorted(self.trusted),
+            horizon=self._find_horizon(),
         )
 
     def _sign(self, kind: str, **fields: object) -> list[str]:
@@ -154,6 +211,34 @@ class Roster:
             self._texts.add(new.text)
             self._size += len(new.text)
 
+    def _find_horizon(self) -> int:
+        """Only admissions from before this time are dropped.
+
+        The newest one always stays. So a host that was off for long, or whose clock is ahead, does not void
+        later admissions when it revokes.
+        """
+        times = (admission.time for admissions in self.admissions.values() for admission in admissions)
+        return min(self._cutoff, max(times, default=0))
+
+    def _drop_expired(self) -> None:
+        """Keep the hosts with a recent or permanent record, the secret's issuer, and all their inviters."""
+        horizon = self._find_horizon()
+        pending = [self.key.public, *([self.generation.signer] if self.generation else ())]
+        pending += (k for k, p in self.profiles.items() if p.renewed is None or p.renewed >= self._cutoff)
+        pending += (k for k, records in self.admissions.items() if any(r.time >= horizon for r in records))
+        if self.revocations:  # these members need no admission, so only a revocation ends their membership
+            pending += self.members.intersection(*(revocation.known for revocation in self.revocations))
+        expired = {*self.profiles, *self.admissions}
+        while pending:
+            if (key := pending.pop()) in expired:
+                expired.remove(key)
+                pending += (admission.signer for admission in self.admissions.get(key, ()))
+        for key in expired:
+            for record in (self.profiles.pop(key, None), *self.admissions.pop(key, ())):
+                self._replace(record, None)
+        if expired:
+            self._derive_members()
+
     def _derive_members(self) -> None:
         self.trusted = self._find_trusted(())
         self.members = self.trusted.difference(*(revocation.keys for revocation in self.revocations))
@@ -165,14 +250,16 @@ class Roster:
         """Trust the keys that all revocations know, and those that trusted hosts have invited.
 
         An invitation by a revoked host counts only if its revocation knows the key. So a revoked host cannot
-        bring in a key afterwards, neither by inviting it nor with the password.
+        bring in a key afterwards, neither by inviting it nor with the password. Nor does an admission count
+        that a revoking host may have dropped, because its operator could not see that key.
         """
         if not self.revocations:
             return frozenset((*self.profiles, *self.admissions))
         invited, limits = defaultdict(list), defaultdict(list)
         for admissions in (*self.admissions.values(), extra):
             for admission in admissions:
-                invited[admission.signer].append(admission.key)
+                if all(admission.time >= r.horizon or admission.key in r.known for r in self.revocations):
+                    invited[admission.signer].append(admission.key)
         for revocation in self.revocations:
             for key in revocation.keys:
                 limits[key].append(revocation.known)

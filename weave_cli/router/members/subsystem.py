@@ -78,10 +78,12 @@ class MembersSubsystem:
         self._seen_changes = (-1, -1)
         self._seen_revocations = len(self._roster.revocations)
         self._describe_self()
+        self._roster.set_time(context.clock())
 
     def settle(self) -> None:
-        """Act on changes of the roster and the topology."""
+        """Act on changes of the roster and the topology, and once an hour."""
         roster, node = self._roster, self._context.node
+        roster.set_time(self._context.clock())
         if self._seen_changes == (changes := (roster.changes, node.topology_changes)):
             return
         self._seen_changes = changes
@@ -100,7 +102,9 @@ class MembersSubsystem:
         self._upkeep.stop()
 
     def add_to(self, report: Report) -> None:
-        report["Router"]["Members"] = list_members(self._roster, self._context.node)
+        report["Router"]["Members"] = list_members(
+            self._roster, self._context.node, self._upkeep.list_present()
+        )
         report["Router"]["IsAdmitted"] = self._roster.is_member
 
     # Invitations
@@ -152,7 +156,8 @@ class MembersSubsystem:
         roster = self._roster
         if not roster.is_member:
             return {"refusal": Refusal.REVOKED}
-        if request.key in roster.trusted and not roster.accepts(request.key):
+        has_joined = request.key in roster.trusted or self._invitations.was_used_by(request.key)
+        if has_joined and not roster.accepts(request.key):
             return {"refusal": Refusal.USED}
         if refusal := self._invitations.use(request, now):
             return {"refusal": refusal}
@@ -192,9 +197,10 @@ class MembersSubsystem:
             else {}
         )
         hosts |= {peer.name: peer.nickname for peer in node.peers()}
-        keys, names, plan = plan_revocation(self._roster, host, hosts, self._upkeep.list_awaited())
+        present = self._upkeep.list_present()
+        keys, names, plan = plan_revocation(self._roster, host, hosts, self._upkeep.list_awaited(), present)
         if not dry_run and (force or not plan["cutOff"]):
-            self._channel.publish(self._roster.revoke(keys, names))
+            self._channel.publish(self._roster.revoke(keys, names, present))
             self._context.pump.run_for_caller()
             plan["isDone"] = True
         return plan
@@ -224,6 +230,7 @@ class MembersSubsystem:
                     self._addresses,
                     context.clock(),
                     has_left=self._has_left,
+                    is_ephemeral=context.options.lease_s > 0,
                 )
             )
 

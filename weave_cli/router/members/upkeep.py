@@ -16,6 +16,7 @@ from weave_cli.daemon.tasks import Tasks
 from weave_cli.host.system.own_addresses import is_own_address
 from weave_cli.router.context import RouterContext
 from weave_cli.router.ipam.allocator import Allocator
+from weave_cli.router.members.records import Profile
 from weave_cli.router.members.roster import Roster
 from weave_cli.router.mesh.dial_schedule import DirectTarget
 from weave_cli.router.peers.configured_peers import resolve_targets
@@ -66,6 +67,10 @@ class Upkeep:
         names = (self._list_owners() - self._list_revoked()) | (self._without_range & self._list_names())
         return {name for name in names if not self._context.node.is_known(name)}
 
+    def list_present(self) -> set[PeerName] | None:
+        """The peers that are in the mesh, own addresses or have a lease; None without an allocator."""
+        return {*self._context.node.map_uids(), *self._list_owners()} if self._allocator else None
+
     def found(self, address: str) -> None:
         """Connect to the member that has responded at this address."""
         node, clock = self._context.node, self._context.clock
@@ -101,9 +106,12 @@ class Upkeep:
         return set(self._peers.contacts.owners())
 
     def _list_names(self) -> set[PeerName]:
-        """The members that have not left."""
-        profiles = (profile for key, profile in self._roster.profiles.items() if key in self._roster.members)
-        return {profile.name for profile in profiles if not profile.has_left}
+        return {profile.name for profile in self._list_active()}
+
+    def _list_active(self) -> list[Profile]:
+        """The members that have not left or been removed."""
+        profiles, keys = self._roster.profiles, self._roster.list_active(self.list_present())
+        return [profiles[key] for key in keys if key in profiles]
 
     def _list_revoked(self) -> set[PeerName]:
         """A host that was reset and invited again has its former name."""
@@ -133,15 +141,15 @@ class Upkeep:
 
         An invited host has only its inviter as a target, which may be gone when the host starts again.
         """
-        context, roster = self._context, self._roster
+        context = self._context
         if not context.options.discovery:
             return False
         is_alone, awaited = not context.node.connections(), self.list_awaited()
         dialled = {target.address for target in context.node.targets()}
         addresses = {
             join_host_port(ip, context.options.port)
-            for key, profile in roster.profiles.items()
-            if key in roster.members and not profile.has_left and not context.node.is_known(profile.name)
+            for profile in self._list_active()
+            if not context.node.is_known(profile.name)
             if is_alone or profile.name in awaited
             for ip in profile.addresses
         }

@@ -76,7 +76,8 @@ async def test_a_revoked_host_learns_only_its_revocation_and_changes_nothing() -
     one.revoke([revoked.key.public], [])
     before, gate = one.texts(), make_gate(one)
     link, _ = connect(gate, features_of(revoked))
-    assert decode_update(link.send.call_args[0][0][1]).records == (one.revocations[0].text,)
+    credentials = one.profiles[one.key.public].text, one.revocations[0].text
+    assert decode_update(link.send.call_args[0][0][1]).records == credentials
     revoked.admit("ab" * 32, "puppet", 0)
     strike = revoked.revoke([one.key.public], [])
     gate.receive(link, Update(records=tuple(revoked.texts())).encode())
