@@ -81,6 +81,17 @@ def test_second_call_changes_nothing(host: Host) -> None:
     assert (first.bridge_index, first.vxlan_index) == (second.bridge_index, second.vxlan_index)
 
 
+def test_few_source_ports_are_used_but_a_device_of_an_earlier_release_is_kept(host: Host) -> None:
+    ensure(host)
+    assert "srcport 49152 49408 " in host.run("ip -d link show weave-vxlan")
+
+    host.run("ip link del weave-vxlan")
+    host.run("ip link add weave-vxlan type vxlan id 0x776576 dstport 6784")
+    index = link(host, "weave-vxlan")["ifindex"]
+    ensure(host)
+    assert link(host, "weave-vxlan")["ifindex"] == index
+
+
 def test_the_mtu_follows_the_underlay(host: Host) -> None:
     host.run("ip link set eth0 mtu 1400")
     assert ensure(host).mtu == 1350

@@ -90,7 +90,7 @@ def find_running(docker: Docker | Settings, name_or_id: str) -> RunningContainer
 
 
 def get_running(docker: Docker | Settings, name_or_id: str) -> RunningContainer:
-    """Raises DockerError if the container does not exist, and NotRunning if it is stopped."""
+    """Raises DockerError if the container does not exist, and NotRunningError if it is stopped."""
     return require_running(inspect_container(docker, name_or_id), name_or_id)
 
 

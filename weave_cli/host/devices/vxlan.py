@@ -1,6 +1,6 @@
 """The VXLAN device of each network. Peers are forwarding entries: see router/datapath/vxlan/.
 
-    ip link add weave-vxlan type vxlan id 0x776576 dstport 6784 learning maxaddress 65536
+    ip link add weave-vxlan type vxlan id 0x776576 dstport 6784 srcport 49152 49408 learning maxaddress 65536
     ip link set weave-vxlan address MAC mtu MTU master weave
     bridge link set dev weave-vxlan isolated on
     ip link set weave-vxlan up
@@ -47,7 +47,10 @@ _MAX_ENTRIES: Final = 65_536
 #: (firewall/rules.py). The packet's owner cannot: after `weave expose`, it is the user who sent the inner
 #: packet.
 _PRIVILEGED_PORTS: Final = (768, 1024)
-#: The kernel chooses.
+#: Each source port takes a connection tracking entry on both hosts. With few of them, a new connection between
+#: containers reuses an entry; these are still enough to spread traffic over queues and equal-cost routes.
+_SOURCE_PORTS: Final = (49152, 49408)
+#: The kernel's whole range, on devices that were created before 0.3.0.
 _ANY_PORTS: Final = (0, 0)
 # IFLA_VXLAN_* from linux/if_link.h.
 _ID, _LOCAL, _LEARNING, _LIMIT, _PORT_RANGE, _PORT, _LOCAL6 = 1, 4, 7, 9, 10, 15, 17
@@ -84,7 +87,7 @@ def ensure_vxlan(
     local = source if source is not None and is_ipv6(source) == ipv6 else None
     if tunnel is not None:
         local = tunnel.vxlan_source
-    source_ports = _PRIVILEGED_PORTS if tunnel is not None and network.is_automatic else _ANY_PORTS
+    source_ports = _PRIVILEGED_PORTS if tunnel is not None and network.is_automatic else _SOURCE_PORTS
     wanted = _Config(vni=network.vni, udp_port=udp_port, local=local, source_ports=source_ports)
     if tunnel is not None:
         # Containers started before the password was set send larger packets. With this MTU the kernel reports
@@ -92,7 +95,7 @@ def ensure_vxlan(
         mtu += WIREGUARD_OVERHEAD
     master = get_bridge(network.bridge)
     old = find_link(name)
-    if old is not None and (old.kind != "vxlan" or _read_config(old) != wanted):
+    if old is not None and (old.kind != "vxlan" or not _is_usable(_read_config(old), wanted)):
         remove_link(old.name)
         old = None
     if old is None:
@@ -110,6 +113,13 @@ def remove_vxlan_devices(*, except_port: int) -> None:
         is_ours = link.kind == "vxlan" and link.name.startswith((VXLAN_DEVICE, VXLAN_PREFIX, VXLAN6_PREFIX))
         if is_ours and _read_config(link).udp_port != except_port:
             remove_link(link.name)
+
+
+def _is_usable(actual: _Config, wanted: _Config) -> bool:
+    """Replacing a device interrupts traffic, which an upgrade must not do just to narrow the source ports."""
+    if (actual.source_ports, wanted.source_ports) == (_ANY_PORTS, _SOURCE_PORTS):
+        actual = actual._replace(source_ports=_SOURCE_PORTS)
+    return actual == wanted
 
 
 def _read_config(link: Link) -> _Config:
