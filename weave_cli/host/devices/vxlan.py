@@ -47,8 +47,8 @@ _MAX_ENTRIES: Final = 65_536
 #: (firewall/rules.py). The packet's owner cannot: after `weave expose`, it is the user who sent the inner
 #: packet.
 _PRIVILEGED_PORTS: Final = (768, 1024)
-#: Each source port takes a connection tracking entry on both hosts. With few of them, a new connection between
-#: containers reuses an entry; these are still enough to spread traffic over queues and equal-cost routes.
+#: Each source port takes a connection tracking entry on both hosts. With few of them, a new connection
+#: between containers reuses an entry. These still spread traffic over queues and equal-cost routes.
 _SOURCE_PORTS: Final = (49152, 49408)
 #: The kernel's whole range, on devices that were created before 0.3.0.
 _ANY_PORTS: Final = (0, 0)
