@@ -180,10 +180,9 @@ class WireConnection:
         if self._stage is not _Stage.MESSAGES:
             raise LocalProtocolError(f"message with tag {tag} before the introduction")
         check_outgoing(tag, payload, self._common_overlays)
-        if len(payload) + 1 + self._overhead > MAX_MESSAGE:
-            raise LocalProtocolError(
-                f"message of {len(payload) + 1 + self._overhead} bytes exceeds the limit of {MAX_MESSAGE}"
-            )
+        size = 1 + len(payload) + (0 if self._cipher is None else self._cipher.overhead)
+        if size > MAX_MESSAGE:
+            raise LocalProtocolError(f"message of {size} bytes exceeds the limit of {MAX_MESSAGE}")
         self._send_message(bytes((tag,)) + payload)
         # Any message keeps the other end from timing out.
         self._heartbeat_at = now + HEARTBEAT_INTERVAL_S
@@ -204,11 +203,9 @@ class WireConnection:
         """When to call `on_wake`, on the same clock as `now`."""
         if self._stage is _Stage.CLOSED:
             return None
-        return (
-            self._read_deadline
-            if self._heartbeat_at is None
-            else min(self._read_deadline, self._heartbeat_at)
-        )
+        if self._heartbeat_at is None:
+            return self._read_deadline
+        return min(self._read_deadline, self._heartbeat_at)
 
     def on_wake(self, now: float) -> None:
         if self._stage is _Stage.CLOSED:
@@ -347,10 +344,6 @@ class WireConnection:
     def _deliver(self, message: bytes) -> None:
         if message and message[0] != Tag.HEARTBEAT:
             self._events.append(Received(message[0], message[1:]))
-
-    @property
-    def _overhead(self) -> int:
-        return 0 if self._cipher is None else self._cipher.overhead
 
     def _send_message(self, message: bytes) -> None:
         self._write(message if self._cipher is None else self._cipher.seal(message))

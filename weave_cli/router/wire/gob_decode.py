@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any, Final
 
@@ -250,14 +251,14 @@ class GobDecoder:
         choice = self._uint()
         match choice:
             case 2:
-                sent = _SentType("slice", [self._descriptor(("common", "int"))["1"]])
+                _, element = self._descriptor(self._named_type, self._int)
+                sent = _SentType("slice", [element])
             case 3:
-                descriptor = self._descriptor(("common", "fields"))
-                names, parts = descriptor["1"] or ([], [])
-                sent = _SentType("struct", parts, names)
+                fields = self._descriptor(self._named_type, self._fields)[1] or []
+                sent = _SentType("struct", [part for _, part in fields], [name for name, _ in fields])
             case 4:
-                descriptor = self._descriptor(("common", "int", "int"))
-                sent = _SentType("map", [descriptor["1"], descriptor["2"]])
+                _, key, element = self._descriptor(self._named_type, self._int, self._int)
+                sent = _SentType("map", [key, element])
             case _:
                 raise GobError(f"gob: definition of an unexpected kind ({choice})")
         if self._uint() != 0:
@@ -266,41 +267,29 @@ class GobDecoder:
             raise GobError("gob: message does not end with its value")
         return sent
 
-    def _descriptor(self, shapes: tuple[str, ...]) -> dict[str, Any]:
-        """Read a descriptor struct into a dict keyed by field number; missing fields are zero."""
-        values: dict[str, Any] = {str(number): 0 for number in range(len(shapes))}
+    def _descriptor(self, *readers: Callable[[], Any]) -> list[Any]:
+        """Read a descriptor struct, given the reader of each field; missing fields are 0."""
+        values: list[Any] = [0] * len(readers)
         number = -1
         while delta := self._uint():
             number += delta
-            if number >= len(shapes):
+            if number >= len(readers):
                 raise GobError("gob: unknown field in a definition")
-            match shapes[number]:
-                case "common":
-                    values["0"] = self._descriptor(("string", "int"))
-                case "string":
-                    values[str(number)] = self._take(self._uint())
-                case "int":
-                    values[str(number)] = self._int()
-                case "fields":
-                    values[str(number)] = self._fields()
+            values[number] = readers[number]()
         return values
 
-    def _fields(self) -> tuple[list[str], list[int]]:
-        names, parts = [], []
-        for _ in range(self._count()):
-            descriptor = self._descriptor(("string", "int"))
-            names.append((descriptor["0"] or b"").decode("utf-8", "surrogateescape"))
-            parts.append(descriptor["1"])
-        return names, parts
+    def _named_type(self) -> tuple[str, int]:
+        name, type_id = self._descriptor(lambda: self._basic(Basic.STRING), self._int)
+        return name or "", type_id
+
+    def _fields(self) -> list[tuple[str, int]]:
+        return [self._named_type() for _ in range(self._count())]
 
 
 def _read_type(data: bytes) -> tuple[_SentType, int]:
     """Decode a definition; return the type and its number of elements."""
     decoder = GobDecoder(data)
-    try:
-        return decoder.read_type(), decoder.elements
-    except RecursionError as error:
-        raise GobError("gob: message ends too early") from error
+    return decoder.read_type(), decoder.elements
 
 
 #: A sender repeats the same definitions in every stream.

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+import functools
+from typing import Any
 
 from weave_cli.base.errors import LocalProtocolError
 from weave_cli.router.wire.gob_types import FIRST_USER_ID, Basic, GobType, MapOf, SliceOf, StructOf
@@ -31,55 +32,33 @@ class GobEncoder:
         self._described: set[GobType] = set()
 
     def encode(self, kind: GobType, value: Any) -> bytes:
-        parts: list[bytes] = []
-        type_id = self.define(kind, parts)
-        parts.append(_message(kind, type_id, value))
-        return b"".join(parts)
+        definitions, type_id = self.define(kind)
+        return definitions + _message(kind, type_id, value)
 
-    def define(self, kind: GobType, parts: list[bytes]) -> int:
-        """Return a type's ID, and append definitions not yet sent to `parts`, outer types first."""
+    def define(self, kind: GobType) -> tuple[bytes, int]:
+        """Return the definitions of a type that were not sent yet, and its ID."""
         if isinstance(kind, Basic):
-            return kind.value
-        if kind in self._ids:
-            return self._ids[kind]
+            return b"", kind.value
         self._assign(kind)
-        self._describe(kind, parts)
-        return self._ids[kind]
+        return self._describe(kind), self._ids[kind]
 
-    def _assign(self, kind: GobType) -> int:
+    def _assign(self, kind: GobType) -> None:
         """Assign IDs to a type and its parts: a struct before its fields, a slice or map after its parts."""
-        if isinstance(kind, Basic):
-            return kind.value
-        if kind not in self._ids:
-            match kind:
-                case StructOf():
-                    self._ids[kind] = FIRST_USER_ID + len(self._ids)
-                    for _, inner in kind.fields:
-                        self._assign(inner)
-                case SliceOf():
-                    self._assign(kind.element)
-                    self._ids[kind] = FIRST_USER_ID + len(self._ids)
-                case MapOf():
-                    self._assign(kind.key)
-                    self._assign(kind.element)
-                    self._ids[kind] = FIRST_USER_ID + len(self._ids)
-        return self._ids[kind]
-
-    def _describe(self, kind: GobType, parts: list[bytes]) -> None:
-        if isinstance(kind, Basic) or kind in self._described:
+        if isinstance(kind, Basic) or kind in self._ids:
             return
+        if isinstance(kind, StructOf):
+            self._ids[kind] = FIRST_USER_ID + len(self._ids)
+        for part in _list_parts(kind):
+            self._assign(part)
+        self._ids.setdefault(kind, FIRST_USER_ID + len(self._ids))
+
+    def _describe(self, kind: GobType) -> bytes:
+        """Encode the definitions that were not sent yet, outer types first."""
+        if isinstance(kind, Basic) or kind in self._described:
+            return b""
         self._described.add(kind)
         body = encode_int(-self._ids[kind]) + self._wire_type(kind)
-        parts.append(encode_uint(len(body)) + body)
-        match kind:
-            case StructOf():
-                inner = [field for _, field in kind.fields]
-            case SliceOf():
-                inner = [kind.element]
-            case MapOf():
-                inner = [kind.key, kind.element]
-        for inner_kind in inner:
-            self._describe(inner_kind, parts)
+        return encode_uint(len(body)) + body + b"".join(map(self._describe, _list_parts(kind)))
 
     def _wire_type(self, kind: SliceOf | MapOf | StructOf) -> bytes:
         """Encode a wireType struct: exactly one of its fields, then the end marker."""
@@ -112,22 +91,16 @@ def encode_stream(*items: tuple[GobType, Any]) -> bytes:
     return b"".join(encoder.encode(kind, value) for kind, value in items)
 
 
+@functools.lru_cache(64)  # more types than the router uses
 def _stream_prefix(kind: GobType) -> tuple[bytes, int]:
     """Return the definitions and type ID that start a single-value stream, the most common kind."""
-    cached = _PREFIXES.get(id(kind))
-    if cached is None:
-        if len(_PREFIXES) >= _MAX_PREFIXES:
-            _PREFIXES.clear()
-        encoder, parts = GobEncoder(), list[bytes]()
-        type_id = encoder.define(kind, parts)
-        # Holds a reference to the type, so that its id() cannot be reused.
-        cached = _PREFIXES[id(kind)] = (b"".join(parts), type_id, kind)
-    return cached[0], cached[1]
+    return GobEncoder().define(kind)
 
 
-#: Bounds the cache; the router itself uses fewer types.
-_MAX_PREFIXES: Final = 64
-_PREFIXES: Final[dict[int, tuple[bytes, int, GobType]]] = {}
+def _list_parts(kind: SliceOf | MapOf | StructOf) -> list[GobType]:
+    if isinstance(kind, StructOf):
+        return [inner for _, inner in kind.fields]
+    return [kind.key, kind.element] if isinstance(kind, MapOf) else [kind.element]
 
 
 def _message(kind: GobType, type_id: int, value: Any) -> bytes:
