@@ -8,7 +8,7 @@ from __future__ import annotations
 import hashlib
 import logging
 import random
-from collections.abc import Callable, Container
+from collections.abc import Callable, Container, Iterable
 
 from weave_cli.base.errors import LocalProtocolError
 from weave_cli.base.names import PeerName, format_peer_name
@@ -42,7 +42,7 @@ class Channels:
         self._routes = routes
         self._rng = rng
         self._gossipers: dict[str, Gossiper] = {}
-        self._seen = _RelayHistory(GOSSIP_INTERVAL_S)
+        self._seen = _RelayHistory()
 
     def open(self, name: str, gossiper: Gossiper) -> None:
         """Register `gossiper` for a channel's messages, and give it the Channel to send with."""
@@ -68,9 +68,8 @@ class Channels:
 
     def broadcast(self, channel: str, source: PeerName, data: GossipData) -> None:
         """Queue a broadcast from `source` for the next hops in its broadcast tree."""
-        for name in self._routes.broadcast_all(source):
-            if connection := self._local_peer.connection_to(name):
-                connection.outbox.add_broadcast(channel, source, data)
+        for connection in self._find_connections(self._routes.gossip.broadcast(source)):
+            connection.outbox.add_broadcast(channel, source, data)
 
     def gossip(self, channel: str, data: GossipData, *, excluding: PeerName | None = None) -> None:
         """Queue data for random neighbours, except the one that it came from."""
@@ -89,10 +88,7 @@ class Channels:
     ) -> None:
         """Send the complete state of all channels, except those in `without`, to one neighbour."""
         for name, gossiper in self._gossipers.items():
-            if name in without:
-                continue
-            state = gossiper.complete_state(now)
-            if state is not None:
+            if name not in without and (state := gossiper.complete_state(now)) is not None:
                 connection.outbox.add_gossip(name, state)
 
     def gossip_complete_states(self, now: float) -> None:
@@ -115,17 +111,14 @@ class Channels:
 
     def _receive_unicast(self, payload: bytes, now: float) -> None:
         message = decode_unicast(payload)
-        if message.destination != self._local_peer.name and not message.data:
-            _log.info("Dropped an empty unicast from %s", format_peer_name(message.source))
-        elif message.destination != self._local_peer.name:
-            if not self._forward(message.destination, payload):
-                _log.info(
-                    "No route for a unicast from %s to %s",
-                    format_peer_name(message.source),
-                    format_peer_name(message.destination),
-                )
-        elif gossiper := self._gossipers.get(message.channel):
-            gossiper.on_unicast(message.source, message.data, now)
+        source, destination = message.source, message.destination
+        if destination == self._local_peer.name:
+            if gossiper := self._gossipers.get(message.channel):
+                gossiper.on_unicast(source, message.data, now)
+        elif not message.data:
+            _log.info("Dropped an empty unicast from %s", format_peer_name(source))
+        elif not self._forward(destination, payload):
+            _log.info("No route for a unicast from %s to %s", *map(format_peer_name, (source, destination)))
 
     def _receive_broadcast(self, payload: bytes, now: float) -> None:
         message = decode_gossip(payload)
@@ -137,9 +130,8 @@ class Channels:
             if data is not None:
                 self.broadcast(message.channel, message.source, data)
         else:
-            for name in self._routes.broadcast_all(message.source):
-                if connection := self._local_peer.connection_to(name):
-                    connection.outbox.add_raw(Tag.BROADCAST, payload)
+            for connection in self._find_connections(self._routes.gossip.broadcast(message.source)):
+                connection.outbox.add_raw(Tag.BROADCAST, payload)
 
     def _receive_gossip(self, payload: bytes, now: float) -> None:
         message = decode_gossip(payload)
@@ -148,14 +140,12 @@ class Channels:
             if data is not None:
                 self.gossip(message.channel, data, excluding=message.source)
         elif self._seen.is_new(message.channel, message.data, now):
-            relayed = encode_gossip(
-                Gossip(channel=message.channel, source=self._local_peer.name, data=message.data)
-            )
+            relayed = encode_gossip(Gossip(message.channel, self._local_peer.name, message.data))
             for connection in self._random_neighbours(message.source):
                 connection.outbox.add_raw(Tag.GOSSIP, relayed)
 
     def _forward(self, destination: PeerName, payload: bytes) -> bool:
-        hop = self._routes.unicast_all.get(destination)
+        hop = self._routes.gossip.unicast.get(destination)
         connection = None if hop is None else self._local_peer.connection_to(hop)
         if connection is None:
             return False
@@ -164,10 +154,10 @@ class Channels:
 
     def _random_neighbours(self, excluding: PeerName | None) -> list[LocalConnection]:
         excluded = self._local_peer.name if excluding is None else excluding
-        names = self._routes.random_neighbours(self._rng, excluding=excluded)
-        return [
-            connection for name in names if (connection := self._local_peer.connection_to(name)) is not None
-        ]
+        return self._find_connections(self._routes.random_neighbours(self._rng, excluding=excluded))
+
+    def _find_connections(self, names: Iterable[PeerName]) -> list[LocalConnection]:
+        return list(filter(None, map(self._local_peer.connection_to, names)))
 
 
 class _OpenChannel:
@@ -191,14 +181,13 @@ class _OpenChannel:
 class _RelayHistory:
     """Recently relayed gossip, so that the same data does not circulate forever."""
 
-    def __init__(self, keep_s: float) -> None:
-        self._keep_s = keep_s
+    def __init__(self) -> None:
         #: Digests with the time when they were first seen, oldest first.
         self._times: dict[bytes, float] = {}
 
     def is_new(self, channel: str, data: bytes, now: float) -> bool:
         for digest, seen in list(self._times.items()):
-            if seen > now - self._keep_s:
+            if seen > now - GOSSIP_INTERVAL_S:
                 break
             del self._times[digest]
         digest = hashlib.sha256(channel.encode("utf-8", "surrogateescape") + b"\0" + data).digest()

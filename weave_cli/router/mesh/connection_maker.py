@@ -15,7 +15,7 @@ from typing import Final
 from weave_cli.base.connection_failures import SELF_CONNECTION, Failure
 from weave_cli.base.host_port import host_of
 from weave_cli.base.names import UNKNOWN_PEER, PeerName
-from weave_cli.router.mesh.dial_schedule import DirectTarget, Targets, TargetStatus
+from weave_cli.router.mesh.dial_schedule import DirectTarget, Targets
 from weave_cli.router.mesh.local_peer import LocalConnection, LocalPeer
 from weave_cli.router.mesh.peers import Peer, PeerTable
 from weave_cli.router.mesh.rate_limit import RateLimiter
@@ -46,7 +46,8 @@ class ConnectionMaker:
         self._peers = peers
         self._port = port
         self._discovery = Discovery(peers, port) if discovery else None
-        self._targets = Targets(rng)
+        #: Call `refresh` after a change that may make a target due.
+        self.schedule = Targets(rng)
         self._peer_count = 0
         self._grew_at = float("-inf")
         self._direct: dict[str, DirectTarget] = {}
@@ -60,12 +61,12 @@ class ConnectionMaker:
         if replace:
             self._direct.clear()
         self._direct.update((target.text, target) for target in targets)
-        self._targets.try_now([target.dialled(self._port) for target in targets], now)
+        self.schedule.try_now([target.dialled(self._port) for target in targets], now)
         self.refresh(now)
 
     def retry(self, now: float) -> None:
         """Dial all unconnected direct targets now."""
-        self._targets.try_now(self._direct_addresses(), now)
+        self.schedule.try_now(self._direct_addresses(), now)
         self.refresh(now)
 
     def forget(self, texts: Iterable[str], now: float) -> None:
@@ -96,29 +97,14 @@ class ConnectionMaker:
         """Whether the user specified this address, in which case any peer is accepted there."""
         return address in self._direct_addresses()
 
-    def give_up(self, address: str, remote: PeerName | None, failure: Failure) -> None:
-        """Stop dialling an address until the user asks for it again; see Targets.give_up."""
-        self._targets.give_up(address, remote, failure)
-
-    def dial_answered(self, address: str, round_trip_s: float) -> None:
-        self._targets.accepted(address, round_trip_s)
-
     def dial_failed(self, address: str, failure: Failure, now: float) -> None:
         """Record that an attempt failed before the peer introduced itself."""
-        self._targets.failed(address, failure, now)
+        self.schedule.failed(address, failure, now)
         self.refresh(now)
 
     def refused(self, address: str, remote: PeerName, failure: Failure, now: float) -> None:
         """Record that an attempt reached this peer, but the connection was rejected."""
-        self._targets.refused(address, remote, failure, now)
-        self.refresh(now)
-
-    def connected(self, address: str, remote: PeerName, now: float) -> None:
-        self._targets.connected(address, remote, now)
-
-    def ended(self, address: str, failure: Failure, now: float, *, was_established: bool) -> None:
-        """Record that an outbound connection has ended."""
-        self._targets.ended(address, failure, now, was_established=was_established)
+        self.schedule.refused(address, remote, failure, now)
         self.refresh(now)
 
     def refresh(self, now: float) -> None:
@@ -128,11 +114,11 @@ class ConnectionMaker:
     def next_wake(self) -> float | None:
         """When `evaluate` must be called at the latest."""
         due = self._evaluations.due
-        return self._targets.next_try if due is None else due
+        return self.schedule.next_try if due is None else due
 
     def evaluate(self, now: float) -> list[str]:
         """Return the addresses to dial now."""
-        next_try = self._targets.next_try
+        next_try = self.schedule.next_try
         if next_try is not None and next_try <= now:
             self.refresh(now)
         if not self._evaluations.take(now):
@@ -152,10 +138,9 @@ class ConnectionMaker:
         } - direct
         # Try the first address of a name before the others.
         fallbacks = self._list_fallbacks()
-        deferred |= (
-            direct - {target.dialled(self._port) for target in self._direct.values()} - fallbacks.keys()
-        )
-        due = self._targets.due(
+        first_addresses = {target.dialled(self._port) for target in self._direct.values()}
+        deferred |= direct - first_addresses - fallbacks.keys()
+        due = self.schedule.due(
             wanted,
             direct,
             lambda name: self._local_peer.is_connected_to(name) and name not in self._silent,
@@ -166,18 +151,18 @@ class ConnectionMaker:
             fallbacks=fallbacks,
             preferred={address for address, peer in named.items() if self._is_detour(peer.name, direct)},
         )
-        gap_s = max(_EVALUATION_GAP_S, self._targets.pace.pause_s / 5)
+        gap_s = max(_EVALUATION_GAP_S, self.schedule.pace.pause_s / 5)
         self._evaluations.gap_s = min(gap_s, _MAX_EVALUATION_GAP_S)
         error = self._local_peer.limit_error()
         if error is None:
             return due
         for address in due:
-            self._targets.failed(address, Failure(error), now)
+            self.schedule.failed(address, Failure(error), now)
         return []
 
     def _find_named_peers(self, direct: Iterable[str]) -> dict[str, Peer]:
         """The peers of the mesh that were last seen at these addresses."""
-        remotes = ((address, self._targets.remote_of(address)) for address in direct)
+        remotes = ((address, self.schedule.remote_of(address)) for address in direct)
         return {
             address: self._peers[name]
             for address, name in remotes
@@ -188,7 +173,7 @@ class ConnectionMaker:
         """Redial once per restart of a peer, so that one that is always rejected is not dialled in a loop."""
         for address, peer in named.items():
             if self._named_uids.get(address, peer.uid) != peer.uid:
-                self._targets.try_soon(address, now)
+                self.schedule.try_soon(address, now)
             self._named_uids[address] = peer.uid
 
     def _is_detour(self, remote: PeerName, direct: Iterable[str]) -> bool:
@@ -209,7 +194,7 @@ class ConnectionMaker:
 
     def pause_s(self) -> float:
         """The current pause between two dials; 0 unless a large mesh is forming."""
-        return self._targets.pace.pause_s
+        return self.schedule.pace.pause_s
 
     def _count_missing(self) -> int:
         """Count the pairs of known peers that have no connection."""
@@ -231,22 +216,17 @@ class ConnectionMaker:
 
     def set_back(self, by_s: float) -> None:
         self._evaluations.set_back(by_s)
-        self._targets.set_back(by_s)
+        self.schedule.set_back(by_s)
         self._grew_at -= by_s
-
-    def targets(self) -> tuple[TargetStatus, ...]:
-        """Addresses that are being dialled or waiting for an attempt."""
-        return self._targets.statuses()
 
     def direct_targets(self) -> tuple[str, ...]:
         """Direct targets as the user gave them, in that order."""
         return tuple(self._direct)
 
     def unconnected_targets(self, hosts: Collection[PeerName | str] = ()) -> tuple[str, ...]:
-        unmet = find_unconnected(self._direct.values(), list(self._local_peer.connections), self._port)
         return tuple(
             target.text
-            for target in unmet
+            for target in find_unconnected(self._direct.values(), self._local_peer.connections, self._port)
             if (remote := self._identify(target)) != self._local_peer.name
             if not hosts or any(host in hosts for host in (remote, *map(host_of, target.addresses)))
         )
@@ -262,12 +242,12 @@ class ConnectionMaker:
 
     def _detect_own_addresses(self, direct: Iterable[str]) -> None:
         """Behind NAT we may be unable to reach our own public address, but other peers report reaching us."""
-        failing = {address for address in direct if self._targets.has_only_failed(address)}
+        failing = {address for address in direct if self.schedule.has_only_failed(address)}
         if not failing:
             return
         links = (link for peer in self._peers for link in peer.links if link.outbound)
         for address in {link.address for link in links if link.remote == self._local_peer.name} & failing:
-            self._targets.give_up(address, self._local_peer.name, SELF_CONNECTION)
+            self.schedule.give_up(address, self._local_peer.name, SELF_CONNECTION)
 
     def _identify(self, target: DirectTarget) -> PeerName | str:
         """The name of the peer found at a direct target, or its address if that is unknown."""
@@ -275,8 +255,8 @@ class ConnectionMaker:
         if target.is_this_host and addresses[0].endswith(f":{self._port}"):
             return us
         # A host's name may also resolve to an address that every host has, such as that of Docker's bridge.
-        elsewhere = [address for address in addresses if self._targets.remote_of(address) != us]
-        remotes = (self._targets.remote_of(address) for address in elsewhere)
+        elsewhere = [address for address in addresses if self.schedule.remote_of(address) != us]
+        remotes = (self.schedule.remote_of(address) for address in elsewhere)
         known = next((remote for remote in remotes if remote is not None), None)
         if known is not None:
             return known
@@ -284,8 +264,7 @@ class ConnectionMaker:
 
     def _list_wanted(self) -> dict[str, PeerName]:
         """Map the addresses to dial to the peers expected there; UNKNOWN_PEER for direct targets."""
-        connections = list(self._local_peer.connections)
-        unmet = find_unconnected(self._direct.values(), connections, self._port)
+        unmet = find_unconnected(self._direct.values(), self._local_peer.connections, self._port)
         wanted = {address: UNKNOWN_PEER for target in unmet for address in target.all_dialled(self._port)}
         if self._discovery:
             us = self._local_peer.peer
@@ -293,7 +272,7 @@ class ConnectionMaker:
         for connection in filter(None, map(self._local_peer.connection_to, self._silent)):
             if self._discovery and _is_address(connection.other_address):
                 wanted[connection.other_address] = connection.remote
-        for connection in connections:
+        for connection in self._local_peer.connections:
             wanted.pop(connection.address, None)
         return wanted
 
@@ -302,10 +281,9 @@ class ConnectionMaker:
 
 
 def find_unconnected(
-    direct: Iterable[DirectTarget], connections: Iterable[LocalConnection], port: int
+    direct: Iterable[DirectTarget], connections: Collection[LocalConnection], port: int
 ) -> Iterator[DirectTarget]:
     """Yield direct targets without a connection. An inbound one counts only if the target has no port."""
-    connections = list(connections)
     outbound = {connection.address for connection in connections if connection.outbound}
     inbound = {host_of(connection.address) for connection in connections if not connection.outbound}
     for target in direct:

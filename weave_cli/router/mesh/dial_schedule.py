@@ -97,10 +97,6 @@ class TargetStatus:
     next_try: float | None
     since: float = field(default=0.0, compare=False)
 
-    @property
-    def last_error(self) -> str | None:
-        return None if self.failure is None else self.failure.message
-
 
 class _State(enum.Enum):
     WAITING = enum.auto()

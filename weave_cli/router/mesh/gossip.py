@@ -23,7 +23,8 @@ class GossipData(Protocol):
         """Return the union of both."""
 
     def split(self) -> Sequence[Self]:
-        """Return parts that each fit in one message; usually just this object."""
+        """Return parts that each fit in one message."""
+        return (self,)
 
     def encode(self, now: float) -> bytes:
         """Return the payload as of `now`."""

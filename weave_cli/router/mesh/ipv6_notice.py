@@ -11,19 +11,16 @@ from collections.abc import Callable
 from typing import Final, Self
 
 from weave_cli.base.names import PeerName
-from weave_cli.router.mesh.gossip import Gossiper
+from weave_cli.router.mesh.gossip import GossipData, Gossiper
 
 CHANNEL: Final = "ipv6"
 
 _IN_USE: Final = b"\x01"
 
 
-class _InUse:
+class _InUse(GossipData):
     def merge(self, other: Self) -> Self:
         return self
-
-    def split(self) -> tuple[Self]:
-        return (self,)
 
     def encode(self, now: float) -> bytes:
         return _IN_USE

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import random
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field, replace
 
 from weave_cli.base.names import PeerName
@@ -45,9 +45,7 @@ class LocalConnection:
     link: Link = field(init=False)
 
     def __post_init__(self) -> None:
-        self.link = Link(
-            remote=self.remote, address=self.address, outbound=self.outbound, established=self.established
-        )
+        self.link = Link(self.remote, self.address, self.outbound, self.established)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -74,7 +72,7 @@ class LocalPeer:
         return self._peers[self.name]
 
     @property
-    def connections(self) -> Iterable[LocalConnection]:
+    def connections(self) -> Collection[LocalConnection]:
         return self._by_id.values()
 
     def connection(self, conn_id: int) -> LocalConnection | None:

@@ -13,7 +13,7 @@ from weave_cli.router.mesh.connection_maker import ConnectionMaker
 from weave_cli.router.mesh.events import MeshEvent, PeersForgotten, RoutesChanged
 from weave_cli.router.mesh.local_peer import LocalPeer
 from weave_cli.router.mesh.peers import PeerTable, UpdateResult
-from weave_cli.router.mesh.rate_limit import RateLimiter
+from weave_cli.router.mesh.rate_limit import RateLimiter, earliest
 from weave_cli.router.mesh.routes import Routes
 
 #: Minimum seconds between two searches for unreachable peers.
@@ -79,13 +79,8 @@ class Membership:
             self.collect(now)
 
     def next_wake(self) -> float | None:
-        times = (
-            self.updates.next_wake(),
-            self._collections.due,
-            self._route_reports.due,
-            self._shortcuts.due,
-        )
-        return min((time for time in times if time is not None), default=None)
+        timers = (self._collections, self._route_reports, self._shortcuts)
+        return earliest(self.updates.next_wake(), *(timer.due for timer in timers))
 
     def do_due_work(self, now: float) -> None:
         if self._shortcuts.take(now):

@@ -9,7 +9,7 @@ from __future__ import annotations
 import ipaddress
 import json
 import math
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final, Self
 
@@ -18,7 +18,7 @@ from weave_cli.base.escaping import escape_line
 from weave_cli.base.names import PeerName, format_peer_name, parse_peer_name
 from weave_cli.net.addresses import is_ipv6
 from weave_cli.router.mesh.failure_detector import is_silent
-from weave_cli.router.mesh.gossip import Gossiper
+from weave_cli.router.mesh.gossip import GossipData, Gossiper
 
 CHANNEL: Final = "name-conflicts"
 
@@ -62,16 +62,26 @@ class NameConflict:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class EarlierConnection:
-    """The existing connection of a peer that introduces itself again with another UID.
-
-    `silence` is (seconds since its last packet, our unacknowledged packets), or None if unknown.
-    """
+class NameHolder:
+    """One of two routers with the same name. `since` is as in NameConflict."""
 
     address: str
     nickname: str
     uid: int
     since: int | None
+
+    def is_older_than(self, other: NameHolder) -> bool:
+        """Whether it is known to have had the name for longer."""
+        return self.since is not None and other.since is not None and self.since < other.since
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class EarlierConnection(NameHolder):
+    """The existing connection of a peer that introduces itself again with another UID.
+
+    `silence` is (seconds since its last packet, our unacknowledged packets), or None if unknown.
+    """
+
     silence: tuple[float, int] | None
 
 
@@ -93,7 +103,7 @@ class DuplicateNameDetector:
         return None if waited_s < _PROOF_S else silence[0] < waited_s - _MARGIN_S
 
 
-class ConflictUpdate:
+class ConflictUpdate(GossipData):
     """Conflicts with the time when both hosts were last seen. Sent as ages, because clocks differ."""
 
     def __init__(self, seen: Mapping[NameConflict, float]) -> None:
@@ -101,9 +111,6 @@ class ConflictUpdate:
 
     def merge(self, other: Self) -> Self:
         return type(self)({**self.seen, **other.seen})
-
-    def split(self) -> tuple[Self]:
-        return (self,)
 
     def encode(self, now: float) -> bytes:
         return encode_conflicts(self.seen, now).encode()
@@ -187,11 +194,6 @@ class NameConflicts(Gossiper):
         return ConflictUpdate(update) if update else None
 
 
-def has_had_name_longer(ours: int, theirs: int | None) -> bool | None:
-    """Whether we have had the name for longer than the other host; None if undecidable."""
-    return None if theirs is None or ours == theirs else ours < theirs
-
-
 def read_since(features: Mapping[str, str]) -> int | None:
     text = features.get(SINCE_FEATURE, "")
     return int(text) if text.isascii() and text.isdigit() and len(text) < 16 else None
@@ -220,9 +222,8 @@ def _encode_address(key: str, ip: str) -> dict[str, str]:
 
 def _decode_address(ipv4: str, ipv6: object) -> str:
     """Raises ValueError."""
-    return escape_line(
-        str(ipaddress.IPv6Address(ipv6) if isinstance(ipv6, str) else ipaddress.IPv4Address(ipv4))
-    )
+    address = ipaddress.IPv6Address(ipv6) if isinstance(ipv6, str) else ipaddress.IPv4Address(ipv4)
+    return escape_line(str(address))
 
 
 def decode_conflicts(data: bytes, now: float) -> dict[NameConflict, float]:
@@ -235,36 +236,30 @@ def decode_conflicts(data: bytes, now: float) -> dict[NameConflict, float]:
         raise RemoteProtocolError("message about name conflicts is not valid JSON") from None
     if not isinstance(rows, list):
         raise RemoteProtocolError("message about name conflicts is not a list")
-    return dict(_decode_rows(rows, now))
+    return dict(_decode_row(row, now) for row in rows)
 
 
-def _decode_rows(rows: Iterable[Any], now: float) -> Iterator[tuple[NameConflict, float]]:
-    for row in rows:
-        match row:
-            case {
-                "name": str(name),
-                "nickname": str(nickname),
-                "original": str(original),
-                "copy": str(copy),
-                "since": int() | None as since,
-                "copyUid": int(copy_uid),
-                "age": int(age),
-            } if (
-                0 <= age < _NUMBER_LIMIT
-                and 0 <= copy_uid < _NUMBER_LIMIT
-                and 0 <= (since or 0) < _NUMBER_LIMIT
-            ):
-                try:
-                    conflict = NameConflict(
-                        name=parse_peer_name(name),
-                        nickname=escape_line(nickname),
-                        original=_decode_address(original, row.get("original6")),
-                        copy=_decode_address(copy, row.get("copy6")),
-                        since=since,
-                        copy_uid=copy_uid,
-                    )
-                except (UsageError, ValueError) as error:
-                    raise RemoteProtocolError(f"malformed name conflict: {error}") from None
-                yield conflict, now - age
-            case _:
-                raise RemoteProtocolError(f"malformed name conflict: {row!r:.80}")
+def _decode_row(row: Any, now: float) -> tuple[NameConflict, float]:
+    match row:
+        case {
+            "name": str(name),
+            "nickname": str(nickname),
+            "original": str(original),
+            "copy": str(copy),
+            "since": int() | None as since,
+            "copyUid": int(copy_uid),
+            "age": int(age),
+        } if all(0 <= number < _NUMBER_LIMIT for number in (age, copy_uid, since or 0)):
+            try:
+                conflict = NameConflict(
+                    name=parse_peer_name(name),
+                    nickname=escape_line(nickname),
+                    original=_decode_address(original, row.get("original6")),
+                    copy=_decode_address(copy, row.get("copy6")),
+                    since=since,
+                    copy_uid=copy_uid,
+                )
+            except (UsageError, ValueError) as error:
+                raise RemoteProtocolError(f"malformed name conflict: {error}") from None
+            return conflict, now - age
+    raise RemoteProtocolError(f"malformed name conflict: {row!r:.80}")

@@ -72,6 +72,7 @@ class MeshNode:
         self._routes = Routes(name, self._peers)
         self._channels = Channels(self._local_peer, self._routes, rng)
         self._maker = ConnectionMaker(self._local_peer, self._peers, port=port, discovery=discovery, rng=rng)
+        self._schedule = self._maker.schedule
         self._events: deque[MeshEvent] = deque()
         self._membership = Membership(
             self._local_peer, self._peers, self._routes, self._channels, self._maker, rng, self._events.append
@@ -143,7 +144,7 @@ class MeshNode:
                     f'local "{ours}" and remote "{remote}" peer names collision', FailureCode.NAME_CONFLICT
                 )
             if outbound:
-                self._maker.give_up(address, ours.name if is_ourself else None, failure)
+                self._schedule.give_up(address, ours.name if is_ourself else None, failure)
             raise PeerRejectedError(failure)
         if features.name == UNKNOWN_PEER:
             raise RemoteProtocolError(f"{format_peer_name(UNKNOWN_PEER)} cannot be the name of a peer")
@@ -213,15 +214,15 @@ class MeshNode:
         known = self._peers.get(features.name)
         is_undescribed = known is None or known.uid == 0
         has_restarted = known is not None and known.uid not in (0, features.uid)
-        needs_state = is_undescribed or has_restarted or features.name not in self._routes.unicast
-        is_reached = not has_restarted and features.name in self._routes.unicast_all
+        needs_state = is_undescribed or has_restarted or features.name not in self._routes.frames.unicast
+        is_reached = not has_restarted and features.name in self._routes.gossip.unicast
         candidate.is_shortcut = is_reached and are_well_connected(self._local_peer.peer, features.extra)
         if is_undescribed:
             self._peers.put(described)
             self._membership.check_short_ids((described.name,), now)
         self._local_peer.add(candidate)
         if candidate.outbound:
-            self._maker.connected(candidate.address, candidate.remote, now)
+            self._schedule.connected(candidate.address, candidate.remote, now)
         self._membership.topology_changed(now)
         if candidate.is_shortcut:
             self._membership.updates.announce_later(now)
@@ -262,8 +263,7 @@ class MeshNode:
         """Remove a connection that has ended; unknown ones are ignored."""
         connection = self._local_peer.connection(conn_id)
         if connection is not None:
-            # Only the side that receives DNS entries checks the clocks, and it closes without giving a
-            # reason.
+            # Only the receiver of DNS entries checks the clocks, and it closes without giving a reason.
             is_brief = now - connection.introduced_at < PROBATION_S
             if is_brief and abs(connection.clock_skew_s) > CLOCK_SKEW_LIMIT_S:
                 failure = Failure.clock_skew(connection.clock_skew_s)
@@ -278,7 +278,7 @@ class MeshNode:
     def _remove(self, connection: LocalConnection, failure: Failure, now: float) -> None:
         self._local_peer.remove(connection)
         if connection.outbound:
-            self._maker.ended(connection.address, failure, now, was_established=connection.established)
+            self._schedule.ended(connection.address, failure, now, was_established=connection.established)
         self._membership.topology_changed(now)
         if failure.code in INCOMPATIBILITIES:
             self.rejections.add(connection.remote, host_of(connection.address), failure, now)
@@ -319,7 +319,7 @@ class MeshNode:
 
     def dial_answered(self, address: str, round_trip_s: float) -> None:
         """Record that the TCP connection of a Dial is open."""
-        self._maker.dial_answered(address, round_trip_s)
+        self._schedule.accepted(address, round_trip_s)
 
     def dial_failed(self, address: str, failure: Failure, now: float) -> None:
         """Record that a Dial failed before `add_connection`."""
@@ -376,7 +376,7 @@ class MeshNode:
 
     def targets(self) -> tuple[TargetStatus, ...]:
         """Addresses that are being dialled or waiting for an attempt."""
-        return self._maker.targets()
+        return self._schedule.statuses()
 
     def direct_targets(self) -> tuple[str, ...]:
         return self._maker.direct_targets()
@@ -392,8 +392,8 @@ class MeshNode:
     @property
     def frame_routes(self) -> Mapping[PeerName, PeerName]:
         """Next hops of frames by destination; UNKNOWN_PEER for the local peer."""
-        return self._routes.unicast
+        return self._routes.frames.unicast
 
     def frame_broadcast(self, source: PeerName) -> tuple[PeerName, ...]:
         """The neighbours to which we relay a frame that `source` broadcast."""
-        return self._routes.broadcast(source)
+        return self._routes.frames.broadcast(source)

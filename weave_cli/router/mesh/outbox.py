@@ -29,14 +29,6 @@ _RAW_OVERHEAD: Final = 200
 _encode = functools.lru_cache(4)(encode_gossip)
 
 
-class _ChannelQueue:
-    """The merged items of one channel."""
-
-    def __init__(self) -> None:
-        self.gossip: GossipData | None = None
-        self.broadcasts: dict[PeerName, GossipData] = {}
-
-
 class Outbox:
     """The queues of one connection. `on_pending` is called for the first item after each `take`."""
 
@@ -47,7 +39,8 @@ class Outbox:
         self._raw: deque[tuple[int, bytes]] = deque()
         self._raw_bytes = 0
         self._dropped = 0
-        self._channels: dict[str, _ChannelQueue] = {}
+        #: The merged items by channel, then by tag and source.
+        self._channels: dict[str, dict[tuple[int, PeerName], GossipData]] = {}
 
     def add_raw(self, tag: int, payload: bytes) -> None:
         """Queue an encoded message, which is neither merged nor reordered.
@@ -65,14 +58,15 @@ class Outbox:
 
     def add_gossip(self, channel: str, data: GossipData) -> None:
         """Queue data for a GOSSIP message."""
-        queue = self._channels.setdefault(channel, _ChannelQueue())
-        queue.gossip = data if queue.gossip is None else queue.gossip.merge(data)
-        self._notify()
+        self._merge(channel, (Tag.GOSSIP, self._us), data)
 
     def add_broadcast(self, channel: str, source: PeerName, data: GossipData) -> None:
         """Queue data for a BROADCAST message from `source`."""
-        broadcasts = self._channels.setdefault(channel, _ChannelQueue()).broadcasts
-        broadcasts[source] = broadcasts[source].merge(data) if source in broadcasts else data
+        self._merge(channel, (Tag.BROADCAST, source), data)
+
+    def _merge(self, channel: str, key: tuple[int, PeerName], data: GossipData) -> None:
+        items = self._channels.setdefault(channel, {})
+        items[key] = items[key].merge(data) if key in items else data
         self._notify()
 
     def take(self, now: float) -> list[tuple[int, bytes]]:
@@ -82,11 +76,9 @@ class Outbox:
         self._raw.clear()
         self._raw_bytes = self._dropped = 0
         channels, self._channels = self._channels, {}
-        for channel, queue in channels.items():
-            items = [(Tag.BROADCAST, source, data) for source, data in queue.broadcasts.items()]
-            if queue.gossip is not None:
-                items.insert(0, (Tag.GOSSIP, self._us, queue.gossip))
-            for tag, source, data in items:
+        for channel, items in channels.items():
+            # A channel's gossip goes before its broadcasts.
+            for (tag, source), data in sorted(items.items(), key=lambda item: item[0][0] != Tag.GOSSIP):
                 for part in data.split():
                     messages.append((tag, _encode(Gossip(channel, source, part.encode(now)))))
         return messages

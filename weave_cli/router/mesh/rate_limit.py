@@ -7,6 +7,11 @@ small meshes converge faster, and a minimum interval still limits the traffic.
 from __future__ import annotations
 
 
+def earliest(*times: float | None) -> float | None:
+    """The first of these deadlines; None stands for never."""
+    return min((time for time in times if time is not None), default=None)
+
+
 class RateLimiter:
     """Allows a run immediately after a quiet period, and otherwise `gap_s` after the previous run."""
 

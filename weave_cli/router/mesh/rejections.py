@@ -7,14 +7,14 @@ it stopped and offer to take over addresses that its containers still use.
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import Final, Self
 
 from weave_cli.base.connection_failures import Failure, FailureCode
 from weave_cli.base.errors import RemoteProtocolError, UsageError
 from weave_cli.base.names import PeerName, format_peer_name, parse_peer_name
-from weave_cli.router.mesh.gossip import Gossiper
+from weave_cli.router.mesh.gossip import GossipData, Gossiper
 
 CHANNEL: Final = "rejections"
 
@@ -40,16 +40,11 @@ class Rejection:
 
 
 @dataclass(frozen=True, slots=True)
-class _Update:
-    """Implements GossipData."""
-
+class _Update(GossipData):
     failures: Mapping[PeerName, Failure]
 
     def merge(self, other: Self) -> Self:
         return type(self)(dict([*self.failures.items(), *other.failures.items()][-_MAX_PEERS:]))
-
-    def split(self) -> Sequence[Self]:
-        return (self,)
 
     def encode(self, now: float) -> bytes:
         peers = {

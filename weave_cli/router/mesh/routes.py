@@ -5,11 +5,12 @@ Tables are computed on demand. Routers with the same topology compute the same r
 
 from __future__ import annotations
 
-import itertools
 import math
 import random
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
+from functools import cached_property
+from itertools import repeat
 
 from weave_cli.base.names import UNKNOWN_PEER, PeerName
 from weave_cli.router.mesh.peers import PeerTable
@@ -34,9 +35,7 @@ def find_routes(
             if name == stop:
                 return True, hops
             reached = neighbours(name, unreached)
-            hops.update(
-                zip(reached, reached if name == start else itertools.repeat(hops[name]), strict=False)
-            )
+            hops.update(zip(reached, reached if name == start else repeat(hops[name]), strict=False))
             unreached -= reached
             if not unreached:
                 return stop in hops, hops
@@ -45,23 +44,24 @@ def find_routes(
     return False, hops
 
 
-class _Tree:
-    """Unicast and broadcast tables for one kind of link."""
+class RouteTable:
+    """Unicast and broadcast routes over one kind of link."""
 
     def __init__(self, us: PeerName, peers: PeerTable, neighbours: Neighbours) -> None:
         self._us = us
         self._peers = peers
         self._neighbours = neighbours
-        self._unicast: dict[PeerName, PeerName] | None = None
         self._broadcast: dict[PeerName, tuple[PeerName, ...]] = {}
 
-    @property
+    @cached_property
     def unicast(self) -> Mapping[PeerName, PeerName]:
-        if self._unicast is None:
-            _, self._unicast = find_routes(self._us, self._neighbours, self._peers.names)
-        return self._unicast
+        """Next hops by destination; UNKNOWN_PEER for the local peer."""
+        return find_routes(self._us, self._neighbours, self._peers.names)[1]
 
     def broadcast(self, source: PeerName) -> tuple[PeerName, ...]:
+        """The neighbours to which we relay a broadcast from `source`, ascending."""
+        if source not in self._peers:
+            return ()
         if source not in self._broadcast:
             known = self._peers.names
             is_reached, hops = find_routes(source, self._neighbours, known, stop=self._us)
@@ -80,31 +80,16 @@ class Routes:
 
     def invalidate(self) -> None:
         """Discard the cached tables."""
-        self._frames = _Tree(self._us, self._peers, self._symmetric_neighbours)
-        self._gossip = _Tree(self._us, self._peers, self._all_neighbours)
-
-    @property
-    def unicast(self) -> Mapping[PeerName, PeerName]:
-        """Next hops for frames, over links that both ends report as established."""
-        return self._frames.unicast
-
-    @property
-    def unicast_all(self) -> Mapping[PeerName, PeerName]:
-        """Next hops for gossip, over all links that the nearer peer lists."""
-        return self._gossip.unicast
-
-    def broadcast(self, source: PeerName) -> tuple[PeerName, ...]:
-        """The neighbours to which we relay a frame that `source` broadcast, ascending."""
-        return self._frames.broadcast(source) if source in self._peers else ()
-
-    def broadcast_all(self, source: PeerName) -> tuple[PeerName, ...]:
-        """The neighbours to which we relay a gossip broadcast from `source`, ascending."""
-        return self._gossip.broadcast(source) if source in self._peers else ()
+        #: Over links that both ends report as established.
+        self.frames = RouteTable(self._us, self._peers, self._symmetric_neighbours)
+        #: Over all links that the nearer peer lists.
+        self.gossip = RouteTable(self._us, self._peers, self._all_neighbours)
 
     def random_neighbours(self, rng: random.Random, *, excluding: PeerName) -> list[PeerName]:
         """Choose neighbours for gossip at random, weighted by the number of peers that each leads to."""
-        weights = Counter(hop for hop in self.unicast_all.values() if hop not in (UNKNOWN_PEER, excluding))
-        wanted = math.floor(2 * math.log2(len(self.unicast_all)))
+        hops = self.gossip.unicast
+        weights = Counter(hop for hop in hops.values() if hop not in (UNKNOWN_PEER, excluding))
+        wanted = math.floor(2 * math.log2(len(hops)))
         if wanted >= len(weights):
             return sorted(weights)
         # Taking the largest u ** (1 / weight) is weighted sampling without replacement.

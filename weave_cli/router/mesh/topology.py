@@ -15,10 +15,10 @@ from typing import Final, Self
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName, format_peer_name
 from weave_cli.router.mesh.channels import Channels
-from weave_cli.router.mesh.gossip import Gossiper
+from weave_cli.router.mesh.gossip import GossipData, Gossiper
 from weave_cli.router.mesh.local_peer import LocalPeer
 from weave_cli.router.mesh.peers import Peer, PeerTable, UpdateResult
-from weave_cli.router.mesh.rate_limit import Debouncer, RateLimiter
+from weave_cli.router.mesh.rate_limit import Debouncer, RateLimiter, earliest
 from weave_cli.router.mesh.routes import Routes
 from weave_cli.router.mesh.topology_codec import decode_peers, encode_peers
 
@@ -57,7 +57,7 @@ _QUIET_PAUSES: Final = 4
 _MAX_PAUSES: Final = 500
 
 
-class TopologyData:
+class TopologyData(GossipData):
     """Descriptions of peers as of the time of sending; peers that are gone by then are omitted."""
 
     def __init__(self, peers: PeerTable, names: frozenset[PeerName]) -> None:
@@ -68,9 +68,6 @@ class TopologyData:
 
     def merge(self, other: Self) -> Self:
         return self if other.names <= self.names else type(self)(self.peers, self.names | other.names)
-
-    def split(self) -> tuple[Self]:
-        return (self,)
 
     def encode(self, now: float) -> bytes:
         if self._encoded is None or self._encoded[0] != self.peers.changes:
@@ -217,11 +214,9 @@ class TopologyUpdates:
         )
 
     def next_wake(self) -> float | None:
-        others = (
-            (self._relays.due, self._late_relays.due) if self._urgent.due is None else (self._urgent.due,)
-        )
-        times = (self._routine.due, self._losses.due, *others)
-        return min((time for time in times if time is not None), default=None)
+        if self._urgent.due is not None:  # relays wait for it
+            return earliest(self._routine.due, self._losses.due, self._urgent.due)
+        return earliest(self._routine.due, self._losses.due, self._relays.due, self._late_relays.due)
 
     def set_back(self, by_s: float) -> None:
         for timer in (self._urgent, self._routine, self._losses, self._relays, self._late_relays):
@@ -242,9 +237,8 @@ class TopologyUpdates:
             self._send_relayed(self._relayed, self._routes.random_neighbours(self._rng, excluding=self._us))
         if self._late_relays.is_due(now):
             self._late_relays.finish(now)
-            self._send_relayed(
-                self._relayed_late, [connection.remote for connection in self._channels.few_neighbours()]
-            )
+            neighbours = [connection.remote for connection in self._channels.few_neighbours()]
+            self._send_relayed(self._relayed_late, neighbours)
 
     def _send_relayed(self, pending: set[PeerName], neighbours: Collection[PeerName]) -> None:
         recipients = {

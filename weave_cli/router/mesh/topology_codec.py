@@ -162,11 +162,13 @@ def _read_links(decoder: GobDecoder, message: bytes) -> tuple[Link, ...] | None:
     count, offset = read_uint(message, offset + 1)
     if count > MAX_ELEMENTS:
         return None
-    try:
-        links = read_entries(message[offset:])
-    except UncommonEntryError:
+    entries = _ENTRY.findall(message, offset)
+    if len(entries) != count or offset + sum(map(len, entries)) != len(message):
         return None
-    return links if len(links) == count else None
+    try:
+        return tuple(map(_read_entry, entries))
+    except _UncommonEntryError:
+        return None
 
 
 def _summary_of(peer: Peer) -> dict[str, Any]:
@@ -182,12 +184,7 @@ def _summary_of(peer: Peer) -> dict[str, Any]:
 
 def _links_from(links: list[dict[str, Any]]) -> tuple[Link, ...]:
     return tuple(
-        Link(
-            remote=_name_from(link["NameByte"]),
-            address=link["RemoteTCPAddr"],
-            outbound=link["Outbound"],
-            established=link["Established"],
-        )
+        Link(_name_from(link["NameByte"]), link["RemoteTCPAddr"], link["Outbound"], link["Established"])
         for link in links
     )
 
@@ -212,16 +209,8 @@ def _name_from(data: bytes) -> PeerName:
     return unpack_peer_name(data)
 
 
-class UncommonEntryError(Exception):
+class _UncommonEntryError(Exception):
     """An entry that is not in the common form, but may still be valid."""
-
-
-def read_entries(data: bytes) -> tuple[Link, ...]:
-    """Decode the entries after their count. Raises UncommonEntry unless all are in the common form."""
-    entries = _ENTRY.findall(data)
-    if sum(map(len, entries)) != len(data):
-        raise UncommonEntryError
-    return tuple(map(_read_entry, entries))
 
 
 def write_entries(links: Iterable[Link]) -> bytes:
@@ -234,7 +223,7 @@ def _read_entry(data: bytes) -> Link:
     flags = _FLAGS.get(data[end:])
     if flags is None:
         # Some bytes of the address look like flags, or its length is wrong.
-        raise UncommonEntryError
+        raise _UncommonEntryError
     return Link(_read_name(data[_NAME_AT : _SIZE_AT - 1]), data[_ADDRESS_AT:end].decode("ascii"), *flags)
 
 

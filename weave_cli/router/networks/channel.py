@@ -50,9 +50,7 @@ class NetworkChannel(Gossiper):
     def set_ours(self, vnis: Iterable[int], now: float) -> None:
         wanted = frozenset(vnis)
         before = self._presences.get(self._us)
-        if before is None and not wanted:
-            return
-        if before is None or before.vnis != wanted:
+        if wanted != (frozenset() if before is None else before.vnis):
             self._announce(wanted, now)
 
     def members(self) -> dict[int, frozenset[PeerName]]:

@@ -126,14 +126,10 @@ def encode_definitions(definitions: Mapping[str, Definition]) -> dict[str, Any]:
 
 def encode_tables(definitions: Mapping[str, Definition]) -> dict[str, Any]:
     """Encode the non-empty tables, by key."""
-    inside = {
-        name: definition for name, definition in definitions.items() if definition.allocated_from is None
-    }
-    outside = {
-        name: definition for name, definition in definitions.items() if definition.allocated_from is not None
-    }
-    tables = {_INSIDE: encode_definitions(inside), _OUTSIDE: encode_definitions(outside)}
-    return {key: table for key, table in tables.items() if table}
+    tables: dict[str, dict[str, Definition]] = {_INSIDE: {}, _OUTSIDE: {}}
+    for name, definition in definitions.items():
+        tables[_INSIDE if definition.allocated_from is None else _OUTSIDE][name] = definition
+    return {key: encode_definitions(table) for key, table in tables.items() if table}
 
 
 def decode_tables(tables: Mapping[str, Any]) -> dict[str, Definition]:

@@ -13,11 +13,12 @@ import json
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from itertools import islice, zip_longest
+from itertools import zip_longest
 from typing import Any, Final, Self
 
 from weave_cli.base.errors import RemoteProtocolError, UsageError
 from weave_cli.base.names import UNKNOWN_PEER, PeerName
+from weave_cli.router.mesh.gossip import GossipData
 from weave_cli.router.networks.definitions import (
     MAX_NETWORKS,
     MAX_VERSION,
@@ -49,9 +50,7 @@ class Presence:
 
 
 @dataclass(frozen=True, slots=True)
-class NetworkUpdate:
-    """Implements GossipData."""
-
+class NetworkUpdate(GossipData):
     peers: Mapping[PeerName, Presence] = field(default_factory=dict)
     networks: Mapping[str, Definition] = field(default_factory=dict)
 
@@ -74,11 +73,8 @@ class NetworkUpdate:
             parts[-1][name] = row
         if len(parts) == 1 and len(self.networks) <= MAX_NETWORKS:
             return (self,)
-        remaining = dict(self.networks)
-        portions: list[dict[str, Definition]] = []
-        while remaining:
-            portions.append(dict(islice(remaining.items(), MAX_NETWORKS)))
-            remaining = dict(islice(remaining.items(), MAX_NETWORKS, None))
+        networks = list(self.networks.items())
+        portions = [dict(networks[at : at + MAX_NETWORKS]) for at in range(0, len(networks), MAX_NETWORKS)]
         return [type(self)(part or {}, portion or {}) for part, portion in zip_longest(parts, portions)]
 
     def encode(self, now: float) -> bytes:

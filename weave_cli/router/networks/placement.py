@@ -89,8 +89,7 @@ def overlaps_any(cidr: Cidr, others: Collection[Cidr]) -> bool:
 
 
 def contains(outer: Cidr, inner: Cidr) -> bool:
-    part: Range = inner.network
-    return outer.network.start <= part.start and part.end <= outer.network.end
+    return outer.network.start <= inner.network.start and inner.network.end <= outer.network.end
 
 
 class SubnetOffsets:

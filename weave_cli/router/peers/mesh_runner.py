@@ -162,11 +162,7 @@ class MeshRunner:
         """Find an existing connection to a peer with the same name but another UID."""
         for connection in self._node.connections():
             link = self._links.get(connection.conn_id)
-            if (
-                link is not None
-                and connection.remote == features.name
-                and connection.remote_uid != features.uid
-            ):
+            if link and connection.remote == features.name and connection.remote_uid != features.uid:
                 link.watch_closely()
                 return EarlierConnection(
                     address=link.remote_ip,
@@ -303,12 +299,9 @@ class MeshRunner:
         """Send pending messages on every writable link."""
         pending, self._pending = self._pending, {}
         for number in pending:
-            link = self._links.get(number)
-            if link is None:
-                continue
-            if not link.writable:
-                continue  # link_writable queues it again
-            link.send(*self._node.send_pending(number, self._clock()))
+            # For a link that is not writable, link_writable queues it again.
+            if (link := self._links.get(number)) and link.writable:
+                link.send(*self._node.send_pending(number, self._clock()))
 
     def _pump_soon(self) -> None:
         """Run the pump once for all messages received in this iteration of the event loop."""

@@ -8,7 +8,6 @@ another live host with that name is connected. See docs/protocol/mesh.md#name-co
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import logging
 from collections.abc import Callable, Iterable, Mapping
 from typing import Final
@@ -18,13 +17,14 @@ from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.escaping import escape_line
 from weave_cli.base.host_port import join_host_port
 from weave_cli.base.names import PeerName
+from weave_cli.daemon.tasks import wait_for_event
 from weave_cli.host.system.own_addresses import find_source, is_own_address, list_external_addresses
 from weave_cli.router.mesh.name_conflicts import (
     DuplicateNameDetector,
     EarlierConnection,
     NameConflict,
     NameConflicts,
-    has_had_name_longer,
+    NameHolder,
     read_since,
 )
 from weave_cli.router.peers.name_history import NameHistory
@@ -78,8 +78,7 @@ class NameGuard:
         self._informed_hosts.update(former)
         self._probe(former, dial)
         if self._pending_probes:
-            with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(self._probes_done.wait(), _PROBE_TIMEOUT_S)
+            await wait_for_event(self._probes_done, _PROBE_TIMEOUT_S)
         if self.refusal() is None:
             self._history.forget_former()
         self._task = asyncio.create_task(self._probe_periodically(dial))
@@ -111,82 +110,59 @@ class NameGuard:
             self.conflicts.end(find_source(remote_ip) or "", self._name, now)
         if is_outbound and self.refusal() is not None:
             self._informed_hosts.add(address)
+        since = read_since(features.extra)
+        remote = NameHolder(address=remote_ip, nickname=features.nickname, uid=features.uid, since=since)
         if features.name == self._name and features.uid != self._uid:
-            self._handle_own_name(features, remote_ip, own_nickname, now)
+            self._handle_own_name(remote, own_nickname, now)
         self._finish_probe(address)
         if refusal := self.refusal():
             if not was_refused:
                 log.warning("%s", refusal)
             raise PeerRejectedError(Failure(refusal, FailureCode.NAME_CONFLICT))
         if earlier is not None:
-            self._check_duplicate(features, remote_ip, earlier, now)
+            self._check_duplicate(features.name, remote, earlier, now)
 
-    def _handle_own_name(self, features: Features, remote_ip: str, own_nickname: str, now: float) -> None:
+    def _handle_own_name(self, remote: NameHolder, nickname: str, now: float) -> None:
         """Decide which host is the copy when the remote router has our name."""
-        ours, theirs = self.conflicts.since, read_since(features.extra)
-        own_ip = find_source(remote_ip) or remote_ip
-        is_original = has_had_name_longer(ours, theirs)
-        if is_original is None:
-            is_original = not self._history.former and own_ip < remote_ip
-        self._record_conflict(
-            features.name,
-            own_nickname if is_original else features.nickname,
-            original=own_ip if is_original else remote_ip,
-            copy=remote_ip if is_original else own_ip,
-            since=ours if is_original else theirs,
-            copy_uid=features.uid if is_original else self._uid,
-            now=now,
-        )
+        own_ip = find_source(remote.address) or remote.address
+        us = NameHolder(address=own_ip, nickname=nickname, uid=self._uid, since=self.conflicts.since)
+        wins_tie = not self._history.former and us.address < remote.address
+        if us.is_older_than(remote) or (wins_tie and not remote.is_older_than(us)):
+            self._record_conflict(self._name, now, original=us, copy=remote)
+        else:
+            self._record_conflict(self._name, now, original=remote, copy=us)
 
     def _check_duplicate(
-        self, features: Features, remote_ip: str, earlier: EarlierConnection, now: float
+        self, name: PeerName, remote: NameHolder, earlier: EarlierConnection, now: float
     ) -> None:
-        """Two routers have introduced themselves with the same name: tell a restart from a copy."""
-        are_alive = self._duplicates.are_both_alive(features.name, features.uid, earlier.silence, now)
+        """Two routers have introduced themselves with the same name: distinguish a restart from a copy."""
+        are_alive = self._duplicates.are_both_alive(name, remote.uid, earlier.silence, now)
         if are_alive is None:
             raise RemoteProtocolError(f"an earlier connection to {earlier.address} still responds")
         if not are_alive:
             return
-        since = read_since(features.extra)
-        is_original = since is not None and has_had_name_longer(since, earlier.since) is True
-        original, copy = (remote_ip, earlier.address) if is_original else (earlier.address, remote_ip)
-        self._record_conflict(
-            features.name,
-            features.nickname if is_original else earlier.nickname,
-            original=original,
-            copy=copy,
-            since=since if is_original else earlier.since,
-            copy_uid=earlier.uid if is_original else features.uid,
-            now=now,
-        )
-        if not is_original:
-            raise PeerRejectedError(Failure(f"{original} has the same peer name", FailureCode.NAME_CONFLICT))
+        if remote.is_older_than(earlier):
+            self._record_conflict(name, now, original=remote, copy=earlier)
+            return
+        self._record_conflict(name, now, original=earlier, copy=remote)
+        message = f"{earlier.address} has the same peer name"
+        raise PeerRejectedError(Failure(message, FailureCode.NAME_CONFLICT))
 
-    def _record_conflict(
-        self,
-        name: PeerName,
-        nickname: str,
-        *,
-        original: str,
-        copy: str,
-        since: int | None,
-        copy_uid: int,
-        now: float,
-    ) -> None:
+    def _record_conflict(self, name: PeerName, now: float, *, original: NameHolder, copy: NameHolder) -> None:
         conflict = NameConflict(
             name=name,
-            nickname=escape_line(nickname),
-            original=original,
-            copy=copy,
-            since=since,
-            copy_uid=copy_uid,
+            nickname=escape_line(original.nickname),
+            original=original.address,
+            copy=copy.address,
+            since=original.since,
+            copy_uid=copy.uid,
         )
         if conflict not in self.conflicts.current(now):
             log.warning(
                 "%s is a copy of %s (%s), with the same peer name: run 'weave rejoin' there",
-                copy,
+                conflict.copy,
                 conflict.nickname,
-                original,
+                conflict.original,
             )
         self.conflicts.note(conflict, now)
 

@@ -110,7 +110,7 @@ def test_own_public_address_behind_nat_is_learned_from_peers(node: MeshNode) -> 
     dials(node, 5)
     assert node.count_hosts(["us", "host2"]) == 1
     (status,) = [status for status in node.targets() if status.address == "192.0.2.1:6783"]
-    assert (status.last_error, status.next_try) == ("cannot connect to ourself", None)
+    assert (str(status.failure), status.next_try) == ("cannot connect to ourself", None)
 
 
 def test_all_addresses_of_a_name_are_tried(node: MeshNode) -> None:

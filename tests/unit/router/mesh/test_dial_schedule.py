@@ -95,11 +95,11 @@ def test_status_has_state_error_and_next_try(targets: Targets) -> None:
     targets.failed(A, REFUSED, 0)
     due(targets, 0)
     (status,) = targets.statuses()
-    assert (status.address, status.state, status.last_error) == (A, "failed", "refused")
+    assert (status.address, status.state, str(status.failure)) == (A, "failed", "refused")
     assert status.next_try == targets.next_try
     assert due(targets, 10) == [A]
     (status,) = targets.statuses()
-    assert (status.state, status.last_error, status.next_try) == ("retrying", "refused", None)
+    assert (status.state, str(status.failure), status.next_try) == ("retrying", "refused", None)
     targets.connected(A, PeerName(2), 0.0)
     assert targets.statuses() == ()
 
@@ -167,7 +167,11 @@ def test_given_up_target_is_retried_only_on_request(targets: Targets) -> None:
     targets.failed(A, SELF_CONNECTION, 0)
     assert due(targets, 1e9) == []
     (status,) = targets.statuses()
-    assert (status.state, status.last_error, status.next_try) == ("failed", "cannot connect to ourself", None)
+    assert (status.state, str(status.failure), status.next_try) == (
+        "failed",
+        "cannot connect to ourself",
+        None,
+    )
     targets.try_now([A], 1e9)
     assert due(targets, 1e9) == [A]
     targets.failed(A, REFUSED, 1e9)

@@ -59,7 +59,11 @@ def test_own_address_is_never_retried(node: MeshNode) -> None:
         node.check_introduction(features_of(US, UID), "10.0.0.1:6783", True)
     node.dial_failed("10.0.0.1:6783", SELF_CONNECTION, 0)
     (status,) = node.targets()
-    assert (status.state, status.last_error, status.next_try) == ("failed", "cannot connect to ourself", None)
+    assert (status.state, str(status.failure), status.next_try) == (
+        "failed",
+        "cannot connect to ourself",
+        None,
+    )
 
 
 def test_refused_introduction_closes_the_connection(node: MeshNode) -> None:
@@ -140,7 +144,7 @@ def test_nothing_is_dialled_at_the_limit() -> None:
     node.connect([DirectTarget("h", "10.0.0.9")], replace=False, now=1)
     assert not any(isinstance(event, Dial) for event in events(node))
     (status,) = node.targets()
-    assert (status.state, status.last_error) == ("failed", "Connection limit reached (1)")
+    assert (status.state, str(status.failure)) == ("failed", "Connection limit reached (1)")
 
 
 def test_new_neighbour_gets_the_complete_state_of_every_channel(node: MeshNode) -> None:

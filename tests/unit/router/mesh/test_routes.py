@@ -60,25 +60,27 @@ def test_tables_match_those_of_go_routers(vector: dict[str, Any]) -> None:
         return {format_peer_name(name): [format_peer_name(hop) for hop in of(name)] for name in names}
 
     expected = vector["routes"]
-    assert formatted(routes.unicast) == expected["Unicast"]
-    assert formatted(routes.unicast_all) == expected["UnicastAll"]
-    assert broadcasts(routes.broadcast) == {k: sorted(v or []) for k, v in expected["Broadcast"].items()}
-    assert broadcasts(routes.broadcast_all) == {
+    assert formatted(routes.frames.unicast) == expected["Unicast"]
+    assert formatted(routes.gossip.unicast) == expected["UnicastAll"]
+    assert broadcasts(routes.frames.broadcast) == {
+        k: sorted(v or []) for k, v in expected["Broadcast"].items()
+    }
+    assert broadcasts(routes.gossip.broadcast) == {
         k: sorted(v or []) for k, v in expected["BroadcastAll"].items()
     }
 
 
 def test_broadcast_of_an_unknown_source_is_not_relayed() -> None:
-    assert star(1, range(2, 5)).broadcast_all(PeerName(77)) == ()
+    assert star(1, range(2, 5)).gossip.broadcast(PeerName(77)) == ()
 
 
 def test_tables_follow_the_peers_after_invalidate() -> None:
     table = table_of({1: [link_to(2)], 2: [link_to(1)]}, 1)
     routes = Routes(PeerName(1), table)
-    assert set(routes.unicast) == {1, 2}
+    assert set(routes.frames.unicast) == {1, 2}
     table.put(Peer(name=PeerName(1)))
     routes.invalidate()
-    assert set(routes.unicast) == {1}
+    assert set(routes.frames.unicast) == {1}
 
 
 def test_few_neighbours_are_all_chosen() -> None:

@@ -71,8 +71,8 @@ def deliveries(all_routes: dict[int, Routes], source: int, *, frames: bool) -> C
     pending = deque([source])
     while pending:
         routes = all_routes[pending.popleft()]
-        table = routes.broadcast if frames else routes.broadcast_all
-        for name in table(PeerName(source)):
+        table = routes.frames if frames else routes.gossip
+        for name in table.broadcast(PeerName(source)):
             counts[name] += 1
             if counts[name] == 1:
                 pending.append(name)
@@ -95,7 +95,7 @@ def test_next_hops_form_shortest_paths(mesh: tuple[int, Edges, Edges]) -> None:
     all_routes = routes_of_all(*mesh)
     for source in all_routes:
         for frames, kind in ((False, edges), (True, established)):
-            tables = {name: r.unicast if frames else r.unicast_all for name, r in all_routes.items()}
+            tables = {name: (r.frames if frames else r.gossip).unicast for name, r in all_routes.items()}
             assert set(tables[source]) == reached(count, kind, source)
             assert tables[source][PeerName(source)] == UNKNOWN_PEER
             for destination in tables[source]:

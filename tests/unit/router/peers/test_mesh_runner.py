@@ -91,9 +91,7 @@ async def test_go_router_is_refused_over_ipv6(monkeypatch: pytest.MonkeyPatch) -
     peers = host1, host2 = LoopbackPeer(1), LoopbackPeer(2)
     async with loopback_peers(*peers):
         host1.connect_to([f"[::1]:{host2.port}"])
-        await until(
-            lambda: any("its IPv4 address" in str(target.last_error) for target in host1.node.targets())
-        )
+        await until(lambda: any("its IPv4 address" in str(target.failure) for target in host1.node.targets()))
         host1.connect(host2)
         await until(lambda: host1.neighbours == {host2.name})
 
@@ -138,9 +136,9 @@ async def test_peer_that_starts_later_is_found() -> None:
     host1, host2 = LoopbackPeer(1), LoopbackPeer(2)
     async with loopback_peers(host1):
         host1.connect(host2)
-        await until(lambda: any(target.last_error for target in host1.node.targets()))
+        await until(lambda: any(target.failure for target in host1.node.targets()))
         (target,) = host1.node.targets()
-        assert target.last_error == f"dial tcp {host2.address}: connect: connection refused"
+        assert str(target.failure) == f"dial tcp {host2.address}: connect: connection refused"
         assert target.failure and target.failure.code is FailureCode.CONNECTION_REFUSED
         async with loopback_peers(host2):
             await until(lambda: host1.neighbours and host2.neighbours)
@@ -261,10 +259,9 @@ async def test_password_mismatch_is_reported(
     host1, host2 = LoopbackPeer(1, password=passwords[0]), LoopbackPeer(2, password=passwords[1])
     async with loopback_peers(host1, host2):
         host1.connect(host2)
-        await until(lambda: any(target.last_error for target in host1.node.targets()))
+        await until(lambda: any(target.failure for target in host1.node.targets()))
         (target,) = host1.node.targets()
-        assert target.last_error is not None
-        assert target.last_error.startswith(reasons[0])
+        assert str(target.failure).startswith(reasons[0])
         await until(lambda: any(reasons[1] in line for line in caplog.messages))
         # The dialing host may share the address of another host, and cannot end its tunnel.
         assert set(host1.datapath.expelled) == {"127.0.0.1"}

@@ -61,7 +61,7 @@ def test_clock_skew_closes_the_connection_and_appears_in_the_status(host: Host) 
     assert CloseConnection(1, Failure(reason, FailureCode.CLOCK_SKEW, -901)) in host.events()
     assert host.registry.lookup("db.weave.local.") == []
     (target,) = host.node.targets()
-    assert (target.address, target.state, target.last_error) == (ADDRESS, "failed", reason)
+    assert (target.address, target.state, str(target.failure)) == (ADDRESS, "failed", reason)
     # Once the clocks are corrected, the same peer is accepted.
     host.connect(NOW + 60)
     host.receive(NOW + 60 + 900, NOW + 60)
