@@ -40,6 +40,12 @@ def find_listener(
     return INVISIBLE_OWNER if owner is None else str(owner)
 
 
+def describe_bind_error(protocol: Literal["tcp", "udp"], port: int, error: OSError) -> str:
+    """Name the process that has the port, if there is one; otherwise give the kernel's reason."""
+    owner = find_listener(protocol, port)
+    return f"in use by {owner}" if owner else str(error.strerror or error)
+
+
 @dataclass(frozen=True, slots=True)
 class Owner:
     """A process that has a socket open."""

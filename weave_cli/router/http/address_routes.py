@@ -8,7 +8,7 @@ from typing import Final
 from aiohttp import web
 
 from weave_cli.net.addresses import Cidr, parse_address, parse_cidr, parse_subnet
-from weave_cli.router.http.parameters import cidr_text, read_flag, read_form, text_response, to_json
+from weave_cli.router.http.parameters import cidr_text, json_response, read_flag, read_form, text_response
 from weave_cli.router.ipam.service import AllocatorService
 from weave_cli.router_api.allocation_pause import is_allocation_paused
 from weave_cli.router_api.responses import CANCELLED
@@ -50,7 +50,7 @@ class AddressRoutes:
             {"containerid": ident, "addrs": [str(cidr) for cidr in cidrs]}
             for ident, cidrs in self._addresses.owned().items()
         ]
-        return web.Response(text=to_json({"owned": rows or None}) + "\n", content_type="application/json")
+        return json_response({"owned": rows or None})
 
     async def allocate(self, request: web.Request) -> web.Response:
         subnet = self._subnet(request)
@@ -90,9 +90,8 @@ class AddressRoutes:
         return text_response(f"{await self._addresses.remove_peer(peer)} IPs taken over from {peer}\n")
 
     def _subnet(self, request: web.Request) -> Cidr:
-        return (
-            parse_subnet(cidr_text(request)) if "ip" in request.match_info else self._addresses.default_subnet
-        )
+        has_subnet = "ip" in request.match_info
+        return parse_subnet(cidr_text(request)) if has_subnet else self._addresses.default_subnet
 
 
 async def _wait_while_paused() -> None:

@@ -114,19 +114,17 @@ class RefusalLog:
         address, user = _find_client(request.transport)
         request_line = escape_line(f"{request.method} {request.path}"[:_MAX_LENGTH])
         known = self._programs.get((program, user))
-        if known is not None or len(self._programs) < _MAX_PROGRAMS:
-            self._last_refused_at[program, user] = time.monotonic()
-        if known is not None:
-            known.update({"Request": request_line, "Address": address, "Count": known["Count"] + 1})
-        elif len(self._programs) < _MAX_PROGRAMS:
-            first: RefusedProgram = {
-                "Program": program,
-                "User": user,
-                "Address": address,
-                "Request": request_line,
-                "Count": 1,
-            }
-            self._programs[program, user] = first
+        if known is None and len(self._programs) >= _MAX_PROGRAMS:
+            return
+        self._last_refused_at[program, user] = time.monotonic()
+        self._programs[program, user] = {
+            "Program": program,
+            "User": user,
+            "Address": address,
+            "Request": request_line,
+            "Count": known["Count"] + 1 if known else 1,
+        }
+        if known is None:
             log.warning(
                 "refused %s from %s at %s; further refusals are only counted, see 'weave doctor'. %s",
                 request_line,

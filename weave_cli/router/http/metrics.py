@@ -41,10 +41,6 @@ class _ReportCollector(Collector):
     def __init__(self, report: Report) -> None:
         self._report = report
 
-    def describe(self) -> Iterator[Metric]:
-        """Empty, so that the library does not collect the values to learn their names."""
-        return iter(())
-
     def collect(self) -> Iterator[Metric]:
         router = self._report["Router"]
         yield from _connection_metrics(router)
@@ -98,20 +94,13 @@ def _address_metrics(ipam: Ipam, own_name: str) -> Iterator[Metric]:
     yield used
     lost = [owner.size for owner in list_owners(ipam, own_name) if not owner.is_reachable]
     share = sum(lost) * 100 / ipam["RangeNumIPs"]
+    allocations, claims = len(ipam["PendingAllocates"] or ()), len(ipam["PendingClaims"] or ())
     for name, description, value in (
         ("weave_max_ips", "Number of addresses in the range.", ipam["RangeNumIPs"]),
         ("weave_ipam_unreachable_count", "Number of owners of addresses that are unreachable.", len(lost)),
         ("weave_ipam_unreachable_percentage", "Percentage of the range that unreachable peers own.", share),
-        (
-            "weave_ipam_pending_allocates",
-            "Number of pending address requests.",
-            len(ipam["PendingAllocates"] or ()),
-        ),
-        (
-            "weave_ipam_pending_claims",
-            "Number of pending address claims.",
-            len(ipam["PendingClaims"] or ()),
-        ),
+        ("weave_ipam_pending_allocates", "Number of pending address requests.", allocations),
+        ("weave_ipam_pending_claims", "Number of pending address claims.", claims),
     ):
         yield GaugeMetricFamily(name, description, value=value)
 

@@ -8,7 +8,7 @@ from aiohttp import web
 
 from weave_cli.base.errors import UsageError
 from weave_cli.base.names import EXPOSE_OWNER, EXTERN_OWNER
-from weave_cli.net.addresses import Address, format_address, is_address6, parse_any_address, parse_any_cidr
+from weave_cli.net.addresses import format_address, is_address6, parse_any_address, parse_any_cidr
 from weave_cli.router.dns.service import NameRecordService
 from weave_cli.router.http.parameters import accepts_json, read_flag, read_form, text_response, to_json
 from weave_cli.router_api.container_records import format_record, parse_record
@@ -81,9 +81,7 @@ class NameRoutes:
         return web.Response(status=204)
 
     async def remove(self, request: web.Request) -> web.Response:
-        address: Address | None = None
-        if "ip" in request.match_info:
-            address = parse_any_address(request.match_info["ip"])
+        address = parse_any_address(request.match_info["ip"]) if "ip" in request.match_info else None
         fqdn = (await read_form(request)).get("fqdn")
         container = request.match_info.get("container")
         self._names.remove(hostname=_absolute(fqdn) if fqdn else None, container=container, address=address)

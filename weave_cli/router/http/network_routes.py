@@ -6,33 +6,37 @@ from aiohttp import web
 
 from weave_cli.base.errors import UsageError, WeaveError
 from weave_cli.net.addresses import Cidr, parse_cidr, parse_subnet
-from weave_cli.net.ipv6 import Ipv6Subnets
-from weave_cli.router.datapath.exposures import ExposureManager
-from weave_cli.router.datapath.isolated_networks import IsolatedNetworkManager
 from weave_cli.router.http.parameters import (
     FALSE_VALUES,
     TRUE_VALUES,
     cidr_text,
+    json_response,
     list_values,
     read_flag,
     read_form,
     text_response,
-    to_json,
 )
-from weave_cli.router.networks.directory import NetworkDirectory
+from weave_cli.router.http.roles import RouterService
 
 
-class ExposureRoutes:
-    """The host's own addresses on the network."""
-
-    def __init__(self, exposures: ExposureManager) -> None:
-        self._exposures = exposures
+class NetworkRoutes:
+    def __init__(self, router: RouterService) -> None:
+        self._router = router
 
     def routes(self) -> list[web.RouteDef]:
         return [
             web.post("/expose/{ip}/{prefix}", self.expose),
             web.delete("/expose/{ip}/{prefix}", self.hide),
+            web.get("/ipinfo/ipv6subnet", self.find_ipv6_subnet, allow_head=False),
+            web.get("/ipinfo/ipv6subnet/{ip}/{prefix}", self.find_ipv6_subnet, allow_head=False),
+            web.put("/realm/{key}", self.ensure_devices),
+            web.delete("/realm/{key}", self.drop_devices),
+            web.get("/network", self.list_networks, allow_head=False),
+            web.put("/network/{name}", self.create),
+            web.delete("/network/{name}", self.remove),
         ]
+
+    # The host's own addresses on the network
 
     async def expose(self, request: web.Request) -> web.Response:
         cidr = _parse_exposed_cidr(request)
@@ -40,7 +44,7 @@ class ExposureRoutes:
         if text not in TRUE_VALUES | FALSE_VALUES:
             raise UsageError(f"unable to parse skipNAT option: {text}")
         try:
-            await self._exposures.expose(cidr, masquerades=text not in TRUE_VALUES)
+            await self._router.exposures.expose(cidr, masquerades=text not in TRUE_VALUES)
         except WeaveError as error:
             return text_response(f"unable to expose: {error.message}\n", status=500)
         return web.Response(status=204)
@@ -48,66 +52,36 @@ class ExposureRoutes:
     async def hide(self, request: web.Request) -> web.Response:
         cidr = _parse_exposed_cidr(request)
         try:
-            await self._exposures.hide(cidr)
+            await self._router.exposures.hide(cidr)
         except WeaveError as error:
             return text_response(f"unable to hide: {error.message}\n", status=500)
         return web.Response(status=204)
 
-
-class Ipv6Routes:
-    """The IPv6 subnet paired with an IPv4 subnet; 404 if the router was launched without IPv6."""
-
-    def __init__(self, subnets: Ipv6Subnets) -> None:
-        self._subnets = subnets
-
-    def routes(self) -> list[web.RouteDef]:
-        paths = ("/ipinfo/ipv6subnet", "/ipinfo/ipv6subnet/{ip}/{prefix}")
-        return [web.get(path, self.find, allow_head=False) for path in paths]
-
-    async def find(self, request: web.Request) -> web.Response:
-        subnet = self._subnets.find(parse_cidr(cidr_text(request)) if "ip" in request.match_info else None)
+    async def find_ipv6_subnet(self, request: web.Request) -> web.Response:
+        """The IPv6 subnet paired with an IPv4 subnet; 404 if the router was launched without IPv6."""
+        ipv4 = parse_cidr(cidr_text(request)) if "ip" in request.match_info else None
+        subnet = self._router.ipv6_subnets.find(ipv4)
         return web.Response(status=404) if subnet is None else text_response(str(subnet))
 
+    # The devices of isolated networks, for the plugin
 
-class IsolatedNetworkRoutes:
-    """The devices of isolated networks, for the plugin."""
+    async def ensure_devices(self, request: web.Request) -> web.Response:
+        return text_response((await self._router.isolated_networks.ensure(request.match_info["key"])).bridge)
 
-    def __init__(self, isolated_networks: IsolatedNetworkManager) -> None:
-        self._isolated_networks = isolated_networks
+    async def drop_devices(self, request: web.Request) -> web.Response:
+        has_dropped = await self._router.isolated_networks.drop(request.match_info["key"])
+        return web.Response(status=204 if has_dropped else 404)
 
-    def routes(self) -> list[web.RouteDef]:
-        return [web.put("/realm/{key}", self.ensure), web.delete("/realm/{key}", self.drop)]
-
-    async def ensure(self, request: web.Request) -> web.Response:
-        return text_response((await self._isolated_networks.ensure(request.match_info["key"])).bridge)
-
-    async def drop(self, request: web.Request) -> web.Response:
-        return web.Response(
-            status=204 if await self._isolated_networks.drop(request.match_info["key"]) else 404
-        )
-
-
-class NetworkRoutes:
-    """Mesh-wide networks, for the command line and the plugin."""
-
-    def __init__(self, networks: NetworkDirectory) -> None:
-        self._networks = networks
-
-    def routes(self) -> list[web.RouteDef]:
-        return [
-            web.get("/network", self.list_networks, allow_head=False),
-            web.put("/network/{name}", self.create),
-            web.delete("/network/{name}", self.remove),
-        ]
+    # Mesh-wide networks, for the command line and the plugin
 
     async def list_networks(self, _request: web.Request) -> web.Response:
-        return web.Response(text=to_json(self._networks.networks()) + "\n", content_type="application/json")
+        return json_response(self._router.networks.networks())
 
     async def create(self, request: web.Request) -> web.Response:
         form = await read_form(request)
         options = dict(option.partition("=")[::2] for option in list_values(form, "option"))
         subnet = form.get("subnet")
-        note = await self._networks.create(
+        note = await self._router.networks.create(
             request.match_info["name"],
             parse_subnet(subnet) if subnet else None,
             options,
@@ -116,7 +90,7 @@ class NetworkRoutes:
         return text_response(note) if note else web.Response(status=204)
 
     async def remove(self, request: web.Request) -> web.Response:
-        self._networks.remove(request.match_info["name"])
+        self._router.networks.remove(request.match_info["name"])
         return web.Response(status=204)
 
 

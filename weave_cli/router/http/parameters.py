@@ -25,6 +25,11 @@ def text_response(text: str, status: int = 200) -> web.Response:
     return web.Response(body=body, status=status, content_type="text/plain", charset="utf-8")
 
 
+def json_response(value: Any) -> web.Response:
+    """Compact JSON with a final newline, as Go routers send it."""
+    return web.Response(text=to_json(value) + "\n", content_type="application/json")
+
+
 def error_response(text: str, status: int, reason: Reason, owner: str = "") -> web.Response:
     """The text is for users and scripts, the header for our own clients."""
     response = text_response(text, status)

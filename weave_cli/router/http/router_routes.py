@@ -26,8 +26,6 @@ from weave_cli.router_api.report.report_states import RingState, find_ring_state
 from weave_cli.router_api.report.reports import Report
 from weave_cli.router_api.responses import AllocatorState
 
-Pages = dict[str, Callable[[Report], str]]
-
 #: Reports with more peers are encoded in a thread: with 200 peers, encoding would delay heartbeats.
 _LARGE_MESH: Final = 30
 _ALLOCATOR_STATES: Final = {
@@ -36,7 +34,7 @@ _ALLOCATOR_STATES: Final = {
 }
 _TEMPLATE_ERROR: Final = "error during template execution\n"
 
-STATUS_PAGES: Final[Pages] = {
+STATUS_PAGES: Final[dict[str, Callable[[Report], str]]] = {
     "/status": status_text.overview,
     "/status/targets": status_text.targets,
     "/status/connections": status_text.connections,
@@ -157,13 +155,10 @@ class RouterRoutes:
         from weave_cli.router.http.template.process import render_in_subprocess
         from weave_cli.router.http.template.syntax import TemplateSyntaxError
 
+        data = {"IPAM": None, "DNS": None, "Proxy": None, "Plugin": None, **report}
         try:
             async with self._rendering:
-                return text_response(
-                    await render_in_subprocess(
-                        formats[0], {"IPAM": None, "DNS": None, "Proxy": None, "Plugin": None, **report}
-                    )
-                )
+                return text_response(await render_in_subprocess(formats[0], data))
         except TemplateSyntaxError as error:
             return text_response(f"template: format:1: {error}\n", status=400)
         except TemplateRunError:

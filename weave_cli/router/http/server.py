@@ -21,7 +21,7 @@ from weave_cli.base.errors import HostError, WeaveError
 from weave_cli.base.host_port import host_of, parse_host_port
 from weave_cli.daemon.tasks import cancel
 from weave_cli.daemon.unix_sockets import keep_socket
-from weave_cli.host.system.listeners import find_listener
+from weave_cli.host.system.listeners import describe_bind_error
 from weave_cli.net.addresses import is_loopback
 from weave_cli.router.http.access import (
     AccessPolicy,
@@ -35,12 +35,7 @@ from weave_cli.router.http.clients import ApiClients, RefusalLog
 from weave_cli.router.http.connections import ConnectionLimit, PendingConnection
 from weave_cli.router.http.member_routes import make_member_routes
 from weave_cli.router.http.name_routes import NameRoutes
-from weave_cli.router.http.network_routes import (
-    ExposureRoutes,
-    Ipv6Routes,
-    IsolatedNetworkRoutes,
-    NetworkRoutes,
-)
+from weave_cli.router.http.network_routes import NetworkRoutes
 from weave_cli.router.http.parameters import error_response, text_response
 from weave_cli.router.http.roles import RouterService
 from weave_cli.router.http.router_routes import RouterRoutes
@@ -76,10 +71,7 @@ def make_application(
     application.add_routes(RouterRoutes(router, clients).routes())
     application.add_routes(clients.routes())
     application.on_shutdown.append(clients.on_shutdown)
-    application.add_routes(ExposureRoutes(router.exposures).routes())
-    application.add_routes(IsolatedNetworkRoutes(router.isolated_networks).routes())
-    application.add_routes(NetworkRoutes(router.networks).routes())
-    application.add_routes(Ipv6Routes(router.ipv6_subnets).routes())
+    application.add_routes(NetworkRoutes(router).routes())
     application.add_routes(make_member_routes(router.members, policy))
     if router.addresses is not None:
         application.add_routes(AddressRoutes(router.addresses).routes())
@@ -149,9 +141,10 @@ class ApiServer:
         changes: who may make changes over TCP. root_socket: the path to suggest to other clients.
         clients: shared by all listeners whose clients appear in the report.
         """
-        self._router = router
         self._is_read_only = is_read_only
         self._address = address
+        read_only_setting = "--metrics-addr" if has_only_metrics else "WEAVE_STATUS_ADDR"
+        self._setting = read_only_setting if is_read_only else "WEAVE_HTTP_ADDR"
         self._path = address if address.startswith("/") else None
         policy = AccessPolicy(
             None if self._path else changes,
@@ -172,10 +165,6 @@ class ApiServer:
         self._connections = ConnectionLimit()
 
     @property
-    def _variable(self) -> str:
-        return "WEAVE_STATUS_ADDR" if self._is_read_only else "WEAVE_HTTP_ADDR"
-
-    @property
     def port(self) -> int:
         """The actual port, also if port 0 was requested."""
         assert self._listener is not None
@@ -192,37 +181,33 @@ class ApiServer:
             shutdown_timeout=_SHUTDOWN_TIMEOUT_S,
         )
         await self._runner.setup()
-        self._listener = await (self._listen_on_port() if self._path is None else self._listen_on_path())
-        if self._path is not None:
-            self._keeper = asyncio.create_task(keep_socket(self._path, self._listen_again))
+        if self._path is None:
+            await self._listen_on_port()
+        else:
+            await self._listen_on_path()
+            self._keeper = asyncio.create_task(keep_socket(self._path, self._listen_on_path))
         purpose = "status requests" if self._is_read_only else "control messages"
         log.info("Listening for HTTP %s on %s", purpose, self._address)
 
-    async def _listen_on_port(self) -> asyncio.Server:
+    async def _listen_on_port(self) -> None:
         host, port = parse_host_port(self._address)
         try:
-            return await asyncio.get_running_loop().create_server(
+            self._listener = await asyncio.get_running_loop().create_server(
                 self._make_protocol, host, port, backlog=_BACKLOG, reuse_address=True
             )
         except OSError as error:
-            owner = find_listener("tcp", port)
+            reason = describe_bind_error("tcp", port, error)
             raise HostError(
-                f"cannot listen on {self._address} for the HTTP API: "
-                + (f"in use by {owner}" if owner else str(error.strerror or error)),
-                hint=f"Stop that program, or choose another address with {self._variable}.",
+                f"cannot listen on {self._address} for the HTTP API: {reason}",
+                hint=f"Stop that program, or choose another address with {self._setting}.",
             ) from error
 
-    async def _listen_on_path(self) -> asyncio.Server:
-        assert self._path is not None
-        sock = open_root_socket(self._path)
-        return await asyncio.get_running_loop().create_unix_server(
-            self._make_protocol, sock=sock, backlog=_BACKLOG
-        )
-
-    async def _listen_again(self) -> None:
+    async def _listen_on_path(self) -> None:
         if self._listener:
             self._listener.close()  # established connections stay open
-        self._listener = await self._listen_on_path()
+        self._listener = await asyncio.get_running_loop().create_unix_server(
+            self._make_protocol, sock=open_root_socket(self._address), backlog=_BACKLOG
+        )
 
     async def stop(self) -> None:
         if self._keeper:

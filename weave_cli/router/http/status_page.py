@@ -42,9 +42,8 @@ def load_page() -> tuple[bytes, Mapping[str, str]]:
         "require-trusted-types-for 'script'",
     ]
     for tag, text in re.findall(r"<(style|script)>(.*?)</\1>", page, re.DOTALL):
-        policy.append(
-            f"{tag}-src 'sha256-{base64.b64encode(hashlib.sha256(text.encode()).digest()).decode()}'"
-        )
+        digest = base64.b64encode(hashlib.sha256(text.encode()).digest()).decode()
+        policy.append(f"{tag}-src 'sha256-{digest}'")
     return page.encode(), {
         "Content-Type": "text/html; charset=utf-8",
         "Content-Security-Policy": "; ".join(policy),
@@ -69,10 +68,8 @@ def make_overview(
         if first in labels and second in labels:
             unlinked[first].append(labels[second])
             unlinked[second].append(labels[first])
-    containers, ranges = (
-        _list_containers(report, _list_subnets(report, networks, subnet6)),
-        _list_ranges(report),
-    )
+    containers = _list_containers(report, _list_subnets(report, networks, subnet6))
+    ranges = _list_ranges(report)
     total = report["IPAM"]["RangeNumIPs"] if "IPAM" in report else 0
     joined = {member["Name"]: describe_joining(member) for member in router.get("Members", ())}
     about = [f"As seen from {own.label}", f"weave {report['Version']}"]

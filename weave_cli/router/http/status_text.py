@@ -18,7 +18,7 @@ from weave_cli.router_api.report.report_states import (
     list_live_names,
     list_owners,
 )
-from weave_cli.router_api.report.reports import ROUND_TRIP, Dns, Ipam, LocalConnection, Report, Router
+from weave_cli.router_api.report.reports import ROUND_TRIP, Ipam, LocalConnection, Report, Router
 
 
 class NoSuchPageError(Exception):
@@ -78,7 +78,9 @@ def peers(report: Report) -> str:
 
 def dns(report: Report) -> str:
     """`/status/dns`: names without the domain, except for removed ones."""
-    section = _dns(report)
+    if "DNS" not in report:
+        raise NoSuchPageError("dns")
+    section = report["DNS"]
     suffix = f".{section['Domain']}"
     return "".join(
         f"{entry['Hostname'].removesuffix(suffix):<12} {entry['Address']:<15} "
@@ -96,16 +98,11 @@ def ipam(report: Report) -> str:
     lines = []
     for owner in list_owners(section, own_name):
         share = f"{owner.size / section['RangeNumIPs'] * 100:04.1f}"
-        note = (
-            f"({section['ActiveIPs']} active)"
-            if owner.name == own_name
-            else ""
-            if owner.is_reachable
-            else "- unreachable!"
-        )
-        lines.append(
-            f"{f'{owner.name}({owner.nickname})':<37} {owner.size:>8} IPs ({share}% of total) {note}\n"
-        )
+        note = "" if owner.is_reachable else "- unreachable!"
+        if owner.name == own_name:
+            note = f"({section['ActiveIPs']} active)"
+        label = f"{owner.name}({owner.nickname})"
+        lines.append(f"{label:<37} {owner.size:>8} IPs ({share}% of total) {note}\n")
     return "".join(lines)
 
 
@@ -180,9 +177,3 @@ def _counts(pairs: Iterable[tuple[str, int]]) -> str:
 
 def _lines(*pairs: tuple[str, object]) -> str:
     return "".join(f"{label:>15}: {value}\n" for label, value in pairs)
-
-
-def _dns(report: Report) -> Dns:
-    if "DNS" not in report:
-        raise NoSuchPageError("dns")
-    return report["DNS"]

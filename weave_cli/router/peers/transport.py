@@ -16,7 +16,7 @@ from weave_cli.base.host_port import host_of, split_host_port
 from weave_cli.base.names import UNKNOWN_PEER, PeerName
 from weave_cli.daemon.rate_limited_log import RateLimitedLog
 from weave_cli.host.netlink.ip_sockets import family_of, has_ipv6
-from weave_cli.host.system.listeners import find_listener
+from weave_cli.host.system.listeners import describe_bind_error
 from weave_cli.host.system.own_addresses import lacks_family
 from weave_cli.net.addresses import is_ipv6
 from weave_cli.router.peers.peer_link import SOCKET_ERROR_CODES, Introduction, PeerLink
@@ -61,17 +61,16 @@ class Transport:
         wildcards = ["0.0.0.0"] if ipv6_error or not has_ipv6() else ["0.0.0.0", "::"]
         try:
             self._server = await asyncio.get_running_loop().create_server(
-                self._accept,
+                lambda: self._new_link(None),
                 wildcards if local_host in (None, "::") else [local_host or ""],
                 self._port,
                 backlog=128,
                 reuse_address=True,
             )
         except OSError as error:
-            owner = find_listener("tcp", self._port)
+            reason = describe_bind_error("tcp", self._port, error)
             raise HostError(
-                f"cannot listen on TCP port {self._port} for peers: "
-                + (f"in use by {owner}" if owner else str(error.strerror or error)),
+                f"cannot listen on TCP port {self._port} for peers: {reason}",
                 hint="Stop that program, or choose another port, the same on all hosts, with WEAVE_PORT.",
             ) from error
 
@@ -101,9 +100,6 @@ class Transport:
             self._server.close()
         for link in list(self._links):
             link.close(Failure("router is stopping"))
-
-    def _accept(self) -> asyncio.Protocol:
-        return self._new_link(None)
 
     def _admit(self, link: PeerLink) -> None:
         # No other router runs on this host. If there is a password, it authenticates the peer instead.

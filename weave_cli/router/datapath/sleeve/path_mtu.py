@@ -36,12 +36,8 @@ class PathMtuSearch:
         self._is_verifying = False
         #: The neighbour's response time. It extends the timeout for the first size, which usually fits.
         self.round_trip_s = 0.0
-        self._deadline: float | None = None
+        self.next_wake: float | None = None
         self.test_mtu: int | None = None
-
-    @property
-    def next_wake(self) -> float | None:
-        return self._deadline
 
     @property
     def is_searching(self) -> bool:
@@ -76,7 +72,7 @@ class PathMtuSearch:
 
     def on_wake(self, now: float) -> None:
         """On a timeout, repeat the probe or treat its size as too large."""
-        if self._candidate is None or self._deadline is None or now < self._deadline:
+        if self._candidate is None or self.next_wake is None or now < self.next_wake:
             return
         if self._attempts < ATTEMPTS:
             self._probe(self._candidate, now)
@@ -88,7 +84,7 @@ class PathMtuSearch:
         self.round_trip_s = 0.0
         if self._highest_good + 1 >= self._lowest_bad:
             self.mtu = self._highest_good
-            self._candidate = self._deadline = self.test_mtu = None
+            self._candidate = self.next_wake = self.test_mtu = None
         else:
             self._try((self._highest_good + self._lowest_bad) // 2, now)
 
@@ -99,6 +95,6 @@ class PathMtuSearch:
 
     def _probe(self, candidate: int, now: float) -> None:
         timeout_s = FIRST_TIMEOUT_S * 2**self._attempts
-        self._deadline = now + max(timeout_s, 3 * self.round_trip_s)
+        self.next_wake = now + max(timeout_s, 3 * self.round_trip_s)
         self._attempts += 1
         self.test_mtu = candidate

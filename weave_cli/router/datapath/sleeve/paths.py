@@ -14,7 +14,7 @@ from typing import Any, Final
 from weave_cli.base.errors import HostError
 from weave_cli.base.names import PeerName
 from weave_cli.host.netlink.ip_sockets import family_of, has_ipv6, make_socket_address
-from weave_cli.host.system.listeners import find_listener
+from weave_cli.host.system.listeners import describe_bind_error
 from weave_cli.net.addresses import Cidr
 from weave_cli.router.datapath.forwarder.messages import (
     BroadcastWanted,
@@ -244,10 +244,8 @@ def _bind_udp(host: str, port: int) -> socket.socket:
         udp.bind(make_socket_address(host, port))
     except OSError as error:
         udp.close()
-        owner = find_listener("udp", port)
         raise HostError(
-            f"cannot listen on UDP port {port} for overlay sleeve: "
-            + (f"in use by {owner}" if owner else str(error.strerror)),
+            f"cannot listen on UDP port {port} for overlay sleeve: {describe_bind_error('udp', port, error)}",
             hint="Stop that program, or set WEAVE_PORT to another port on all hosts.",
         ) from error
     return udp

@@ -10,6 +10,7 @@ import json
 import operator
 import re
 from collections.abc import Callable, Iterable, Mapping
+from functools import reduce
 from typing import Any, Final
 
 from weave_cli.router.http.template.syntax import (
@@ -83,12 +84,6 @@ def _compact_json(value: Any) -> str:
     return json.dumps(value, separators=(",", ":"), ensure_ascii=False)
 
 
-def _index(value: Any, *keys: Any) -> Any:
-    for key in keys:
-        value = value[key]
-    return value
-
-
 def _length(value: Any) -> int:
     return len(value) if value is not None else 0
 
@@ -104,7 +99,7 @@ _FUNCTIONS: Final[Mapping[str, Callable[..., Any]]] = {
     "gt": operator.gt,
     "ge": operator.ge,
     "len": _length,
-    "index": _index,
+    "index": lambda value, *keys: reduce(operator.getitem, keys, value),
     "json": _compact_json,
     "print": lambda *values: "".join(format_value(value) for value in values),
     "println": lambda *values: " ".join(format_value(value) for value in values) + "\n",
@@ -224,9 +219,7 @@ class _Run:
         return value
 
     def _scope_of(self, name: str) -> dict[str, Any]:
-        innermost: dict[str, Any] | None = next(
-            (scope for scope in reversed(self._scopes) if name in scope), None
-        )
-        if innermost is None:
-            raise TemplateRunError(f'undefined variable "{name}"')
-        return innermost
+        for scope in self._scopes[::-1]:
+            if name in scope:
+                return scope
+        raise TemplateRunError(f'undefined variable "{name}"')
