@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Final
 
+from weave_cli.net.ipv6 import find_ipv4
 from weave_cli.router.dns.registry.entries import Entry, Identity, fold_name
 from weave_cli.router.dns.registry.registry import NameRegistry
 
@@ -69,7 +70,7 @@ class RecoveringNames:
         return count
 
     def remove(self, hostname: str | None, container: str | None, address: int | None) -> None:
-        """Stop serving the former names that match all filters; None matches everything."""
+        """Stop serving the former names that match all filters, as in `find_matching`."""
         if self._is_over:
             return
         wanted = None if hostname is None else fold_name(hostname)
@@ -77,7 +78,7 @@ class RecoveringNames:
             identity
             for identity in self._former
             if container in (None, identity[0])
-            and address in (None, identity[2])
+            and address in (None, identity[2], find_ipv4(identity[2]))
             and wanted in (None, fold_name(identity[3]))
         }
 

@@ -12,7 +12,8 @@ import dns.rcode
 import pytest
 
 from tests.unit.router.dns.registry_harness import NOW, OTHER, US, entry, make_harness
-from weave_cli.net.addresses import parse_address
+from weave_cli.net.addresses import Cidr, parse_address
+from weave_cli.net.ipv6 import derive_address6, derive_subnet6
 from weave_cli.router.dns.records.resolver import NameResolver
 from weave_cli.router.dns.records.table import RecordTable
 from weave_cli.router.dns.registry.recovery import RECOVERY_S, RecoveringNames
@@ -62,6 +63,14 @@ def test_container_that_exits_before_it_is_registered_again_is_forgotten() -> No
     assert (_lookup(names, "a.weave.local."), names.reverse(1)) == ([], "b.weave.local.")
     names.remove(None, "c1", None)
     assert names.is_complete() and _lookup(names, "b.weave.local.") == []
+
+
+def test_removing_an_ipv4_address_also_forgets_the_derived_ipv6_address() -> None:
+    address6 = derive_address6(derive_subnet6(Cidr(ADDRESS, 12)), ADDRESS).address
+    former = [entry("a", address=address).identity for address in (ADDRESS, address6, 2)]
+    names = RecoveringNames(make_harness().registry, former, lambda: 0.0)
+    names.remove(None, "c1", ADDRESS)
+    assert _lookup(names, "a.weave.local.") == [2]
 
 
 def test_snapshot_survives_a_restart_and_expires(tmp_path: Path) -> None:
