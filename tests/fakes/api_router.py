@@ -11,6 +11,7 @@ from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any, Final, cast
 
 import aiohttp
@@ -27,6 +28,7 @@ from weave_cli.router.datapath.exposures import ExposureManager
 from weave_cli.router.datapath.isolated_networks import IsolatedNetworkManager
 from weave_cli.router.datapath.sleeve.tap_fdb import TapFdb
 from weave_cli.router.dns.records.replication import RecordReplicator
+from weave_cli.router.dns.registry.recovery import RecoveringNames
 from weave_cli.router.dns.registry.registry import NameRegistry
 from weave_cli.router.dns.registry.stored_names import PersistentNames
 from weave_cli.router.dns.service import NameRecordService
@@ -36,13 +38,15 @@ from weave_cli.router.ipam.election import InitialRing
 from weave_cli.router.ipam.journal import SqliteJournal
 from weave_cli.router.ipam.service import AllocatorService
 from weave_cli.router.mesh.events import Dial
+from weave_cli.router.mesh.name_conflicts import NameConflicts
 from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.networks.channel import NetworkChannel
 from weave_cli.router.networks.directory import NetworkDirectory
 from weave_cli.router.networks.placement import SubnetSurvey
 from weave_cli.router.options import parse_options
 from weave_cli.router.peers.configured_peers import resolve_targets
-from weave_cli.router.reporting import ReportSources, make_report
+from weave_cli.router.peers.peer_contacts import UnreachablePeer
+from weave_cli.router.reporting import make_report, report_addresses, report_names
 from weave_cli.router.store.database import Store
 from weave_cli.router.wire.intro import Features
 from weave_cli.router.wire.messages import Gossip, Tag, encode_gossip
@@ -77,11 +81,33 @@ class _Connections:
         return {"vxlan": None, "sleeve": None}
 
 
-class _DataPath:
-    """The data path, as far as the report needs it."""
-
-    macs = TapFdb()
-    connections = _Connections()
+def report_node(
+    node: Any,
+    overlays: Any,
+    *,
+    now: float,
+    is_ready: bool = True,
+    unreachable: Sequence[UnreachablePeer] = (),
+) -> Report:
+    """The report of a router named host1 that has only this mesh node and these overlay connections."""
+    options = parse_options(["--nickname=host1"])
+    context: Any = SimpleNamespace(name=US, options=options, node=node, clock=lambda: now)
+    peers: Any = SimpleNamespace(
+        targets=SimpleNamespace(wanted=lambda: list(node.direct_targets())),
+        contacts=SimpleNamespace(unreachable=lambda: unreachable, list_silent=list, list_refused=list),
+        guard=SimpleNamespace(conflicts=NameConflicts(US, uid=1, since=0)),
+        runner=SimpleNamespace(
+            terminations=0,
+            is_encrypted=lambda conn_id: False,
+            round_trip_us=lambda conn_id: 310,
+            transport=SimpleNamespace(old_password_users=lambda: None),
+        ),
+    )
+    datapath: Any = SimpleNamespace(
+        core=SimpleNamespace(connections=overlays, macs=TapFdb()),
+        shortcut=SimpleNamespace(report=lambda: None),
+    )
+    return make_report(context, peers, datapath, is_ready=is_ready)
 
 
 class _DnsServer:
@@ -160,10 +186,8 @@ class ApiRouter:
             cast(Any, _DnsServer()),
             self.clock,
             self.pump,
-            kept=PersistentNames(self.store),
-            follower=None,
-            save_names=lambda entries: None,
-            remove_former=lambda *_: None,
+            persistent=PersistentNames(self.store),
+            former=RecoveringNames(self.registry, [], self.clock),
             containers=self.records,
         )
         self.exposed: tuple[Exposure, ...] = ()
@@ -237,24 +261,10 @@ class ApiRouter:
     # RouterService
 
     def report(self) -> Report:
-        return make_report(
-            ReportSources(
-                options=parse_options(["--nickname=host1"]),
-                name=US,
-                is_ready=self.is_ready,
-                now=self.clock(),
-                node=self.node,
-                targets=self.node.direct_targets(),
-                datapath=cast(Any, _DataPath()),
-                terminations=0,
-                is_encrypted=lambda conn_id: False,
-                round_trip_us=lambda conn_id: 310,
-                allocator=self.allocator,
-                registry=self.registry,
-                containers=self.records.table,
-                dns_server=cast(Any, _DnsServer()),
-            )
-        )
+        report = report_node(self.node, _Connections(), now=self.clock(), is_ready=self.is_ready)
+        report["IPAM"] = report_addresses(self.allocator)
+        report["DNS"] = report_names(self.registry, self.names.server, self.records.table)
+        return report
 
     async def connect(self, peers: Sequence[str], *, replace: bool) -> Sequence[str]:
         targets, errors = await resolve_targets(peers)

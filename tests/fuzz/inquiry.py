@@ -108,5 +108,5 @@ async def _check_reaction(
         assert isinstance(result.get("skewS", 0.0), float) and json.dumps(result, allow_nan=False)
 
 
-async def _facts() -> Mapping[str, Any]:
+async def _facts(_about: object) -> Mapping[str, Any]:
     return {"kernel": "6.1"}

@@ -51,7 +51,7 @@ from weave_cli.router.peers.inquiry_messages import FACTS, RESPONDER, SEEN
 from weave_cli.router.peers.name_history import replace_name
 from weave_cli.router.peers.subsystem import PeersSubsystem, make_introduction
 from weave_cli.router.pump import Pump
-from weave_cli.router.reporting import ReportSources, make_report
+from weave_cli.router.reporting import add_leases, make_report, report_addresses, report_names
 from weave_cli.router.store.database import Store
 from weave_cli.router_api.report.duplicate_addresses import IN_USE
 from weave_cli.router_api.report.reports import Report
@@ -174,15 +174,15 @@ class Router:
         context, whole = self._context, self._context.options.address_range
         return InquiryService(
             {
-                FACTS: lambda: report_facts([*filter(None, [whole]), *self.networks.subnets()]),
-                RESPONDER: self._responder.offer,
-                SEEN: self._responder.seen,
-                FREE_BLOCKS: lambda: report_free_blocks(whole),
+                FACTS: lambda _: report_facts([*filter(None, [whole]), *self.networks.subnets()]),
+                RESPONDER: lambda _: self._responder.offer(),
+                SEEN: lambda _: self._responder.seen(),
+                FREE_BLOCKS: lambda _: report_free_blocks(whole),
+                IN_USE: report_in_use,
             },
             lambda: [peer.name for peer in context.node.peers() if peer.name != context.name],
             context.clock,
             context.pump.run,
-            lookups={IN_USE: report_in_use},
         )
 
     def _link_subsystems(self) -> None:
@@ -246,8 +246,8 @@ class Router:
 
     async def stop(self) -> None:
         """Stop all subsystems, also after a failed start. Containers stay connected to each other."""
-        if self.names:
-            self.names.save()
+        if self._dns:
+            self._dns.save()
         self._responder.close()
         self._datapath.stop_timers()
         self._peers.stop_timers()
@@ -271,33 +271,14 @@ class Router:
         return str(self._context.uid + (self._ipam.effects.rejoins if self._ipam else 0))
 
     def report(self) -> Report:
-        context, peers = self._context, self._peers
-        report = make_report(
-            ReportSources(
-                options=context.options,
-                name=context.name,
-                is_ready=self.is_ready,
-                now=context.clock(),
-                node=context.node,
-                targets=peers.targets.wanted(),
-                datapath=self._datapath.core,
-                shortcut=self._datapath.shortcut.report(),
-                terminations=peers.runner.terminations,
-                is_encrypted=peers.runner.is_encrypted,
-                round_trip_us=peers.runner.round_trip_us,
-                allocator=self._ipam.allocator if self._ipam else None,
-                leases=self._ipam.leases if self._ipam else None,
-                registry=self._dns.registry if self._dns else None,
-                dns_server=self._dns.server if self._dns else None,
-                containers=self._dns.records.table if self._dns else (),
-                name_conflicts=peers.guard.conflicts.current(context.clock()),
-                unreachable=peers.contacts.unreachable(),
-                silent=peers.contacts.list_silent(),
-                refused=peers.contacts.list_refused(),
-                old_password_users=peers.runner.transport.old_password_users(),
-                storage=context.store.find_warning(),
-            )
-        )
+        report = make_report(self._context, self._peers, self._datapath, is_ready=self.is_ready)
+        if self._ipam:
+            report["IPAM"] = report_addresses(self._ipam.allocator)
+            add_leases(report["IPAM"], self._ipam.leases)
+        if self._dns:
+            report["DNS"] = report_names(self._dns.registry, self._dns.server, self._dns.records.table)
+        if storage := self._context.store.find_warning():
+            report["Storage"] = storage
         if self.members:
             self.members.add_to(report)
         return report

@@ -6,16 +6,16 @@ Text that peers control is escaped here, because it ends up in status pages, log
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime
 
 from weave_cli import __version__
 from weave_cli.base.escaping import escape_line
 from weave_cli.base.names import TAP_DEVICE, VXLAN_DEVICE, PeerName, format_peer_name
-from weave_cli.daemon.router_options import RouterOptions
 from weave_cli.net.addresses import format_address
-from weave_cli.router.datapath.datapath import DataPath
+from weave_cli.router.context import RouterContext
+from weave_cli.router.datapath.overlay_connections import OverlayConnections
+from weave_cli.router.datapath.subsystem import DataPathSubsystem
 from weave_cli.router.dns.records.table import StoredRecord
 from weave_cli.router.dns.registry.registry import NameRegistry
 from weave_cli.router.dns.server.server import DnsServer
@@ -23,9 +23,9 @@ from weave_cli.router.ipam.allocator import Allocator
 from weave_cli.router.ipam.leases import Leases
 from weave_cli.router.ipam.ring import as_cidr
 from weave_cli.router.mesh.dial_schedule import TargetStatus
-from weave_cli.router.mesh.name_conflicts import NameConflict
 from weave_cli.router.mesh.node import MeshNode
-from weave_cli.router.peers import peer_contacts
+from weave_cli.router.peers.mesh_runner import MeshRunner
+from weave_cli.router.peers.subsystem import PeersSubsystem
 from weave_cli.router.wire.intro import MAX_PROTOCOL_VERSION
 from weave_cli.router_api.container_records import ContainerRecord, format_record
 from weave_cli.router_api.report.connections import format_failure
@@ -33,70 +33,29 @@ from weave_cli.router_api.report.reports import (
     NO_VERSION_CHECK,
     ROUND_TRIP,
     Dns,
-    DnsContainer,
     Ipam,
     LocalConnection,
     PeerLabel,
-    RefusedHost,
     Report,
     Router,
-    SilentPeer,
-    Storage,
 )
-from weave_cli.router_api.report.shortcut import ShortcutReport
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class ReportSources:
-    """The router components that the report covers."""
-
-    options: RouterOptions
-    name: PeerName
-    is_ready: bool
-    now: float
-    node: MeshNode
-    targets: Sequence[str]
-    datapath: DataPath
-    terminations: int
-    is_encrypted: Callable[[int], bool]
-    round_trip_us: Callable[[int], int | None]
-    allocator: Allocator | None
-    registry: NameRegistry | None
-    dns_server: DnsServer | None
-    leases: Leases | None = None
-    containers: Iterable[StoredRecord] = ()
-    name_conflicts: Sequence[NameConflict] = ()
-    unreachable: Sequence[peer_contacts.UnreachablePeer] = ()
-    silent: Sequence[SilentPeer] = ()
-    refused: Sequence[RefusedHost] = ()
-    old_password_users: Sequence[PeerName] | None = None
-    """None if this host accepts one password only."""
-    shortcut: ShortcutReport | None = None
-    storage: Storage | None = None
-    """None unless the router's disk has a problem."""
-
-
-def make_report(sources: ReportSources) -> Report:
-    report: Report = {
-        "Ready": sources.is_ready,
+def make_report(
+    context: RouterContext, peers: PeersSubsystem, datapath: DataPathSubsystem, *, is_ready: bool
+) -> Report:
+    """Build the report without the sections that not every router has."""
+    return {
+        "Ready": is_ready,
         "Version": __version__,
         "VersionCheck": NO_VERSION_CHECK,
-        "Router": _router(sources),
+        "Router": _router(context, peers, datapath),
     }
-    if sources.allocator:
-        report["IPAM"] = report_addresses(sources.allocator)
-        if sources.leases:
-            _add_leases(report["IPAM"], sources.leases)
-    if sources.registry and sources.dns_server:
-        report["DNS"] = _dns(sources.registry, sources.dns_server)
-        report["DNS"]["Containers"] = _list_containers(sources.containers)
-    if sources.storage:
-        report["Storage"] = sources.storage
-    return report
 
 
-def _router(sources: ReportSources) -> Router:
-    node, options = sources.node, sources.options
+def _router(context: RouterContext, peers: PeersSubsystem, datapath: DataPathSubsystem) -> Router:
+    node, options, now = context.node, context.options, context.clock()
+    overlays = datapath.core.connections
     # Formatted once, because each peer appears in the connection lists of all others.
     names = {peer.name: format_peer_name(peer.name) for peer in node.peers()}
     nicknames = {peer.name: escape_line(peer.nickname) for peer in node.peers()}
@@ -106,7 +65,7 @@ def _router(sources: ReportSources) -> Router:
         "ProtocolMaxVersion": MAX_PROTOCOL_VERSION,
         "Encryption": options.password_file is not None,
         "PeerDiscovery": options.discovery,
-        "Name": format_peer_name(sources.name),
+        "Name": format_peer_name(context.name),
         "NickName": escape_line(options.nickname),
         "Port": options.port,
         "Peers": [
@@ -137,10 +96,10 @@ def _router(sources: ReportSources) -> Router:
             {"Source": format_peer_name(name), "Via": [*map(format_peer_name, node.frame_broadcast(name))]}
             for name in sorted(peer.name for peer in node.peers())
         ],
-        "Connections": [*_list_connections(sources), *_list_targets(sources)],
-        "TerminationCount": sources.terminations,
-        "Targets": list(sources.targets),
-        "OverlayDiagnostics": sources.datapath.connections.diagnostics(),
+        "Connections": [*_list_connections(context, peers.runner, overlays), *_list_targets(node, now)],
+        "TerminationCount": peers.runner.terminations,
+        "Targets": peers.targets.wanted(),
+        "OverlayDiagnostics": overlays.diagnostics(),
         "TrustedSubnets": [str(subnet) for subnet in options.trusted_subnets],
         "Interface": f"{VXLAN_DEVICE} (via kernel), {TAP_DEVICE} (via sleeve)",
         "CaptureStats": None,
@@ -153,25 +112,24 @@ def _router(sources: ReportSources) -> Router:
                 "Refusal": escape_line(str(peer.failure or "")),
                 **format_failure(peer.failure),
             }
-            for peer in sources.unreachable
+            for peer in peers.contacts.unreachable()
         ],
-        "SilentPeers": list(sources.silent),
-        "RefusedHosts": list(sources.refused),
+        "SilentPeers": peers.contacts.list_silent(),
+        "RefusedHosts": peers.contacts.list_refused(),
         "MACs": [
             {
                 "Mac": mac.hex(":"),
-                "Name": format_peer_name(peer),
-                "NickName": escape_line(node.nickname_of(peer)),
+                **_label_peer(node, peer),
                 "LastSeen": datetime.fromtimestamp(last_seen, UTC).isoformat().replace("+00:00", "Z"),
             }
-            for mac, (peer, last_seen) in sorted(sources.datapath.macs.seen().items())
+            for mac, (peer, last_seen) in sorted(datapath.core.macs.seen().items())
         ],
     }
-    if sources.shortcut:
-        report["Shortcut"] = sources.shortcut
-    if sources.old_password_users is not None:
-        report["OldPasswordUsers"] = [_label_peer(node, name) for name in sources.old_password_users]
-    if sources.name_conflicts:
+    if shortcut := datapath.shortcut.report():
+        report["Shortcut"] = shortcut
+    if (users := peers.runner.transport.old_password_users()) is not None:
+        report["OldPasswordUsers"] = [_label_peer(node, name) for name in users]
+    if conflicts := peers.guard.conflicts.current(now):
         report["NameConflicts"] = [
             {
                 "Name": format_peer_name(conflict.name),
@@ -179,14 +137,16 @@ def _router(sources: ReportSources) -> Router:
                 "Original": conflict.original,
                 "Copy": conflict.copy,
             }
-            for conflict in sources.name_conflicts
+            for conflict in conflicts
         ]
     return report
 
 
-def _list_connections(sources: ReportSources) -> Iterator[LocalConnection]:
-    overlays, has_password = sources.datapath.connections, sources.options.password_file is not None
-    for connection in sources.node.connections():
+def _list_connections(
+    context: RouterContext, runner: MeshRunner, overlays: OverlayConnections
+) -> Iterator[LocalConnection]:
+    has_password = context.options.password_file is not None
+    for connection in context.node.connections():
         conn_id = connection.conn_id
         # Attribute values can contain text from the peer.
         attributes = {
@@ -194,14 +154,14 @@ def _list_connections(sources: ReportSources) -> Iterator[LocalConnection]:
             for key, value in overlays.attributes(conn_id).items()
         }
         overlay = attributes.get("name", "none") if connection.established else "none"
-        is_encrypted = has_password and sources.is_encrypted(conn_id)
+        is_encrypted = has_password and runner.is_encrypted(conn_id)
         encryption = f"{'encrypted' if is_encrypted else 'unencrypted':<11} " if has_password else ""
         if is_encrypted and attributes:
             attributes["encrypted"] = True
-        round_trip_us = sources.round_trip_us(conn_id)
+        round_trip_us = runner.round_trip_us(conn_id)
         if round_trip_us is not None and attributes:
             attributes[ROUND_TRIP] = round_trip_us
-        peer = _label_peer(sources.node, connection.remote)
+        peer = _label_peer(context.node, connection.remote)
         entry: LocalConnection = {
             "Address": connection.address,
             "Outbound": connection.outbound,
@@ -217,19 +177,19 @@ def _list_connections(sources: ReportSources) -> Iterator[LocalConnection]:
         yield entry
 
 
-def _list_targets(sources: ReportSources) -> Iterator[LocalConnection]:
+def _list_targets(node: MeshNode, now: float) -> Iterator[LocalConnection]:
     """Yield the targets that have no connection."""
-    for target in sources.node.targets():
+    for target in node.targets():
         entry: LocalConnection = {
             "Address": target.address,
             "Outbound": True,
             "State": target.state,
             "Info": escape_line(_target_info(target)),
             "Attrs": None,
-            "Seconds": max(0, int(sources.now - target.since)),
+            "Seconds": max(0, int(now - target.since)),
         }
         if target.next_try is not None:
-            entry["RetrySeconds"] = max(0, math.ceil(target.next_try - sources.now))
+            entry["RetrySeconds"] = max(0, math.ceil(target.next_try - now))
         failure = target.failure if target.state in ("failed", "retrying") else None
         yield {**entry, "Error": escape_line(str(failure or "")), **format_failure(failure)}
 
@@ -296,7 +256,7 @@ def report_addresses(allocator: Allocator) -> Ipam:
     return report
 
 
-def _add_leases(report: Ipam, leases: Leases) -> None:
+def add_leases(report: Ipam, leases: Leases) -> None:
     if views := leases.view():
         report["Leases"] = [
             {
@@ -311,7 +271,9 @@ def _add_leases(report: Ipam, leases: Leases) -> None:
         report["HasLapsed"] = True
 
 
-def _dns(registry: NameRegistry, server: DnsServer) -> Dns:
+def report_names(registry: NameRegistry, server: DnsServer, records: Iterable[StoredRecord]) -> Dns:
+    """Build weaveDNS's section of the report."""
+    current = sorted((s for s in records if not s.is_former), key=lambda s: (s.origin, s.record.name))
     return {
         "Domain": registry.domain,
         "Upstream": list(server.upstream_servers()),
@@ -328,15 +290,11 @@ def _dns(registry: NameRegistry, server: DnsServer) -> Dns:
             }
             for entry in registry.entries()
         ],
+        "Containers": [
+            {**format_record(_escape_record(stored.record)), "Origin": format_peer_name(stored.origin)}
+            for stored in current
+        ],
     }
-
-
-def _list_containers(records: Iterable[StoredRecord]) -> list[DnsContainer]:
-    current = sorted((s for s in records if not s.is_former), key=lambda s: (s.origin, s.record.name))
-    return [
-        {**format_record(_escape_record(stored.record)), "Origin": format_peer_name(stored.origin)}
-        for stored in current
-    ]
 
 
 def _escape_record(record: ContainerRecord) -> ContainerRecord:

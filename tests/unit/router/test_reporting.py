@@ -4,14 +4,12 @@ from __future__ import annotations
 
 import json
 from types import SimpleNamespace
-from typing import Any, cast
 
+from tests.fakes.api_router import report_node
 from weave_cli.base.connection_failures import Failure, FailureCode
 from weave_cli.base.names import PeerName
 from weave_cli.router.mesh.dial_schedule import TargetStatus
-from weave_cli.router.options import parse_options
 from weave_cli.router.peers.peer_contacts import UnreachablePeer
-from weave_cli.router.reporting import ReportSources, make_report
 from weave_cli.router_api.report.connections import find_failure, find_refusal
 from weave_cli.router_api.report.reports import Router
 
@@ -26,6 +24,7 @@ def _router() -> Router:
     )
     node = SimpleNamespace(
         peers=list,
+        direct_targets=tuple,
         frame_routes={},
         nickname_of=lambda _: "host\n2",
         connections=lambda: [connection],
@@ -40,23 +39,9 @@ def _router() -> Router:
         seconds_unchanged=lambda _: 5,
         diagnostics=dict,
     )
-    sources = ReportSources(
-        options=parse_options(["--nickname=host1"]),
-        name=PeerName(1),
-        is_ready=True,
-        now=0.0,
-        node=cast(Any, node),
-        targets=(),
-        datapath=cast(Any, SimpleNamespace(connections=overlays, macs=SimpleNamespace(seen=dict))),
-        terminations=0,
-        is_encrypted=lambda _: False,
-        round_trip_us=lambda _: None,
-        allocator=None,
-        registry=None,
-        dns_server=None,
-        unreachable=[UnreachablePeer(name=PeerName(3), nickname="", address="", seconds=1, failure=_SKEW)],
-    )
-    router: Router = json.loads(json.dumps(make_report(sources)))["Router"]
+    unreachable = [UnreachablePeer(name=PeerName(3), nickname="", address="", seconds=1, failure=_SKEW)]
+    report = report_node(node, overlays, now=0.0, unreachable=unreachable)
+    router: Router = json.loads(json.dumps(report))["Router"]
     return router
 
 

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 
 from weave_cli.base.names import EXPOSE_OWNER, EXTERN_OWNER
 from weave_cli.host.devices.container_links import map_container_addresses
 from weave_cli.net.addresses import Address, Cidr
 from weave_cli.router.dns.records.replication import RecordReplicator
 from weave_cli.router.dns.registry.entries import Entry, is_in_domain
+from weave_cli.router.dns.registry.recovery import RecoveringNames
 from weave_cli.router.dns.registry.registry import NameRegistry
 from weave_cli.router.dns.registry.stored_names import PersistentName, PersistentNames
-from weave_cli.router.dns.server.address import DnsAddressFollower
 from weave_cli.router.dns.server.server import DnsServer
 from weave_cli.router_api.container_records import ContainerRecord
 
@@ -29,44 +29,18 @@ class NameRecordService:
         server: DnsServer,
         clock: Callable[[], float],
         pump: Callable[[], None],
-        kept: PersistentNames,
-        follower: DnsAddressFollower | None,
-        save_names: Callable[[Iterable[Entry]], None],
-        remove_former: Callable[[str | None, str | None, int | None], None],
+        persistent: PersistentNames,
+        former: RecoveringNames,
         containers: RecordReplicator,
     ) -> None:
-        """`kept` stores the names that survive a router restart.
-
-        `follower` keeps the server on the address of Docker's bridge; None for a fixed address. `save_names`
-        stores a snapshot for the next run, which serves it until the names are registered again or removed
-        with `remove_former`.
-        """
+        """`persistent` stores the names that survive a router restart; `former` has the previous run's."""
         self._containers = containers
-        self._follower = follower
-        self._save_names = save_names
-        self._remove_former = remove_former
-        self._persistent = kept
+        self._former = former
+        self._persistent = persistent
         self._registry = registry
         self._clock = clock
         self._pump = pump
         self.server = server
-
-    async def start(self) -> None:
-        """Start serving. Raises HostError if weaveDNS cannot listen."""
-        if self._follower:
-            await self._follower.start()
-        else:
-            await asyncio.to_thread(self.server.start)
-
-    def save(self) -> None:
-        """Save a snapshot. Call this before connections close, which removes their peers' names."""
-        self._save_names(self._registry.entries())
-
-    async def stop(self) -> None:
-        if self._follower:
-            await self._follower.stop()
-        else:
-            await asyncio.to_thread(self.server.stop)
 
     @property
     def domain(self) -> str:
@@ -117,7 +91,7 @@ class NameRecordService:
 
     def remove(self, *, hostname: str | None, container: str | None, address: Address | None) -> None:
         self._registry.remove(hostname=hostname, container=container, address=address, now=self._clock())
-        self._remove_former(hostname, container, address)
+        self._former.remove(hostname, container, address)
         self._persistent.remove(hostname, container, address)
         self._pump()
 

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
+import asyncio
 import time
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable
 from pathlib import Path
 
 from weave_cli.router.context import RouterContext
 from weave_cli.router.dns.records.replication import RecordReplicator
 from weave_cli.router.dns.records.resolver import NameResolver
 from weave_cli.router.dns.records.snapshot import save_record_snapshot, take_record_snapshot
-from weave_cli.router.dns.registry.entries import Entry
 from weave_cli.router.dns.registry.recovery import RecoveringNames
 from weave_cli.router.dns.registry.registry import NameRegistry
 from weave_cli.router.dns.registry.stored_names import PersistentNames, save_name_snapshot, take_name_snapshot
@@ -39,13 +39,10 @@ class DnsSubsystem:
             default_subnet=options.default_subnet,
         )
         names = RecoveringNames(self.registry, take_name_snapshot(store, clock()), time.monotonic)
+        self._context = context
+        self._names = names
         self.records = records = RecordReplicator(context.name, context.node)
         records.restore(take_record_snapshot(store, clock()), clock())
-
-        def save_snapshots(entries: Iterable[Entry]) -> None:
-            save_name_snapshot(store, entries, clock(), () if names.is_complete() else names.list_missing())
-            save_record_snapshot(store, records.export(), clock())
-
         self.resolver = NameResolver(self.registry, names, records.table)
         self.is_complete = names.is_complete
         follows_bridge = options.dns_follows_bridge
@@ -63,22 +60,29 @@ class DnsSubsystem:
             # On Docker's bridge, the firewall blocks other machines.
             may_recurse=(lambda client: True) if follows_bridge else recursion.allows,
         )
+        self._follower: DnsAddressFollower | None = None
+        if follows_bridge:
+            self._follower = DnsAddressFollower(self.server, options.docker_bridge, store, redirect=redirect)
         self.service = NameRecordService(
-            self.registry,
-            self.server,
-            clock,
-            context.pump.run,
-            PersistentNames(store),
-            DnsAddressFollower(self.server, options.docker_bridge, store, redirect=redirect)
-            if follows_bridge
-            else None,
-            save_snapshots,
-            names.remove,
-            records,
+            self.registry, self.server, clock, context.pump.run, PersistentNames(store), names, records
         )
 
     async def start(self) -> None:
-        await self.service.start()
+        """Start serving. Raises HostError if weaveDNS cannot listen."""
+        if self._follower:
+            await self._follower.start()
+        else:
+            await asyncio.to_thread(self.server.start)
+
+    def save(self) -> None:
+        """Save snapshots for the next run. Call this before connections close, which removes peers' names."""
+        store, now = self._context.store, self._context.clock()
+        missing = () if self._names.is_complete() else self._names.list_missing()
+        save_name_snapshot(store, self.registry.entries(), now, missing)
+        save_record_snapshot(store, self.records.export(), now)
 
     async def stop(self) -> None:
-        await self.service.stop()
+        if self._follower:
+            await self._follower.stop()
+        else:
+            await asyncio.to_thread(self.server.stop)

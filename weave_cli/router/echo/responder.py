@@ -76,18 +76,13 @@ class Responder:
             if self._endpoint is None:
                 self._endpoint = await self._create_endpoint()
             self._endpoint.timer.cancel()
-            self._endpoint.timer = asyncio.get_running_loop().call_later(_IDLE_TIMEOUT_S, self._close)
+            self._endpoint.timer = asyncio.get_running_loop().call_later(_IDLE_TIMEOUT_S, self.close)
             addresses = dict(zip(("address", "address6"), map(str, self._endpoint.cidrs), strict=False))
             return {**addresses, "fqdn": self._endpoint.fqdn}
 
     async def seen(self) -> dict[str, Any]:
         hosts = () if self._endpoint is None else self._endpoint.hosts
         return {"seen": {sender: counts for host in hosts for sender, counts in host.seen().items()}}
-
-    def close(self) -> None:
-        if self._endpoint is not None:
-            self._endpoint.timer.cancel()
-            self._close()
 
     async def _create_endpoint(self) -> _Endpoint:
         cidr = await self._allocate_address()
@@ -100,7 +95,7 @@ class Responder:
             raise
         loop = asyncio.get_running_loop()
         fqdn = "" if self._names is None else f"{self._label}.{self._names.domain}"
-        endpoint = _Endpoint(hosts, cidrs, fqdn, tap, loop.call_later(_IDLE_TIMEOUT_S, self._close))
+        endpoint = _Endpoint(hosts, cidrs, fqdn, tap, loop.call_later(_IDLE_TIMEOUT_S, self.close))
         loop.add_reader(tap.fd, self._on_readable, endpoint)
         if self._names is not None:
             for address in cidrs:
@@ -121,24 +116,23 @@ class Responder:
         return cidr
 
     def _on_readable(self, endpoint: _Endpoint) -> None:
-        with suppress(BlockingIOError):
+        try:
             while True:
-                try:
-                    frame = endpoint.tap.read().frames[0]
-                    for reply in filter(None, [host.receive(frame) for host in endpoint.hosts]):
-                        endpoint.tap.write(reply)
-                except BlockingIOError:
-                    raise
-                except OSError as error:
-                    # The device was deleted; the next request creates a new one.
-                    log.warning("cannot respond to connectivity tests: %s", error.strerror)
-                    self.close()
-                    return
+                frame = endpoint.tap.read().frames[0]
+                for reply in filter(None, [host.receive(frame) for host in endpoint.hosts]):
+                    endpoint.tap.write(reply)
+        except BlockingIOError:
+            pass
+        except OSError as error:
+            # The device was deleted; the next request creates a new one.
+            log.warning("cannot respond to connectivity tests: %s", error.strerror)
+            self.close()
 
-    def _close(self) -> None:
+    def close(self) -> None:
         endpoint, self._endpoint = self._endpoint, None
         if endpoint is None:
             return
+        endpoint.timer.cancel()
         asyncio.get_running_loop().remove_reader(endpoint.tap.fd)
         endpoint.tap.close()
         if self._names is not None:

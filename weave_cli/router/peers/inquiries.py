@@ -7,13 +7,12 @@ import logging
 import random
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from functools import partial
 from typing import Any, Final
 
 from weave_cli import __version__
 from weave_cli.base.errors import UsageError, WeaveError
 from weave_cli.base.names import PeerName, format_peer_name
-from weave_cli.daemon.tasks import Tasks
+from weave_cli.daemon.tasks import Tasks, wait_for_event
 from weave_cli.host.devices.bridge import read_bridge
 from weave_cli.host.devices.bridge_addresses import list_bridge_addresses
 from weave_cli.host.netlink.links import kernel_errors
@@ -39,9 +38,8 @@ _MAX_ROUTES: Final = 50
 #: The year 9999 in Unix seconds. NaN and infinity also fail a comparison with it.
 _MAX_TIMESTAMP: Final = 253_402_300_800
 
-Handler = Callable[[], Awaitable[Mapping[str, Any]]]
-#: Handles a request that has arguments.
-Lookup = Callable[[Sequence[str]], Awaitable[Mapping[str, Any]]]
+#: Computes the response to a request, given its arguments.
+Handler = Callable[[Sequence[str]], Awaitable[Mapping[str, Any]]]
 
 
 @dataclass(slots=True)
@@ -53,7 +51,7 @@ class _Inquiry:
 
 
 class InquiryService(Gossiper):
-    """`handlers` and `lookups` map each topic (`want`) to the function that computes the response."""
+    """`handlers` maps each topic (`want`) to the function that computes the response."""
 
     def __init__(
         self,
@@ -61,12 +59,9 @@ class InquiryService(Gossiper):
         list_peers: Callable[[], Iterable[PeerName]],
         clock: Callable[[], float],
         pump: Callable[[], None],
-        *,
-        lookups: Mapping[str, Lookup] | None = None,
     ) -> None:
         """list_peers: returns the peers to send requests to."""
         self._handlers = handlers
-        self._lookups = lookups or {}
         self._list_peers = list_peers
         self._clock = clock
         self._pump = pump
@@ -80,7 +75,7 @@ class InquiryService(Gossiper):
 
         Raises UsageError for an unknown topic.
         """
-        if want not in self._handlers and want not in self._lookups:
+        if want not in self._handlers:
             raise UsageError(f"unknown inquiry {want!r}")
         number = self._rng.randrange(1 << 52)
         data = encode_message(InquiryRequest(number=number, want=want, about=tuple(about)))
@@ -91,20 +86,18 @@ class InquiryService(Gossiper):
             self._inquiries[number] = inquiry
             try:
                 self._pump()
-                await asyncio.wait_for(inquiry.done.wait(), _RESPONSE_TIMEOUT_S)
-            except TimeoutError:
-                pass
+                await wait_for_event(inquiry.done, _RESPONSE_TIMEOUT_S)
             finally:
                 del self._inquiries[number]
         return {peer: inquiry.responses.get(peer) for peer in peers}
 
     async def respond(self, want: str, about: Sequence[str] = ()) -> Mapping[str, Any]:
         """This host's response. On failure it has only the key `problem`."""
-        handler = partial(self._lookups[want], about) if want in self._lookups else self._handlers.get(want)
+        handler = self._handlers.get(want)
         if handler is None:
             return {"problem": f"this router does not support the inquiry {want!r}"}
         try:
-            return await handler()
+            return await handler(about)
         except WeaveError as error:
             return {"problem": error.message}
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 import pytest
@@ -38,11 +38,11 @@ class FakeChannel:
     def gossip(self, data: GossipData) -> None: ...
 
 
-async def _facts() -> Mapping[str, Any]:
+async def _facts(_about: Sequence[str]) -> Mapping[str, Any]:
     return {"mtu": 1450}
 
 
-async def _refusal() -> Mapping[str, Any]:
+async def _refusal(_about: Sequence[str]) -> Mapping[str, Any]:
     raise HostError("no bridge")
 
 

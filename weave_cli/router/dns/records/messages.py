@@ -10,6 +10,7 @@ from typing import Any, Final, NamedTuple
 
 from weave_cli.base.errors import RemoteProtocolError, UsageError
 from weave_cli.base.names import PeerName
+from weave_cli.router.mesh.gossip import GossipData
 from weave_cli.router.mesh.peers import MAX_PEERS, MAX_VERSION
 from weave_cli.router_api.container_records import ContainerRecord, format_record, parse_record
 
@@ -33,7 +34,7 @@ class Stamp(NamedTuple):
 
 
 @dataclass(frozen=True)
-class Update:
+class Update(GossipData):
     """The changes of the sender's records from version `since` to `stamp`. Since 0, these are all records."""
 
     stamp: Stamp
@@ -70,16 +71,13 @@ class Update:
 
 
 @dataclass(frozen=True)
-class Digest:
+class Digest(GossipData):
     """The state of each host's records, as far as the sender has them."""
 
     stamps: Mapping[PeerName, Stamp]
 
     def merge(self, other: Digest) -> Digest:
         return other
-
-    def split(self) -> Sequence[Digest]:
-        return [self]
 
     def encode(self, now: float) -> bytes:
         return _encode({"digest": [(origin, *stamp) for origin, stamp in self.stamps.items()]})

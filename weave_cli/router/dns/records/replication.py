@@ -274,10 +274,9 @@ class RecordReplicator(Gossiper):
         """Retire the records of routers that are gone, and request those of new ones."""
         self._seen_changes = self._topology.topology_changes
         previous, self._uids = self._uids, self._topology.map_uids()
-        for origin in [
-            origin for origin, stamp in self._stamps.items() if self._uids.get(origin) != stamp.uid
-        ]:
-            self._retire(origin, now)
+        for origin, stamp in list(self._stamps.items()):
+            if self._uids.get(origin) != stamp.uid:
+                self._retire(origin, now)
         self._requests = {origin: r for origin, r in self._requests.items() if origin in self._uids}
         for origin, uid in self._uids.items():
             if origin != self._us and previous.get(origin) != uid:

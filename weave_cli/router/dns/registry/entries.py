@@ -6,10 +6,9 @@ routers.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Hashable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
-from operator import attrgetter
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import Cidr, is_address6
@@ -183,23 +182,21 @@ def wire_order(entry: Entry) -> tuple[str, PeerName, str, int]:
     return (entry.hostname, entry.origin, entry.container_id, entry.address)
 
 
-Key = TypeVar("Key", bound=Hashable)
-
-
-class LiveIndex(Generic[Key]):
-    """Live entries by the key that `key_of` returns, in storage order.
+class EntryIndex:
+    """Live entries by case-insensitive name and by address, in storage order.
 
     One thread writes and any thread may read. Values are tuples that are replaced whole, so readers need no
     lock.
     """
 
-    def __init__(self, key_of: Callable[[Entry], Key]) -> None:
-        self._key_of = key_of
-        self._live: dict[Key, tuple[Entry, ...]] = {}
+    def __init__(self) -> None:
+        self._live: dict[str | int, tuple[Entry, ...]] = {}
 
-    def find(self, key: Key) -> tuple[Entry, ...]:
-        """The entries of a key; can be called from any thread."""
-        return self._live.get(key, ())
+    def find_name(self, name: str) -> tuple[Entry, ...]:
+        return self._live.get(fold_name(name), ())
+
+    def find_address(self, address: int) -> tuple[Entry, ...]:
+        return self._live.get(address, ())
 
     def update(self, changed: Iterable[Entry]) -> None:
         """Apply new states: add live entries and drop tombstoned ones."""
@@ -210,38 +207,15 @@ class LiveIndex(Generic[Key]):
         self._replace(removed, lambda entry: False)
 
     def _replace(self, changed: Iterable[Entry], is_kept: Callable[[Entry], bool]) -> None:
-        by_key: dict[Key, dict[Identity, Entry]] = {}
+        by_key: dict[str | int, dict[Identity, Entry]] = {}
         for entry in changed:
-            by_key.setdefault(self._key_of(entry), {})[entry.identity] = entry
+            by_key.setdefault(fold_name(entry.hostname), {})[entry.identity] = entry
+            by_key.setdefault(entry.address, {})[entry.identity] = entry
         for key, states in by_key.items():
-            live = [entry for entry in self.find(key) if entry.identity not in states]
+            live = [entry for entry in self._live.get(key, ()) if entry.identity not in states]
             live += filter(is_kept, states.values())
             if live:
                 live.sort(key=storage_order)
                 self._live[key] = tuple(live)
             else:
                 self._live.pop(key, None)
-
-
-class EntryIndex:
-    """Live entries by case-insensitive name and by address."""
-
-    def __init__(self) -> None:
-        self._by_name: LiveIndex[str] = LiveIndex(lambda entry: fold_name(entry.hostname))
-        self._by_address: LiveIndex[int] = LiveIndex(attrgetter("address"))
-
-    def find_name(self, name: str) -> tuple[Entry, ...]:
-        return self._by_name.find(fold_name(name))
-
-    def find_address(self, address: int) -> tuple[Entry, ...]:
-        return self._by_address.find(address)
-
-    def update(self, changed: Collection[Entry]) -> None:
-        """Apply new states."""
-        self._by_name.update(changed)
-        self._by_address.update(changed)
-
-    def discard(self, removed: Collection[Entry]) -> None:
-        """Drop entries, whatever their state."""
-        self._by_name.discard(removed)
-        self._by_address.discard(removed)

@@ -16,6 +16,7 @@ from weave_cli.router.dns.registry.entries import (
     wire_order,
     without_case_duplicates,
 )
+from weave_cli.router.mesh.gossip import GossipData
 from weave_cli.router.wire.gob_decode import decode_stream, read_uint, skip_definitions
 from weave_cli.router.wire.gob_encode import encode_int, encode_stream
 from weave_cli.router.wire.gob_types import INT, STRING, UINT, SliceOf, StructOf
@@ -26,8 +27,8 @@ _PART_BYTES: Final = 4 * 1024 * 1024
 _ENTRY_BYTES: Final = 64
 
 
-class NameGossip:
-    """Entries by identity; implements GossipData.
+class NameGossip(GossipData):
+    """Entries by identity.
 
     `timestamp` is that of a relayed broadcast; None means the time of sending.
     """
@@ -42,8 +43,8 @@ class NameGossip:
 
     def merge(self, other: Self) -> Self:
         """The newest states of both, with the later timestamp."""
-        timestamps = (self._timestamp, other._timestamp)
-        later = None if timestamps[0] is None or timestamps[1] is None else max(timestamps[0], timestamps[1])
+        ours, theirs = self._timestamp, other._timestamp
+        later = None if ours is None or theirs is None else max(ours, theirs)
         return type(self)([*self.entries.values(), *other.entries.values()], later)
 
     def split(self) -> Sequence[Self]:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Collection, Iterable
-from dataclasses import dataclass, replace
-from typing import Final
+from dataclasses import replace
+from typing import Final, NamedTuple
 
 from weave_cli.base.connection_failures import CLOCK_SKEW_LIMIT_S, Failure, PeerRejectedError
 from weave_cli.base.errors import RemoteProtocolError
@@ -30,6 +30,7 @@ from weave_cli.router.dns.registry.gossip import (
 )
 from weave_cli.router.dns.registry.table import NameTable
 from weave_cli.router.mesh.gossip import Gossiper, PeerDirectory
+from weave_cli.router.mesh.rate_limit import earliest
 
 _log = logging.getLogger(__name__)
 
@@ -49,8 +50,7 @@ MAX_ENTRIES: Final = 1 << 18
 REPEAT_AFTER_S: Final = 3.0
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class _Received:
+class _Received(NamedTuple):
     """A received message: its entries from known peers, and those among them that were new."""
 
     timestamp: int
@@ -185,8 +185,7 @@ class NameRegistry(NameTable, Gossiper):
 
     def next_wake(self) -> float | None:
         """When to call on_wake, as Unix time; None if nothing is due."""
-        times = (self._repeat_at, self._sweep_at, self._pending.check_at)
-        return min((due for due in times if due is not None), default=None)
+        return earliest(self._repeat_at, self._sweep_at, self._pending.check_at)
 
     def on_wake(self, now: float) -> None:
         """Repeat recent announcements, add entries of peers that became known, delete old tombstones."""
@@ -229,12 +228,7 @@ class NameRegistry(NameTable, Gossiper):
         self._announce(corrected, now)
         pending = [entry for entry in sent if entry.origin not in origins]
         self._pending.keep(pending, now)
-        return _Received(
-            timestamp=timestamp,
-            entries=received,
-            new_entries=new_entries,
-            has_pending=bool(pending),
-        )
+        return _Received(timestamp, received, new_entries, has_pending=bool(pending))
 
     def _merge(self, received: Iterable[Entry], now: float) -> list[Entry]:
         """Store and return the entries that are new."""

@@ -49,7 +49,7 @@ class DatagramLoop:
         self,
         udp: DatagramSocket,
         names: VersionedNames,
-        answerer: DnsResponder,
+        responder: DnsResponder,
         defer: Callable[[bytes, Any], bytes | None],
         find_client: Callable[[Any], Client],
         may_recurse: Callable[[Any], bool],
@@ -60,7 +60,7 @@ class DatagramLoop:
         """
         self._udp = udp
         self._names = names
-        self._answerer = answerer
+        self._responder = responder
         self._defer = defer
         self._may_recurse = may_recurse
         self._stopping = threading.Event()
@@ -112,7 +112,7 @@ class DatagramLoop:
 
     def _respond(self, packet: bytes, client: Any) -> bytes | None:
         """Handle a query that missed the cache; None if there is nothing to send now."""
-        prepared = self._answerer.prepare(
+        prepared = self._responder.prepare(
             packet, over_udp=True, find_client=lambda: self._find_client(client)
         )
         match prepared:

@@ -228,14 +228,8 @@ def _find_opts(packet: bytes, offset: int, records: int) -> list[Edns]:
         if record_type == TYPE_OPT:
             if packet[start]:
                 raise MalformedQueryError("OPT record with a name")
-            opts.append(
-                Edns(
-                    udp_limit=max(record_class, MIN_UDP_LIMIT),
-                    version=ttl >> 16 & 0xFF,
-                    flags=ttl & 0xFFFF,
-                    span=slice(start, offset),
-                )
-            )
+            limit, span = max(record_class, MIN_UDP_LIMIT), slice(start, offset)
+            opts.append(Edns(udp_limit=limit, version=ttl >> 16 & 0xFF, flags=ttl & 0xFFFF, span=span))
     return opts
 
 

@@ -160,11 +160,8 @@ class DnsResponder:
                 return self._local(flags, query, over_udp, find_client)
             if _is_below(name, _REVERSE):
                 return self._reverse(flags, query, _read_reverse(query.labels))
-            if (
-                _is_below(name, _REVERSE6)
-                and (address := _read_reverse6(name))
-                and self._names.reverse(address)
-            ):
+            address = _read_reverse6(name) if _is_below(name, _REVERSE6) else None
+            if address and self._names.reverse(address):
                 return self._reverse(flags, query, address)
         if len(name) == 1 and query.question_count == 1:
             if query.record_type not in ZONE_TYPES:

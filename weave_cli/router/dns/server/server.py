@@ -16,6 +16,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
+from weave_cli.daemon.tasks import Tasks
 from weave_cli.host.system.host_names import read_resolv_conf
 from weave_cli.host.system.own_addresses import is_own_address
 from weave_cli.router.dns.server.clients import ClientFinder
@@ -58,13 +59,13 @@ class DnsServer:
         `is_complete` returns whether the registry has all names, so that unknown ones get NXDOMAIN.
         `may_recurse` returns whether names outside the domain are resolved for a client.
         """
-        self._address_may_come = freebind
+        self._freebind = freebind
         self._may_recurse = may_recurse
         self.listen_address = listen_address
         self.port = port
         self.ttl = ttl
         self._registry = registry
-        self._answerer = DnsResponder(
+        self._responder = DnsResponder(
             registry, domain=domain, ttl=ttl, rng=random.Random(), is_complete=is_complete
         )
         self._resolv_conf = ResolvConf(
@@ -80,10 +81,8 @@ class DnsServer:
         upstream = Upstream(
             self._resolv_conf.servers, port=self._upstream_port, response_timeout_s=self._response_timeout_s
         )
-        sockets = take_sockets(self.listen_address, self.port, freebind=self._address_may_come)
-        self._running = _RunningServer(
-            sockets, self.listen_address, self._registry, self._answerer, upstream, self._may_recurse
-        )
+        sockets = take_sockets(self.listen_address, self.port, freebind=self._freebind)
+        self._running = _RunningServer(sockets, self._registry, self._responder, upstream, self._may_recurse)
         self.port = self._running.port
         self._running.start()
         log.info("weaveDNS listens on %s:%d", self.listen_address, self.port)
@@ -114,22 +113,23 @@ class _RunningServer:
     def __init__(
         self,
         sockets: tuple[socket.socket, socket.socket],
-        address: str,
         names: VersionedNames,
-        answerer: DnsResponder,
+        responder: DnsResponder,
         upstream: Upstream,
         may_recurse: Callable[[Any], bool],
     ) -> None:
-        """`sockets` are the UDP and the TCP socket, bound to `address`."""
-        self._answerer = answerer
+        """`sockets` are the UDP and the TCP socket."""
+        self._responder = responder
         self._find_client = find_client = ClientFinder().find
         self._udp, self._tcp = sockets
-        self.port: int = self._udp.getsockname()[1]
+        address, self.port = self._udp.getsockname()
         self._datagrams = AnyAddressSocket(self._udp) if address == ANY_ADDRESS else self._udp
-        self._udp_loop = DatagramLoop(self._datagrams, names, answerer, self._defer, find_client, may_recurse)
+        self._udp_loop = DatagramLoop(
+            self._datagrams, names, responder, self._defer, find_client, may_recurse
+        )
         self._upstream = upstream
-        self._streams = StreamService(answerer, upstream, find_client, may_recurse=may_recurse)
-        self._relays: set[asyncio.Task[None]] = set()
+        self._streams = StreamService(responder, upstream, find_client, may_recurse=may_recurse)
+        self._relays = Tasks("weaveDNS failed on a query")
         self._udp_thread = threading.Thread(target=self._udp_loop.run, name="dns-udp", daemon=True)
         self._async_thread = threading.Thread(target=self._run_event_loop, name="dns-tcp", daemon=True)
         self._has_event_loop = threading.Event()
@@ -164,17 +164,14 @@ class _RunningServer:
         """Hand a query to the event loop. Called in the UDP thread, which must not block."""
         if not self._upstream.reserve():
             return server_failure(query)
-        self._event_loop.call_soon_threadsafe(self._start_relay, query, client)
+        self._event_loop.call_soon_threadsafe(self._relays.start, self._relay(query, client))
         return None
-
-    def _start_relay(self, query: bytes, client: Any) -> None:
-        task = self._event_loop.create_task(self._relay(query, client))
-        self._relays.add(task)
-        task.add_done_callback(self._relays.discard)
 
     async def _relay(self, query: bytes, client: Any) -> None:
         def prepare() -> PreparedResponses | Unanswered:
-            return self._answerer.prepare(query, over_udp=True, find_client=lambda: self._find_client(client))
+            return self._responder.prepare(
+                query, over_udp=True, find_client=lambda: self._find_client(client)
+            )
 
         response = await respond_deferred(query, prepare, self._upstream, over_tcp=False)
         try:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable
+from functools import partial
 from typing import Any, Final
 
 from weave_cli.router.dns.registry.resolution import Client
@@ -32,14 +33,14 @@ class StreamService:
 
     def __init__(
         self,
-        answerer: DnsResponder,
+        responder: DnsResponder,
         upstream: Upstream,
         find_client: Callable[[Any], Client],
         may_recurse: Callable[[Any], bool],
     ) -> None:
         """`find_client(client)` identifies the client."""
         self._find_client = find_client
-        self._answerer = answerer
+        self._responder = responder
         self._upstream = upstream
         self._may_recurse = may_recurse
         self._clients: set[asyncio.Task[None]] = set()
@@ -81,11 +82,8 @@ class StreamService:
             timeout_s = _IDLE_TIMEOUT_S
 
     async def _respond(self, query: bytes, client: Any) -> bytes | None:
-        def prepare() -> PreparedResponses | Unanswered:
-            return self._answerer.prepare(
-                query, over_udp=False, find_client=lambda: self._find_client(client)
-            )
-
+        find_client = partial(self._find_client, client)
+        prepare = partial(self._responder.prepare, query, over_udp=False, find_client=find_client)
         match prepared := prepare():
             case Unanswered.IGNORE:
                 return None

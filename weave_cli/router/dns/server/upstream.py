@@ -17,9 +17,11 @@ from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from itertools import chain
-from typing import Final
+from typing import Any, Final
 
 from weave_cli.base.errors import describe_error
+from weave_cli.daemon.tasks import Tasks
+from weave_cli.host.netlink.ip_sockets import family_of, make_socket_address
 from weave_cli.router.dns.server.queries import is_response_to, query_without_edns
 from weave_cli.router.dns.server.responses import (
     PreparedResponses,
@@ -68,7 +70,7 @@ class Upstream:
         self._slots = threading.BoundedSemaphore(MAX_PENDING)
         self._order = UpstreamOrder()
         self._late: set[asyncio.Task[bytes]] = set()
-        self._probes: set[asyncio.Task[None]] = set()
+        self._probes = Tasks("weaveDNS failed to probe a name server")
         #: Unresponsive servers that have been logged.
         self._reported: set[str] = set()
 
@@ -99,9 +101,8 @@ class Upstream:
         self, query: bytes, running: dict[asyncio.Task[bytes], str], *, over_tcp: bool
     ) -> bytes | None:
         servers = self._servers()
-        plan = self._order.plan(servers)
+        rounds = deque(self._order.plan(servers))
         self._start_probes(servers)
-        rounds = deque([(server,) for server in plan.in_turn] + ([plan.silent] if plan.silent else []))
         # Leave time for the last server to respond.
         next_after_s = min(_NEXT_AFTER_S, self._response_timeout_s / (len(rounds) + 0.5))
         deadline = time.monotonic() + self._response_timeout_s
@@ -167,9 +168,7 @@ class Upstream:
     def _start_probes(self, servers: Sequence[str]) -> None:
         """Probe the unresponsive servers in the background."""
         for server in self._order.probes_due(servers, time.monotonic()):
-            task = asyncio.create_task(self._probe(server))
-            self._probes.add(task)
-            task.add_done_callback(self._probes.discard)
+            self._probes.start(self._probe(server))
 
     async def _probe(self, server: str) -> None:
         try:
@@ -185,10 +184,10 @@ class Upstream:
             log.info("name server %s is responding again", server)
 
 
-async def _exchange_udp(address: tuple[str | int, ...], query: bytes) -> bytes:
+async def _exchange_udp(address: tuple[Any, ...], query: bytes) -> bytes:
     """Query from a fresh port, ignoring packets that do not match the query."""
     loop = asyncio.get_running_loop()
-    with socket.socket(_family_of(address), socket.SOCK_DGRAM) as udp:
+    with socket.socket(family_of(address[0]), socket.SOCK_DGRAM) as udp:
         udp.setblocking(False)
         udp.connect(address)
         while True:
@@ -201,8 +200,8 @@ async def _exchange_udp(address: tuple[str | int, ...], query: bytes) -> bytes:
                             return response
 
 
-async def _exchange_tcp(address: tuple[str | int, ...], query: bytes) -> bytes:
-    with socket.socket(_family_of(address), socket.SOCK_STREAM) as tcp:
+async def _exchange_tcp(address: tuple[Any, ...], query: bytes) -> bytes:
+    with socket.socket(family_of(address[0]), socket.SOCK_STREAM) as tcp:
         tcp.setblocking(False)
         await asyncio.get_running_loop().sock_connect(tcp, address)
         reader, writer = await asyncio.open_connection(sock=tcp)
@@ -224,21 +223,10 @@ def _result(task: asyncio.Task[bytes]) -> bytes | None:
     return task.result()
 
 
-def _address_of(server: str, port: int) -> tuple[str | int, ...]:
+def _address_of(server: str, port: int) -> tuple[Any, ...]:
     """The socket address of a server, with the scope ID for `fe80::1%eth0`. Raises OSError."""
     address, _, scope = server.partition("%")
-    if ":" not in address:
-        return (address, port)
-    return (
-        address,
-        port,
-        0,
-        0 if not scope else int(scope) if scope.isdigit() else socket.if_nametoindex(scope),
-    )
-
-
-def _family_of(address: tuple[str | int, ...]) -> socket.AddressFamily:
-    return socket.AF_INET6 if ":" in str(address[0]) else socket.AF_INET
+    return (address, port, 0, int(scope)) if scope.isdigit() else make_socket_address(server, port)
 
 
 #: How long a query waits for names after a restart. Docker's embedded DNS times out after 4 s.

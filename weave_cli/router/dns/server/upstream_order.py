@@ -7,7 +7,6 @@ dead authoritative servers makes a healthy one look slow, and then every few sec
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from typing import Final
 
 #: Seconds between two probes of an unresponsive server.
@@ -20,14 +19,6 @@ _NOERROR: Final = 0
 _NXDOMAIN: Final = 3
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Plan:
-    """The servers for one query: `in_turn` one after another, then `silent` all at once."""
-
-    in_turn: tuple[str, ...]
-    silent: tuple[str, ...]
-
-
 class UpstreamOrder:
     """Tracks which servers are unresponsive ("silent"). Times are monotonic seconds."""
 
@@ -35,12 +26,11 @@ class UpstreamOrder:
         #: When each silent server is probed next.
         self._probe_at: dict[str, float] = {}
 
-    def plan(self, servers: Sequence[str]) -> Plan:
-        """Plan the next query; `servers` are in the host's configured order."""
-        return Plan(
-            in_turn=tuple(server for server in servers if server not in self._probe_at),
-            silent=tuple(server for server in servers if server in self._probe_at),
-        )
+    def plan(self, servers: Sequence[str]) -> list[tuple[str, ...]]:
+        """The rounds of a query: each responsive server in the given order, then all silent ones at once."""
+        rounds: list[tuple[str, ...]] = [(server,) for server in servers if not self.is_silent(server)]
+        silent = tuple(filter(self.is_silent, servers))
+        return [*rounds, silent] if silent else rounds
 
     def is_silent(self, server: str) -> bool:
         """Whether the server failed to respond to its last query."""

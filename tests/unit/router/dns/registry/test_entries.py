@@ -9,11 +9,12 @@ from hypothesis import strategies as st
 from weave_cli.base.names import PeerName
 from weave_cli.router.dns.registry.entries import (
     Entry,
+    EntryIndex,
     Identity,
-    LiveIndex,
     find_newer,
     is_in_domain,
     merge_entries,
+    storage_order,
 )
 
 #: Few identities and states, so that they often collide.
@@ -85,15 +86,17 @@ def test_is_in_domain(name: str, is_inside: bool) -> None:
 @given(st.lists(_ENTRIES, max_size=5))
 @settings(max_examples=100, deadline=None)
 def test_index_holds_exactly_the_live_entries(batches: list[list[Entry]]) -> None:
-    index: LiveIndex[str] = LiveIndex(lambda entry: entry.hostname)
+    index = EntryIndex()
     states: dict[Identity, Entry] = {}
     for batch in batches:
         changed = merge_entries(batch)
         states |= changed
         index.update(changed.values())
-    for hostname in ("a.", "A."):
-        live = {entry for entry in states.values() if entry.hostname == hostname and entry.is_alive}
-        indexed = index.find(hostname)
-        assert set(indexed) == live and len(indexed) == len(live)
-        index.discard(indexed)
-        assert index.find(hostname) == ()
+    live = [entry for entry in states.values() if entry.is_alive]
+    for entry in states.values():
+        named = [other for other in live if other.hostname.lower() == entry.hostname.lower()]
+        assert list(index.find_name(entry.hostname)) == sorted(named, key=storage_order)
+        at_address = [other for other in live if other.address == entry.address]
+        assert list(index.find_address(entry.address)) == sorted(at_address, key=storage_order)
+    index.discard(live)
+    assert not any(index.find_name(entry.hostname) or index.find_address(entry.address) for entry in live)

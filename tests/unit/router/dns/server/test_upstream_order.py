@@ -6,7 +6,7 @@ import dns.rcode
 import dns.rrset
 import pytest
 
-from weave_cli.router.dns.server.upstream_order import PROBE_INTERVAL_S, Plan, UpstreamOrder, is_final
+from weave_cli.router.dns.server.upstream_order import PROBE_INTERVAL_S, UpstreamOrder, is_final
 
 _SERVERS = ("a", "b", "c")
 
@@ -14,9 +14,12 @@ _SERVERS = ("a", "b", "c")
 def test_silent_server_comes_last_until_it_responds() -> None:
     order = UpstreamOrder()
     order.was_silent("a", 10)
-    assert order.plan(_SERVERS) == Plan(in_turn=("b", "c"), silent=("a",))
+    assert order.plan(_SERVERS) == [("b",), ("c",), ("a",)]
     order.responded("a")
-    assert order.plan(_SERVERS) == Plan(in_turn=_SERVERS, silent=())
+    assert order.plan(_SERVERS) == [("a",), ("b",), ("c",)]
+    order.was_silent("a", 11)
+    order.was_silent("b", 11)
+    assert order.plan(_SERVERS) == [("c",), ("a", "b")]
 
 
 def test_silent_server_is_probed_immediately_and_then_periodically() -> None:
