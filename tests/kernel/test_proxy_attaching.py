@@ -22,7 +22,8 @@ from weave_cli.daemon.tasks import cancel
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.events import ContainerEvent
 from weave_cli.host.devices.guest import is_entrypoint_released, release_entrypoint
-from weave_cli.proxy.http.exchange import Headers, Request, RequestRejectedError, parse_target
+from weave_cli.net.http1 import Headers
+from weave_cli.proxy.http.exchange import Request, RequestRejectedError, parse_target
 from weave_cli.proxy.registrar import ProxyRegistrar
 from weave_cli.proxy.rewriting.attacher import Attacher, AttachError
 from weave_cli.proxy.rewriting.exchanges import Exec

@@ -23,7 +23,7 @@ _HEAVY = (
 #: The modules that a program loads when it starts -> what they must not import.
 _PROGRAMS = {
     "router.program": set(_HEAVY) - {"aiohttp"},
-    "plugin.program plugin.wiring": {*_HEAVY, "nacl"} - {"aiohttp"},
+    "plugin.program plugin.wiring": {*_HEAVY, "nacl"},
     "proxy.program proxy.rewriting.rewriter": {*_HEAVY, "nacl", "sqlite3"},
     "router.datapath.forwarder.program": {
         *_HEAVY, "_hashlib", "argparse", "asyncio", "email", "json", "nacl", "sqlite3", "ssl"

@@ -62,7 +62,7 @@ LIBRARIES: Mapping[str, tuple[str, ...]] = {
         "weave_cli.cli.commands.docker_command",
         "weave_cli.engine.ssh_transport",
     ),
-    "aiohttp": ("weave_cli.router.http", "weave_cli.plugin.server"),
+    "aiohttp": ("weave_cli.router.http",),
     "dns": (),
     "prometheus_client": ("weave_cli.router.http.metrics",),
     "nacl": (
@@ -99,6 +99,7 @@ PURE = (
     "weave_cli.engine.managed_spec",
     "weave_cli.host.firewall.rules",
     "weave_cli.net.addresses",
+    "weave_cli.net.http1",
     "weave_cli.net.ipam_init",
     "weave_cli.net.ipv6",
     "weave_cli.net.join_messages",

@@ -6,9 +6,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from aiohttp import web
 
 from weave_cli.base.logs import start_logging
-from weave_cli.plugin.server import DriverServer
 
 
 @pytest.fixture
@@ -34,13 +34,14 @@ async def test_malformed_http_is_logged_without_a_traceback(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], garbage: bytes
 ) -> None:
     start_logging("info")  # to this test's stderr
-    server = DriverServer(str(tmp_path / "weave.sock"), {})
-    await server.start()
-    reader, writer = await asyncio.open_unix_connection(server.path)
+    runner, path = web.AppRunner(web.Application()), str(tmp_path / "api.sock")
+    await runner.setup()
+    await web.UnixSite(runner, path).start()
+    reader, writer = await asyncio.open_unix_connection(path)
     writer.write(garbage)
     await reader.read()
     writer.close()
-    await server.stop()
-    lines = [line for line in capsys.readouterr().err.splitlines() if "Listening on" not in line]
+    await runner.cleanup()
+    lines = capsys.readouterr().err.splitlines()
     assert len(lines) == 1
     assert "malformed HTTP request" in lines[0]

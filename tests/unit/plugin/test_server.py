@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import logging
 import os
 import socket
 from collections.abc import Awaitable, Callable, Mapping
@@ -201,6 +202,104 @@ def test_garbage_does_not_affect_other_connections(tmp_path: Path, garbage: byte
         writer.close()
 
     with_server(tmp_path, scenario)
+
+
+@pytest.mark.parametrize(
+    "garbage",
+    [
+        b"\x16\x03\x01\x02\x00",
+        b"POST /A.Echo HTTP/1.1\r\nContent-Length: x\r\n\r\n",
+        b"POST /A.Echo HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n",
+        b"POST /A.Echo HTTP/1.1\r\nA: " + b"a" * 3_000_000 + b"\r\n\r\n",
+    ],
+    ids=["TLS", "length", "chunk", "long header"],
+)
+def test_malformed_http_is_refused_and_ends_the_connection(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture, garbage: bytes
+) -> None:
+    async def scenario(server: DriverServer) -> None:
+        reader, writer = await asyncio.open_unix_connection(server.path)
+        writer.write(garbage)
+        await writer.drain()
+        response = await reader.read()
+        writer.close()
+        assert response.startswith(b"HTTP/1.1 400 ")
+        assert response.count(b"HTTP/1.1") == 1
+
+    with_server(tmp_path, scenario)
+    (warning,) = [record for record in caplog.records if record.levelno >= logging.WARNING]
+    assert warning.getMessage().startswith("malformed HTTP request")
+    assert warning.exc_info is None
+
+
+@pytest.mark.parametrize("piece_size", [1, 1000])
+def test_requests_may_be_split_or_joined(tmp_path: Path, piece_size: int) -> None:
+    requests = (
+        docker_request("/A.Unknown", b'{"skipped":1}')
+        + b"\r\nHEAD /A.Echo HTTP/1.1\r\n\r\n"
+        + b'POST /A.Echo HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n3\r\n{"a\r\n4\r\n":1}\r\n0\r\n\r\n'
+        + b"POST /A.Echo HTTP/1.0\r\n\r\n"
+    )
+
+    async def scenario(server: DriverServer) -> None:
+        reader, writer = await asyncio.open_unix_connection(server.path)
+        for start in range(0, len(requests), piece_size):
+            writer.write(requests[start : start + piece_size])
+            await asyncio.sleep(0.001)
+        responses = (await reader.read()).split(b"HTTP/1.1 ")[1:]
+        writer.close()
+        assert [(int(response[:3]), response.partition(b"\r\n\r\n")[2]) for response in responses] == [
+            (404, b"404 page not found\n"),
+            (404, b""),
+            (200, b'{"Got": {"a": 1}}\n'),
+            (200, b'{"Got": {}}\n'),
+        ]
+
+    with_server(tmp_path, scenario)
+
+
+async def test_stop_completes_calls_even_if_docker_has_disconnected(tmp_path: Path) -> None:
+    started: asyncio.Queue[None] = asyncio.Queue()
+    may_finish = asyncio.Event()
+    finished = []
+
+    async def wait(body: Mapping[str, Any]) -> dict[str, Any]:
+        started.put_nowait(None)
+        await may_finish.wait()
+        finished.append(body["Client"])
+        return {}
+
+    server = DriverServer(str(tmp_path / "d.sock"), {"A.Wait": wait})
+    await server.start()
+    idle_reader, idle = await asyncio.open_unix_connection(server.path)
+    _, gone = await asyncio.open_unix_connection(server.path)
+    gone.write(docker_request("/A.Wait", b'{"Client":"gone"}'))
+    gone.close()
+    waiting = asyncio.create_task(exchange(server.path, docker_request("/A.Wait", b'{"Client":"waiting"}')))
+    for _ in range(2):
+        await started.get()
+    stopping = asyncio.create_task(server.stop())
+    assert await idle_reader.read() == b""
+    idle.close()
+    may_finish.set()
+    await stopping
+    assert await waiting == [(200, b"{}\n")]
+    assert sorted(finished) == ["gone", "waiting"]
+
+
+async def test_stop_cancels_a_call_that_hangs(tmp_path: Path) -> None:
+    started = asyncio.Event()
+
+    async def hang(body: Mapping[str, Any]) -> dict[str, Any]:
+        started.set()
+        return await _hang(body)
+
+    server = DriverServer(str(tmp_path / "d.sock"), {"A.Hang": hang}, deadline_s=3600)
+    await server.start()
+    waiting = asyncio.create_task(exchange(server.path, docker_request("/A.Hang")))
+    await started.wait()
+    await server.stop()
+    assert await waiting == []
 
 
 def test_dead_socket_is_replaced_and_removed_on_stop(tmp_path: Path) -> None:

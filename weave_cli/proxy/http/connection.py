@@ -15,6 +15,14 @@ from http import HTTPStatus
 
 from weave_cli.base.errors import DockerError
 from weave_cli.daemon.tasks import cancel
+from weave_cli.net.http1 import (
+    MAX_HEAD_SIZE,
+    NO_BODY,
+    BodyParser,
+    MalformedMessageError,
+    RequestHead,
+    parse_request,
+)
 from weave_cli.proxy.http.exchange import (
     Exchange,
     Request,
@@ -25,18 +33,7 @@ from weave_cli.proxy.http.exchange import (
     error_response,
     parse_target,
 )
-from weave_cli.proxy.http.http1 import (
-    MAX_HEAD_SIZE,
-    NO_BODY,
-    Body,
-    BodyParser,
-    BodyTooLargeError,
-    MalformedMessageError,
-    RequestHead,
-    parse_request,
-    write_request,
-    write_response,
-)
+from weave_cli.proxy.http.messages import Body, BodyTooLargeError, write_request, write_response
 from weave_cli.proxy.http.pipe import BufferedReader, copy_to_end
 from weave_cli.proxy.http.relay import Relay, RelayAbortedError
 from weave_cli.proxy.http.streams import Stream

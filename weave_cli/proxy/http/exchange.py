@@ -8,40 +8,18 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Final
 from urllib.parse import parse_qs, urlsplit
 
 from weave_cli.base.errors import WeaveError
+from weave_cli.net.http1 import Headers
 
 #: Largest rewritable body, in bytes. Larger requests get status 413; larger responses pass unchanged.
 #: A container that publishes all ports takes 8 MB, and 25 MB in the response to `docker inspect`.
 MAX_BODY_SIZE: Final = 64 * 2**20
 
 _VERSION = re.compile(r"/v(\d+\.\d+)(?=/)", re.ASCII)
-
-
-@dataclass(frozen=True, slots=True)
-class Headers:
-    """Header lines in their order, with names as they were sent."""
-
-    lines: tuple[tuple[str, str], ...] = ()
-
-    def get(self, name: str) -> str | None:
-        """The first value of that name, ignoring case."""
-        return next((value for key, value in self.lines if key.lower() == name.lower()), None)
-
-    def get_all(self, name: str) -> list[str]:
-        return [value for key, value in self.lines if key.lower() == name.lower()]
-
-    def without(self, *names: str) -> Headers:
-        dropped = {name.lower() for name in names}
-        return Headers(tuple(line for line in self.lines if line[0].lower() not in dropped))
-
-    def with_header(self, name: str, value: str) -> Headers:
-        """Replaces other lines of that name."""
-        return Headers((*self.without(name).lines, (name, value)))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -158,11 +136,6 @@ class Rewriter:
 
     async def close(self) -> None:
         """Called at shutdown, after the last request."""
-
-
-def join_headers(lines: Iterable[tuple[str, str]]) -> bytes:
-    """Serialize header lines, each terminated by CRLF."""
-    return "".join(f"{name}: {value}\r\n" for name, value in lines).encode("latin-1")
 
 
 _PUNCTUATION = (".", "?", "!", ":")

@@ -12,6 +12,14 @@ from http import HTTPStatus
 from typing import Final
 
 from weave_cli.daemon.tasks import cancel
+from weave_cli.net.http1 import (
+    MAX_HEAD_SIZE,
+    BodyParser,
+    MalformedMessageError,
+    RequestHead,
+    ResponseHead,
+    parse_response,
+)
 from weave_cli.proxy.http.exchange import (
     MAX_BODY_SIZE,
     Exchange,
@@ -19,16 +27,7 @@ from weave_cli.proxy.http.exchange import (
     Response,
     error_response,
 )
-from weave_cli.proxy.http.http1 import (
-    MAX_HEAD_SIZE,
-    Body,
-    BodyParser,
-    MalformedMessageError,
-    RequestHead,
-    ResponseHead,
-    parse_response,
-    write_response,
-)
+from weave_cli.proxy.http.messages import Body, write_response
 from weave_cli.proxy.http.pipe import BufferedReader, copy, copy_to_end
 
 log = logging.getLogger(__name__)

@@ -1,4 +1,4 @@
-"""HTTP/1 (RFC 9112): parses heads, finds the end of bodies as they pass, writes messages. No I/O.
+"""HTTP/1 (RFC 9112): parses heads, and finds the end of bodies as they pass. No I/O.
 
 To prevent request smuggling, it rejects what Docker could interpret differently: two lengths, a length
 with a transfer coding, folded lines, spaces before a colon.
@@ -7,12 +7,11 @@ with a transfer coding, folded lines, spaces before a colon.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
-from http import HTTPStatus
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from weave_cli.base.errors import WeaveError
-from weave_cli.proxy.http.exchange import MAX_BODY_SIZE, Headers, Request, Response, join_headers
 
 #: The same limit as in Go's HTTP server. Registry tokens can be large.
 MAX_HEAD_SIZE: Final = 2**20
@@ -25,6 +24,33 @@ _STATUS = re.compile(r"HTTP/1\.([01]) ([1-9]\d\d)(?: (.*))?", re.ASCII)
 
 class MalformedMessageError(WeaveError):
     """Not HTTP, or ambiguous."""
+
+
+@dataclass(frozen=True, slots=True)
+class Headers:
+    """Header lines in their order, with names as they were sent."""
+
+    lines: tuple[tuple[str, str], ...] = ()
+
+    def get(self, name: str) -> str | None:
+        """The first value of that name, ignoring case."""
+        return next((value for key, value in self.lines if key.lower() == name.lower()), None)
+
+    def get_all(self, name: str) -> list[str]:
+        return [value for key, value in self.lines if key.lower() == name.lower()]
+
+    def without(self, *names: str) -> Headers:
+        dropped = {name.lower() for name in names}
+        return Headers(tuple(line for line in self.lines if line[0].lower() not in dropped))
+
+    def with_header(self, name: str, value: str) -> Headers:
+        """Replaces other lines of that name."""
+        return Headers((*self.without(name).lines, (name, value)))
+
+
+def join_headers(lines: Iterable[tuple[str, str]]) -> bytes:
+    """Serialize header lines, each terminated by CRLF."""
+    return "".join(f"{name}: {value}\r\n" for name, value in lines).encode("latin-1")
 
 
 class Framing(NamedTuple):
@@ -259,60 +285,3 @@ def _parse_size(line: bytes) -> int:
     if not digits or len(digits) > 15 or not _HEX.issuperset(digits):
         raise MalformedMessageError(f"invalid chunk size: {line[:40]!r}")
     return int(digits, 16)
-
-
-class BodyTooLargeError(MalformedMessageError):
-    """A body above MAX_BODY_SIZE."""
-
-
-class Body:
-    """Collects a body."""
-
-    def __init__(self) -> None:
-        self.data = bytearray()
-
-    def add(self, data: memoryview) -> None:
-        """Raises BodyTooLargeError."""
-        if len(self.data) + len(data) > MAX_BODY_SIZE:
-            raise BodyTooLargeError(f"body is larger than {MAX_BODY_SIZE} bytes")
-        self.data += data
-
-
-def write_request(request: Request, original: RequestHead) -> bytes:
-    """Serialize a request with a Content-Length, whatever the original framing was."""
-    headers = _with_length(request.headers, request.body, is_needed=original.framing.length != 0)
-    line = f"{request.method} {request.target.text} HTTP/1.{original.minor}\r\n"
-    return line.encode("latin-1") + join_headers(headers.lines) + b"\r\n" + request.body
-
-
-def write_response(response: Response, original: RequestHead | None, *, closes: bool = False) -> bytes:
-    """Serialize a response. `original` is None for an invalid request; `closes` ends the connection."""
-    has_body = response.status >= 200 and response.status not in (204, 304)
-    # A response to HEAD has the length of the body that GET would return.
-    sends_body = has_body and not (original is not None and original.method == "HEAD")
-    headers = (
-        _with_length(response.headers, response.body, is_needed=has_body) if sends_body else response.headers
-    )
-    if closes:
-        headers = headers.with_header("Connection", "close")
-    elif original is not None and original.minor == 0:
-        headers = headers.with_header("Connection", "keep-alive")
-    line = f"HTTP/1.1 {response.status} {response.reason or _phrase(response.status)}\r\n"
-    return (
-        line.encode("latin-1")
-        + join_headers(headers.lines)
-        + b"\r\n"
-        + (response.body if sends_body else b"")
-    )
-
-
-def _with_length(headers: Headers, body: bytes, *, is_needed: bool) -> Headers:
-    bare = headers.without("Transfer-Encoding", "Content-Length", "Trailer")
-    return bare.with_header("Content-Length", str(len(body))) if body or is_needed else bare
-
-
-def _phrase(status: int) -> str:
-    try:
-        return HTTPStatus(status).phrase
-    except ValueError:
-        return "Unknown"
