@@ -34,8 +34,6 @@ _START_S: Final = 20.0
 _CONNECT_S: Final = 30.0
 _POLL_S: Final = 0.005
 _MAX_DYNAMIC_NEIGHBOURS: Final = 20
-#: aiohttp reads all CA certificates when it is imported, and the image has none.
-_AS_IN_THE_IMAGE: Final = ("env", f"SSL_CERT_FILE={os.devnull}")
 
 
 class Node:
@@ -51,7 +49,7 @@ class Node:
     @property
     def entry(self) -> list[str]:
         """The command prefix that runs a program in this namespace."""
-        return ["ip", "netns", "exec", self.name, *_AS_IN_THE_IMAGE]
+        return ["ip", "netns", "exec", self.name]
 
     @property
     def router_pids(self) -> list[int]:

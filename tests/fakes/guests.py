@@ -77,7 +77,7 @@ def install(monkeypatch: pytest.MonkeyPatch, module: object) -> FakeGuests:
         ("release_entrypoint", guests.release_entrypoint),
         ("is_in_our_namespace", guests.shares_ours),
         ("read_interfaces", guests.interfaces),
-        ("ensure_bridge", lambda *_: None),
+        ("_ensure_bridge", lambda *_: None),
     ):
         if hasattr(module, name):
             monkeypatch.setattr(module, name, function)

@@ -45,8 +45,7 @@ class Program:
             self._process = subprocess.Popen(
                 ["ip", "netns", "exec", self.host.namespace, *command],
                 cwd=self.state,
-                # Importing aiohttp loads all CA certificates, which routers do not use.
-                env={**os.environ, "SSL_CERT_FILE": os.devnull, **(environment or {})},
+                env={**os.environ, **(environment or {})},
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,

@@ -14,7 +14,6 @@ from weave_cli.base.errors import RouterError, UsageError
 from weave_cli.base.lock import host_lock
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
-from weave_cli.deploy import preflight
 from weave_cli.deploy.router_call import explain_unreachable, explaining_unreachable, is_router_down
 from weave_cli.engine import lookup
 from weave_cli.engine.facts import CONTAINER_ID
@@ -40,6 +39,8 @@ def claim_addresses(
     def claim(spec: AddressSpec) -> Cidr:
         match spec:
             case Fixed(cidr):
+                from weave_cli.deploy import preflight  # large, and the proxy rarely needs it
+
                 preflight.warn_about_overlap(cidr, reporter)
                 if check_alive:
                     claim_from_dead_container(api, owner, cidr, settings)

@@ -26,7 +26,6 @@ from weave_cli.attach.address_claims import (
     warn_about_missing_addresses,
     with_ipv6,
 )
-from weave_cli.attach.bridge import ensure_bridge
 from weave_cli.attach.dns import add_container_names, remove_container_names
 from weave_cli.attach.hosts_file import ExtraHost, read_linked, render_hosts, rewrite_hosts
 from weave_cli.attach.records import publish_record
@@ -40,6 +39,7 @@ from weave_cli.base.settings import Settings
 from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker, load_sdk
 from weave_cli.engine.facts import RunningContainer
+from weave_cli.host.devices.bridge import read_bridge
 from weave_cli.host.devices.guest import (
     attach_guest,
     detach_guest,
@@ -129,7 +129,7 @@ def _attach(
                 )
             if has_waited:
                 check_still_owned(api, container.id, specs, cidrs, settings)
-            ensure_bridge(settings, reporter)
+            _ensure_bridge(settings, reporter)
             if options.rewrites_hosts:
                 _rewrite_hosts(container, dual_stack, options.extra_hosts)
             with container_errors(container.pid, name):
@@ -233,6 +233,14 @@ def container_errors(pid: int, name: str) -> Iterator[None]:
             hint=error.hint,
             code=Code.KERNEL,
         ) from error
+
+
+def _ensure_bridge(settings: Settings, reporter: Reporter) -> None:
+    if read_bridge() is None:
+        # Imported late: it loads the code for all devices and firewalls, which the proxy rarely needs.
+        from weave_cli.attach.bridge import ensure_bridge
+
+        ensure_bridge(settings, reporter)
 
 
 def _rewrite_hosts(container: RunningContainer, cidrs: Sequence[Cidr], extra: Sequence[ExtraHost]) -> None:

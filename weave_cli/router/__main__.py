@@ -1,9 +1,9 @@
 """`python -m weave_cli.router`: runs the router in the foreground."""
 
-import gc
 import logging
 import sys
 
+from weave_cli.daemon.imports import permanent_imports, preload_without_openssl
 from weave_cli.host.system.privileges import Capability, isolate_from_other_processes, limit_privileges
 from weave_cli.router.dns.server.sockets import hold_sockets
 
@@ -24,12 +24,10 @@ _CAPABILITIES = (
 def _run() -> int:
     """Import the router, which takes most of the startup time, run it, and return the exit status."""
     hold_sockets(sys.argv[1:])
-    # Modules are never freed, so exclude them from garbage collection, now and later.
-    gc.disable()
-    from weave_cli.router.program import main
+    with permanent_imports():
+        preload_without_openssl("aiohttp.web")
+        from weave_cli.router.program import main
 
-    gc.freeze()
-    gc.enable()
     return main()
 
 

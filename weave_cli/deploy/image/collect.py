@@ -85,6 +85,9 @@ def collect_tree() -> FileTree:
         "PYTHONHOME": installation.python_home(),
         "PYTHONPATH": ":".join(map(str, installation.python_path(distributions))),
         "PYTHONDONTWRITEBYTECODE": "1",
+        # These two save the daemons 1.5 MB. Tracebacks then show lines without column markers.
+        "MALLOC_ARENA_MAX": "1",
+        "PYTHONNODEBUGRANGES": "1",
         "PYTHONNOUSERSITE": "1",
         "PYTHONSAFEPATH": "1",
     }

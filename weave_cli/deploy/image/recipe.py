@@ -19,7 +19,7 @@ from weave_cli.deploy.image import installation
 LIBRARIES_LABEL: Final = "works.weave.libraries"
 _SEPARATOR: Final = "|"
 #: Increment this when the way of building changes, so that existing images become stale.
-RECIPE_VERSION: Final = 5
+RECIPE_VERSION: Final = 6
 #: Holds the content digest inside the image, for commands that run in a helper container.
 CONTENT_FILE: Final = "/weave/content"
 

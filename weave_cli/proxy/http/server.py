@@ -5,20 +5,21 @@ from __future__ import annotations
 import asyncio
 import logging
 import socket
-import ssl
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
-from weave_cli.base.errors import DockerError, UsageError, describe_error
+from weave_cli.base.errors import DockerError, describe_error
 from weave_cli.daemon.tasks import cancel
 from weave_cli.proxy.http.connection import ClientConnection, ClientTimeouts
 from weave_cli.proxy.http.exchange import Rewriter
 from weave_cli.proxy.http.listening import Listener
 from weave_cli.proxy.http.relay import RelayAbortedError
-from weave_cli.proxy.http.streams import Stream, TlsStream
-from weave_cli.proxy.options import TlsOptions
+from weave_cli.proxy.http.streams import Stream
+
+if TYPE_CHECKING:
+    import ssl
 
 log = logging.getLogger(__name__)
 
@@ -132,6 +133,8 @@ class ProxyServer:
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         if self._tls is None:
             return Stream(sock)
+        from weave_cli.proxy.http.tls import TlsStream
+
         stream = TlsStream(sock, self._tls)
         async with asyncio.timeout(_HANDSHAKE_TIMEOUT_S) as timeout:
             self._handshakes.append(timeout)
@@ -156,35 +159,6 @@ def _describe_client(sock: socket.socket, listener: Listener) -> str:
 def _reason_of(error: BaseException) -> str:
     if isinstance(error, TimeoutError):
         return "handshake timed out"
-    if isinstance(error, ssl.SSLError):
-        return f"TLS: {error.reason or error}"
+    if type(error).__module__ == "ssl":
+        return f"TLS: {getattr(error, 'reason', None) or error}"
     return (error.strerror if isinstance(error, OSError) else None) or describe_error(error)
-
-
-def make_context(options: TlsOptions) -> ssl.SSLContext:
-    """Raises UsageError with the name of an unusable file."""
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.minimum_version = ssl.TLSVersion.TLSv1_2
-    try:
-        context.load_cert_chain(options.certificate, options.key)
-    except OSError as error:
-        raise UsageError(
-            f"cannot use certificate {options.certificate} with key {options.key}: {_file_error(error)}",
-            hint="Specify a pair of PEM files with --tlscert and --tlskey.",
-        ) from None
-    if options.ca is not None:
-        try:
-            context.load_verify_locations(options.ca)
-        except OSError as error:
-            raise UsageError(
-                f"cannot use the certificates of {options.ca}: {_file_error(error)}",
-                hint="Specify a PEM file with --tlscacert.",
-            ) from None
-        context.verify_mode = ssl.CERT_REQUIRED
-    return context
-
-
-def _file_error(error: OSError) -> str:
-    if isinstance(error, ssl.SSLError):
-        return error.reason or "not a PEM file"
-    return error.strerror or str(error)

@@ -10,7 +10,7 @@ import pytest
 from tests.fakes.proxy_harness import running_proxy
 from weave_cli.base.errors import UsageError
 from weave_cli.proxy.http import server
-from weave_cli.proxy.http.server import make_context
+from weave_cli.proxy.http.tls import make_context
 from weave_cli.proxy.options import TlsOptions
 
 _HEAD = b"\r\n\r\n"
