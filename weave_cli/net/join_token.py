@@ -26,7 +26,7 @@ _FIELDS: Final = struct.Struct(f">32s{SECRET_SIZE}sI")
 _MAX_LENGTH: Final = len(_ALPHABET) ** 2 - 1
 #: What terminals, editors and mail programs insert, including the extra bytes of UTF-16.
 _NOISE: Final = re.compile(r"[\s\\>\0\xad\u200b\ufeff\ufffd]")
-_COPY_AGAIN: Final = "Copy the whole line that 'weave invite' printed."
+_COPY_AGAIN: Final = "copy the whole line that 'weave invite' printed"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -54,7 +54,7 @@ def parse_token(pasted: str) -> Token:
     text = _NOISE.sub("", pasted.partition("#")[0]).lower().rstrip("=\"'`.,;")
     _, prefix, rest = text.partition(PREFIX)
     if not prefix:
-        raise UsageError(f"not a token: it must start with {PREFIX}", hint=_COPY_AGAIN, code=Code.BAD_TOKEN)
+        raise UsageError(f"not a token: it must start with {PREFIX}; {_COPY_AGAIN}", code=Code.BAD_TOKEN)
     length, body = rest[:2], rest[2:]
     with suppress(ValueError, struct.error, UsageError):
         data = base64.b32decode(body.upper() + "=" * (-len(body) % 8))[:-4]
@@ -65,5 +65,5 @@ def parse_token(pasted: str) -> Token:
         if format_token(token) == PREFIX + rest and all(0 < int(port) < 1 << 16 for port in ports):
             return token
     if len(length) < 2 or len(body) < _ALPHABET.find(length[0]) * 32 + _ALPHABET.find(length[1]):
-        raise UsageError("the token is truncated", hint=_COPY_AGAIN, code=Code.TOKEN_TRUNCATED)
-    raise UsageError("the token is mistyped: its checksum is wrong", hint=_COPY_AGAIN, code=Code.BAD_TOKEN)
+        raise UsageError(f"the token is truncated; {_COPY_AGAIN}", code=Code.TOKEN_TRUNCATED)
+    raise UsageError(f"the token is mistyped; {_COPY_AGAIN}", code=Code.BAD_TOKEN)

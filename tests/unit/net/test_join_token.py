@@ -25,7 +25,7 @@ LINES = textwrap.wrap(TEXT, 40)
 def code_of(text: str) -> Code:
     with pytest.raises(UsageError) as caught:
         parse_token(text)
-    assert TEXT[10:20] not in f"{caught.value.message}{caught.value.hint}"
+    assert TEXT[10:20] not in caught.value.message and caught.value.hint is None
     return caught.value.code
 
 

@@ -90,6 +90,7 @@ def launch(
     if enrolment.is_member():
         existing = primary.find_running("router")
         if existing is not None and find_option(existing.command, "--password-file"):
+            enrolment.check_not_revoked()
             reporter.notice("This host is already a member of that network.", NoticeCode.NOTHING_TO_DO)
             running["router"], wanted["router"] = existing.id, False
     if wanted.get("router"):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import re
 import sys
 import time
 from typing import TYPE_CHECKING, Final
@@ -28,6 +29,7 @@ _HOUR_S: Final = 3600
 _MAX_LIFETIME_S: Final = 365 * 24 * _HOUR_S
 _RECLAIM_S: Final = 15.0
 _POLL_S: Final = 0.2
+_ID: Final = re.compile("[0-9a-f]{12}")
 
 
 def _parse_lifetime(text: str) -> int:
@@ -71,6 +73,8 @@ def invite(
         raise click.UsageError(f"{action} takes no options")
     if (action in ("rm", "remove")) != bool(ids):
         raise click.UsageError(f"{action} takes {'no arguments' if ids else 'the ID of an invitation'}")
+    if not all(map(_ID.fullmatch, ids)):  # it is not shown, because it may be a token
+        raise UsageError("not the ID of an invitation", hint="'weave invite ls' lists the IDs.")
     for text in address:
         split_target(text)
     settings = read_settings()

@@ -9,16 +9,19 @@ from __future__ import annotations
 import base64
 import os
 import socket
+import time
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
+from weave_cli.base.connection_failures import FailureCode
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import RouterError, UsageError
 from weave_cli.base.host_files import on_host
 from weave_cli.base.interrupts import undone_by
+from weave_cli.base.names import MESH_PORT
 from weave_cli.base.password_file import split_passwords
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.secret_files import MEMBERS_FILE, NETWORK_FILE, read_secret_file, write_secret_file
@@ -28,8 +31,10 @@ from weave_cli.cli.launch.passwords import choose_password
 from weave_cli.deploy import own_containers, services
 from weave_cli.deploy.launch_options import LaunchOptions
 from weave_cli.deploy.service_units import SERVICE_STATE
+from weave_cli.deploy.status import read_report
 from weave_cli.engine.client import Docker
 from weave_cli.net.join_token import Token
+from weave_cli.router_api.report.connections import find_failure, find_peer
 from weave_cli.router_api.sync import RouterClient
 
 if TYPE_CHECKING:
@@ -37,6 +42,10 @@ if TYPE_CHECKING:
 
 _SECRET_SIZE: Final = 32
 _CONNECT_S: Final = 30.0
+#: How long a member that starts with a token waits to learn whether it was revoked in the meantime.
+_VERDICT_S: Final = 10.0
+_POLL_S: Final = 0.2
+_RESET_FIRST: Final = "To join with this token, first run 'weave reset'."
 #: Options that a new host gets from its inviter: those that must be equal, and those that it may override.
 _EQUAL: Final = ("--ipalloc-range", "--port", "--dns-domain", "--ipv6", "--ipv6-subnet")
 _ADOPTED: Final = (*_EQUAL, "--ipalloc-default-subnet", "--mtu")
@@ -68,15 +77,15 @@ class Enrolment:
         if self._token is not None and not self.is_member():
             raise UsageError(
                 "this host already has the secret of another network, or was revoked",
-                hint="To join with this token, first run 'weave reset'. To stay, run 'weave launch'.",
+                hint=f"{_RESET_FIRST} To stay, run 'weave launch'.",
                 code=Code.OTHER_NETWORK,
             )
         self.password = choose_password(options, self._settings, self._reporter)
         if network:
             self._use_stored(network)
             if "options" in network and not options.peers:  # it has joined, so it must not start a mesh
-                return _adopt({**network["options"], "--resume": True}, options)
-            return _adopt(network.get("options", {}), options)
+                return self._adopt({**network["options"], "--resume": True}, options)
+            return self._adopt(network.get("options", {}), options)
         if options.encrypt and self.password is None:
             if options.peers:
                 raise UsageError(
@@ -89,12 +98,17 @@ class Enrolment:
 
     def redeem(self) -> None:
         """Use the token, if this host is joining. Call this after all checks."""
-        if self._joining is not None:
+        if self._token is not None and self._joining is not None:
             grant = self._joining.redeem()
             self.password = bytes.fromhex(grant["password"])
             self._files[NETWORK_FILE] = {**self._files[NETWORK_FILE], "password": grant["password"]}
-            seed = self._joining.key.seed.hex()
-            self._files[MEMBERS_FILE] = {"key": seed, "secret": grant["secret"], "records": grant["records"]}
+            self._files[MEMBERS_FILE] = {
+                "key": self._joining.key.seed.hex(),
+                "secret": grant["secret"],
+                "records": grant["records"],
+                # So that the join can be repeated if this command is killed before the router starts.
+                "trusted": [self._token.inviter],
+            }
 
     @contextmanager
     def stored(self) -> Iterator[None]:
@@ -125,6 +139,8 @@ class Enrolment:
     def confirm(self) -> None:
         """If this host is joining, wait until its router is connected to the inviter."""
         if self._joining is None:
+            if self._token is not None:
+                self.check_not_revoked(_VERDICT_S)
             return
         api, inviter = RouterClient(self._settings.http_address), self._joining.address
         try:
@@ -138,6 +154,22 @@ class Enrolment:
                 code=Code.JOIN_FAILED,
             ) from error
 
+    def check_not_revoked(self, limit_s: float = 0.0) -> None:
+        """Raise if the network refuses this host, whose files do not show a revocation that it has missed.
+
+        limit_s: how long to wait for a connection. A host that reaches no other one counts as a member.
+        """
+        deadline = time.monotonic() + limit_s
+        while (router := read_report(self._settings)["Router"]).get("IsAdmitted", True):
+            if any(map(find_peer, router["Connections"])):
+                return
+            if time.monotonic() >= deadline:
+                if FailureCode.NOT_ADMITTED in (find_failure(entry).code for entry in router["Connections"]):
+                    break
+                return
+            time.sleep(_POLL_S)
+        raise RouterError("this host is no longer a member", hint=_RESET_FIRST, code=Code.OTHER_NETWORK)
+
     def _ask_inviter(self, token: Token, options: LaunchOptions) -> LaunchOptions:
         from weave_cli.cli.members.join_client import JoinClient  # loads the cryptography library
 
@@ -145,20 +177,30 @@ class Enrolment:
         nickname = options.get("--nickname") or socket.gethostname()
         self._joining = JoinClient(token, nickname, options.get("--host"))
         shared = self._joining.read_options()
+        given = dict(options.daemon_values)
+        if self._settings.port != MESH_PORT:
+            given.setdefault("--port", self._settings.port)
         for flag in _EQUAL:
-            ours, theirs = options.daemon_values.get(flag), shared.get(flag)
+            ours, theirs = given.get(flag), shared.get(flag)
+            source = flag if options.has(flag) else "WEAVE_PORT"
             if ours is not None and str(ours).removesuffix(".") != str(theirs):
                 raise UsageError(
-                    f"{flag} must be the same on all hosts, but the inviter has {theirs or 'none'}",
-                    hint=f"Omit {flag}: --join sets it.",
+                    f"{source} must be the same on all hosts, but the inviter has {theirs or 'none'}",
+                    hint=f"Omit {source}: --join sets it.",
                     code=Code.OTHER_NETWORK,
                 )
         adopted = {flag: shared[flag] for flag in _ADOPTED if shared.get(flag) is not None}
         self.password, self._files[NETWORK_FILE] = b"", {"options": adopted}
         values = {flag: value for flag, value in options.daemon_values.items() if flag != "--resume"}
-        return _adopt(
+        return self._adopt(
             adopted, replace(options, daemon_values=values, peers=(self._joining.address, *options.peers))
         )
+
+    def _adopt(self, defaults: Mapping[str, str | int], options: LaunchOptions) -> LaunchOptions:
+        values = dict(defaults)
+        if self._settings.mtu_bytes is not None:  # the option would override WEAVE_MTU
+            values.pop("--mtu", None)
+        return replace(options, daemon_values={**values, **options.daemon_values})
 
     def _use_stored(self, network: Mapping[str, Any]) -> None:
         """A password replaces the stored one only in a password change, which also gives the old one."""
@@ -184,7 +226,3 @@ class Enrolment:
             return on_host(SERVICE_STATE)
         path = own_containers.find_volume(self._client, self._settings.state_volume)
         return None if path is None else on_host(path)
-
-
-def _adopt(defaults: Mapping[str, str | int], options: LaunchOptions) -> LaunchOptions:
-    return replace(options, daemon_values={**defaults, **options.daemon_values})

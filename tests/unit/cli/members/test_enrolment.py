@@ -26,10 +26,21 @@ def without_services(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("weave_cli.deploy.own_containers.find_volume", lambda client, _: str(client.state))
 
 
-def launch(state: Path, **values: Any) -> tuple[bytes | None, LaunchOptions]:
+@pytest.fixture
+def inviter(monkeypatch: pytest.MonkeyPatch) -> None:
+    client = Mock(address=TOKEN.addresses[0], key=Mock(seed=bytes(32)))
+    client.read_options.return_value = {"--port": 6783, "--mtu": 1340}
+    client.redeem.return_value = {"password": b"shared".hex(), "secret": "", "records": []}
+    monkeypatch.setattr("weave_cli.cli.members.join_client.JoinClient", lambda *_: client)
+
+
+def launch(
+    state: Path, variables: dict[str, str] | None = None, **values: Any
+) -> tuple[bytes | None, LaunchOptions]:
     options = LaunchOptions(**values)
-    enrolment = Enrolment(Mock(state=state), read_settings({}), options.token, FakeReporter())
+    enrolment = Enrolment(Mock(state=state), read_settings(variables or {}), options.token, FakeReporter())
     options = enrolment.prepare(options)
+    enrolment.redeem()
     with enrolment.stored():
         return enrolment.password, options
 
@@ -39,6 +50,26 @@ def test_options_take_precedence_over_the_variable(monkeypatch: pytest.MonkeyPat
     assert add_token(LaunchOptions(), None, None).token == TOKEN
     assert add_token(LaunchOptions(encrypt=True), None, None).token is None
     assert add_token(LaunchOptions(peers=("host3",)), TEXT, None).peers == ("host3",)
+
+
+def test_the_comment_of_the_printed_line_is_not_a_list_of_peers() -> None:
+    comment = ("#", "valid", "for", "one", "host,")
+    assert add_token(LaunchOptions(peers=("host3", *comment)), TEXT, None).peers == ("host3",)
+    assert add_token(LaunchOptions(peers=(TEXT[40:], *comment)), TEXT[:40], None).token == TOKEN
+
+
+@pytest.mark.usefixtures("inviter")
+def test_variables_count_like_options_in_a_join(tmp_path: Path) -> None:
+    with pytest.raises(UsageError, match="WEAVE_PORT must be the same on all hosts"):
+        launch(tmp_path, {"WEAVE_PORT": "7000"}, token=TOKEN)
+    for token in (TOKEN, None):
+        assert not launch(tmp_path, {"WEAVE_MTU": "1300"}, token=token)[1].has("--mtu")
+    assert launch(tmp_path)[1].get("--mtu") == "1340"
+
+
+@pytest.mark.usefixtures("inviter")
+def test_a_join_can_be_repeated_if_its_router_never_ran(tmp_path: Path) -> None:
+    assert launch(tmp_path, token=TOKEN)[0] == launch(tmp_path, token=TOKEN)[0] == b"shared"
 
 
 @pytest.mark.parametrize(
