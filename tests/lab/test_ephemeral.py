@@ -127,10 +127,14 @@ def test_an_ephemeral_host_is_removed_by_the_majority_and_rejoins(
 
 @pytest.mark.night
 @pytest.mark.timeout(600)
+@pytest.mark.parametrize("family", [4, 6])
 def test_an_invited_ephemeral_host_reboots_stops_leaves_and_is_revoked(
-    lab: Lab, three_hosts: ThreeHosts
+    lab: Lab, three_hosts: ThreeHosts, family: int
 ) -> None:
     host1, host2, host3 = three_hosts
+    suffix = "_IPV6" if family == 6 else ""
+    for host in three_hosts:
+        lab.set_families(host, family)
     host1.run("weave launch --encrypt", timeout=120)
     token = host1.run("weave invite -q --uses 2")
     host2.run(f"weave launch --join {token}", timeout=120)
@@ -155,7 +159,7 @@ def test_an_invited_ephemeral_host_reboots_stops_leaves_and_is_revoked(
     kept = address(host3, "web")
     host3.run("weave stop")
     until(lambda: "host3" not in shares(host1).values(), 60, "it is removed")
-    assert "WARNING" not in host3.run("weave launch --ephemeral $HOST1 2>&1", timeout=120)
+    assert "WARNING" not in host3.run(f"weave launch --ephemeral $HOST1{suffix} 2>&1", timeout=120)
     wait_for_ping(host1, "first", kept)
     until(lambda: leases(host2) == [600], 30, "the lease has the default length")
     host3.run("weave stop")
@@ -167,8 +171,8 @@ def test_an_invited_ephemeral_host_reboots_stops_leaves_and_is_revoked(
     assert not host2.run("weave rmpeer host3").startswith("0 ")
     until(lambda: not leases(host1) and "host3" not in shares(host1).values(), 30, "it is removed")
 
-    host3.run("weave launch --ephemeral $HOST1 && docker rm -f web && " + RUN, timeout=120)
-    host1.run("weave connect $HOST3")
+    host3.run(f"weave launch --ephemeral $HOST1{suffix} && docker rm -f web && {RUN}", timeout=120)
+    host1.run(f"weave connect $HOST3{suffix}")
     host3.run("weave reset", timeout=120)
     until(lambda: not report(host1)["Router"]["Targets"], 30, "it is no longer dialled")
     assert_clean(host1, 2)
