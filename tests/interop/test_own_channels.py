@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import json
 from typing import Any
+from urllib.parse import urlencode
 
 from tests.interop.conftest import MakePeer
 from tests.interop.names import resolve
 from tests.interop.peers import Peer, logs_of, wait_for_chain
 from tests.kernel.programs import eventually
+from weave_cli.net.addresses import parse_any_address
+from weave_cli.router_api.container_records import ContainerRecord, EndpointRecord, format_record
 
 _INQUIRIES = ("facts", "responder", "seen")
 
@@ -53,3 +56,31 @@ def test_a_go_router_relays_channels_that_it_does_not_know(make_peer: MakePeer) 
     for peer in (one, two):
         assert peer.established_with() == {go.name}
         assert "protocol" not in peer.connection_lines()
+
+
+def test_members_leases_and_containers_pass_a_go_router(make_peer: MakePeer) -> None:
+    one, go, two = make_peer("our"), make_peer("go"), make_peer("our")
+    password, options = "a long and random one", ("--no-discovery",)
+    one.start(password=password, options=options)
+    go.start(one, password=password, options=options)
+    wait_for_chain((one, go))
+    addresses = {one.allocate("a" * 64), go.allocate("b" * 64)}
+    two.start(go, password=password, options=(*options, "--ephemeral=1h"))
+    wait_for_chain((one, go, two))
+
+    # An ephemeral host allocates only with a lease.
+    address = two.allocate("c" * 64, timeout_s=60)
+    assert address not in addresses
+    endpoint = EndpointRecord("net", "shop", (parse_any_address(address.partition("/")[0]),), ("db",))
+    record = json.dumps(format_record(ContainerRecord("c" * 64, "shop-db-1", endpoints=(endpoint,))))
+    assert two.ask("PUT", f"/container/{'c' * 64}?{urlencode({'record': record})}")[0] == 204
+    eventually(lambda: "shop-db-1" in str(one.report()["DNS"].get("Containers")), lambda: logs_of(one, two))
+
+    eventually(
+        lambda: two.nickname in {member["NickName"] for member in one.report()["Router"]["Members"]},
+        lambda: logs_of(one, go, two),
+        60,
+    )
+    plan = json.loads(one.ask("POST", f"/revoke?host={two.nickname}")[1])
+    assert (plan["isDone"], plan["cutOff"]) == (False, [go.nickname])
+    assert go.established_with() == {one.name, two.name}
