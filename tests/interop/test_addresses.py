@@ -92,6 +92,11 @@ def test_a_reset_peer_hands_over_all_its_space(
     kept = staying.allocate("kept")
     leaving.allocate("lost")
     assert leaving.leave()[0] == 204
+    if leaving.kind == "go":  # it responds before it has sent the handover
+        eventually(
+            lambda: {entry["Peer"] for entry in staying.report()["IPAM"]["Entries"]} == {staying.name},
+            lambda: logs_of(*pair),
+        )
     leaving.kill()
     leaving.reset_state()
     allocated = [staying.allocate(f"c{number}") for number in range(USABLE - 1)]
