@@ -37,7 +37,8 @@ def preload_without_openssl(*libraries: str) -> None:
     `hashlib` lacks scrypt and PBKDF2 then, and its SHA-256 is slower for large inputs.
     """
     if _has_builtin_hashes():
-        _import_with({"_hashlib": None}, "hmac")  # which imports hashlib
+        for name in ("hashlib", "hmac"):
+            _import_with({"_hashlib": None}, name)
     # prometheus_client requires HTTPSConnection, which only exists if `ssl` does.
     _import_with({"ssl": _DeferredSsl("ssl")}, "http.client")
     for name in ("asyncio", *libraries):
