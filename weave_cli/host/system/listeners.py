@@ -5,6 +5,7 @@ In a container with its own process IDs, sockets are visible but their processes
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
@@ -101,7 +102,17 @@ def find_socket_owner(inodes: set[str], proc: Path = _PROC) -> Owner | None:
         return None
     wanted = {f"socket:[{inode}]" for inode in inodes}
     for pid in sorted(int(entry.name) for entry in proc.iterdir() if entry.name.isdigit()):
-        with suppress(OSError):  # exited, or not accessible
-            if any(str(link.readlink()) in wanted for link in (proc / f"{pid}/fd").iterdir()):
+        with suppress(OSError):  # it has exited
+            if wanted & list_open_files(pid, proc):
                 return Owner((proc / f"{pid}/comm").read_text().strip(), pid)
     return None
+
+
+def list_open_files(pid: int, proc: Path = _PROC) -> set[str]:
+    """Return what a process's descriptors refer to, such as `socket:[INODE]`."""
+    targets = set()
+    with suppress(OSError):  # exited, or not accessible
+        for link in (proc / f"{pid}/fd").iterdir():
+            with suppress(FileNotFoundError):  # closed meanwhile
+                targets.add(os.readlink(link))
+    return targets

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from weave_cli.base.host_files import real_host_path
+from weave_cli.host.system.listeners import list_open_files
 
 _CREDENTIALS: Final = struct.Struct("3i")  # pid, uid, gid
 
@@ -119,11 +120,9 @@ def _split(data: bytes) -> list[str]:
 
 def _find_activated_server(path: str) -> int:
     """Return the process that shares systemd's listening socket; systemd itself if there is none."""
-    sockets = _sockets_of(_SYSTEMD).intersection(_listening_at(real_host_path(path)))
-    for entry in Path("/proc").iterdir():
-        if entry.name.isdigit() and int(entry.name) != _SYSTEMD and sockets & _sockets_of(int(entry.name)):
-            return int(entry.name)
-    return _SYSTEMD
+    sockets = list_open_files(_SYSTEMD).intersection(_listening_at(real_host_path(path)))
+    pids = (int(name) for name in os.listdir("/proc") if name.isdigit())
+    return next((pid for pid in pids if pid != _SYSTEMD and sockets & list_open_files(pid)), _SYSTEMD)
 
 
 def _listening_at(path: str) -> Iterator[str]:
@@ -132,12 +131,3 @@ def _listening_at(path: str) -> Iterator[str]:
         is_listening = int(columns[_FLAGS], 16) & _LISTENS
         if is_listening and len(columns) > _PATH and real_host_path(columns[_PATH]) == path:
             yield f"socket:[{columns[_INODE]}]"
-
-
-def _sockets_of(pid: int) -> set[str]:
-    targets = set()
-    with suppress(OSError):  # the process has exited
-        for entry in os.scandir(f"/proc/{pid}/fd"):
-            with suppress(OSError):
-                targets.add(os.readlink(entry.path))
-    return targets

@@ -38,6 +38,12 @@ def test_our_own_listener_is_found_until_it_closes(protocol: Literal["tcp", "udp
     assert find_listener(protocol, port) is None
 
 
+def test_listener_is_found_although_its_process_closes_another_descriptor() -> None:
+    with socket.socket() as earlier, listening("tcp", "127.0.0.1") as port:
+        earlier.close()  # listing /proc/PID/fd briefly reuses this descriptor
+        assert find_listener("tcp", port) == this_process()
+
+
 @pytest.mark.parametrize(
     ("listens_on", "wanted", "conflicts"),
     [
