@@ -16,6 +16,7 @@ from typing import Final
 
 from tests.bench.measure import Row, run_benchmark
 from tests.fakes.directory import AllPeersKnown, NullChannel
+from tests.fakes.names import lookup
 from weave_cli.base.names import PeerName
 from weave_cli.router.dns.registry.registry import NameRegistry
 
@@ -85,7 +86,7 @@ def _state(registry: NameRegistry, later: int) -> bytes:
 
 def _look_up(registry: NameRegistry) -> None:
     for _ in range(_LOOKUPS):
-        registry.lookup("service-77.weave.local.")
+        lookup(registry, "service-77.weave.local.")
 
 
 def _ms(work: Callable[[], object]) -> float:

@@ -8,9 +8,11 @@ from dataclasses import dataclass, field
 
 from weave_cli.router.dns.records.resolver import NameResolver
 from weave_cli.router.dns.records.table import RecordTable
+from weave_cli.router.dns.registry.filters import Subnets
 from weave_cli.router.dns.registry.recovery import RecoveringNames
 from weave_cli.router.dns.registry.registry import NameRegistry
 from weave_cli.router.dns.registry.resolution import Client, Question, Resolution
+from weave_cli.router.dns.registry.table import NameTable
 
 
 @dataclass
@@ -32,3 +34,8 @@ class FakeNames:
 def make_resolver(registry: NameRegistry, records: RecordTable | None = None) -> NameResolver:
     """The resolver of a router that has no names to recover."""
     return NameResolver(registry, RecoveringNames(registry, [], time.monotonic), records or RecordTable())
+
+
+def lookup(table: NameTable, name: str, subnets: Subnets = ()) -> list[int]:
+    """The addresses that a client in these subnets gets for a name; duplicates are possible."""
+    return [entry.address for entry in table.select(table.find(name), subnets)]

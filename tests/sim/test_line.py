@@ -13,6 +13,7 @@ import pytest
 from tests.fakes.allocators import FakeJournal
 from tests.fakes.gossip import words
 from tests.fakes.mesh_nodes import peer_name
+from tests.fakes.names import lookup
 from tests.fakes.network import FakeNetwork, Station
 from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import parse_cidr
@@ -153,32 +154,32 @@ def test_gossip_of_all_three_kinds_arrives_once(line: Line) -> None:
 def test_names_are_added_and_removed_and_leave_with_their_host(line: Line) -> None:
     line.registries[4].add("web.weave.local.", "c4", 4, line.now)
     line.drain(line.stations[4])
-    assert line.advance(2, lambda: line.registries[1].lookup("web.weave.local.") == [4])
+    assert line.advance(2, lambda: lookup(line.registries[1], "web.weave.local.") == [4])
     line.registries[4].remove(container="c4", now=line.now)
     line.registries[3].add("db.weave.local.", "c3", 3, line.now)
     for number in (3, 4):
         line.drain(line.stations[number])
-    assert line.advance(2, lambda: line.registries[1].lookup("web.weave.local.") == [])
-    assert line.registries[1].lookup("db.weave.local.") == [3]
+    assert line.advance(2, lambda: lookup(line.registries[1], "web.weave.local.") == [])
+    assert lookup(line.registries[1], "db.weave.local.") == [3]
     line.stop(3)
-    assert line.advance(5, lambda: line.registries[1].lookup("db.weave.local.") == [])
+    assert line.advance(5, lambda: lookup(line.registries[1], "db.weave.local.") == [])
     line.restart(3)
     line.connect(3, 2)
     assert line.advance(120, line.knows_all)
     line.registries[4].add("late.weave.local.", "c5", 5, line.now)
     line.drain(line.stations[4])
-    assert line.advance(35, lambda: line.registries[1].lookup("late.weave.local.") == [5])
+    assert line.advance(35, lambda: lookup(line.registries[1], "late.weave.local.") == [5])
 
 
 def test_names_return_promptly_when_their_host_reconnects(line: Line) -> None:
     line.registries[4].add("web.weave.local.", "c4", 4, line.now)
     line.drain(line.stations[4])
-    assert line.advance(2, lambda: line.registries[1].lookup("web.weave.local.") == [4])
+    assert line.advance(2, lambda: lookup(line.registries[1], "web.weave.local.") == [4])
     line.advance(70)
     line.cut(3, 4)
-    assert line.advance(5, lambda: line.registries[1].lookup("web.weave.local.") == [])
+    assert line.advance(5, lambda: lookup(line.registries[1], "web.weave.local.") == [])
     assert line.advance(30, line.knows_all)
-    assert line.advance(3, lambda: line.registries[1].lookup("web.weave.local.") == [4])
+    assert line.advance(3, lambda: lookup(line.registries[1], "web.weave.local.") == [4])
 
 
 def test_every_address_is_allocated_once_whichever_host_requests_it(line: Line) -> None:

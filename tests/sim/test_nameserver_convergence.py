@@ -7,6 +7,7 @@ import random
 import pytest
 
 from tests.fakes.mesh_nodes import peer_name
+from tests.fakes.names import lookup
 from tests.fakes.network import FakeNetwork, Station
 from tests.sim.seeds import with_seeds
 from weave_cli.router.dns.registry.registry import CHANNEL, NameRegistry
@@ -60,7 +61,7 @@ class NamedNetwork(FakeNetwork):
 
     def owners_of(self, name: str, observer: int) -> set[int]:
         """The stations that a name resolves to, as seen by one station."""
-        return {address - 0x0A200000 for address in self.registries[observer].lookup(f"{name}.weave.local.")}
+        return {address - 0x0A200000 for address in lookup(self.registries[observer], f"{name}.weave.local.")}
 
     def agrees(self) -> bool:
         """True when all running registries hold the same entries in the same state."""

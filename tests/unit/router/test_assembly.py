@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.fakes.loopback_mesh import LoopbackPeer, loopback_peers
+from tests.fakes.names import lookup
 from tests.fakes.until import until
 from weave_cli.base.connection_failures import Failure
 from weave_cli.base.errors import HostError, UsageError
@@ -275,7 +276,7 @@ def test_defining_or_removing_a_network_updates_dns(router: Router) -> None:
         definition = Definition(version=0, subnet="10.40.1.0/24", is_removed=is_removed)
         router._shared_networks.channel.define("shop", definition, now)
         assert registry.generation > before
-        assert registry.lookup("web.weave.local.", (automatic,)) == expected
+        assert lookup(registry, "web.weave.local.", (automatic,)) == expected
 
 
 async def test_copy_is_detected_before_the_api_starts(

@@ -96,10 +96,6 @@ class NameTable:
         """All entries, including tombstones, in storage order."""
         return sorted([*self._entries.values(), *self._local.entries()], key=storage_order)
 
-    def lookup(self, name: str, subnets: Subnets = ()) -> list[int]:
-        """The addresses of the entries that `find` and `select` return; duplicates are possible."""
-        return [entry.address for entry in self.select(self.find(name), subnets)]
-
     def find(self, name: str) -> Sequence[Entry]:
         """The live entries of an absolute name, ignoring case."""
         matches = (*self._index.find_name(name), *self._local.index.find_name(name))

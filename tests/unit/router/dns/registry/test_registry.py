@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from tests.fakes.names import lookup
 from tests.unit.router.dns.registry_harness import (
     NOW,
     OTHER,
@@ -154,10 +155,10 @@ def test_adding_again_changes_nothing_but_is_announced(harness: RegistryHarness)
 def test_adding_after_removing_raises_the_version_above_the_tombstone(harness: RegistryHarness) -> None:
     harness.registry.add("web.weave.local.", "c1", 1, NOW)
     harness.registry.remove(hostname="WEB.weave.local", now=NOW)
-    assert harness.registry.lookup("web.weave.local.") == []
+    assert lookup(harness.registry, "web.weave.local.") == []
     harness.registry.add("web.weave.local.", "c1", 1, NOW + 1)
     assert harness.registry.entries() == [replace(entry(), version=2)]
-    assert harness.registry.lookup("web.weave.local.") == [1]
+    assert lookup(harness.registry, "web.weave.local.") == [1]
 
 
 def test_different_letter_case_does_not_create_a_second_entry(harness: RegistryHarness) -> None:
@@ -241,11 +242,11 @@ def test_stale_entries_from_a_previous_run_are_tombstoned_and_can_be_added_again
 def test_lookup_ignores_case_and_reverse_lookup_finds_the_name(harness: RegistryHarness) -> None:
     harness.registry.add("Web.weave.local.", "c1", 1, NOW)
     harness.gossip(entry(origin=OTHER, address=2), entry("zzz", origin=OTHER, address=1))
-    assert harness.registry.lookup("wEB.WEAVE.local.") == [1, 2]
+    assert lookup(harness.registry, "wEB.WEAVE.local.") == [1, 2]
     assert harness.registry.reverse(1) == "Web.weave.local."
     assert harness.registry.reverse(3) is None
     harness.registry.remove(container="c1", now=NOW)
-    assert harness.registry.lookup("web.weave.local.") == [2]
+    assert lookup(harness.registry, "web.weave.local.") == [2]
     assert harness.registry.reverse(1) == "zzz.weave.local."
 
 
@@ -254,13 +255,13 @@ def test_addresses_at_silent_peers_are_left_out_while_there_are_others(harness: 
     harness.gossip(entry("db", origin=THIRD, container=EXTERN_OWNER, address=4))
     before = harness.registry.generation
     harness.registry.set_silent(frozenset((OTHER,)))
-    assert harness.registry.lookup("web.weave.local.") == [3]
+    assert lookup(harness.registry, "web.weave.local.") == [3]
     assert harness.registry.generation > before, "cached responses are invalidated"
     harness.registry.set_silent(frozenset((OTHER, THIRD)))
-    assert harness.registry.lookup("web.weave.local.") == [2, 3], "better than none"
-    assert harness.registry.lookup("db.weave.local.") == [4], "it is not on that host"
+    assert lookup(harness.registry, "web.weave.local.") == [2, 3], "better than none"
+    assert lookup(harness.registry, "db.weave.local.") == [4], "it is not on that host"
     harness.registry.set_silent(frozenset())
-    assert harness.registry.lookup("web.weave.local.") == [2, 3]
+    assert lookup(harness.registry, "web.weave.local.") == [2, 3]
 
 
 def test_entries_of_forgotten_peers_are_removed_and_can_return(harness: RegistryHarness) -> None:
@@ -272,7 +273,7 @@ def test_entries_of_forgotten_peers_are_removed_and_can_return(harness: Registry
     harness.registry.peers_forgotten([OTHER, US], NOW)
     assert harness.registry.entries() == [third, entry()]
     assert harness.registry.generation > generation and harness.take() == []
-    assert harness.registry.lookup("db.weave.local.") == [3]
+    assert lookup(harness.registry, "db.weave.local.") == [3]
     assert harness.gossip(foreign) == [foreign]
 
 

@@ -3,6 +3,7 @@ from __future__ import annotations
 import pytest
 
 from tests.fakes.mesh_nodes import features_of, make_node
+from tests.fakes.names import lookup
 from weave_cli.base.connection_failures import Failure, FailureCode
 from weave_cli.base.names import PeerName
 from weave_cli.router.dns.registry.entries import Entry
@@ -59,13 +60,13 @@ def test_clock_skew_closes_the_connection_and_appears_in_the_status(host: Host) 
     host.receive(NOW - 901, NOW)
     reason = "host clock skew of -901s exceeds 900s limit"
     assert CloseConnection(1, Failure(reason, FailureCode.CLOCK_SKEW, -901)) in host.events()
-    assert host.registry.lookup("db.weave.local.") == []
+    assert lookup(host.registry, "db.weave.local.") == []
     (target,) = host.node.targets()
     assert (target.address, target.state, str(target.failure)) == (ADDRESS, "failed", reason)
     # Once the clocks are corrected, the same peer is accepted.
     host.connect(NOW + 60)
     host.receive(NOW + 60 + 900, NOW + 60)
-    assert host.registry.lookup("db.weave.local.") == [2]
+    assert lookup(host.registry, "db.weave.local.") == [2]
     assert not any(isinstance(event, CloseConnection) for event in host.events())
 
 

@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from tests.fakes.names import lookup
 from tests.unit.router.dns.registry_harness import (
     NOW,
     OTHER,
@@ -131,7 +132,7 @@ def test_case_variants_from_another_peer_are_all_served_but_never_sent_together(
 ) -> None:
     spellings = [entry("WEB", origin=OTHER), entry("Web", origin=OTHER), entry("web", origin=OTHER)]
     harness.gossip(*spellings)
-    assert harness.registry.lookup("wEb.weave.local.") == [1, 1, 1]
+    assert lookup(harness.registry, "wEb.weave.local.") == [1, 1, 1]
 
     def sent() -> list[str]:
         state = harness.registry.complete_state(NOW)

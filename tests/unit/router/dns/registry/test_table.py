@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from tests.fakes.names import lookup
 from tests.unit.router.dns.registry_harness import NOW, US, RegistryHarness, entries_of, entry
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.router.dns.registry.entries import Entry
@@ -25,7 +26,7 @@ def test_local_name_is_answered_but_never_sent(harness: RegistryHarness) -> None
     harness.registry.add("web.weave.local.", "c1", LOCAL_ADDRESS, NOW, local_subnet=SUBNET)
     assert harness.registry.generation > generation
     assert _sent(harness) == []
-    assert harness.registry.lookup("WEB.weave.local.") == [LOCAL_ADDRESS]
+    assert lookup(harness.registry, "WEB.weave.local.") == [LOCAL_ADDRESS]
     assert harness.registry.reverse(LOCAL_ADDRESS) == "web.weave.local."
     assert [record.local_subnet for record in harness.registry.entries()] == [SUBNET]
     harness.registry.add("Web.weave.local.", "c1", LOCAL_ADDRESS, NOW, local_subnet=SUBNET)
@@ -33,7 +34,7 @@ def test_local_name_is_answered_but_never_sent(harness: RegistryHarness) -> None
     generation = harness.registry.generation
     harness.registry.remove(container="c1", address=LOCAL_ADDRESS, now=NOW)
     assert harness.registry.generation > generation
-    assert (harness.registry.lookup("web.weave.local."), harness.registry.entries()) == ([], [])
+    assert (lookup(harness.registry, "web.weave.local."), harness.registry.entries()) == ([], [])
     assert _sent(harness) == []
 
 
@@ -43,7 +44,7 @@ def test_only_the_shared_address_of_a_container_on_both_kinds_of_network_is_sent
     harness.registry.add("web.weave.local.", "c1", LOCAL_ADDRESS, NOW, local_subnet=SUBNET)
     harness.registry.add("web.weave.local.", "c1", 1, NOW)
     assert {record.address for record in _sent(harness)} == {1}
-    assert sorted(harness.registry.lookup("web.weave.local.")) == [1, LOCAL_ADDRESS]
+    assert sorted(lookup(harness.registry, "web.weave.local.")) == [1, LOCAL_ADDRESS]
 
 
 def test_names_from_commands_become_local_with_their_address(harness: RegistryHarness) -> None:
@@ -56,9 +57,9 @@ def test_names_from_commands_become_local_with_their_address(harness: RegistryHa
         ("early.weave.local.", False)
     }
     for name in ("early", "web", "late"):
-        assert harness.registry.lookup(f"{name}.weave.local.") == [LOCAL_ADDRESS]
+        assert lookup(harness.registry, f"{name}.weave.local.") == [LOCAL_ADDRESS]
     harness.registry.remove(hostname="early.weave.local", now=NOW)
-    assert harness.registry.lookup("early.weave.local.") == []
+    assert lookup(harness.registry, "early.weave.local.") == []
 
 
 def test_stale_remote_state_of_a_local_name_is_corrected(harness: RegistryHarness) -> None:
@@ -66,5 +67,5 @@ def test_stale_remote_state_of_a_local_name_is_corrected(harness: RegistryHarnes
     relayed = harness.gossip(entry(address=LOCAL_ADDRESS))
     assert relayed is not None and not relayed[0].is_alive
     assert relayed[0].origin == US
-    assert harness.registry.lookup("web.weave.local.") == [LOCAL_ADDRESS]
+    assert lookup(harness.registry, "web.weave.local.") == [LOCAL_ADDRESS]
     assert entries_of(harness.registry.complete_state(NOW)) == relayed

@@ -10,7 +10,7 @@ import dns.rcode
 import pytest
 
 from tests.fakes.directory import AllPeersKnown, NullChannel
-from tests.fakes.names import make_resolver
+from tests.fakes.names import lookup, make_resolver
 from tests.unit.router.dns.server.in_memory import ask, records_of
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName
@@ -86,4 +86,4 @@ def test_each_address_family_has_its_own_channel(registry: NameRegistry) -> None
 
 def test_derived_address_is_removed_with_its_ipv4_address(registry: NameRegistry) -> None:
     registry.remove(address=parse_any_address("10.32.0.1"), now=NOW)
-    assert registry.lookup("web.weave.local.") == []
+    assert lookup(registry, "web.weave.local.") == []

@@ -7,7 +7,7 @@ import random
 import dns.message
 
 from tests.fakes.directory import FakeDirectory
-from tests.fakes.names import make_resolver
+from tests.fakes.names import lookup, make_resolver
 from tests.unit.router.dns.registry_harness import NOW, OTHER, THIRD, US, entry, make_harness
 from weave_cli.net.addresses import parse_address, parse_cidr
 from weave_cli.router.dns.registry.filters import Subnets
@@ -51,4 +51,4 @@ def test_local_network_with_the_automatic_subnet_hides_no_names() -> None:
     harness.registry.channel = harness.channel
     harness.gossip(entry(origin=OTHER, address=ON_WEAVE))
     harness.registry.add("web.weave.local.", "c2", ON_WEAVE + 1, NOW, local_subnet=AUTOMATIC)
-    assert harness.registry.lookup("web.weave.local.", (AUTOMATIC,)) == [ON_WEAVE, ON_WEAVE + 1]
+    assert lookup(harness.registry, "web.weave.local.", (AUTOMATIC,)) == [ON_WEAVE, ON_WEAVE + 1]
