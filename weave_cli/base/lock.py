@@ -10,8 +10,8 @@ import hashlib
 import os
 import struct
 import time
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
@@ -30,38 +30,23 @@ _NOTICE_AFTER_S: Final = 2.0
 _POLL_S: Final = 0.02
 
 
-@contextmanager
-def host_lock(reporter: Reporter, *, path: Path | None = None) -> Iterator[bool]:
+def host_lock(reporter: Reporter, *, path: Path | None = None) -> AbstractContextManager[bool]:
     """Hold the host-wide lock, and yield whether it had to wait. The lock is released if the process dies."""
-
-    def acquire(descriptor: int, blocking: bool) -> None:
-        fcntl.flock(descriptor, fcntl.LOCK_EX | (0 if blocking else fcntl.LOCK_NB))
-
-    with _held(path, acquire, None, reporter) as has_waited:
-        yield has_waited
+    return _held(path, None, reporter)
 
 
-@contextmanager
-def owner_lock(owner: str, reporter: Reporter, *, path: Path | None = None) -> Iterator[None]:
+def owner_lock(owner: str, reporter: Reporter, *, path: Path | None = None) -> AbstractContextManager[bool]:
     """Hold the lock of one address owner, such as a container.
 
     It covers one byte of the host's lock file, so containers leave no lock files behind.
     """
     offset = int.from_bytes(hashlib.sha256(owner.encode()).digest()[:_OWNER_BYTES], "big")
-    request = _FLOCK.pack(fcntl.F_WRLCK, os.SEEK_SET, offset, 1, 0)
-
-    def acquire(descriptor: int, blocking: bool) -> None:
-        fcntl.fcntl(descriptor, fcntl.F_OFD_SETLKW if blocking else fcntl.F_OFD_SETLK, request)
-
-    with _held(path, acquire, offset, reporter):
-        yield
+    return _held(path, offset, reporter)
 
 
 @contextmanager
-def _held(
-    path: Path | None, acquire: Callable[[int, bool], None], offset: int | None, reporter: Reporter
-) -> Iterator[bool]:
-    """`acquire(descriptor, blocking)` takes the lock, or raises BlockingIOError if it may not block."""
+def _held(path: Path | None, offset: int | None, reporter: Reporter) -> Iterator[bool]:
+    """`offset` is the owner's byte, or None for the host lock."""
     path = on_host(_PATH) if path is None else path
     try:
         descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
@@ -70,19 +55,26 @@ def _held(
             f"cannot open the lock file {path}: {error.strerror}", hint="Run weave as root."
         ) from error
     try:
-        yield _acquire_or_wait(path, descriptor, acquire, offset, reporter)
+        yield _acquire_or_wait(path, descriptor, offset, reporter)
     finally:
         os.close(descriptor)
 
 
-def _acquire_or_wait(
-    path: Path, descriptor: int, acquire: Callable[[int, bool], None], offset: int | None, reporter: Reporter
-) -> bool:
+def _acquire(descriptor: int, offset: int | None, *, blocking: bool) -> None:
+    """Raises BlockingIOError if the lock is taken and the call may not block."""
+    if offset is None:
+        fcntl.flock(descriptor, fcntl.LOCK_EX | (0 if blocking else fcntl.LOCK_NB))
+    else:
+        request = _FLOCK.pack(fcntl.F_WRLCK, os.SEEK_SET, offset, 1, 0)
+        fcntl.fcntl(descriptor, fcntl.F_OFD_SETLKW if blocking else fcntl.F_OFD_SETLK, request)
+
+
+def _acquire_or_wait(path: Path, descriptor: int, offset: int | None, reporter: Reporter) -> bool:
     """Return whether it had to wait, and report a long wait."""
     started_at = None
     while started_at is None or time.monotonic() - started_at < _NOTICE_AFTER_S:
         try:
-            acquire(descriptor, False)
+            _acquire(descriptor, offset, blocking=False)
             return started_at is not None
         except BlockingIOError:
             if started_at is None:
@@ -90,7 +82,7 @@ def _acquire_or_wait(
                 reporter.progress(f"waiting for {_describe_holder(path, offset)} to finish")
             time.sleep(_POLL_S)
     reporter.notice(f"waiting for {_describe_holder(path, offset)} to finish", NoticeCode.WAITING)
-    acquire(descriptor, True)
+    _acquire(descriptor, offset, blocking=True)
     return True
 
 

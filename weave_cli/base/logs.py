@@ -16,17 +16,9 @@ LEVELS: Final = {name: logging.getLevelNamesMapping()[name.upper()] for name in 
 class _Formatter(logging.Formatter):
     """`LEVEL: 2006/01/02 15:04:05.000000 text`, the format of Weave Net's router."""
 
-    _names: Final = {
-        logging.DEBUG: "DEBU",
-        logging.INFO: "INFO",
-        logging.WARNING: "WARN",
-        logging.ERROR: "ERRO",
-        logging.CRITICAL: "FATA",
-    }
-
     def format(self, record: logging.LogRecord) -> str:
         timestamp = time.strftime("%Y/%m/%d %H:%M:%S", time.localtime(record.created))
-        name = self._names.get(record.levelno, record.levelname[:4])
+        name = "FATA" if record.levelno == logging.CRITICAL else record.levelname[:4]
         text = f"{name}: {timestamp}.{int(record.created % 1 * 1_000_000):06d} "
         text += escape_line(record.getMessage())
         if record.exc_info:

@@ -51,7 +51,6 @@ READY_SYSCTL: Final = "ipv4/conf/lo/tag"
 ROUTER_CONTAINER: Final = "weave"
 PLUGIN_CONTAINER: Final = "weaveplugin"
 PROXY_CONTAINER: Final = "weaveproxy"
-STATE_VOLUME: Final = "weavedb"
 STATE_DIRECTORY: Final = "/weavedb"
 #: Subdirectory of the state directory for the plugin's databases. It is hidden from the router.
 PLUGIN_STATE: Final = "plugin"
@@ -157,6 +156,11 @@ def find_network_id(device: str) -> str | None:
     """Return the short Docker network ID in a default bridge name, `br-ID`; None for other names."""
     match = _NETWORK_BRIDGE.fullmatch(device)
     return match and match[1]
+
+
+def make_local_mac(data: bytes) -> bytes:
+    """Turn the first six bytes into a locally administered unicast MAC address."""
+    return bytes((data[0] & 0xFC | 0x02,)) + data[1:6]
 
 
 def parse_peer_name(text: str) -> PeerName:

@@ -73,7 +73,8 @@ def run_in_helper(settings: Settings, image: str, request: HelperRequest, on_out
             stream = stack.enter_context(closing(_attach(settings, container_id)))
             waiting = stack.enter_context(closing(open_connection(settings)))
             # Docker sends the headers once it is waiting, and the exit status at the end.
-            response = send(waiting, settings, "POST", f"/containers/{container_id}/wait?condition=removed")
+            send(waiting, settings, "POST", f"/containers/{container_id}/wait?condition=removed")
+            response = waiting.getresponse()
             _expect(_OK, response.status, "wait for the helper container", None)
             start_container(settings, container_id)
         except BaseException:

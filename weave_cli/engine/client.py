@@ -9,7 +9,7 @@ from __future__ import annotations
 import importlib
 import threading
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from functools import cached_property, partial
 from http import HTTPStatus
@@ -89,11 +89,9 @@ class Docker:
         load_sdk()
         from docker.errors import NotFound
 
-        with docker_errors(f"read the log of container {container_id}"):
-            try:
-                return bytes(self.api.logs(container_id, tail=tail))
-            except NotFound:
-                return b""
+        with docker_errors(f"read the log of container {container_id}"), suppress(NotFound):
+            return bytes(self.api.logs(container_id, tail=tail))
+        return b""
 
 
 def open_docker(settings: Settings) -> Docker:

@@ -75,7 +75,8 @@ def _exchange(
     try:
         assert connection.sock is not None
         connection.sock.settimeout(timeout_s)
-        response = send(connection, settings, method, path, body)
+        send(connection, settings, method, path, body)
+        response = connection.getresponse()
         data = response.read()
     except (OSError, http.client.HTTPException, ValueError) as error:
         connection.close()
@@ -124,20 +125,9 @@ def send(
     method: str,
     path: str,
     body: object = None,
-) -> http.client.HTTPResponse:
-    """Send a request and read the response's headers."""
-    _request(connection, settings, method, path, body)
-    return connection.getresponse()
-
-
-def _request(
-    connection: http.client.HTTPConnection,
-    settings: Settings,
-    method: str,
-    path: str,
-    body: object,
     **extra_headers: str,
 ) -> None:
+    """Send a request; the caller reads the response."""
     data = None if body is None else json.dumps(body).encode()
     headers = request_headers(settings) | extra_headers
     if data is not None:
@@ -152,7 +142,7 @@ def open_stream(settings: Settings, path: str, body: object = None) -> socket.so
     sock = connection.sock
     assert sock is not None
     try:
-        _request(connection, settings, "POST", path, body, Connection="Upgrade", Upgrade="tcp")
+        send(connection, settings, "POST", path, body, Connection="Upgrade", Upgrade="tcp")
         head = read_head(sock)
         status = int(head.split(b" ", 2)[1])
         if status not in _STREAM_STATUSES:

@@ -57,9 +57,8 @@ class EventStream:
         connection = open_connection(settings)
         self._socket = connection.sock
         try:
-            self._response = send(
-                connection, settings, "GET", f"/events?{urlencode({'filters': json.dumps(filters)})}"
-            )
+            send(connection, settings, "GET", f"/events?{urlencode({'filters': json.dumps(filters)})}")
+            self._response = connection.getresponse()
             if self._response.status != http.HTTPStatus.OK:
                 raise ValueError(self._response.read().decode(errors="replace") or self._response.reason)
         except (OSError, http.client.HTTPException, ValueError) as error:

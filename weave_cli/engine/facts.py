@@ -14,6 +14,7 @@ from weave_cli.base.names import COMPONENT_LABEL, CONTENT_LABEL, LABEL, WAIT_MOU
 SHORT_ID_LENGTH: Final = 12
 CONTAINER_ID: Final = re.compile(r"[0-9a-f]{64}")
 
+STOPPED_STATUSES: Final = ("created", "exited", "dead")
 #: Value of COMPONENT_LABEL for the container that `weave stop` leaves: see deploy/resumer.py.
 RESUMER: Final = "resumer"
 

@@ -19,7 +19,7 @@ from weave_cli.base.errors import DockerError
 from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, GLOBAL_DRIVER, LABEL, MESH_DRIVER, SWARM_DRIVER
 from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker, docker_errors, load_sdk
-from weave_cli.engine.facts import read_endpoints
+from weave_cli.engine.facts import STOPPED_STATUSES, read_endpoints
 from weave_cli.engine.lookup import list_container_rows, list_network_rows
 
 #: Docker has no error codes for these cases, only these texts.
@@ -112,7 +112,7 @@ def _find_network(client: Docker, name_or_id: str, drivers: Collection[str]) -> 
 
 def _list_stopped(client: Docker, network_id: str) -> tuple[str, ...]:
     rows = list_container_rows(client, all=True)
-    stopped = [row for row in rows if row.get("State") in ("created", "exited", "dead")]
+    stopped = [row for row in rows if row.get("State") in STOPPED_STATUSES]
     members = [
         row for row in stopped if network_id in (endpoint.network_id for endpoint in read_endpoints(row))
     ]

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterator, Mapping
+from contextlib import suppress
 from typing import Any, Final, NamedTuple
 from urllib.parse import quote
 
@@ -26,7 +27,7 @@ from weave_cli.base.names import (
 )
 from weave_cli.base.settings import is_older
 from weave_cli.engine.client import Docker, docker_errors, load_sdk
-from weave_cli.engine.facts import MAC_OPTION, Facts, read_networks
+from weave_cli.engine.facts import MAC_OPTION, STOPPED_STATUSES, Facts, read_networks
 from weave_cli.engine.lookup import inspect_container, list_container_rows, list_network_rows
 
 _DRIVERS: Final = "|".join((MESH_DRIVER, GLOBAL_DRIVER, SWARM_DRIVER))
@@ -40,7 +41,6 @@ _MAC_IN_ENDPOINT_SINCE: Final = "1.44"
 _MAC_HIDDEN_SINCE: Final = "1.52"
 #: Settings of an endpoint that Docker keeps for a stopped container.
 _PERSISTENT_SETTINGS: Final = ("IPAMConfig", "Links", "GwPriority")
-_STOPPED: Final = ("created", "exited", "dead")
 #: The plugin's response to an address request while Docker starts hundreds of containers.
 STARTS_LATER: Final = "the weave plugin starts this container when Docker is up"
 #: Start errors caused by a missing plugin or router. Docker stores only the text, so there is no code to
@@ -132,12 +132,10 @@ def restart_failed(client: Docker, failed: FailedContainer) -> bool:
     load_sdk()
     from docker.errors import NotFound
 
-    with docker_errors(f"start container {failed.name}"):
-        try:
-            client.api.start(failed.id)
-        except NotFound:
-            return False
-    return True
+    with docker_errors(f"start container {failed.name}"), suppress(NotFound):
+        client.api.start(failed.id)
+        return True
+    return False
 
 
 class DisconnectedContainer(NamedTuple):
@@ -162,7 +160,7 @@ class DisconnectedContainer(NamedTuple):
 def list_disconnected(client: Docker, network: str) -> Iterator[DisconnectedContainer]:
     """Containers whose network of that name is gone."""
     network_names = {row["Id"]: row["Name"] for row in list_network_rows(client)}
-    rows = list_container_rows(client, all=True, filters={"status": list(_STOPPED)})
+    rows = list_container_rows(client, all=True, filters={"status": STOPPED_STATUSES})
     for row in rows:
         entry = read_networks(row).get(network)
         if entry is None:
@@ -237,14 +235,12 @@ def reconnect(client: Docker, container: DisconnectedContainer, network: str) ->
     from docker.errors import NotFound
 
     api: Any = client.api
-    with docker_errors(f"connect container {container.name} to network {network}"):
-        try:
-            api.disconnect_container_from_network(container.id, network, force=True)
-            # The SDK's method does not support gateway priority.
-            response = api._post_json(
-                api._url("/networks/{0}/connect", network),
-                data={"Container": container.id, "EndpointConfig": dict(container.endpoint)},
-            )
-            api._raise_for_status(response)
-        except NotFound:  # removed in the meantime
-            return
+    # The container or the network may have been removed in the meantime.
+    with docker_errors(f"connect container {container.name} to network {network}"), suppress(NotFound):
+        api.disconnect_container_from_network(container.id, network, force=True)
+        # The SDK's method does not support gateway priority.
+        response = api._post_json(
+            api._url("/networks/{0}/connect", network),
+            data={"Container": container.id, "EndpointConfig": dict(container.endpoint)},
+        )
+        api._raise_for_status(response)

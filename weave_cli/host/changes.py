@@ -18,13 +18,12 @@ from typing import Final
 from weave_cli.base.names import BRIDGE, TUNNEL_DEVICE
 from weave_cli.host.firewall.iptables import has_br_netfilter
 from weave_cli.host.firewall.nftables import DOCKER_BRIDGE_CHAIN, NETLINK_NETFILTER, NFNLGRP_NFTABLES
-from weave_cli.host.netlink.netlink_socket import MAX_DATAGRAM_SIZE, list_objects, open_events
+from weave_cli.host.netlink.netlink_socket import MAX_DATAGRAM_SIZE, open_events
+from weave_cli.host.netlink.routes import list_routing_rules
 from weave_cli.net.networks import AUTOMATIC
 
 _DEVICES: Final = Path("/sys/class/net")
 _TABLES: Final = Path("/proc/thread-self/net")
-#: RTM_GETRULE; its body is struct fib_rule_hdr.
-_GETRULE: Final = 34
 _ATTRIBUTES: Final = ("flags", "mtu", "address")
 _RTNLGRP_IPV4_RULE: Final = 8
 #: Chain names in the kernel's messages, where a zero byte precedes and follows each name. Docker has
@@ -59,18 +58,19 @@ async def receive_event(events: socket.socket) -> bytes:
         return b""
 
 
-def receive_pending(events: socket.socket) -> list[bytes]:
+def receive_pending(events: socket.socket, limit: int | None = None) -> list[bytes]:
     """Return the datagrams already queued. The last one is empty if events were lost."""
-    received = []
+    received: list[bytes] = []
     try:
-        while True:
+        while limit is None or len(received) < limit:
             received.append(events.recv(MAX_DATAGRAM_SIZE))
     except BlockingIOError:
-        return received
+        pass
     except OSError as error:
         if error.errno != errno.ENOBUFS:
             raise
-        return [*received, b""]
+        received.append(b"")
+    return received
 
 
 async def wait_for_change(events: socket.socket, on_any: Callable[[], None]) -> None:
@@ -111,7 +111,7 @@ def _find_bridge(device: Path) -> str:
 def _read_routing_rules() -> list[bytes]:
     """Return the raw routing rules. A VPN's rules may divert frames from our tunnel."""
     with suppress(OSError):
-        return list_objects(_GETRULE, bytes((socket.AF_INET, *bytes(11))))
+        return list_routing_rules()
     return []
 
 

@@ -14,7 +14,7 @@ import errno
 import itertools
 import logging
 import socket
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping
 from contextlib import AbstractContextManager, suppress
 from typing import Final, Literal, NamedTuple
 
@@ -47,7 +47,7 @@ from weave_cli.net.overlays import FLOOD_MAC, FdbEntry, Forwarding
 log = logging.getLogger(__name__)
 
 # From linux/neighbour.h and rtnetlink.h.
-NDA_DST, NDA_LLADDR, _NDA_CACHEINFO, _NDA_IFINDEX, _NDA_MASTER = 1, 2, 3, 8, 9
+NDA_DST, NDA_LLADDR, NDA_CACHEINFO, _NDA_IFINDEX, _NDA_MASTER = 1, 2, 3, 8, 9
 _NTF_SELF, _NTF_MASTER, _NTF_EXT_LEARNED = 0x02, 0x04, 0x10
 _IFLA_BRPORT_FLUSH: Final = 24
 _NUD_REACHABLE, _NUD_NOARP, _NUD_PERMANENT = 0x02, 0x40, 0x80
@@ -161,18 +161,25 @@ def forget_learned(macs: Collection[bytes], addresses: Collection[str], device: 
                 _remove(link.index, _NTF_MASTER, mac)
 
 
+def dump_entries(index: int) -> list[bytes]:
+    """Return the undecoded entries of a device, and those of its bridge for it. Raises OSError."""
+    # A dump of entries selects its device with an ifinfomsg, as a request for links does.
+    return list_objects(GETNEIGH, LINK.pack(socket.AF_BRIDGE, 0, index, 0, 0))
+
+
+def decode_entry(attributes: Mapping[int, bytes]) -> FdbEntry:
+    address = unpack_ip(attributes[NDA_DST], read_number(attributes.get(_NDA_IFINDEX)))
+    return FdbEntry(attributes[NDA_LLADDR].hex(":"), address)
+
+
 def _read_entries(index: int) -> list[PresentEntry]:
     with kernel_errors("read the forwarding entries"):
-        # A dump of entries selects its device with an ifinfomsg, as a request for links does.
-        bodies = list_objects(GETNEIGH, LINK.pack(socket.AF_BRIDGE, 0, index, 0, 0))
+        bodies = dump_entries(index)
     return [
         PresentEntry(
-            FdbEntry(
-                attributes[NDA_LLADDR].hex(":"),
-                unpack_ip(attributes[NDA_DST], read_number(attributes.get(_NDA_IFINDEX))),
-            ),
+            decode_entry(attributes),
             is_ours=bool(state & (_NUD_NOARP | _NUD_PERMANENT)),
-            idle=read_number(attributes.get(_NDA_CACHEINFO, b"")[4:]),
+            idle=read_number(attributes.get(NDA_CACHEINFO, b"")[4:]),
         )
         for device, state, attributes in map(_decode, bodies)
         # Entries without a destination belong to the bridge.

@@ -17,13 +17,13 @@ from weave_cli.host.devices.port_guard import HAIRPIN
 from weave_cli.host.devices.veth import create_endpoint_veth
 from weave_cli.host.netlink.links import (
     IFLA_IFNAME,
+    Link,
     add_address,
     encode_link,
     find_link,
     get_link,
     kernel_errors,
     list_addresses,
-    list_addresses6,
     remove_address,
     remove_link,
     set_link,
@@ -159,18 +159,17 @@ def _ensure_multicast_route() -> None:
 
 
 def _remove(cidrs: Collection[Cidr]) -> None:
-    link = find_link(GUEST_LINK)
-    if link is None:
-        return
-    for cidr in (*list_derived_addresses(list_addresses6(link), cidrs), *cidrs):
-        remove_address(link, cidr)
-    if not list_addresses(link):
-        remove_link(link.name)
+    if link := find_link(GUEST_LINK):
+        _remove_with_derived(link, cidrs)
+        if not list_addresses(link):
+            remove_link(link.name)
 
 
 def _remove_all_but(kept: tuple[Cidr, ...]) -> None:
-    link = find_link(GUEST_LINK)
-    if link is not None:
-        others = [cidr for cidr in list_addresses(link) if cidr not in kept]
-        for cidr in (*list_derived_addresses(list_addresses6(link), others), *others):
-            remove_address(link, cidr)
+    if link := find_link(GUEST_LINK):
+        _remove_with_derived(link, [cidr for cidr in list_addresses(link) if cidr not in kept])
+
+
+def _remove_with_derived(link: Link, cidrs: Collection[Cidr]) -> None:
+    for cidr in (*list_derived_addresses(list_addresses(link, with_ipv6=True), cidrs), *cidrs):
+        remove_address(link, cidr)

@@ -16,9 +16,8 @@ from typing import Final
 
 from weave_cli.base.names import DOCKER_BRIDGE, DOCKER_GATEWAY_BRIDGE
 from weave_cli.host.devices.port_filter import add_filter
-from weave_cli.host.netlink.links import IFLA_LINKINFO, Link, kernel_errors, list_links
+from weave_cli.host.netlink.links import IFLA_LINKINFO, Link, encode_link, kernel_errors, list_links
 from weave_cli.host.netlink.netlink_socket import (
-    LINK,
     NESTED,
     NEWLINK,
     encode_attributes,
@@ -88,9 +87,7 @@ def _set_options(port: Link, options: Mapping[int, bytes]) -> None:
     with kernel_errors(
         f"configure the bridge port {port.name}", {errno.ENODEV: None, errno.EOPNOTSUPP: None}
     ):
-        request(
-            NEWLINK, LINK.pack(0, 0, port.index, 0, 0) + encode_attributes({IFLA_LINKINFO | NESTED: info})
-        )
+        request(NEWLINK, encode_link({IFLA_LINKINFO | NESTED: info}, index=port.index))
 
 
 @cache

@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
-from weave_cli.base.names import BRIDGE, GUEST_LINK, TAP_DEVICE
+from weave_cli.base.names import BRIDGE, GUEST_LINK, TAP_DEVICE, make_local_mac
 from weave_cli.host.devices.bridge import bridge_not_found
 from weave_cli.host.devices.port_guard import guard_foreign_port, guard_port
 from weave_cli.host.devices.shortcut import clear_all_ports
@@ -19,12 +19,10 @@ from weave_cli.host.netlink.links import (
     IFLA_ADDRESS,
     IFLA_IFALIAS,
     IFLA_IFNAME,
-    IFLA_INFO_DATA,
-    IFLA_INFO_KIND,
-    IFLA_LINKINFO,
     IFLA_MASTER,
     IFLA_MTU,
     encode_link,
+    encode_new_link,
     find_link,
     get_link,
     kernel_errors,
@@ -66,7 +64,7 @@ def create_endpoint_veth(
     Replaces existing pairs with these names. `mac` is for the guest end; None chooses a random one. `max_mtu`
     caps the MTU. Raises HostError, and then leaves nothing behind.
     """
-    packed_mac = _random_mac() if mac is None else pack_mac(mac)
+    packed_mac = make_local_mac(os.urandom(6)) if mac is None else pack_mac(mac)
     if not is_link_present(TAP_DEVICE):
         # The router is not running. If it was killed, its shortcuts may lead to this address's previous port.
         clear_all_ports()
@@ -95,10 +93,7 @@ def encode_pair(host_name: str, guest_name: str, *, master: int, mtu: int, mac: 
     """`ip link add HOST mtu MTU master MASTER up type veth peer name GUEST mtu MTU address MAC`"""
     guest = encode_link({IFLA_IFNAME: guest_name, IFLA_MTU: mtu, IFLA_ADDRESS: mac})
     peer = encode_attributes({_VETH_INFO_PEER | NESTED: guest})
-    info = encode_attributes({IFLA_INFO_KIND: "veth", IFLA_INFO_DATA | NESTED: peer})
-    return encode_link(
-        {IFLA_IFNAME: host_name, IFLA_MTU: mtu, IFLA_MASTER: master, IFLA_LINKINFO | NESTED: info}, IFF_UP
-    )
+    return encode_new_link(host_name, "veth", {IFLA_MTU: mtu, IFLA_MASTER: master}, peer, IFF_UP)
 
 
 def join_bridges(host_name: str, guest_name: str, other: str) -> bool:
@@ -155,9 +150,3 @@ def _read_bridge(name: str) -> tuple[int, int]:
         return socket.if_nametoindex(name), read_mtu(name)
     except OSError as error:
         raise bridge_not_found(name) from error
-
-
-def _random_mac() -> bytes:
-    """Return a random locally administered unicast address."""
-    first, *rest = os.urandom(6)
-    return bytes(((first & 0xFC) | 0x02, *rest))

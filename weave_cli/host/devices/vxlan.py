@@ -87,12 +87,11 @@ def ensure_vxlan(
     local = source if source is not None and is_ipv6(source) == ipv6 else None
     if tunnel is not None:
         local = tunnel.vxlan_source
-    source_ports = _PRIVILEGED_PORTS if tunnel is not None and network.is_automatic else _SOURCE_PORTS
-    wanted = _Config(vni=network.vni, udp_port=udp_port, local=local, source_ports=source_ports)
-    if tunnel is not None:
         # Containers started before the password was set send larger packets. With this MTU the kernel reports
         # the path MTU to them or fragments; a smaller device would drop the packets.
         mtu += WIREGUARD_OVERHEAD
+    source_ports = _PRIVILEGED_PORTS if tunnel is not None and network.is_automatic else _SOURCE_PORTS
+    wanted = _Config(vni=network.vni, udp_port=udp_port, local=local, source_ports=source_ports)
     master = get_bridge(network.bridge)
     old = find_link(name)
     if old is not None and (old.kind != "vxlan" or not _is_usable(_read_config(old), wanted)):

@@ -11,21 +11,12 @@ import struct
 import time
 from typing import Final
 
-from weave_cli.host.devices.fdb import NDA_DST, NDA_LLADDR
-from weave_cli.host.netlink.ip_sockets import unpack_ip
-from weave_cli.host.netlink.netlink_socket import (
-    GETNEIGH,
-    LINK,
-    NEIGHBOUR,
-    list_objects,
-    read_attributes,
-    read_number,
-)
+from weave_cli.host.devices.fdb import NDA_CACHEINFO, NDA_DST, decode_entry, dump_entries
+from weave_cli.host.netlink.netlink_socket import NEIGHBOUR, read_attributes
 from weave_cli.host.netlink.packet_sockets import open_filtered_socket
 from weave_cli.net.overlays import FdbEntry
 
-# From linux/neighbour.h and filter.h.
-_NDA_CACHEINFO, _NDA_IFINDEX = 3, 8
+# From linux/filter.h.
 _SKF_AD_PKTTYPE: Final = 0xFFFFF004
 #: The attribute NDA_CACHEINFO: length, type, and the clock ticks since the entry was used.
 _CACHEINFO: Final = struct.Struct("=HH4xi8x")
@@ -50,18 +41,16 @@ def open_frame_alert(device: str, *, except_ethertype: int) -> socket.socket:
 
 def read_used_entries(device: str, since: float) -> list[FdbEntry]:
     """Return the forwarding entries that were used since this `time.monotonic()`. Raises OSError."""
-    index = socket.if_nametoindex(device)
-    bodies = list_objects(GETNEIGH, LINK.pack(socket.AF_BRIDGE, 0, index, 0, 0))
+    bodies = dump_entries(socket.if_nametoindex(device))
     max_idle = (time.monotonic() - since) * _TICKS_PER_S + 1
     used = []
     for body in bodies:
         # The times are the last attribute, so thousands of idle entries need not be decoded. If a kernel has
         # another order, all entries count as used.
         length, kind, idle = _CACHEINFO.unpack_from(body, -_CACHEINFO.size)
-        if (length, kind) == (_CACHEINFO.size, _NDA_CACHEINFO) and idle > max_idle:
+        if (length, kind) == (_CACHEINFO.size, NDA_CACHEINFO) and idle > max_idle:
             continue
         attributes = read_attributes(body[NEIGHBOUR.size :])
         if NDA_DST in attributes:  # the others belong to the bridge
-            address = unpack_ip(attributes[NDA_DST], read_number(attributes.get(_NDA_IFINDEX)))
-            used.append(FdbEntry(attributes[NDA_LLADDR].hex(":"), address))
+            used.append(decode_entry(attributes))
     return used

@@ -34,7 +34,8 @@ from weave_cli.host.netlink.links import (
     remove_link,
     set_link,
 )
-from weave_cli.host.netlink.netlink_socket import GETRULE, ROUTE, list_objects, read_attributes, read_number
+from weave_cli.host.netlink.netlink_socket import ROUTE, read_attributes, read_number
+from weave_cli.host.netlink.routes import list_routing_rules
 from weave_cli.net.addresses import Cidr, format_address, parse_address
 from weave_cli.net.overlays import TUNNEL_SUBNET, TunnelPeer
 
@@ -130,8 +131,8 @@ def remove_tunnel() -> bool:
 
 
 def _has_rules() -> bool:
-    """Hosts without a tunnel never import pyroute2. A rule has the same header as a route."""
-    rules = list_objects(GETRULE, ROUTE.pack(_AF_INET, 0, 0, 0, 0, 0))
+    """Hosts without a tunnel never import pyroute2."""
+    rules = list_routing_rules()
     return any(read_number(read_attributes(rule[ROUTE.size :]).get(_FRA_TABLE)) == _TABLE for rule in rules)
 
 

@@ -129,7 +129,7 @@ def docker_manages_ipv6() -> bool:
 
 def apply_rules(backend: str, facts: FirewallFacts) -> bool:
     """Like `ensure_rules`, but with this program regardless of Docker's backend. Raises HostError."""
-    chains = wanted_chains(facts, ipv6=_is_for_ipv6(backend))
+    chains = wanted_chains(facts, ipv6=backend.startswith("ip6"))
     wanted = {(chain.table, chain.name) for chain in chains}
     stale = [chain for chain in removable_chains() if (chain.table, chain.name) not in wanted]
 
@@ -206,7 +206,7 @@ def plan_removal(listing: Sequence[str], chains: Iterable[Chain], table: str = F
     for chain in _in_table(chains, table):
         if chain.entered_from is not None:
             jump = f"{chain.entered_from} -j {chain.name}"
-            lines += [f"-D {jump}"] * list(listing).count(f"-A {jump}")
+            lines += [f"-D {jump}"] * listing.count(f"-A {jump}")
         if f"-N {chain.name}" in listing:
             lines += [f"-F {chain.name}", f"-X {chain.name}"]
     return _as_transaction(table, lines)
@@ -273,10 +273,6 @@ def _has_docker(backend: str) -> bool:
     return any(chain in listing for chain in _DOCKER_CHAINS)
 
 
-def _is_for_ipv6(backend: str) -> bool:
-    return backend.startswith("ip6")
-
-
 def _legacy_has(backend: str, table: str) -> bool:
     try:
         return table in _LEGACY_TABLES[backend].read_text().split()
@@ -299,7 +295,7 @@ def _run(verb: str, command: Sequence[str], stdin: str = "") -> str:
         with suppress(OSError):  # iptables reports any real problem
             share_lock(on_host("/"))
     result = run_program(command, stdin=stdin)
-    if result.status != 0:
+    if result.returncode != 0:
         reason = result.stderr.strip()
         hint = NEEDS_ROOT if "ermission denied" in reason or "not permitted" in reason else None
         raise HostError(f"cannot {verb} the firewall rules: {reason}", hint=hint, code=Code.FIREWALL)

@@ -11,7 +11,7 @@ from contextlib import contextmanager, suppress
 from typing import Any, Final, NamedTuple
 
 from weave_cli.host.firewall.probe_results import DroppingChain, is_iptables_table
-from weave_cli.host.netlink.ip_sockets import pack_ip
+from weave_cli.host.netlink.ip_sockets import family_of, pack_ip
 from weave_cli.host.netlink.netlink_socket import (
     MAX_DATAGRAM_SIZE,
     list_objects,
@@ -45,7 +45,6 @@ _TRACE_TABLE, _TRACE_CHAIN, _TRACE_VERDICT = 1, 2, 5
 _TRACE_PACKET, _TRACE_OUTPUT_DEVICE, _TRACE_POLICY = 8, 12, 16
 _VERDICT_CODE: Final = 1
 _DROP: Final = b"\0\0\0\0"
-_IPV4, _IPV6 = 2, 10
 _NETWORK_HEADER: Final = 1
 
 
@@ -116,9 +115,8 @@ def tracing(source: str, destination: str) -> Iterator[socket.socket]:
     load_true = genex("immediate", {"DREG": 1, "DATA": {"attrs": [("NFTA_DATA_VALUE", b"\1")]}})
     trace = genex("meta", {"KEY": Meta.NFT_META_NFTRACE, "SREG": 1})
     addresses = [pack_ip(source), pack_ip(destination)]
-    family, offset = (
-        (_IPV6, 8) if is_ipv6(source) else (_IPV4, 12)
-    )  # the offset of the addresses in the header
+    family = int(family_of(source))  # NFPROTO_* and AF_* have the same values
+    offset = 8 if is_ipv6(source) else 12  # of the addresses in the header
     matches: list[Any] = []
     for number, address in enumerate(addresses):
         payload = {

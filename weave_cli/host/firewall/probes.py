@@ -171,7 +171,7 @@ def probe_ports(ports: Sequence[Port], path: Path) -> PortProbe:
         with open_new_namespace() as remote_namespace:
             _connect_namespaces(path, remote_namespace, devices)
             for command, text in inputs:
-                if (result := run_program(command, stdin=text + "\n")).status != 0:
+                if (result := run_program(command, stdin=text + "\n")).returncode != 0:
                     raise HostError(f"cannot copy the firewall rules: {result.stderr.strip()}")
             blocked = tuple(filter(None, (_probe_port(port, path, remote_namespace) for port in ports)))
             return PortProbe(path.device, blocked, ipv6)
@@ -235,7 +235,7 @@ def _read_rules(*, ipv6: bool) -> tuple[list[tuple[list[str], str]], str]:
             if backend == NFT:
                 del tables[family, table]
     outputs = [run_program(["nft", "list", "table", *table]) for table in tables]
-    if failed := next((output.stderr.strip() for output in outputs if output.status != 0), None):
+    if failed := next((output.stderr.strip() for output in outputs if output.returncode != 0), None):
         raise HostError(f"nft cannot list a table: {failed}")
     return iptables, "\n".join(_without_owner(output.stdout) for output in outputs)
 

@@ -46,7 +46,7 @@ if TYPE_CHECKING:
 # From linux/if_link.h, if_addr.h and if.h.
 IFLA_ADDRESS, IFLA_IFNAME, IFLA_MTU, IFLA_MASTER, IFLA_LINKINFO, IFLA_IFALIAS = 1, 3, 4, 10, 18, 20
 _IFLA_LINK, _IFLA_PROTINFO, _IFLA_OPERSTATE, _IFLA_EXT_MASK, _IFLA_LINK_NETNSID = 5, 12, 16, 29, 37
-IFLA_INFO_KIND, IFLA_INFO_DATA, _IFLA_INFO_SLAVE_DATA = 1, 2, 5
+_IFLA_INFO_KIND, _IFLA_INFO_DATA, _IFLA_INFO_SLAVE_DATA = 1, 2, 5
 _IFA_ADDRESS, _IFA_LOCAL, _IFA_TARGET_NETNSID = 1, 2, 10
 _IFA_F_NODAD: Final = 2
 _SCOPE_GLOBAL: Final = 0
@@ -173,21 +173,24 @@ def dump_links(*, must_be_consistent: bool = False) -> list[Link]:
 
 
 def create_link(name: str, kind: str, attributes: Mapping[int, bytes | int], options: bytes = b"") -> None:
-    """Create a device, like `ip link add`. `options` are the attributes for its kind. Raises OSError."""
-    info = encode_attributes(
-        {IFLA_INFO_KIND: kind, **({IFLA_INFO_DATA | NESTED: options} if options else {})}
-    )
-    request(
-        NEWLINK,
-        encode_link({IFLA_IFNAME: name, **attributes, IFLA_LINKINFO | NESTED: info}),
-        CREATE | EXCLUSIVE,
-    )
+    """Create a device, like `ip link add`. Raises OSError."""
+    request(NEWLINK, encode_new_link(name, kind, attributes, options), CREATE | EXCLUSIVE)
+
+
+def encode_new_link(
+    name: str, kind: str, attributes: Mapping[int, bytes | int], options: bytes, flags: int = 0
+) -> bytes:
+    """`options` are the attributes for the device's kind."""
+    info = encode_attributes({_IFLA_INFO_KIND: kind})
+    if options:
+        info += encode_attributes({_IFLA_INFO_DATA | NESTED: options})
+    return encode_link({IFLA_IFNAME: name, **attributes, IFLA_LINKINFO | NESTED: info}, flags)
 
 
 def read_link_options(link: Link) -> dict[int, bytes]:
     """Return the attributes for the device's kind. Raises OSError."""
     attributes = read_attributes(request(GETLINK, encode_link({}, index=link.index))[LINK.size :])
-    return read_attributes(read_attributes(attributes[IFLA_LINKINFO])[IFLA_INFO_DATA])
+    return read_attributes(read_attributes(attributes[IFLA_LINKINFO])[_IFLA_INFO_DATA])
 
 
 def set_link(
@@ -256,7 +259,7 @@ def parse_link(body: bytes) -> Link:
     return Link(
         index=index,
         name=read_text(attributes.get(IFLA_IFNAME)),
-        kind=read_text(info.get(IFLA_INFO_KIND)) or None,
+        kind=read_text(info.get(_IFLA_INFO_KIND)) or None,
         mac=attributes.get(IFLA_ADDRESS, b"").hex(":"),
         mtu=read_number(attributes.get(IFLA_MTU)),
         is_up=bool(flags & IFF_UP),
@@ -295,17 +298,9 @@ def dump_addresses(namespace: int | None = None, *, with_ipv6: bool = False) -> 
     return addresses
 
 
-def list_addresses(link: Link) -> list[Cidr]:
+def list_addresses(link: Link, *, with_ipv6: bool = False) -> list[Cidr]:
     with kernel_errors(f"list the addresses of {link.name}"):
-        return dump_addresses().get(link.index, [])
-
-
-def list_addresses6(link: Link) -> list[Cidr]:
-    """Return the device's IPv6 addresses, except link-local ones."""
-    with kernel_errors(f"list the addresses of {link.name}"):
-        return [
-            cidr for cidr in dump_addresses(with_ipv6=True).get(link.index, ()) if isinstance(cidr, Cidr6)
-        ]
+        return dump_addresses(with_ipv6=with_ipv6).get(link.index, [])
 
 
 def add_address(link: Link, cidr: Cidr) -> bool:
@@ -322,12 +317,9 @@ def remove_address(link: Link, cidr: Cidr) -> bool:
 
 def _change_address(kind: int, link: Link, cidr: Cidr, action: str, ignored_errno: int) -> bool:
     # Our addresses are unique, so skip duplicate address detection, which takes a second.
-    family, size, flags = (
-        (socket.AF_INET6, 16, _IFA_F_NODAD) if isinstance(cidr, Cidr6) else (socket.AF_INET, 4, 0)
-    )
-    attributes = encode_attributes(
-        dict.fromkeys((_IFA_LOCAL, _IFA_ADDRESS), cidr.address.to_bytes(size, "big"))
-    )
+    family, flags = (socket.AF_INET6, _IFA_F_NODAD) if isinstance(cidr, Cidr6) else (socket.AF_INET, 0)
+    packed = cidr.address.to_bytes(cidr.BITS // 8, "big")
+    attributes = encode_attributes({_IFA_LOCAL: packed, _IFA_ADDRESS: packed})
     body = ADDRESS.pack(family, cidr.prefix_len, flags, _SCOPE_GLOBAL, link.index) + attributes
     response = None
     with kernel_errors(action, {ignored_errno: None}):

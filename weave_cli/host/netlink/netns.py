@@ -6,6 +6,7 @@ Each call uses a new thread, which enters the namespace and exits there, so othe
 from __future__ import annotations
 
 import ctypes
+import errno
 import os
 import threading
 from collections.abc import Callable, Iterator, Sequence
@@ -107,22 +108,19 @@ def _enter(namespace: str) -> None:
         raise ProcessLookupError(f"{namespace}: the process has exited") from error
     try:
         if ctypes.CDLL(None, use_errno=True).setns(descriptor, _CLONE_NEWNET) != 0:
-            reason = os.strerror(ctypes.get_errno())
-            raise HostError(
-                f"cannot enter {namespace}: {reason}", hint="weave must be run as root.", code=Code.NOT_ROOT
-            )
+            raise _needs_root(f"enter {namespace}", ctypes.get_errno())
     finally:
         os.close(descriptor)
 
 
 def _enter_new() -> None:
     if ctypes.CDLL(None, use_errno=True).unshare(_CLONE_NEWNET) != 0:
-        reason = os.strerror(ctypes.get_errno())
-        raise HostError(
-            f"cannot create a network namespace: {reason}",
-            hint="weave must be run as root.",
-            code=Code.NOT_ROOT,
-        )
+        raise _needs_root("create a network namespace", ctypes.get_errno())
+
+
+def _needs_root(action: str, number: int) -> HostError:
+    message = f"cannot {action}: {os.strerror(number)}"
+    return HostError(message, hint="weave must be run as root.", code=Code.NOT_ROOT)
 
 
 def _path_of(pid: int) -> str:
@@ -135,8 +133,4 @@ def _check_reachable(namespace: str) -> None:
     except FileNotFoundError as error:
         raise ProcessLookupError(f"{namespace}: the process has exited") from error
     except PermissionError as error:
-        raise HostError(
-            f"cannot access {namespace}: {error.strerror}",
-            hint="weave must be run as root.",
-            code=Code.NOT_ROOT,
-        ) from error
+        raise _needs_root(f"access {namespace}", error.errno or errno.EACCES) from error

@@ -22,6 +22,7 @@ from weave_cli.host.netlink.netlink_socket import (
     CREATE,
     EXCLUSIVE,
     GETROUTE,
+    GETRULE,
     NEWROUTE,
     ROUTE,
     encode_attributes,
@@ -100,6 +101,11 @@ def ensure_device_route(destination: Cidr, index: int) -> None:
         socket.AF_INET, destination.prefix_len, _MAIN_TABLE, _PROTOCOL_BOOT, _SCOPE_LINK, _UNICAST
     )
     request(NEWROUTE, header + encode_attributes({_RTA_DST: packed, _RTA_OIF: index}), CREATE | EXCLUSIVE)
+
+
+def list_routing_rules() -> list[bytes]:
+    """Return the raw IPv4 routing rules, which have the same header as routes. Raises OSError."""
+    return list_objects(GETRULE, ROUTE.pack(socket.AF_INET, 0, 0, 0, 0, 0))
 
 
 def _dump_routes(family: int) -> Iterator[_Route]:

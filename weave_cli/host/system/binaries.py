@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import subprocess
 from collections.abc import Sequence
-from dataclasses import dataclass
 from typing import Final
 
 from weave_cli.base.error_codes import Code
@@ -13,19 +12,10 @@ from weave_cli.base.errors import HostError
 _TIMEOUT_S: Final = 30
 
 
-@dataclass(frozen=True, slots=True)
-class Completed:
-    """Result of a program."""
-
-    status: int
-    stdout: str
-    stderr: str
-
-
-def run_program(arguments: Sequence[str], *, stdin: str = "") -> Completed:
+def run_program(arguments: Sequence[str], *, stdin: str = "") -> subprocess.CompletedProcess[str]:
     """Run a program to completion. Raises HostError if it is missing or takes longer than 30 s."""
     try:
-        result = subprocess.run(
+        return subprocess.run(
             arguments,
             input=stdin,
             capture_output=True,
@@ -48,4 +38,3 @@ def run_program(arguments: Sequence[str], *, stdin: str = "") -> Completed:
         raise HostError(
             f"{' '.join(arguments)} timed out after {_TIMEOUT_S} s", code=Code.PROGRAM_MISSING
         ) from error
-    return Completed(result.returncode, result.stdout, result.stderr)

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from weave_cli.base.errors import HostError
-from weave_cli.base.names import PeerName, unpack_peer_name
+from weave_cli.base.names import PeerName, make_local_mac, unpack_peer_name
 
 #: Relative to the host's root directory, which containers see at `root`.
 MACHINE_ID_PATHS: Final = ("etc/machine-id", "var/lib/dbus/machine-id")
@@ -27,9 +27,7 @@ def read_boot_id() -> str:
 
 def derive_peer_name(content: bytes) -> PeerName:
     """Hash the content into a name that is a locally administered unicast MAC address."""
-    data = bytearray(hashlib.sha256(_SALT + content).digest()[:6])
-    data[0] = data[0] & 0xFE | 0x02
-    return unpack_peer_name(bytes(data))
+    return unpack_peer_name(make_local_mac(hashlib.sha256(_SALT + content).digest()))
 
 
 def choose_peer_name(rng: random.Random, *, root: Path = Path("/")) -> PeerName:

@@ -67,9 +67,9 @@ def control(*arguments: str) -> str:
     from weave_cli.host.system.binaries import run_program
 
     result = run_program([_PROGRAM, *arguments])
-    if result.status != 0:
+    if result.returncode != 0:
         raise HostError(
-            f"systemctl {' '.join(arguments)} failed: {result.stderr.strip() or result.status}",
+            f"systemctl {' '.join(arguments)} failed: {result.stderr.strip() or result.returncode}",
             hint=f"See 'systemctl status {arguments[-1]}'." if arguments[-1].startswith("weave-") else None,
         )
     return result.stdout

@@ -14,4 +14,4 @@ def test_missing_program_is_reported_with_its_package() -> None:
 
 def test_program_gets_its_stdin() -> None:
     result = run_program(["cat"], stdin="lines\n")
-    assert (result.status, result.stdout, result.stderr) == (0, "lines\n", "")
+    assert (result.returncode, result.stdout, result.stderr) == (0, "lines\n", "")
