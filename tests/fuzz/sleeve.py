@@ -8,6 +8,7 @@ from tests.fakes.sleeve_frames import PeerFrame, decode_frames, encode_frames
 from tests.fuzz.seeds import recorded, with_choice
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName
+from weave_cli.net.networks import AUTOMATIC
 from weave_cli.net.packets import internet_checksum
 from weave_cli.router.datapath.forwarder.encryption import PacketOpener, PacketSealer
 from weave_cli.router.datapath.forwarder.fragmentation import (
@@ -76,7 +77,7 @@ def _receive(frames: list[PeerFrame]) -> None:
     )
     connection = SleeveConnection(neighbour, is_initiator=False, is_sealed=False)
     connection.start(0.0)
-    switch = FrameSwitch(_US)
+    switch = FrameSwitch(_US, AUTOMATIC)
     switch.set_routes({_US: PeerName(0), _THEM: _THEM, _BEHIND: _THEM}, (_THEM,))
     for now, item in enumerate(frames, 1):
         if is_special(item.frame):

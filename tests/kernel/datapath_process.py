@@ -70,7 +70,7 @@ def handle_message(datapath: DataPath, command: dict[str, Any]) -> None:
         case "routes":
             set_routes(datapath, command)
         case "sleeve":
-            emit("sleeve", pid=datapath.sleeve_pid)
+            emit("sleeve", pid=datapath.connections.sleeve.process.pid)
         case "carriage":
             rows = datapath.connections.diagnostics()["vxlan"]["Carriage"]
             emit("carriage", to={row["Address"]: row["Carries"] for row in rows})

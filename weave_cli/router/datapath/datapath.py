@@ -84,11 +84,6 @@ class DataPath:
     def mtu(self) -> int:
         return self.upkeep.network.mtu
 
-    @property
-    def sleeve_pid(self) -> int | None:
-        """The PID of the sleeve process; None if it is not running."""
-        return self.connections.sleeve.process.pid
-
     async def prepare(self) -> HostNetwork:
         """Set up the bridge, devices, sysctls and firewall rules. Raises HostError."""
         await self.connections.sleeve.prepare()

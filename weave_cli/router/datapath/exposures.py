@@ -69,7 +69,7 @@ class ExposureManager:
             log.info("exposed: %s", ", ".join(map(str, self._exposures)))
         with suppress(StoreError):  # the disk is full: the router must still start, and saves later
             self._save()
-        await self._apply(tuple(self._exposures.values()))
+        await self._apply(self._exposures.values())
         self._is_recalled.set()
 
     async def expose(self, cidr: Cidr, *, masquerades: bool) -> None:
@@ -78,7 +78,7 @@ class ExposureManager:
         async with self._changing:
             wanted = {**self._exposures, cidr: Exposure(cidr, masquerades)}
             try:
-                await self._apply(tuple(wanted.values()))
+                await self._apply(wanted.values())
             except BaseException:
                 if cidr not in self._exposures:
                     await asyncio.to_thread(remove_exposed, cidr)
@@ -91,7 +91,7 @@ class ExposureManager:
         await self._is_recalled.wait()
         async with self._changing:
             wanted = {key: exposure for key, exposure in self._exposures.items() if key != cidr}
-            await self._apply(tuple(wanted.values()))
+            await self._apply(wanted.values())
             self._exposures = wanted
             self._save()
             await asyncio.to_thread(remove_exposed, cidr)

@@ -95,9 +95,8 @@ class HostUpkeep:
             mtu = self._config.mtu
             if mtu is not None and self._derives_mtu and not self._config.uses_ipv6:
                 mtu = self._config.limit_mtu(mtu - IPV6_OVERHEAD)
-                self._network = replace(
-                    self.network, mtu=mtu
-                )  # or `follow_guest_mtus` would restore the old MTU
+                # Otherwise `follow_guest_mtus` would restore the old MTU.
+                self._network = replace(self.network, mtu=mtu)
             self._config = replace(self._config, uses_ipv6=True, mtu=mtu)
             self._applied = self._config
             self._network = await asyncio.to_thread(ensure_network, self._config)

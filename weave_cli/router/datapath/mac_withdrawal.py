@@ -6,7 +6,6 @@ The kernel reports when a container's interface goes down, regardless of how the
 from __future__ import annotations
 
 import asyncio
-import errno
 import logging
 import socket
 from collections.abc import Callable, Iterable
@@ -15,10 +14,9 @@ from typing import Final
 
 from weave_cli.base.names import PeerName
 from weave_cli.daemon.tasks import Tasks
-from weave_cli.host.changes import receive_event
+from weave_cli.host.changes import receive_event, receive_pending
 from weave_cli.host.devices.fdb import RemovedEntry, open_fdb_events, read_removed
 from weave_cli.host.netlink.interfaces import is_running
-from weave_cli.host.netlink.netlink_socket import MAX_DATAGRAM_SIZE
 from weave_cli.net.networks import find_network
 from weave_cli.router.datapath.withdrawals import MacsByVni, WithdrawalChannel
 
@@ -58,23 +56,13 @@ class MacWithdrawal:
                 if not removed:
                     continue
                 await asyncio.sleep(_COLLECT_S)
-                if macs := _find_withdrawn([*removed, *_receive_pending(events)]):
+                # If events were lost, other hosts' entries just expire.
+                for datagram in receive_pending(events, _MAX_EVENTS):
+                    removed += read_removed(datagram)
+                if macs := _find_withdrawn(removed):
                     self._forget(self._us, macs)
                     self.channel.withdraw(macs)
                     self._flush()
-
-
-def _receive_pending(events: socket.socket) -> list[RemovedEntry]:
-    removed: list[RemovedEntry] = []
-    for _ in range(_MAX_EVENTS):
-        try:
-            removed += read_removed(events.recv(MAX_DATAGRAM_SIZE))
-        except BlockingIOError:
-            break
-        except OSError as error:
-            if error.errno != errno.ENOBUFS:  # after lost events, other hosts' entries just expire
-                raise
-    return removed
 
 
 def _find_withdrawn(removed: Iterable[RemovedEntry]) -> MacsByVni:

@@ -363,26 +363,18 @@ class OverlayConnections:
         """Apply a decision of the switch, unless the connection ended meanwhile."""
         if event is None or self._connections.get(conn_id) is not connection:
             return
-        if isinstance(event, BestChanged):
-            self._on_best_changed(conn_id, connection, event)
-        match event:
-            case NoneWorks(reason=reason):
-                self._fail(conn_id, f"no working forwarders to {connection.label}: {reason}")
-            case BestChanged() if not connection.is_established:
-                connection.changed_at = time.monotonic()
-                connection.is_established = True
-                self._on_established(conn_id)
-            case BestChanged(before=before, now=now):
-                connection.changed_at = time.monotonic()
-                reasons = connection.switch.fallback_reasons().items()
-                why = "".join(f"; {name}: {reason}" for name, reason in reasons)
-                log.info(
-                    "%s: overlay changed from %s to %s%s",
-                    connection.label,
-                    before or "none",
-                    now or "none",
-                    why,
-                )
+        if isinstance(event, NoneWorks):
+            self._fail(conn_id, f"no working forwarders to {connection.label}: {event.reason}")
+            return
+        self._on_best_changed(conn_id, connection, event)
+        connection.changed_at = time.monotonic()
+        if connection.is_established:
+            before, now = event.before or "none", event.now or "none"
+            why = "".join(f"; {name}: {text}" for name, text in connection.switch.fallback_reasons().items())
+            log.info("%s: overlay changed from %s to %s%s", connection.label, before, now, why)
+        else:
+            connection.is_established = True
+            self._on_established(conn_id)
 
     def _on_best_changed(self, conn_id: int, connection: Connection, event: BestChanged) -> None:
         """A path with a black hole for large frames is used only if no other works."""

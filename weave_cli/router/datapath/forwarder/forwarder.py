@@ -14,14 +14,9 @@ from weave_cli.base.names import PeerName, pack_peer_name, unpack_peer_name
 from weave_cli.net.addresses import Cidr, is_in_subnets
 from weave_cli.net.networks import AUTOMATIC, Network
 from weave_cli.router.datapath.forwarder.checksum_offload import complete_checksum
-from weave_cli.router.datapath.forwarder.frame_switch import BroadcastMissing
-from weave_cli.router.datapath.forwarder.mac_table import MacFound, MacLost
 from weave_cli.router.datapath.forwarder.messages import (
-    BroadcastWanted,
     ForgetIsolatedNetwork,
     ForgetNeighbour,
-    MacForgotten,
-    MacLearned,
     MacWithdrawn,
     Message,
     SendSpecial,
@@ -198,13 +193,7 @@ class FrameForwarder:
         self._neighbours.flush(now)
         for port in self.ports.values():
             while (event := port.switch.next_event()) is not None:
-                match event:
-                    case MacFound(mac=mac, peer=peer):
-                        self._outbox.put(MacLearned(mac=mac, peer=peer, vni=port.vni))
-                    case MacLost(mac=mac):
-                        self._outbox.put(MacForgotten(mac=mac, vni=port.vni))
-                    case BroadcastMissing(source=source):
-                        self._outbox.put(BroadcastWanted(source=source))
+                self._outbox.put(event)
         if self._next_summary is None and not self._drops.is_quiet:
             self._next_summary = now + SUMMARY_CHECK_S
 

@@ -19,7 +19,9 @@ from dataclasses import dataclass
 from typing import Final
 
 from weave_cli.base.names import PeerName
-from weave_cli.router.datapath.forwarder.mac_table import MacFound, MacLost, MacTable
+from weave_cli.net.networks import Network
+from weave_cli.router.datapath.forwarder.mac_table import MacTable
+from weave_cli.router.datapath.forwarder.messages import BroadcastWanted, ToRouter
 from weave_cli.router.datapath.overlay.interface import VxlanMode
 
 #: Frames to 01:80:c2:00:00:00 and the 15 addresses after it never leave a bridge (IEEE 802.1D).
@@ -52,25 +54,18 @@ class Verdict:
     drop_reason: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class BroadcastMissing:
-    """A request for the next hops of broadcasts from `source`, made once until the routes change."""
-
-    source: PeerName
-
-
 class FrameSwitch:
     """The switch of one network. Callers may cache a verdict until the state of the switch changes."""
 
-    def __init__(self, us: PeerName, *, relays: bool = True) -> None:
-        self.relays = relays
+    def __init__(self, us: PeerName, network: Network) -> None:
+        self.relays = network.relays
         self._members: frozenset[PeerName] = frozenset()
         self._us = us
-        self.macs = MacTable(us)
+        self.macs = MacTable(us, network.vni)
         self._unicast: Mapping[PeerName, PeerName] = {}
         self._broadcast: dict[PeerName, tuple[PeerName, ...]] = {us: ()}
         self._requested: set[PeerName] = set()
-        self._requests: list[BroadcastMissing] = []
+        self._requests: list[BroadcastWanted] = []
         self._vxlan_mode: Mapping[PeerName, VxlanMode] = {}
 
     def set_routes(self, unicast: Mapping[PeerName, PeerName], broadcast: tuple[PeerName, ...]) -> None:
@@ -88,7 +83,7 @@ class FrameSwitch:
         self.macs.keep(members)
 
     def set_broadcast(self, source: PeerName, next_hops: tuple[PeerName, ...]) -> None:
-        """Set the next hops that BroadcastMissing asked for."""
+        """Set the next hops that BroadcastWanted asked for."""
         self._broadcast[source] = next_hops
 
     def set_vxlan_mode(self, vxlan_mode: Mapping[PeerName, VxlanMode]) -> None:
@@ -146,7 +141,7 @@ class FrameSwitch:
             return Verdict(is_flooded=True, awaits=source)
         return Verdict(copies=self._relay_copies(source, came_from, hops or ()), is_flooded=True)
 
-    def next_event(self) -> MacFound | MacLost | BroadcastMissing | None:
+    def next_event(self) -> ToRouter | None:
         if self._requests:
             return self._requests.pop()
         return self.macs.next_event()
@@ -177,4 +172,4 @@ class FrameSwitch:
     def _request_hops(self, source: PeerName) -> None:
         if source not in self._requested:
             self._requested.add(source)
-            self._requests.append(BroadcastMissing(source))
+            self._requests.append(BroadcastWanted(source=source))

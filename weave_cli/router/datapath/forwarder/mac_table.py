@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from weave_cli.base.names import PeerName
+from weave_cli.router.datapath.forwarder.messages import MacForgotten, MacLearned
 
 log = logging.getLogger(__name__)
 
@@ -28,21 +29,6 @@ REMINDER_INTERVAL_S: Final = 1.0
 MAX_MACS: Final = 65536
 
 
-@dataclass(frozen=True, slots=True)
-class MacFound:
-    """The address is at this remote peer: it is new, has moved, or has broadcast again."""
-
-    mac: bytes
-    peer: PeerName
-
-
-@dataclass(frozen=True, slots=True)
-class MacLost:
-    """The address is no longer at another peer: it expired, moved here, or its peer is gone."""
-
-    mac: bytes
-
-
 @dataclass(slots=True)
 class _Entry:
     peer: PeerName
@@ -53,10 +39,11 @@ class _Entry:
 class MacTable:
     """Maps MAC addresses (6 bytes) to peers. Changes to remote addresses are returned as events."""
 
-    def __init__(self, us: PeerName) -> None:
+    def __init__(self, us: PeerName, vni: int) -> None:
         self._us = us
+        self._vni = vni
         self._entries: dict[bytes, _Entry] = {}
-        self._events: deque[MacFound | MacLost] = deque()
+        self._events: deque[MacLearned | MacForgotten] = deque()
         self._next_expiry: float | None = None
         self._has_overflowed = False
 
@@ -71,7 +58,7 @@ class MacTable:
         if entry is not None and entry.peer != self._us:
             if now - entry.seen_at < ECHO_WINDOW_S:
                 return False
-            self._events.append(MacLost(mac))
+            self._events.append(MacForgotten(mac=mac, vni=self._vni))
         self._put(mac, self._us, now)
         return True
 
@@ -80,12 +67,12 @@ class MacTable:
         entry = self._entries.get(mac)
         if entry is None or entry.peer != peer:
             if self._put(mac, peer, now):
-                self._events.append(MacFound(mac, peer))
+                self._events.append(MacLearned(mac=mac, peer=peer, vni=self._vni))
             return
         entry.seen_at = now
         if is_broadcast and now - entry.reported_at >= REMINDER_INTERVAL_S:
             entry.reported_at = now
-            self._events.append(MacFound(mac, peer))
+            self._events.append(MacLearned(mac=mac, peer=peer, vni=self._vni))
 
     def withdraw(self, mac: bytes, peer: PeerName) -> None:
         """Forget the address if it is at `peer`, which may be the local peer."""
@@ -99,7 +86,7 @@ class MacTable:
             if entry.peer != self._us and entry.peer not in peers
         )
 
-    def next_event(self) -> MacFound | MacLost | None:
+    def next_event(self) -> MacLearned | MacForgotten | None:
         return self._events.popleft() if self._events else None
 
     def next_wake(self) -> float | None:
@@ -135,4 +122,4 @@ class MacTable:
     def _forget(self, macs: Iterable[bytes]) -> None:
         for mac in macs:
             if self._entries.pop(mac).peer != self._us:
-                self._events.append(MacLost(mac))
+                self._events.append(MacForgotten(mac=mac, vni=self._vni))

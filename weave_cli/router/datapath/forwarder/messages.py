@@ -170,7 +170,7 @@ class BroadcastWanted:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MacLearned:
-    """A MAC address (6 bytes) is at `peer`; sent again when it moves."""
+    """A MAC address (6 bytes) is at `peer`; sent again when it moves or broadcasts."""
 
     mac: bytes
     peer: PeerName

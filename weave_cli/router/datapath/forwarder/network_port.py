@@ -114,7 +114,7 @@ class NetworkPort:
         self.vni = network.vni
         self.mark = mark_of(network.vni)
         self.tap = tap
-        self.switch = FrameSwitch(us, relays=network.relays)
+        self.switch = FrameSwitch(us, network)
         #: Read again when plans expire, because the router can change it.
         self.bridge_mtu = tap.read_mtu()
         self.held: deque[HeldBroadcast] = deque(maxlen=_MAX_HELD)

@@ -6,7 +6,7 @@ import hashlib
 from functools import lru_cache
 from typing import Final
 
-from weave_cli.base.names import UNKNOWN_PEER, PeerName, format_peer_name, pack_peer_name
+from weave_cli.base.names import UNKNOWN_PEER, PeerName, format_peer_name, make_local_mac, pack_peer_name
 
 _GROUP_BIT: Final = 1 << 40
 
@@ -40,7 +40,4 @@ def isolated_device_macs(name: PeerName, vni: int) -> tuple[str, str]:
 
 @lru_cache(maxsize=1024)
 def _derive(label: bytes, name: PeerName) -> str:
-    """A locally administered unicast address."""
-    data = bytearray(hashlib.sha256(label + pack_peer_name(name)).digest()[:6])
-    data[0] = data[0] & 0xFE | 0x02
-    return data.hex(":")
+    return make_local_mac(hashlib.sha256(label + pack_peer_name(name)).digest()).hex(":")

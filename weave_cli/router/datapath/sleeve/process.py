@@ -17,6 +17,7 @@ from contextlib import suppress
 from typing import Final
 
 from weave_cli.base.names import PeerName, format_peer_name
+from weave_cli.daemon.tasks import cancel
 from weave_cli.net.addresses import Cidr
 from weave_cli.router.datapath.forwarder.message_codec import decode_message, encode_message
 from weave_cli.router.datapath.forwarder.messages import MAX_MESSAGE_LEN, Message, ToProcess
@@ -74,8 +75,7 @@ class SleeveProcess:
     async def stop(self) -> None:
         """Stop the process, and kill it if it does not exit in time."""
         if self._supervisor is not None:
-            self._supervisor.cancel()
-            await asyncio.gather(self._supervisor, return_exceptions=True)
+            await cancel(self._supervisor)
             self._supervisor = None
         self._close_control()
         process, self._process = self._process, None

@@ -7,15 +7,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from weave_cli.base.names import PeerName
-from weave_cli.router.datapath.forwarder.frame_switch import BroadcastMissing, Copy, FrameSwitch
-from weave_cli.router.datapath.forwarder.mac_table import (
-    ECHO_WINDOW_S,
-    MAC_LIFETIME_S,
-    MAX_MACS,
-    MacFound,
-    MacLost,
-    MacTable,
-)
+from weave_cli.net.networks import AUTOMATIC
+from weave_cli.router.datapath.forwarder.frame_switch import Copy, FrameSwitch
+from weave_cli.router.datapath.forwarder.mac_table import ECHO_WINDOW_S, MAC_LIFETIME_S, MAX_MACS, MacTable
+from weave_cli.router.datapath.forwarder.messages import BroadcastWanted, MacForgotten, MacLearned
 from weave_cli.router.datapath.overlay.interface import VxlanMode
 
 US, A, B, C = (PeerName(0x7A0000000000 + number) for number in range(4))
@@ -31,7 +26,7 @@ def mac(number: int) -> bytes:
 @pytest.fixture
 def switch() -> FrameSwitch:
     """Neighbours A and B; C is behind B."""
-    switch = FrameSwitch(US)
+    switch = FrameSwitch(US, AUTOMATIC)
     switch.set_routes({A: A, B: B, C: B}, (A, B))
     switch.set_broadcast(A, ())
     switch.set_broadcast(C, (A,))
@@ -87,12 +82,12 @@ def test_unknown_next_hops_are_requested_once(switch: FrameSwitch) -> None:
     for _ in range(2):
         verdict = switch.received(B, B, US, ALL + mac(2), NOW)
         assert verdict.injects and verdict.awaits == B and verdict.copies == ()
-    assert events(switch) == [BroadcastMissing(B), MacFound(mac(2), B)]
+    assert events(switch) == [BroadcastWanted(source=B), MacLearned(mac=mac(2), peer=B)]
     switch.set_broadcast(B, (A,))
     assert switch.received(B, B, US, ALL + mac(2), NOW).copies == (Copy(A, B, A),)
     switch.set_routes({A: A, B: B}, (A, B))
     assert switch.relayed(B, B).awaits == B
-    assert events(switch) == [BroadcastMissing(B)]
+    assert events(switch) == [BroadcastWanted(source=B)]
 
 
 def test_frames_are_not_sent_back_to_their_sender(switch: FrameSwitch) -> None:
@@ -115,24 +110,24 @@ def test_frames_of_unknown_peers_are_dropped(switch: FrameSwitch) -> None:
 
 def test_echo_is_dropped_but_a_moved_container_is_forwarded(switch: FrameSwitch) -> None:
     switch.received(A, A, US, ALL + mac(2), NOW)
-    assert events(switch) == [MacFound(mac(2), A)]
+    assert events(switch) == [MacLearned(mac=mac(2), peer=A)]
     verdict = switch.captured(ALL, mac(2), NOW + ECHO_WINDOW_S - 0.01)
     assert verdict.drop_reason == "echo of a frame from another peer" and events(switch) == []
     assert switch.captured(ALL, mac(2), NOW + ECHO_WINDOW_S).copies
-    assert events(switch) == [MacLost(mac(2))]
+    assert events(switch) == [MacForgotten(mac=mac(2))]
 
 
 def test_move_between_remote_peers_is_reported(switch: FrameSwitch) -> None:
     switch.received(A, A, US, ALL + mac(2), NOW)
     switch.received(B, C, US, ALL + mac(2), NOW)
     switch.received(B, C, US, ALL + mac(2), NOW)
-    assert events(switch) == [MacFound(mac(2), A), MacFound(mac(2), C)]
+    assert events(switch) == [MacLearned(mac=mac(2), peer=A), MacLearned(mac=mac(2), peer=C)]
 
 
 def test_move_to_a_remote_peer_is_reported_immediately(switch: FrameSwitch) -> None:
     switch.captured(ALL, mac(2), NOW)
     switch.received(A, A, US, ALL + mac(2), NOW)
-    assert events(switch) == [MacFound(mac(2), A)]
+    assert events(switch) == [MacLearned(mac=mac(2), peer=A)]
 
 
 def test_addresses_of_an_unreachable_peer_are_forgotten(switch: FrameSwitch) -> None:
@@ -141,12 +136,12 @@ def test_addresses_of_an_unreachable_peer_are_forgotten(switch: FrameSwitch) -> 
     switch.received(B, C, US, ALL + mac(3), NOW)
     events(switch)
     switch.set_routes({A: A}, (A,))
-    assert events(switch) == [MacLost(mac(3))]
+    assert events(switch) == [MacForgotten(mac=mac(3))]
     assert switch.captured(mac(1), mac(9), NOW).drop_reason == "local destination"
 
 
 def test_idle_addresses_expire_after_ten_minutes() -> None:
-    table = MacTable(US)
+    table = MacTable(US, AUTOMATIC.vni)
     table.see_received(mac(2), A, NOW)
     table.see_captured(mac(1), NOW)
     now = NOW
@@ -157,19 +152,19 @@ def test_idle_addresses_expire_after_ten_minutes() -> None:
             last = now
         table.on_wake(now)
     assert len(table) == 0 and last + MAC_LIFETIME_S <= now <= last + MAC_LIFETIME_S + 60
-    assert events(table) == [MacFound(mac(2), A), MacLost(mac(2))]
+    assert events(table) == [MacLearned(mac=mac(2), peer=A), MacForgotten(mac=mac(2))]
 
 
 def test_broadcasting_address_is_reported_at_most_once_a_second() -> None:
-    table = MacTable(US)
+    table = MacTable(US, AUTOMATIC.vni)
     for now in (NOW, NOW + 0.5, NOW + 1.0, NOW + 1.5, NOW + 2.5):
         table.see_received(mac(2), A, now, is_broadcast=True)
         table.see_received(mac(2), A, now)
-    assert events(table) == [MacFound(mac(2), A)] * 3
+    assert events(table) == [MacLearned(mac=mac(2), peer=A)] * 3
 
 
 def test_table_size_is_limited() -> None:
-    table = MacTable(US)
+    table = MacTable(US, AUTOMATIC.vni)
     for number in range(MAX_MACS + 100):
         table.see_received(b"\x02\0" + number.to_bytes(4, "big"), A, NOW)
     assert len(table) == len(events(table)) == MAX_MACS
@@ -178,7 +173,7 @@ def test_table_size_is_limited() -> None:
 
 
 def test_group_addresses_are_not_learned() -> None:
-    table = MacTable(US)
+    table = MacTable(US, AUTOMATIC.vni)
     table.see_received(ALL, A, NOW)
     assert table.find(ALL) is None and table.see_captured(GROUP, NOW) and table.find(GROUP) is None
 
@@ -191,7 +186,7 @@ class Tree:
         for child, parent in enumerate(parents, 1):
             self.links[child].add(parent)
             self.links[parent].add(child)
-        self.switches = {number: FrameSwitch(PeerName(number + 1)) for number in self.links}
+        self.switches = {number: FrameSwitch(PeerName(number + 1), AUTOMATIC) for number in self.links}
         for number, switch in self.switches.items():
             hops = self.hops(number)
             names = {PeerName(peer + 1): PeerName(hop + 1) for peer, hop in hops.items()}
