@@ -14,12 +14,12 @@ from typing import Final
 
 from weave_cli import __version__
 from weave_cli.base.error_codes import NoticeCode
-from weave_cli.base.errors import HostError, WeaveError
+from weave_cli.base.errors import WeaveError
 from weave_cli.base.names import PLUGIN_CONTAINER, PROXY_CONTAINER
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.deploy.image.installation import has_changed_since
-from weave_cli.deploy.image.recipe import content_id
+from weave_cli.deploy.image.recipe import find_content_id
 from weave_cli.deploy.services import find_service
 from weave_cli.engine import lookup
 from weave_cli.engine.facts import OurContainer
@@ -27,6 +27,7 @@ from weave_cli.engine.managed_spec import ManagedPlugin
 from weave_cli.host.system import systemd
 
 SWARM_PLUGIN: Final = "swarm-plugin"
+_find_own_content_id: Final = cache(find_content_id)
 
 
 def is_outdated(daemon: OurContainer | ManagedPlugin) -> bool:
@@ -37,15 +38,6 @@ def is_outdated(daemon: OurContainer | ManagedPlugin) -> bool:
         return is_other_python or has_changed_since(systemd.read_start_time(daemon.id))
     content = _find_own_content_id()
     return daemon.version != __version__ or (content is not None and daemon.content != content)
-
-
-@cache
-def _find_own_content_id() -> str | None:
-    """Return None on a machine that cannot build the image."""
-    try:
-        return content_id()
-    except HostError:
-        return None
 
 
 def find_daemons(settings: Settings) -> dict[str, OurContainer]:

@@ -23,7 +23,7 @@ from weave_cli.cli.output.progress import Progress
 from weave_cli.deploy.extra_options import resolve_variables
 from weave_cli.deploy.helper_container import STDOUT, OnOutput, run_in_container, run_in_helper
 from weave_cli.deploy.helper_request import HelperRequest
-from weave_cli.deploy.image.recipe import content_id
+from weave_cli.deploy.image.recipe import find_content_id
 from weave_cli.engine.engine_http import call
 
 #: Kernel machine names -> Docker architecture names.
@@ -126,7 +126,7 @@ def run_on_docker_host(
     Requests that do not need the whole host run in the plugin's container, which is much faster, provided
     that it was built from the same installation.
     """
-    content = _find_content_id()
+    content = find_content_id()
     if not needs_host and content is not None and _plugin_has_content(settings, content):
         # In that container, Docker's socket is always at the default path.
         environment = {name: text for name, text in request.environment.items() if name != "DOCKER_HOST"}
@@ -140,16 +140,8 @@ def run_on_docker_host(
 
 def ensure_helper_image(settings: Settings, reporter: Reporter) -> str:
     """Return the image for helper containers, after building it if the Docker host lacks it."""
-    content = _find_content_id()
+    content = find_content_id()
     return _find_image(settings, content) or _build_image(settings, content, reporter)
-
-
-def _find_content_id() -> str | None:
-    """Return the content ID of this installation's image; None if this machine cannot build one."""
-    try:
-        return content_id()
-    except HostError:
-        return None
 
 
 def _plugin_has_content(settings: Settings, content: str) -> bool:

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from weave_cli import __version__
+from weave_cli.base.errors import HostError
 from weave_cli.deploy.image import installation
 
 #: Image label that lists the shared system libraries in the image.
@@ -39,6 +40,14 @@ def content_id() -> str:
     facts += [_fingerprint(path) for path in installation.find_sources()]
     facts += [_fingerprint(path) for path in installation.find_host_programs()]
     return hashlib.sha256("\0".join(facts).encode()).hexdigest()
+
+
+def find_content_id() -> str | None:
+    """Like `content_id`, but return None on a machine that cannot build the image."""
+    try:
+        return content_id()
+    except HostError:
+        return None
 
 
 def describe_libraries(paths: Iterable[Path]) -> str:

@@ -11,6 +11,7 @@ from weave_cli.base.names import CONTENT_LABEL, image_name
 from weave_cli.base.settings import read_settings
 from weave_cli.cli.framework import remote
 from weave_cli.deploy.helper_request import HelperRequest
+from weave_cli.deploy.image import recipe
 
 Send = Callable[..., tuple[str, dict[str, str]]]
 
@@ -37,7 +38,7 @@ def send(served_engine: FakeEngine, monkeypatch: pytest.MonkeyPatch) -> Send:
         (run,) = runs
         return run
 
-    monkeypatch.setattr(remote, "content_id", lambda: "c0ffee")
+    monkeypatch.setattr(recipe, "content_id", lambda: "c0ffee")
     monkeypatch.setattr(remote, "run_in_helper", run_in)
     monkeypatch.setattr(remote, "run_in_container", run_in)
     return send
@@ -67,7 +68,7 @@ def test_image_of_the_same_version_is_used_if_none_can_be_built(
     def refuse() -> str:
         raise HostError("cannot make the image from cpython on darwin")
 
-    monkeypatch.setattr(remote, "content_id", refuse)
+    monkeypatch.setattr(recipe, "content_id", refuse)
     assert send(needs_host=True)[0] == "sha256:theirs"
     del served_engine.images[0]
     with pytest.raises(HostError, match="lacks image weave-cli") as caught:
