@@ -106,13 +106,15 @@ quick: bytecode ## run lint, types, unit and surface tests; needs neither root n
 # The last two steps are sequential because tests with real timeouts fail on an overloaded machine.
 .PHONY: test
 test: $(RUNNABLE) ## run everything that CI runs; root
-	$(MAKE) $(STEP_FLAGS) --jobs 2 needs bytecode check
-	$(MAKE) $(STEP_FLAGS) unprivileged privileged TIERS='tests/unit tests/surface tests/sim'
+	$(MAKE) $(STEP_FLAGS) --jobs 2 needs bytecode
+	$(MAKE) $(STEP_FLAGS) check-and-unprivileged privileged TIERS='tests/unit tests/surface tests/sim'
 
 # Steps of `quick` and `test`. Each is one command, to which make passes on a SIGTERM.
-.PHONY: bytecode unprivileged privileged
+.PHONY: bytecode check-and-unprivileged unprivileged privileged
 bytecode: venv
 	$(RUN) -m compileall -q weave_cli
+check-and-unprivileged:
+	$(MAKE) $(STEP_FLAGS) --jobs 2 check unprivileged
 unprivileged:
 	$(PYTEST) -q -n auto --dist worksteal -m 'not night' $(TIERS)
 privileged:
