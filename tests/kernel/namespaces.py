@@ -97,10 +97,11 @@ class Underlay:
 
     def run_in(self, namespace: str, command: str) -> str:
         """Run a command in the namespace and return its output. It must succeed."""
-        result = subprocess.run(
-            ["ip", "netns", "exec", namespace, *command.split()], check=True, capture_output=True, text=True
+        program, *arguments = command.split()
+        entry = (
+            ["ip", "-netns", namespace] if program == "ip" else ["ip", "netns", "exec", namespace, program]
         )
-        return result.stdout
+        return subprocess.run([*entry, *arguments], check=True, capture_output=True, text=True).stdout
 
     def host(self) -> Host:
         """Create the next host, on 10.205.N.0/24. The host is .1 and the central router is .254."""

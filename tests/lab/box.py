@@ -57,7 +57,7 @@ class Box:
     def switch_on(self) -> None:
         """Create the namespaces, using the existing disk if any. Raises BoxError."""
         disks.insert(self.disk)
-        subprocess.run(["ip", "netns", "add", self.unique_name], check=True)
+        self._switch.create_namespace(self.unique_name)
         self._switch.attach(self._number, self.unique_name)
         # May be inherited as 1; a fresh host has 0, and only then does dockerd set FORWARD's policy to DROP.
         in_network = ["ip", "netns", "exec", self.unique_name]

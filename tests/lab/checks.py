@@ -8,6 +8,7 @@ from collections.abc import Callable
 from typing import TypeVar
 
 from tests.lab.hosts import LabHost
+from tests.lab.queries import enter
 from tests.lab.shell import CommandError, Result
 
 T = TypeVar("T")
@@ -53,7 +54,7 @@ def ping(host: LabHost, container: str, target: str, *, timeout: float = 2) -> b
 def wait_for_ping(host: LabHost, container: str, target: str, *, timeout: float = 20) -> None:
     """Wait until a ping from the container to the target succeeds."""
     until(
-        lambda: ping(host, container, target),
+        lambda: host.run(f"{enter(host, container)} ping -c1 -W2 -q {target}"),
         timeout,
         f"{container} on {host.name} reaches {target}",
     )

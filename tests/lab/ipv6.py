@@ -5,13 +5,14 @@ from __future__ import annotations
 from tests.lab.checks import until
 from tests.lab.hosts import LabHost
 from tests.lab.operations import connections, start
+from tests.lab.queries import enter
 
 DNS = "$(weave dns-args)"
 
 
 def address6(host: LabHost, container: str) -> str:
     """The container's only usable IPv6 address on weave, or ""."""
-    rows = map(str.split, host.run(f"docker exec {container} ip -o -6 address").splitlines())
+    rows = map(str.split, host.run(f"{enter(host, container)} ip -o -6 address").splitlines())
     addresses = [
         row[3] for row in rows if row[1].startswith("ethwe") and "global" in row and "tentative" not in row
     ]

@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Final, NamedTuple, TypeVar
 
 from tests.lab.hosts import LabHost
+from tests.lab.queries import find_pid
 from weave_cli.host.netlink.links import dump_addresses, dump_links
 from weave_cli.host.netlink.netns import call_in_namespace_fd
 from weave_cli.net.networks import SHARED_VNI
@@ -49,7 +50,7 @@ class Namespace(NamedTuple):
 
     @classmethod
     def of(cls, host: LabHost, container: str | None = None) -> Namespace:
-        pid = host.run(f"docker inspect -f '{{{{.State.Pid}}}}' {container}") if container else "1"
+        pid = find_pid(host, container) if container else 1
         return cls(host.outside(f"/proc/{pid}/ns/net"))
 
     @classmethod

@@ -6,12 +6,13 @@ import re
 
 from tests.lab.checks import until
 from tests.lab.hosts import LabHost
+from tests.lab.queries import enter
 
 
 def look_up(host: LabHost, container: str, name: str, family: int = 4) -> set[str]:
     """All addresses of this family that the container gets for the name."""
     record_type = "a" if family == 4 else "aaaa"
-    output = host.sh(f"docker exec {container} nslookup -type={record_type} {name}").stdout
+    output = host.sh(f"{enter(host, container)} nslookup -type={record_type} {name}").stdout
     return set(re.findall(r"^Name:.*\nAddress: (\S+)", output, re.MULTILINE))
 
 

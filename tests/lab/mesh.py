@@ -6,7 +6,6 @@ devices, rules, addresses and names are then as they were after the launch.
 
 from __future__ import annotations
 
-import json
 from contextlib import closing, suppress
 from typing import Any, Final
 
@@ -16,9 +15,10 @@ from tests.lab import cleanup
 from tests.lab.checks import until
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.operations import launch_joined
+from tests.lab.queries import ask_router
 from tests.lab.shell import CommandError
 
-_API: Final = "curl -sf -m 10 -H 'Accept: application/json' --unix-socket /run/weave/router.sock localhost"
+_API: Final = "curl -sf -m 10 --unix-socket /run/weave/router.sock localhost"
 #: Without the devices of isolated networks, which stay for a minute, and Docker's rules for them.
 _IN_KERNEL: Final = """
 ls /sys/class/net | grep -E '^(weave|vethw)' | grep -vE '^weave(br|vx|tp)-'
@@ -47,7 +47,7 @@ class Mesh:
 
     def _is_restored(self) -> bool:
         first = self.hosts[0]
-        for network in _ask(first, "network"):
+        for network in ask_router(first, "/network"):
             if not network["removed"]:
                 first.run(f"{_API}/network/{network['name']} -X DELETE")
         return self._read_state() == self._launched
@@ -56,12 +56,8 @@ class Mesh:
         return [_read_host(host) for host in self.hosts]
 
 
-def _ask(host: LabHost, path: str) -> Any:
-    return json.loads(host.run(f"{_API}/{path}"))
-
-
 def _read_host(host: LabHost) -> dict[str, Any]:
-    report = _ask(host, "report")
+    report = ask_router(host, "/report")
     assert {"IPAM", "DNS", "Plugin", "Proxy"} <= report.keys()
     router = report["Router"]
     with closing(cleanup.connect(host)) as docker:

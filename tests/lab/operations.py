@@ -9,6 +9,8 @@ from typing import TypeVar, cast
 
 from tests.lab.checks import until
 from tests.lab.hosts import LabHost
+from tests.lab.queries import ask_router, find_pid
+from tests.lab.shell import CommandError
 from weave_cli.router_api.report.reports import DnsEntry, LocalConnection, Report
 
 T = TypeVar("T")
@@ -21,11 +23,11 @@ def at_once(*jobs: Callable[[], T]) -> list[T]:
 
 
 def report(host: LabHost) -> Report:
-    """Return `weave report`, fetched with curl where possible, which is 20 times faster."""
-    curl = (
-        "curl -sf -m 10 -H 'Accept: application/json' --unix-socket /run/weave/router.sock localhost/report"
-    )
-    return cast(Report, json.loads(host.run(f"{curl} || weave report")))
+    """Return `weave report`, from the router's socket where possible."""
+    try:
+        return cast(Report, ask_router(host, "/report"))
+    except CommandError:
+        return cast(Report, json.loads(host.run("weave report")))
 
 
 def connections(host: LabHost) -> list[LocalConnection]:
@@ -82,9 +84,7 @@ def start(host: LabHost, name: str, options: str = "--net=weave") -> str:
 
 def address(host: LabHost, container: str) -> str:
     """The weave address on the container's interface, or "" if it has none."""
-    # This takes a third of the CPU time of `docker exec`.
-    pid = f"$(docker container inspect -f '{{{{.State.Pid}}}}' {container})"
-    output = host.run(f"nsenter --net=/proc/{pid}/ns/net ip -o -4 address")
+    output = host.run(f"nsenter --target {find_pid(host, container)} --net ip -o -4 address")
     return next(
         (
             fields[3].split("/")[0]

@@ -30,6 +30,14 @@ class Switch:
         )
         # The switch must not route packets that it is not allowed to bridge.
         self._run("sysctl", "-qw", "net.ipv4.ip_forward=0")
+        # Each read of /proc/net/tcp scans the whole table, which is otherwise the machine's. Since Linux 6.1.
+        self._run("sysctl", "-qwe", "net.ipv4.tcp_child_ehash_entries=4096")
+
+    def create_namespace(self, name: str) -> None:
+        """Create the network namespace of a host, with its own table of TCP connections."""
+        subprocess.run(
+            ["nsenter", f"--net=/run/netns/{self.namespace}", "ip", "netns", "add", name], check=True
+        )
 
     def address(self, number: int) -> str:
         """The underlay address of host `number`."""

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Final
 
 import pytest
 
+from tests.lab import cleanup
 from tests.lab.checks import assert_refused, until, wait_for_ping
 from tests.lab.fault_points import plugin_hooks
 from tests.lab.hosts import LabHost
@@ -23,7 +24,6 @@ ls /run/docker/plugins | grep weave
 ss -Hlntu '( sport = :6783 or sport = :6784 )'
 true
 """
-_ENGINE_LEFTOVERS: Final = "docker ps -aq; docker volume ls -q; docker network ls -q --filter type=custom"
 
 #: A process that holds a port: kind of socket, address and port are its arguments.
 _PORT_HOLDER: Final = """
@@ -261,7 +261,10 @@ def _check_logged_reasons(host: LabHost) -> None:
 
 
 def _assert_no_leftovers(host: LabHost) -> None:
-    assert host.run(f"{_ENGINE_LEFTOVERS}; {_LEFTOVERS}") == ""
+    with closing(cleanup.connect(host)) as docker:
+        assert not docker.containers(all=True) and not docker.volumes()["Volumes"]
+        assert not docker.networks(filters={"type": "custom"})
+    assert host.run(_LEFTOVERS) == ""
 
 
 @contextmanager

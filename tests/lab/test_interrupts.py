@@ -9,28 +9,27 @@ import math
 import os
 import re
 import time
+from contextlib import closing
 from typing import Final
 
 import pytest
 
+from tests.lab import cleanup
 from tests.lab.hosts import LabHost
 from tests.lab.operations import report
+from tests.lab.queries import enter
 from tests.lab.shell import Result
 
 _TIMES: Final = int(os.environ.get("WEAVE_LAB_INTERRUPTS", "1"))
 pytestmark = pytest.mark.timeout(900 * _TIMES)
 
-#: All state that a command may change, except process IDs and what router and plugin keep in memory.
+#: What a command may change outside of Docker, except what router and plugin keep in memory.
 _STATE: Final = r"""
-docker ps -a --format '{{.Names}} {{.State}}' | sort
-docker network ls --filter type=custom --format '{{.Name}} {{.Driver}}' | sort
-docker volume ls -q
 ip -o link | cut -d: -f2 | grep -oE '(weave|vethwe)[^@]*' | grep -v -e-vxlan -e-tap |
     sed 's/epl.*/epl/' | sort
 ip -o -4 address show dev weave 2>/dev/null | grep -oE 'inet [^ ]+'
 (iptables-nft-save; iptables-legacy-save) 2>/dev/null | grep -i weave | grep -v '^:' | sort
 ls /run/docker/plugins 2>/dev/null | grep weave
-docker exec web ip -o -4 address show dev ethwe 2>/dev/null | grep -oE 'inet [^ ]+'
 weave dns-lookup web 2>/dev/null | sort
 true
 """
@@ -38,8 +37,18 @@ true
 
 def state(host: LabHost) -> str:
     """The host's state, with allocated addresses masked because they differ on each run."""
-    seen = re.sub(r"\b10\.32\.\d+\.\d+", "10.32.x.x", host.run(_STATE))
-    if "weave running" in seen.splitlines():
+    with closing(cleanup.connect(host)) as docker:
+        lines = sorted(f"{row['Names'][0][1:]} {row['State']}" for row in docker.containers(all=True))
+        lines += sorted(
+            f"{row['Name']} {row['Driver']}" for row in docker.networks(filters={"type": "custom"})
+        )
+        lines += sorted(row["Name"] for row in docker.volumes()["Volumes"] or ())
+    if "web running" in lines:
+        lines += re.findall(
+            r"inet \S+", host.sh(f"{enter(host, 'web')} ip -o -4 address show dev ethwe").stdout
+        )
+    seen = re.sub(r"\b10\.32\.\d+\.\d+", "10.32.x.x", "\n".join([*lines, host.run(_STATE)]))
+    if "weave running" in lines:
         seen += f"\n{report(host)['IPAM']['ActiveIPs']} addresses in use"
     return seen
 
@@ -99,8 +108,8 @@ def test_launch_does_all_or_nothing(host: LabHost) -> None:
     _check_atomic(host, "launch", "weave reset --force", 2)
 
 
-def test_stop_and_reset_do_all_or_nothing(host: LabHost) -> None:
-    host.run("weave launch", timeout=120)
+def test_stop_and_reset_do_all_or_nothing(launched_host: LabHost) -> None:
+    host = launched_host
     _check_atomic(host, "stop", "weave launch", 1)
     _check_atomic(host, "reset", "weave launch", 1)
 

@@ -19,6 +19,7 @@ from tests.lab.checks import until
 from tests.lab.dns_client import a, ask
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.operations import address, launch_joined, report
+from tests.lab.queries import enter
 
 TwoHosts = tuple[LabHost, LabHost]
 
@@ -117,13 +118,12 @@ def _assert_within(condition: Callable[[], bool], limit_s: float, what: str) -> 
 
 
 def _start_time(host: LabHost, container: str) -> float:
-    return float(host.run(f"docker exec {container} cat /began"))
+    return float(host.run(f"{enter(host, container)} cat /began"))
 
 
 def _has_restarted(host: LabHost, container: str, since: float) -> bool:
-    """Whether the container is running and started after `since`."""
-    shown = host.sh(f"docker exec {container} cat /began")
-    return shown.status == 0 and float(shown.stdout or 0) > since
+    """Whether the container started after `since`. Raises CommandError unless it is running."""
+    return float(host.run(f"{enter(host, container)} cat /began") or 0) > since
 
 
 def _reply_times(host: LabHost) -> list[float]:
@@ -192,6 +192,7 @@ def test_a_container_that_comes_back_is_reached_at_once(
     host2.run("weave rmpeer host1")
     db.run(host2)
     db.is_reached(host2, "after the other host lost power")
+    host1.replace()  # its containers would try to start with addresses that it has lost
 
 
 @_cases("sealed", "shop")
