@@ -73,14 +73,14 @@ def _parse(table: str) -> tuple[Configuration, ...]:
     return tuple(Configuration(*row[:count])._replace(**dict.fromkeys(row[count:], on)) for row in rows)
 
 
-#: `make test` runs these.
+#: `make test` runs this one.
 QUICK: Final = _parse("""
 20.10 ipv6 password isolated  all     default  plugin ipv6 expose dns_default forward
-28.5  dual none     internal  family  default  proxy  ipv6 expose ephemeral
 """)
 
 #: `make night` runs these.
 ALL: Final = QUICK + _parse("""
+28.5  dual none     internal  family  default  proxy  ipv6 expose ephemeral
 20.10 ipv4 none     automatic all     default  plugin
 20.10 ipv4 password internal  all     underlay attach expose dns_default forward
 20.10 dual password isolated  all     option   proxy  forward

@@ -93,18 +93,20 @@ def test_doctor_warns_about_publicly_open_ports(host: LabHost) -> None:
     assert (verdicts["access.http-api"], verdicts["access.proxy"]) == ("warning", "warning")
 
 
-def test_unfinished_requests_do_not_block_the_api(host: LabHost) -> None:
-    host.run("weave launch", timeout=120)
+def test_unfinished_requests_do_not_block_the_api(launched_host: LabHost) -> None:
+    host = launched_host
     hold = (
         "import socket, time;"
         " held = [socket.create_connection(('127.0.0.1', 6784)) for _ in range(900)];"
         " [one.send(b'GET /status HTTP/1.1\\r\\n') for one in held]; time.sleep(60)"
     )
-    host.run(f'setpriv --reuid=65534 --regid=65534 --clear-groups python3 -c "{hold}" >/held & sleep 3')
+    nobody = "setpriv --reuid=65534 --regid=65534 --clear-groups"
+    holder = host.run(f'{nobody} python3 -c "{hold}" >/dev/null & sleep 3; echo $!')
     assert host.run(f"curl -m 5 {_STATUS} {_TCP}/status") == "200"
     host.run("weave expose")
     deep = "{{range $.Router.Peers}}" * 3 + "x" + "{{end}}" * 3
     assert host.run(f"curl -m 5 {_STATUS} -G --data-urlencode 'format={deep}' {_TCP}/report") == "200"
+    host.run(f"kill {holder} && weave hide")
 
 
 @on_engines("28.5", night=("20.10",))

@@ -44,19 +44,6 @@ def test_concurrent_containers_on_three_hosts_get_unique_addresses_and_release_t
     )
 
 
-def test_host_gets_half_of_anothers_free_block_and_returns_it_on_reset(two_hosts: TwoHosts) -> None:
-    host1, host2 = two_hosts
-    launch_joined(two_hosts)
-    start(host1, "first")
-    assert _shares(host1) == {"host1": "100.0%"}
-    start(host2, "second")
-    halved = {"host1": "75.0%", "host2": "25.0%"}  # of the largest block that is free as a whole
-    until(lambda: _shares(host1) == _shares(host2) == halved, 5, "both hosts show the new shares")
-    wait_for_ping(host2, "second", address(host1, "first"))
-    host2.run("docker rm -f second && weave reset")
-    assert _shares(host1) == {"host1": "100.0%"}
-
-
 def test_fixed_address_is_unique_across_hosts(launched_pair: TwoHosts) -> None:
     host1, host2 = launched_pair
     assert start(host1, "first", "--net=weave --ip 10.32.0.77") == "10.32.0.77"
@@ -89,12 +76,17 @@ def test_only_one_concurrent_request_for_a_fixed_address_succeeds(launched_host:
     host.run("weave hide 10.32.9.2/12")
 
 
-def test_stopped_containers_keep_their_addresses(two_hosts: TwoHosts) -> None:
+def test_range_is_shared_and_stopped_containers_keep_their_addresses(two_hosts: TwoHosts) -> None:
     host1, host2 = two_hosts
     launch_joined(two_hosts)
     start(host1, "first")  # so the whole range is the other host's
-    fixed = start(host2, "db", "--net=weave --ip 10.32.0.77")
+    assert _shares(host1) == {"host1": "100.0%"}
     free = start(host2, "web")
+    halved = {"host1": "75.0%", "host2": "25.0%"}  # of the largest block that is free as a whole
+    until(lambda: _shares(host1) == _shares(host2) == halved, 5, "both hosts show the new shares")
+    wait_for_ping(host2, "web", address(host1, "first"))
+
+    fixed = start(host2, "db", "--net=weave --ip 10.32.0.77")
     host2.run("docker stop -t0 db web")
     host2.run("docker create --name later --net=weave --ip 10.32.0.78 busybox")
     host2.run("weave stop-router && weave launch-router $HOST1", timeout=120)
@@ -122,6 +114,9 @@ def test_stopped_containers_keep_their_addresses(two_hosts: TwoHosts) -> None:
     until(lambda: _count_active(host2) == 0, 10, "all addresses are released")
     host2.run(f"docker run -d --init --name attached busybox sleep 1d && weave attach {free}/12 attached")
     assert "owned by other peer" in host1.sh(f"docker run --rm --net=weave --ip {free} busybox true").stderr
+
+    host2.run("docker rm -f attached && weave reset")
+    assert _shares(host1) == {"host1": "100.0%"}
 
 
 def test_custom_network_allocates_from_its_subnet_on_every_host(launched_pair: TwoHosts) -> None:

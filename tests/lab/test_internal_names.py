@@ -11,10 +11,8 @@ _SLEEP = "busybox sleep 1d"
 
 
 @on_engines("20.10", night=("26.1", "28.5"))
-def test_names_on_an_internal_network(two_hosts: tuple[LabHost, LabHost]) -> None:
-    one, two = two_hosts
-    one.run("weave launch --proxy=false")
-    two.run("weave launch --proxy=false --wait $HOST1")
+def test_names_on_an_internal_network(launched_pair: tuple[LabHost, LabHost]) -> None:
+    one, two = launched_pair
     one.run("weave network create --internal --subnet 10.48.0.0/24 shop")
     until(lambda: two.run("docker network inspect shop"), 20, "host 2 has the network")
     two.run(f"{_RUN} postgres --net shop --network-alias db --ip 10.48.0.7 {_SLEEP}")

@@ -6,10 +6,12 @@ import os
 import re
 from typing import Final
 
+import pytest
+
 from tests.lab.certificates import MAKE_CERTIFICATES
 from tests.lab.checks import until
 from tests.lab.hosts import LabHost
-from tests.lab.proxy_calls import CALLS, SDK
+from tests.lab.proxy_calls import ALL_CALLS, CALLS, SDK
 
 _DATA: Final = "/tmp/passage"
 _DIRECT: Final = "unix:///var/run/docker.sock"
@@ -40,8 +42,8 @@ _COMPOSE: Final = '{"version": "2", "services": {"one": {"image": "busybox", "co
 _FILES: Final = (("cacert", "ca"), ("cert", "server-cert"), ("key", "server-key"))
 
 
-def run_calls(host: LabHost, where: str) -> list[str]:
-    """Run all calls against this socket, and return the output and exit status of each."""
+def run_calls(host: LabHost, where: str, calls: list[str]) -> list[str]:
+    """Run the calls against this socket, and return the output and exit status of each."""
     lines = [
         "set -o pipefail",
         f"export DOCKER_HOST={where} SOCKET={where.removeprefix('unix://')} DOCKER_BUILDKIT=0",
@@ -50,7 +52,7 @@ def run_calls(host: LabHost, where: str) -> list[str]:
         rf"printf 'FROM busybox\nCOPY large /l\nRUN wc -c /l\n' >{_DATA}/Dockerfile",
         f"echo '{_COMPOSE}' >{_DATA}/compose.yml",
     ]
-    for call in CALLS:
+    for call in calls:
         lines.append(f"echo '=====' ; {{ {call.replace('DATA', _DATA)}\n}} 2>&1; echo \"status $?\"")
     shown = host.run("bash -s", stdin="\n".join(lines), timeout=240).split("=====\n")[1:]
     return [_VARIES.sub("*", text) for text in shown]
@@ -62,15 +64,18 @@ def highest_memory_kb(host: LabHost) -> int:
     return int(host.run(f"grep VmHWM /proc/{pid}/status").split()[1])
 
 
-def test_calls_are_the_same_with_the_proxy_and_without(host: LabHost) -> None:
+@pytest.mark.parametrize(
+    "calls", [CALLS, pytest.param(ALL_CALLS, marks=pytest.mark.night)], ids=["each kind", "all"]
+)
+def test_calls_are_the_same_with_the_proxy_and_without(host: LabHost, calls: list[str]) -> None:
     host.run("weave launch-proxy", timeout=120)
 
-    direct, proxied = run_calls(host, _DIRECT), run_calls(host, _PROXY)
+    direct, proxied = run_calls(host, _DIRECT, calls), run_calls(host, _PROXY, calls)
     differing = [
-        (call, *sides) for call, *sides in zip(CALLS, direct, proxied, strict=True) if sides[0] != sides[1]
+        (call, *sides) for call, *sides in zip(calls, direct, proxied, strict=True) if sides[0] != sides[1]
     ]
     assert not differing, differing
-    assert len(CALLS) > 60
+    assert len(calls) > 60
 
     sdk = [host.run(f"python3 - {where}", stdin=SDK, timeout=120) for where in (_DIRECT, _PROXY)]
     assert sdk[0] == sdk[1]

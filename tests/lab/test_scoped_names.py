@@ -9,7 +9,7 @@ from tests.lab.checks import until
 from tests.lab.dns_client import a, ask
 from tests.lab.hosts import LabHost
 from tests.lab.matrix import on_engines
-from tests.lab.operations import launch_joined, networks, start
+from tests.lab.operations import networks, start
 
 _DNS = "--dns=172.17.0.1 --dns-search=weave.local"
 
@@ -27,9 +27,8 @@ def wait_for(host: LabHost, container: str, name: str, *addresses: str) -> None:
 
 
 @on_engines("28.5", night=("20.10", "26.1"))
-def test_each_network_has_its_own_names(two_hosts: tuple[LabHost, LabHost]) -> None:
-    one, two = two_hosts
-    launch_joined(two_hosts)
+def test_each_network_has_its_own_names(launched_pair: tuple[LabHost, LabHost]) -> None:
+    one, two = launched_pair
     one.run("weave network create --subnet 10.33.1.0/24 shop")
     one.run("weave network create --subnet 10.33.2.0/24 blog")
     until(lambda: networks(one) == networks(two) == {"shop", "blog"}, 15, "both hosts have both networks")
@@ -64,9 +63,10 @@ def test_each_network_has_its_own_names(two_hosts: tuple[LabHost, LabHost]) -> N
     one.run("weave dns-add 192.0.2.1 -h '*.apps.weave.local'")
     wait_for(two, "blogger", "x.y.apps.weave.local.", "192.0.2.1")
     assert ask(two, a("apps.weave.local."), a("api.weave.local.")) == [("NXDOMAIN", [])] * 2
+    one.run("weave dns-remove 192.0.2.1 -h '*.apps.weave.local'")
 
     # Neither the router of the name nor that of the client loses it by restarting.
-    for host in two_hosts:
+    for host in launched_pair:
         host.run("docker restart weave")
         until(partial(ask, host, a("db.weave.local.")), 30, "weaveDNS responds")
         assert lookup(two, "blogger", "db.") == [blog_db]

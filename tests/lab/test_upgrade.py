@@ -5,6 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final
 
+import pytest
+
 import weave_cli
 from tests.lab.checks import ping, until
 from tests.lab.hosts import LabHost
@@ -52,6 +54,7 @@ def _check_still_echoing(host: LabHost) -> None:
     until(lambda: echoed(host) > before + 3, 30, "lines come back over the connection")
 
 
+@pytest.mark.night  # test_upgrade_releases.py checks the same with one host, from a real release
 def test_connections_outlive_an_upgrade(two_hosts: tuple[LabHost, LabHost]) -> None:
     host1, host2 = two_hosts
     older = install_older(host1)

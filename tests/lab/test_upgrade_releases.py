@@ -12,9 +12,10 @@ from typing import Any, Final
 import pytest
 
 import weave_cli
-from tests.lab.checks import ping, until
+from tests.lab.checks import ping, until, wait_for_ping
 from tests.lab.hosts import LabHost
 from tests.lab.operations import address, names, report, wait_for_connections, write_password
+from tests.lab.queries import enter
 from tests.lab.systemd import boot_with_systemd
 from tests.releases import RELEASES, read_git
 
@@ -66,6 +67,16 @@ def _resume(host: LabHost) -> None:
     until(lambda: host.sh("weave status").status == 0, 60, "the router is ready")
 
 
+def _check_echo(host: LabHost) -> None:
+    """Lines come back over the only TCP connection that container `plugged` ever opens."""
+
+    def read() -> str:
+        return host.sh(f"{enter(host, 'plugged')} cat /echoed").stdout
+
+    before = read()
+    until(lambda: len(read()) > len(before), 60, "lines come back over the connection")
+
+
 @pytest.mark.parametrize(
     "commit", [*(pytest.param(older, marks=pytest.mark.night) for older in RELEASES[1:-1]), RELEASES[-1]]
 )
@@ -78,8 +89,10 @@ def test_upgrade_keeps_state_and_names(
     host2.run(f"weave launch {write_password(host2, 'secret')}", timeout=120)
     host1.run(f"{_OTHER} launch {password} $HOST2", timeout=_BUILD_S)
     wait_for_connections(host1, 1)
-    host2.run(f"{_RUN} --name far --net=weave busybox sleep 1d")
-    host1.run(f"{_RUN} --name plugged --net=weave busybox sleep 1d")
+    host2.run(f"{_RUN} --name far --net=weave busybox nc -l -p 5000 -e cat")
+    sends = f"while echo alive; do sleep 0.5; done | nc {address(host2, 'far')} 5000 >/echoed"
+    host1.run(f"{_RUN} --name plugged --net=weave busybox sh -c '{sends}'")
+    _check_echo(host1)
     host1.run(f"eval $({_OTHER} env) && {_RUN} --name proxied busybox sleep 1d")
     host1.run(f"{_RUN} --name attached busybox sleep 1d && {_OTHER} attach attached")
     host1.run(f"{_RUN} --name resting --net=weave busybox sleep 1d")
@@ -124,6 +137,7 @@ def test_upgrade_keeps_state_and_names(
     own = {entry["Hostname"] for entry in names(host1) if entry["Origin"] == old["Router"]["Name"]}
     assert own.isdisjoint({"ghost.weave.local.", "elsewhere.weave.local."})
 
+    _check_echo(host1)
     host1.run(f"{_RUN} --name new --net=weave busybox sleep 1d && docker start resting")
     host1.run("docker restart proxied")
     until(lambda: address(host1, "proxied") != "", 30, "the proxy has attached the container")
@@ -133,7 +147,7 @@ def test_upgrade_keeps_state_and_names(
     in_use = [*addresses.values(), exposed, address(host1, "new"), address(host2, "far")]
     assert len(set(in_use)) == len(in_use)
     for target in addresses.values():
-        until(lambda target=target: ping(host2, "far", target), 30, f"{target} answers")  # type: ignore[misc]
+        wait_for_ping(host2, "far", target, timeout=30)
 
 
 def test_another_build_of_this_version_is_recognized(upgraded: LabHost) -> None:
