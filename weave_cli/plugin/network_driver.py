@@ -133,11 +133,8 @@ class NetworkDriver:
         if request.address is not None:
             self._conflicts.end_grant(request.address)
         try:
-            mac = await self._links.create(
-                request.endpoint_id,
-                self._choose_mac(request),
-                *filter(None, (request.address, request.address6)),
-            )
+            addresses = filter(None, (request.address, request.address6))
+            mac = await self._links.create(request.endpoint_id, self._choose_mac(request), *addresses)
         except BaseException:  # includes cancellation: Docker forgets a failed endpoint
             self._forget(request.endpoint_id)
             raise
@@ -161,12 +158,9 @@ class NetworkDriver:
         given = request.mac or request.option_mac
         if given is not None or request.address is None:
             return given
-        return endpoint_mac(
-            request.address,
-            request.network_id,
-            self._journal.find_network(request.network_id),
-            is_ours=self._journal.find_serial(request.address) is not None,
-        )
+        config = self._journal.find_network(request.network_id)
+        is_ours = self._journal.find_serial(request.address) is not None
+        return endpoint_mac(request.address, request.network_id, config, is_ours=is_ours)
 
     async def delete_endpoint(self, body: Mapping[str, Any]) -> Reply:
         endpoint_id = protocol.read_endpoint_id(body)

@@ -246,16 +246,15 @@ class Plugin:
             await self._subscribed.wait()
             self._subscribed.clear()
             try:
-                shares = (await self._docker.call(read_engine_facts)).has_cluster_store
+                is_shared = await self._read_sharing()
             except DockerError as error:
                 log.info("%s", error)
                 continue
-            is_shared = "yes" if shares else "no"
             if self._journal.find_fact(_SHARING_KEY) not in (is_shared, None):
                 log.warning(
                     "Docker %s networks between hosts now: restart the plugin, then Docker, to update"
                     " driver %s",
-                    "can share" if shares else "can no longer share",
+                    "can share" if is_shared == "yes" else "can no longer share",
                     GLOBAL_DRIVER,
                 )
             self._journal.save_fact(_SHARING_KEY, is_shared)
@@ -266,15 +265,17 @@ class Plugin:
         if is_shared is None or path not in self._sockets:
             try:
                 async with asyncio.timeout(_ENGINE_LIMIT_S):
-                    is_shared = (
-                        "yes" if (await self._docker.call(read_engine_facts)).has_cluster_store else "no"
-                    )
+                    is_shared = await self._read_sharing()
                 self._journal.save_fact(_SHARING_KEY, is_shared)
             except (DockerError, TimeoutError) as error:
                 log.warning("cannot find out whether Docker shares networks: %s", describe_error(error))
         if is_shared != "yes":
             log.info("no cluster store: networks of driver %s are local to this host", GLOBAL_DRIVER)
         return is_shared == "yes"
+
+    async def _read_sharing(self) -> str:
+        """The current value for _SHARING_KEY. Raises DockerError."""
+        return "yes" if (await self._docker.call(read_engine_facts)).has_cluster_store else "no"
 
 
 def _require_body(call: CallHandler) -> CallHandler:

@@ -23,7 +23,7 @@ from weave_cli.proxy.http.exchange import Rewriter
 from weave_cli.proxy.http.listening import announce, open_beacon, open_listener
 from weave_cli.proxy.http.server import ProxyServer
 from weave_cli.proxy.mtu_keeper import keep_mtus
-from weave_cli.proxy.options import find_tls_options, read_options
+from weave_cli.proxy.options import read_options
 from weave_cli.proxy.rewriting.hostname import HostnameRule
 from weave_cli.proxy.wrapper import install_wrapper
 from weave_cli.router_api.aio import keep_daemon_registered
@@ -37,15 +37,15 @@ def main(arguments: Sequence[str]) -> int:
 
 
 async def _serve(options: ProxyOptions, stop: asyncio.Event) -> None:
-    settings, tls = read_settings(), find_tls_options(options)
+    settings = read_settings()
     log.info("weave proxy %s, process %d", __version__, os.getpid())
     _raise_file_limit()
     places = [parse_listen_address(text) for text in options.listen]
     context = None
-    if tls is not None:
+    if options.tlscert is not None and options.tlskey is not None:
         from weave_cli.proxy.http.tls import make_context  # loads OpenSSL
 
-        context = make_context(tls)
+        context = make_context(options.tlscert, options.tlskey, options.tlscacert)
     HostnameRule(options.hostname_match, options.hostname_replacement)  # fail early
     install_wrapper()
     async with AsyncExitStack() as stack:

@@ -7,7 +7,6 @@ Requests that need no change are relayed as bytes; HTTP is parsed only to find w
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass
@@ -26,7 +25,6 @@ from weave_cli.net.http1 import (
 from weave_cli.proxy.http.exchange import (
     Exchange,
     Request,
-    RequestRejectedError,
     Rewriter,
     Target,
     describe_with_hint,
@@ -35,10 +33,8 @@ from weave_cli.proxy.http.exchange import (
 )
 from weave_cli.proxy.http.messages import Body, BodyTooLargeError, write_request, write_response
 from weave_cli.proxy.http.pipe import BufferedReader, copy_to_end
-from weave_cli.proxy.http.relay import Relay, RelayAbortedError
+from weave_cli.proxy.http.relay import Relay, RelayAbortedError, exchange_error_response
 from weave_cli.proxy.http.streams import Stream
-
-log = logging.getLogger(__name__)
 
 _CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
 #: The first bytes of HTTP/2 with prior knowledge, as gRPC uses it (RFC 9113, section 3.4).
@@ -167,11 +163,10 @@ class ClientConnection:
             return False
         try:
             rewritten = await exchange.prepare(original)
-        except RequestRejectedError as error:
-            return await self._reject(error, request)
         except Exception as error:
-            log.exception("%s %s: unexpected error", request.method, request.target)
-            return await self._reject(RequestRejectedError(f"weave proxy: {error!r}"), request)
+            response = exchange_error_response(error, request)
+            await self._client.stream.send(write_response(response, request, closes=not request.keeps_alive))
+            return request.keeps_alive
         assert self._docker is not None
         await self._docker.stream.send(write_request(rewritten, request))
         buffering = exchange if exchange.buffers_response else None
@@ -199,11 +194,6 @@ class ClientConnection:
             headers=request.headers.without("Expect"),
             body=bytes(body.data),
         )
-
-    async def _reject(self, error: RequestRejectedError, request: RequestHead) -> bool:
-        response = error_response(error.status, str(error))
-        await self._client.stream.send(write_response(response, request, closes=not request.keeps_alive))
-        return request.keeps_alive
 
     async def _fail(self, status: int, reason: str, request: RequestHead | None) -> None:
         response = error_response(status, f"weave proxy: {reason}")

@@ -28,8 +28,8 @@ class Body:
 def write_request(request: Request, original: RequestHead) -> bytes:
     """Serialize a request with a Content-Length, whatever the original framing was."""
     headers = _with_length(request.headers, request.body, is_needed=original.framing.length != 0)
-    line = f"{request.method} {request.target.text} HTTP/1.{original.minor}\r\n"
-    return line.encode("latin-1") + join_headers(headers.lines) + b"\r\n" + request.body
+    line = f"{request.method} {request.target.text} HTTP/1.{original.minor}"
+    return _serialize(line, headers, request.body)
 
 
 def write_response(response: Response, original: RequestHead | None, *, closes: bool = False) -> bytes:
@@ -38,19 +38,18 @@ def write_response(response: Response, original: RequestHead | None, *, closes: 
     # A response to HEAD has the length of the body that GET would return.
     sends_body = has_body and not (original is not None and original.method == "HEAD")
     headers = (
-        _with_length(response.headers, response.body, is_needed=has_body) if sends_body else response.headers
+        _with_length(response.headers, response.body, is_needed=True) if sends_body else response.headers
     )
     if closes:
         headers = headers.with_header("Connection", "close")
     elif original is not None and original.minor == 0:
         headers = headers.with_header("Connection", "keep-alive")
-    line = f"HTTP/1.1 {response.status} {response.reason or _phrase(response.status)}\r\n"
-    return (
-        line.encode("latin-1")
-        + join_headers(headers.lines)
-        + b"\r\n"
-        + (response.body if sends_body else b"")
-    )
+    line = f"HTTP/1.1 {response.status} {response.reason or _phrase(response.status)}"
+    return _serialize(line, headers, response.body if sends_body else b"")
+
+
+def _serialize(first_line: str, headers: Headers, body: bytes) -> bytes:
+    return f"{first_line}\r\n".encode("latin-1") + join_headers(headers.lines) + b"\r\n" + body
 
 
 def _with_length(headers: Headers, body: bytes, *, is_needed: bool) -> Headers:

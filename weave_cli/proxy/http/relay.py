@@ -60,7 +60,7 @@ class Relay:
         self._exchange = exchange
         self._request_sent = asyncio.Event()
         self._is_stream = False
-        self._upload: asyncio.Task[None] | None = None
+        self._upload: asyncio.Task[None]
 
     async def run(self) -> bool:
         """Relay until the response ends; returns False if no other request can follow.
@@ -173,11 +173,8 @@ class Relay:
         response = Response(status=head.status, reason=head.reason, headers=head.headers, body=body)
         try:
             response = await exchange.finish(response)
-        except RequestRejectedError as error:
-            response = error_response(error.status, str(error))
         except Exception as error:
-            log.exception("%s %s: unexpected error", self._request.method, self._request.target)
-            response = error_response(HTTPStatus.INTERNAL_SERVER_ERROR, f"weave proxy: {error!r}")
+            response = exchange_error_response(error, self._request)
         await self._client.stream.send(write_response(response, self._request, closes=not keeps_alive))
         return await self._wait_for_request() and keeps_alive
 
@@ -185,12 +182,10 @@ class Relay:
         """Copy everything both ways, until Docker closes and then the client."""
         self._is_stream = True
         if self._request_sent.is_set():
-            if self._upload is not None:
-                await cancel(self._upload)
+            await cancel(self._upload)
             self._upload = asyncio.create_task(copy_to_end(self._client, self._docker))
         await copy_to_end(self._docker, self._client)
-        if self._upload is not None:
-            await asyncio.wait((self._upload,))
+        await asyncio.wait((self._upload,))
 
     async def _wait_for_request(self) -> bool:
         """Wait until Docker has the whole request, as it may respond early; False if it closes."""
@@ -203,3 +198,11 @@ class Relay:
             return sent.done()
         finally:
             await cancel(sent, closed)
+
+
+def exchange_error_response(error: Exception, request: RequestHead) -> Response:
+    """The response to an exception from an Exchange. Anything but a rejection is a bug, and is logged."""
+    if isinstance(error, RequestRejectedError):
+        return error_response(error.status, str(error))
+    log.error("%s %s: unexpected error", request.method, request.target, exc_info=error)
+    return error_response(HTTPStatus.INTERNAL_SERVER_ERROR, f"weave proxy: {error!r}")

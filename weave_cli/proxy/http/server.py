@@ -66,8 +66,7 @@ class ProxyServer:
         await cancel(*self._accepting)
         for listener in self._listeners:
             listener.close()
-        steps = int(_GRACE_S / _GRACE_STEP_S)
-        for _ in range(steps):
+        for _ in range(int(_GRACE_S / _GRACE_STEP_S)):
             busy = [task for task, conn in self._connections.items() if conn is not None and not conn.is_idle]
             if not busy:
                 break

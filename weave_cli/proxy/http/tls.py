@@ -13,7 +13,6 @@ from contextlib import suppress
 
 from weave_cli.base.errors import UsageError
 from weave_cli.proxy.http.streams import CHUNK_SIZE, Stream
-from weave_cli.proxy.options import TlsOptions
 
 #: Decrypted data. Shared by all streams: its content is consumed before the next await.
 _chunk = bytearray(CHUNK_SIZE)
@@ -106,23 +105,26 @@ class TlsStream(Stream):
             await super().end()
 
 
-def make_context(options: TlsOptions) -> ssl.SSLContext:
-    """Raises UsageError with the name of an unusable file."""
+def make_context(certificate: str, key: str, ca: str | None) -> ssl.SSLContext:
+    """Raises UsageError with the name of an unusable file.
+
+    ca: if set, clients need a certificate signed by this authority.
+    """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     try:
-        context.load_cert_chain(options.certificate, options.key)
+        context.load_cert_chain(certificate, key)
     except OSError as error:
         raise UsageError(
-            f"cannot use certificate {options.certificate} with key {options.key}: {_file_error(error)}",
+            f"cannot use certificate {certificate} with key {key}: {_file_error(error)}",
             hint="Specify a pair of PEM files with --tlscert and --tlskey.",
         ) from None
-    if options.ca is not None:
+    if ca is not None:
         try:
-            context.load_verify_locations(options.ca)
+            context.load_verify_locations(ca)
         except OSError as error:
             raise UsageError(
-                f"cannot use the certificates of {options.ca}: {_file_error(error)}",
+                f"cannot use the certificates of {ca}: {_file_error(error)}",
                 hint="Specify a PEM file with --tlscacert.",
             ) from None
         context.verify_mode = ssl.CERT_REQUIRED

@@ -101,9 +101,8 @@ def make_commit_config(document: Document | None, details: Document) -> Document
 
 def hide_wrapper_in_row(row: Document) -> None:
     """Remove the entrypoint wrapper from a row of `docker ps`."""
-    first, _, rest = get_text(row, "Command").partition(" ")
-    if is_wrapper(first):
-        row["Command"] = rest
+    if has_wrapper_in_row(row):
+        row["Command"] = get_text(row, "Command").partition(" ")[2]
         if get_field(row, "Mounts") is not None:
             row["Mounts"] = _without_ours(row["Mounts"])
 

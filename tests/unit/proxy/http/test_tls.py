@@ -11,7 +11,6 @@ from tests.fakes.proxy_harness import running_proxy
 from weave_cli.base.errors import UsageError
 from weave_cli.proxy.http import server
 from weave_cli.proxy.http.tls import make_context
-from weave_cli.proxy.options import TlsOptions
 
 _HEAD = b"\r\n\r\n"
 _SWITCHED = b"HTTP/1.1 101 UPGRADED\r\n\r\n"
@@ -19,7 +18,7 @@ _SWITCHED = b"HTTP/1.1 101 UPGRADED\r\n\r\n"
 
 def _server(certificates: Path, *, verifies: bool = False) -> ssl.SSLContext:
     pair = (str(certificates / "cert.pem"), str(certificates / "key.pem"))
-    return make_context(TlsOptions(certificate=pair[0], key=pair[1], ca=pair[0] if verifies else None))
+    return make_context(pair[0], pair[1], ca=pair[0] if verifies else None)
 
 
 def _client(certificates: Path, *, has_certificate: bool = True) -> ssl.SSLContext:
@@ -159,4 +158,4 @@ def test_unusable_files_are_reported(
     assert key is not None
 
     with pytest.raises(UsageError, match=reason):
-        make_context(TlsOptions(certificate=certificate, key=key, ca=ca))
+        make_context(certificate, key, ca)
