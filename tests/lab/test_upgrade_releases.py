@@ -40,8 +40,9 @@ def _install_release(host: LabHost, commit: str, directory: str = _DIRECTORY) ->
 
 
 def _install_copy(host: LabHost, directory: str = _DIRECTORY) -> None:
+    """The files keep their times, so that their bytecode stays valid."""
     package = Path(weave_cli.__file__).parent
-    host.run(f"mkdir -p {directory} && rm -rf {directory}/weave_cli && cp -r {package} {directory}")
+    host.run(f"mkdir -p {directory} && rm -rf {directory}/weave_cli && cp -a {package} {directory}")
 
 
 def _create_environment(host: LabHost) -> str:
