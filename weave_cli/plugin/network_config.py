@@ -93,8 +93,10 @@ def _parse_flag(strings: Mapping[str, str], option: str, *, default: bool) -> bo
 def _parse_mtu(text: str) -> int:
     if not text:
         return 0
-    if text.isascii() and text.isdigit() and _MIN_MTU <= int(text[:6]) <= _MAX_MTU:
-        return int(text)
+    if text.isascii() and text.isdigit():
+        mtu = int(text.lstrip("0")[:6] or "0")  # int() refuses thousands of digits
+        if _MIN_MTU <= mtu <= _MAX_MTU:
+            return mtu
     raise UsageError(
         f"invalid value of option {MTU_OPTION}: {text!r}",
         hint=f"Use a number between {_MIN_MTU} and {_MAX_MTU}.",

@@ -51,6 +51,7 @@ def test_mtu_option_is_parsed() -> None:
         ("weave", "com.docker.network.driver.mtu", "67"),
         ("weave", "com.docker.network.driver.mtu", "65536"),
         ("weave", "com.docker.network.driver.mtu", "-1"),
+        ("weave", "com.docker.network.driver.mtu", "0655359"),
         ("weave", "com.docker.network.driver.mtu", "1" * 5000),
     ],
 )
