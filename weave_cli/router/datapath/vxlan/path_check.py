@@ -1,4 +1,4 @@
-"""Decides within about a second whether a VXLAN path that carries traffic is broken. No I/O.
+"""Decides within about half a second whether a VXLAN path that carries traffic is broken. No I/O.
 
 A short timeout would mistake a busy router for a broken path, although the kernel forwards without it. So a
 check counts evidence instead of time: each retry of its heartbeat comes with an echo request over TCP. If the
@@ -17,8 +17,11 @@ from weave_cli.router.datapath.vxlan import reasons
 from weave_cli.router.datapath.vxlan.connection import VxlanConnection
 from weave_cli.router.datapath.vxlan.heartbeat import SUB_TAG_ECHO_REPLY, SUB_TAG_ECHO_REQUEST, SUB_TAG_HELD
 
-#: The minimum time between the heartbeats of a check.
-ROUND_S: Final = 0.125
+#: On a working path with a shorter round trip, a check costs a single heartbeat.
+_FIRST_WAIT_S: Final = 0.125
+#: The minimum time between the later heartbeats. TCP retransmits about 1.6 s and 3.3 s after a loss, so the
+#: wait for the next check and the check itself must together take less than 1.6 s.
+_ROUND_S: Final = 0.04
 #: With 20 % packet loss, one check in 400,000 loses this many heartbeats in a row.
 ROUNDS: Final = 8
 
@@ -40,7 +43,7 @@ class CheckedConnection(VxlanConnection):
     def check(self, now: float) -> None:
         """Start a check, unless one is running or the path is not in use."""
         if self.is_working and self._check is None:
-            self._check = _Check(now, due=now + ROUND_S)
+            self._check = _Check(now, due=now + _FIRST_WAIT_S)
             self._send_heartbeat(now)
 
     def receive_control(self, sub_tag: int, body: bytes, now: float) -> None:
@@ -74,7 +77,7 @@ class CheckedConnection(VxlanConnection):
         if check is None or check.due is not None or body != check.request:
             return
         check.replies += 1
-        check.due = max(now, self._sent_at + ROUND_S)
+        check.due = max(now, self._sent_at + _ROUND_S)
         if check.replies >= ROUNDS:
             # The neighbour must switch too, or its frames would teach our kernel to reply over this path.
             self._events.append(ControlReady(SUB_TAG_HELD, b""))

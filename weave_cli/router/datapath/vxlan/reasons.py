@@ -57,6 +57,7 @@ def describe_loss(
 ) -> str:
     """Why a path is held, if the direction is known."""
     address, port = neighbour.address, neighbour.udp_port
+    silence_s = max(silence_s, 1)  # not "for 0 s"
     detail = f" ({address} answered: {error})" if error else ""
     if is_outbound:
         return (

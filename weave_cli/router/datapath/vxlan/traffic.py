@@ -27,8 +27,8 @@ POLL_S: Final = 1.0
 _IDLE_POLLS: Final = 5
 #: Polls of very large tables are spaced out, to take at most this share of a core.
 _MAX_CPU_SHARE: Final = 0.05
-#: A broadcast uses every path. The checks for broadcasts are limited to this many per second on average.
-_FLOOD_CHECKS_PER_S: Final = 10
+#: A broadcast uses every path. With more neighbours than this, broadcasts cause checks less often.
+_FLOOD_CHECKS_PER_S: Final = 100
 
 
 class PathSelector:
@@ -78,10 +78,9 @@ class TrafficMonitor:
             try:
                 await self._wait_for_frame(alerts)
             finally:
-                # Closing a packet socket blocks for some milliseconds.
                 for alert in alerts:
                     asyncio.get_running_loop().remove_reader(alert)
-                    asyncio.get_running_loop().run_in_executor(None, alert.close)
+                asyncio.get_running_loop().run_in_executor(None, _close, alerts)
             idle_polls = 0
             while idle_polls < _IDLE_POLLS:
                 idle_polls = 0 if await self._poll() else idle_polls + 1
@@ -104,6 +103,12 @@ class TrafficMonitor:
             self._check(conn_id)
         await asyncio.sleep(self._polled_at + max(POLL_S, cpu_s / _MAX_CPU_SHARE) - time.monotonic())
         return bool(selected)
+
+
+def _close(alerts: Iterable[socket.socket]) -> None:
+    """Each takes some milliseconds. With a job for each, the first poll would wait for a thread."""
+    for alert in alerts:
+        alert.close()
 
 
 def _read(devices: Iterable[str], since: float) -> tuple[list[FdbEntry], float]:

@@ -58,17 +58,28 @@ def pair() -> BusyPair:
 
 
 @pytest.mark.parametrize("lossy", ["a", "ab"])
-def test_both_ends_leave_a_broken_path_after_a_second_and_return_later(pair: BusyPair, lossy: str) -> None:
+def test_both_ends_leave_a_broken_path_within_a_second_and_return_later(pair: BusyPair, lossy: str) -> None:
     pair.send_traffic(3)
     pair.loses = lambda now, sender, kind: sender in lossy
     pair.send_traffic(1)
     assert pair.held() == [
         "our heartbeats to UDP port 6784 of host2 did not arrive for 1 s: is the port blocked at 10.0.0.2?",
-        "no heartbeats through UDP port 6784 from host1 for 2 s: is the port blocked?",
+        "no heartbeats through UDP port 6784 from host1 for 1 s: is the port blocked?",
     ]
     pair.loses = lambda now, sender, kind: False
     pair.send_traffic(16)
     assert all(end.is_working for end in pair.ends.values()) and len(pair.held()) == 2
+
+
+def test_path_is_left_before_tcp_backs_off_beyond_three_seconds(pair: BusyPair) -> None:
+    """TCP retransmits after 0.2, 0.4, 0.8, 1.6 and 3.3 s. The path breaks right after a check."""
+    broken_at = pair.now
+    pair.loses = lambda now, sender, kind: now > broken_at
+    pair.send_traffic(1)
+    pair.ends["a"].check(pair.now)
+    pair.settle()
+    pair.run_until(broken_at - START + 1.5)
+    assert len(pair.held()) == 2
 
 
 def test_check_of_a_working_path_costs_one_heartbeat(pair: BusyPair) -> None:
