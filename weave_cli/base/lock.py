@@ -107,13 +107,11 @@ def find_holder(path: Path, offset: int | None) -> str | None:
 def _list_locks(process: Path, path: Path) -> Iterator[Sequence[str]]:
     """Yield the fields of each lock that the process holds on the file; see fdinfo in proc(5)."""
     for descriptor in (process / "fd").iterdir():
-        # Helper containers see the same file under a different directory.
-        if Path(os.readlink(descriptor)).name != path.name or not os.path.samefile(descriptor, path):
-            continue
-        for line in (process / "fdinfo" / descriptor.name).read_text().splitlines():
-            label, _, fields = line.partition(":")
-            if label == "lock":
-                yield fields.split()
+        with suppress(FileNotFoundError):  # closed meanwhile
+            # Helper containers see the same file under a different directory.
+            if Path(os.readlink(descriptor)).name == path.name and os.path.samefile(descriptor, path):
+                lines = (process / "fdinfo" / descriptor.name).read_text().splitlines()
+                yield from (line.split()[1:] for line in lines if line.startswith("lock:"))
 
 
 def _is_matching_lock(fields: Sequence[str], offset: int | None) -> bool:

@@ -60,6 +60,12 @@ def test_lock_holder_is_named_without_its_arguments(path: Path, program: Path) -
         assert find_holder(path, None) is None, "our own process is skipped"
 
 
+def test_locks_are_listed_although_the_holder_closes_another_descriptor(path: Path) -> None:
+    with Path(__file__).open() as earlier, host_lock(FakeReporter(), path=path):
+        earlier.close()  # listing /proc/PID/fd briefly reuses this descriptor
+        assert [fields[1] for fields in lock._list_locks(Path("/proc/self"), path)] == ["FLOCK"]
+
+
 def test_waiting_names_the_lock_holder(path: Path, program: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(lock, "_NOTICE_AFTER_S", 0.0)
     for owner in ("", "4711"):
