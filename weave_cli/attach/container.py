@@ -34,6 +34,7 @@ from weave_cli.base.errors import HostError, RouterError, UsageError
 from weave_cli.base.host_files import on_host
 from weave_cli.base.interrupts import FINISHED, undone_by, uninterruptible
 from weave_cli.base.lock import host_lock, owner_lock
+from weave_cli.base.names import make_local_mac
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.engine import lookup
@@ -152,8 +153,8 @@ def _derive_mac(container_id: str, cidr: Cidr) -> str:
     alone would not be unique: it can move to another container while the interface stays. Nor would the ID,
     which a copy of this host has as well.
     """
-    first, *rest = hashlib.sha256(f"weave attach {container_id} {cidr.address}".encode()).digest()[:6]
-    return bytes((first & 0xFC | 0x02, *rest)).hex(":")
+    digest = hashlib.sha256(f"weave attach {container_id} {cidr.address}".encode()).digest()
+    return make_local_mac(digest).hex(":")
 
 
 def find_present(

@@ -12,7 +12,7 @@ import os
 import socket
 import struct
 import time
-from typing import Final
+from typing import BinaryIO, Final
 
 _PORT: Final = 53
 _HEADER: Final = struct.Struct("!6H")
@@ -140,17 +140,13 @@ def _matches_question(response: bytes, query: bytes) -> bool:
 
 
 def _query_tcp(query: bytes, target: tuple[str, int], timeout_s: float) -> bytes:
-    with socket.create_connection(target, timeout_s) as sock:
+    with socket.create_connection(target, timeout_s) as sock, sock.makefile("rb") as stream:
         sock.sendall(_LENGTH.pack(len(query)) + query)
-        (length,) = _LENGTH.unpack(_receive(sock, _LENGTH.size))
-        return _receive(sock, length)
+        (length,) = _LENGTH.unpack(_read_exactly(stream, _LENGTH.size))
+        return _read_exactly(stream, length)
 
 
-def _receive(sock: socket.socket, count: int) -> bytes:
-    data = b""
-    while len(data) < count:
-        chunk = sock.recv(count - len(data))
-        if not chunk:
-            raise InvalidResponseError("the response is truncated")
-        data += chunk
+def _read_exactly(stream: BinaryIO, count: int) -> bytes:
+    if len(data := stream.read(count)) < count:
+        raise InvalidResponseError("the response is truncated")
     return data

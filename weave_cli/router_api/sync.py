@@ -10,6 +10,7 @@ import json
 import os
 import socket
 from collections.abc import Callable
+from contextlib import closing, suppress
 from typing import TYPE_CHECKING, Concatenate, Final, ParamSpec, TypeVar
 
 from weave_cli.base.control_socket import ROUTER_DIRECTORY, control_socket
@@ -127,40 +128,35 @@ class RouterClient:
 
     def claim(self, ident: str, cidr: Cidr, *, check_alive: bool, no_error_on_unknown: bool = False) -> None:
         """Assign the address to `ident`. Succeeds without an allocator, which cannot cause a conflict."""
-        try:
-            self.send(
-                endpoints.claim(
-                    cidr, ident=ident, check_alive=check_alive, no_error_on_unknown=no_error_on_unknown
-                )
-            )
-        except NoAllocatorError:
-            pass
+        call = endpoints.claim(
+            cidr, ident=ident, check_alive=check_alive, no_error_on_unknown=no_error_on_unknown
+        )
+        with suppress(NoAllocatorError):
+            self.send(call)
 
     def send(self, call: Call[T]) -> T:
         """Return the result. Raises RouterUnreachableError without a response, else RouterError."""
-        connection = None
         try:
-            connection = self._connect()
-            connection.sock.settimeout(None if call.is_blocking else _RESPONSE_TIMEOUT_S)
-            connection.request(call.method, call.target, body=call.body, headers=call.headers)
-            response = read_response(connection.getresponse())
+            with closing(self._connect()) as connection:
+                connection.sock.settimeout(None if call.is_blocking else _RESPONSE_TIMEOUT_S)
+                connection.request(call.method, call.target, body=call.body, headers=call.headers)
+                response = read_response(connection.getresponse())
         except (OSError, http.client.HTTPException) as error:
             reason = getattr(error, "strerror", None) or describe_error(error)
             raise RouterUnreachableError(
                 f"cannot connect to the router at {self._address}: {reason}",
                 hint="Start it with 'weave launch', or see 'docker logs weave'.",
             ) from error
-        finally:
-            if connection is not None:
-                connection.close()
         return call.read(response)
 
     def _connect(self) -> http.client.HTTPConnection:
         path = find_control_socket(self._address)
         if path is not None:
-            connection: http.client.HTTPConnection = _SocketConnection(path)
+            connection = http.client.HTTPConnection("localhost")
             try:
-                connection.connect()
+                connection.sock = socket.socket(socket.AF_UNIX)
+                connection.sock.settimeout(_CONNECT_TIMEOUT_S)
+                connection.sock.connect(path)
             except OSError:  # stale socket, or permission denied
                 connection.close()
             else:
@@ -168,14 +164,3 @@ class RouterClient:
         connection = http.client.HTTPConnection(*parse_host_port(self._address), timeout=_CONNECT_TIMEOUT_S)
         connection.connect()
         return connection
-
-
-class _SocketConnection(http.client.HTTPConnection):
-    def __init__(self, path: str) -> None:
-        super().__init__("localhost", timeout=_CONNECT_TIMEOUT_S)
-        self._path = path
-
-    def connect(self) -> None:
-        self.sock = socket.socket(socket.AF_UNIX)
-        self.sock.settimeout(_CONNECT_TIMEOUT_S)
-        self.sock.connect(self._path)

@@ -30,12 +30,13 @@ from weave_cli.router_api.report.connections import (
     find_slowdown,
     is_self,
 )
-from weave_cli.router_api.report.leases import describe_removal, find_lease
 from weave_cli.router_api.report.report_states import (
     REVOKED,
     RingState,
     describe_conflict,
+    describe_removal,
     describe_storage,
+    find_lease,
     find_ring_state,
     identify_owner,
     list_owners,

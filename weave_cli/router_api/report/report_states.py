@@ -1,4 +1,4 @@
-"""Derives address allocation, DNS and storage states from the router's report."""
+"""Derives address allocation, lease, DNS and storage states from the router's report."""
 
 from __future__ import annotations
 
@@ -9,8 +9,9 @@ from datetime import UTC, datetime
 from enum import StrEnum
 from typing import Final
 
+from weave_cli.base.durations import describe_duration
 from weave_cli.base.escaping import is_plain_word
-from weave_cli.router_api.report.reports import Dns, DnsEntry, Ipam, Member, NameConflict, Storage
+from weave_cli.router_api.report.reports import Dns, DnsEntry, Ipam, Lease, Member, NameConflict, Storage
 
 #: States of connections, in the order in which they are listed.
 CONNECTION_STATES: Final = ("established", "pending", "retrying", "failed", "connecting", "waiting")
@@ -96,6 +97,18 @@ def list_owners(ipam: Ipam, own_name: str) -> list[Owner]:
         )
         for name in sorted(owned, key=lambda name: (name != own_name, name))
     ]
+
+
+def find_lease(ipam: Ipam | None, name: str) -> Lease | None:
+    """The lease of the peer with this name; None unless it is ephemeral."""
+    return next((lease for lease in (ipam.get("Leases", ()) if ipam else ()) if lease["Name"] == name), None)
+
+
+def describe_removal(lease: Lease) -> str:
+    """When an unreachable ephemeral host is removed."""
+    if not lease["HasMajority"]:
+        return "it is ephemeral, but is not removed until a majority of hosts is reachable"
+    return f"it is ephemeral, and is removed in {describe_duration(max(1, lease['RemainingSeconds']))}"
 
 
 def list_live_names(dns: Dns) -> Iterator[DnsEntry]:

@@ -22,21 +22,24 @@ class VersionCheck(TypedDict):
     NextCheckAt: str
 
 
-class PeerConnection(TypedDict):
-    """A connection as its owner describes it to the mesh."""
+class PeerLabel(TypedDict):
+    """A peer's name and nickname."""
 
     Name: str
     NickName: str
+
+
+class PeerConnection(PeerLabel):
+    """A connection as its owner describes it to the mesh."""
+
     Address: str
     Outbound: bool
     Established: bool
 
 
-class Peer(TypedDict):
+class Peer(PeerLabel):
     """A known peer, which may be this host."""
 
-    Name: str
-    NickName: str
     UID: int
     ShortID: int
     Version: int
@@ -121,13 +124,6 @@ class LocalConnection(FailureFields):
     Fallback: NotRequired[OverlayFallback]
 
 
-class PeerLabel(TypedDict):
-    """A peer's name and nickname."""
-
-    Name: str
-    NickName: str
-
-
 class UnreachablePeer(PeerLabel, FailureFields):
     """A peer that owns addresses, but is not in the mesh."""
 
@@ -164,11 +160,9 @@ class MacHome(TypedDict):
     LastSeen: str
 
 
-class NameConflict(TypedDict):
+class NameConflict(PeerLabel):
     """The addresses of two hosts with the same peer name; the copy has to rejoin under a new name."""
 
-    Name: str
-    NickName: str
     Original: str
     Copy: str
 

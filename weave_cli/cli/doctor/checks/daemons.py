@@ -12,10 +12,11 @@ from weave_cli.deploy.proxy_beacon import find_proxy
 from weave_cli.engine.facts import OurContainer
 from weave_cli.engine.managed_spec import ManagedPlugin
 from weave_cli.router_api.report.host_states import list_hosts
-from weave_cli.router_api.report.leases import describe_removal, find_lease
 from weave_cli.router_api.report.report_states import (
     RingState,
+    describe_removal,
     describe_storage,
+    find_lease,
     find_ring_state,
     identify_owner,
     list_owners,
