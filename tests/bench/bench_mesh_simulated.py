@@ -16,7 +16,7 @@ from tests.bench.growth import Figures, render_growth
 from tests.bench.measure import BenchError
 from tests.fakes.network import Station
 from tests.fakes.router_cores import RouterNetwork
-from weave_cli.router.ipam.election import InitialRing
+from weave_cli.net.ipam_init import IpamInit
 
 _SIZES: Final = (50, 100, 200)
 _DEADLINE_S: Final = 60.0
@@ -31,7 +31,7 @@ class _UnguardedNetwork(RouterNetwork):
 
 def measure(count: int) -> Figures:
     """Form one mesh of `count` routers."""
-    network = _UnguardedNetwork(1, whole="10.32.0.0/12", make_setup=lambda _: InitialRing(peer_count=count))
+    network = _UnguardedNetwork(1, whole="10.32.0.0/12", make_setup=lambda _: IpamInit(peer_count=count))
     network.add(count)
     start_time, spent = network.now, time.process_time()
     for number in range(2, count + 1):

@@ -16,9 +16,9 @@ from dataclasses import dataclass, field
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import ANONYMOUS_OWNER, PeerName
 from weave_cli.net.addresses import Cidr, Range, parse_cidr
+from weave_cli.net.ipam_init import IpamInit
 from weave_cli.router.ipam.address_pool import OwnedAddresses, SavedState
 from weave_cli.router.ipam.allocator import Allocator
-from weave_cli.router.ipam.election import InitialRing
 from weave_cli.router.ipam.operations import Cancelled, Refused, Succeeded
 from weave_cli.router.ipam.ring import Ring
 from weave_cli.router.mesh.gossip import GossipData
@@ -93,7 +93,7 @@ class FakePeer:
     """A host whose journal outlives its allocator. Implements Channel and PeerDirectory."""
 
     def __init__(
-        self, mesh: FakeAllocatorMesh, number: int, setup: InitialRing, journal: FakeJournal | None
+        self, mesh: FakeAllocatorMesh, number: int, setup: IpamInit, journal: FakeJournal | None
     ) -> None:
         self.mesh = mesh
         self.number = number
@@ -252,10 +252,8 @@ class FakeAllocatorMesh:
         self._order = itertools.count()
         self._flight: list[tuple[float, int, PeerName, PeerName, bool, bytes]] = []
 
-    def add(
-        self, number: int, setup: InitialRing | None = None, journal: FakeJournal | None = None
-    ) -> FakePeer:
-        peer = FakePeer(self, number, setup or InitialRing(), journal)
+    def add(self, number: int, setup: IpamInit | None = None, journal: FakeJournal | None = None) -> FakePeer:
+        peer = FakePeer(self, number, setup or IpamInit(), journal)
         self.peers[peer.name] = peer
         return peer
 

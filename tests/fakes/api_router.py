@@ -22,6 +22,7 @@ from weave_cli.base.errors import UsageError, WeaveError
 from weave_cli.base.names import PeerName
 from weave_cli.host.firewall.rules import Exposure
 from weave_cli.net.addresses import parse_cidr
+from weave_cli.net.ipam_init import IpamInit
 from weave_cli.net.ipv6 import Ipv6Subnets
 from weave_cli.net.networks import Network
 from weave_cli.router.datapath.exposures import ExposureManager
@@ -34,7 +35,6 @@ from weave_cli.router.dns.registry.stored_names import PersistentNames
 from weave_cli.router.dns.service import NameRecordService
 from weave_cli.router.http.server import ApiServer
 from weave_cli.router.ipam.allocator import Allocator
-from weave_cli.router.ipam.election import InitialRing
 from weave_cli.router.ipam.journal import SqliteJournal
 from weave_cli.router.ipam.service import AllocatorService
 from weave_cli.router.mesh.events import Dial
@@ -137,7 +137,7 @@ class ApiRouter:
     members = None
 
     def __init__(
-        self, path: Path, *, setup: InitialRing | None = None, changes: TcpChanges = TcpChanges.ANYONE
+        self, path: Path, *, setup: IpamInit | None = None, changes: TcpChanges = TcpChanges.ANYONE
     ) -> None:
         self.clock = Clock()
         self.store = Store(path)
@@ -164,7 +164,7 @@ class ApiRouter:
             nickname="host1",
             whole=_RANGE.network,
             default_subnet=_RANGE,
-            setup=setup or InitialRing(),
+            setup=setup or IpamInit(),
             journal=self.journal,
             saved=self.journal.load(),
             refusal=lambda: None,

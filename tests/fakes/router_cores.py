@@ -18,10 +18,10 @@ from tests.fakes.network import ConnectionEnd, FakeNetwork, Station
 from tests.fakes.router_disk import DiskCopy, RouterDisk
 from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import Cidr, parse_cidr
+from weave_cli.net.ipam_init import IpamInit
 from weave_cli.router.dns.registry.registry import CHANNEL as NAMES
 from weave_cli.router.dns.registry.registry import NameRegistry
 from weave_cli.router.ipam.allocator import Allocator
-from weave_cli.router.ipam.election import InitialRing
 from weave_cli.router.ipam.messages import CHANNEL as ADDRESSES
 from weave_cli.router.ipam.operations import Cancelled, Refused, Succeeded
 from weave_cli.router.mesh.node import MeshNode
@@ -47,7 +47,7 @@ class Host:
 
     number: int
     disk: RouterDisk
-    setup: InitialRing
+    setup: IpamInit
     containers: dict[str, Cidr] = field(default_factory=dict)
     waiting: dict[int, str] = field(default_factory=dict)
     refused: list[str] = field(default_factory=list)
@@ -58,7 +58,7 @@ class RouterNetwork(FakeNetwork):
     """Hosts with routers. Containers have unique names of the form `cN`."""
 
     def __init__(
-        self, seed: int, *, whole: str, make_setup: Callable[[int], InitialRing], discovery: bool = True
+        self, seed: int, *, whole: str, make_setup: Callable[[int], IpamInit], discovery: bool = True
     ) -> None:
         super().__init__(seed, discovery=discovery)
         self.whole = parse_cidr(whole)

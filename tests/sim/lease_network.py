@@ -13,7 +13,7 @@ from tests.fakes.router_cores import RouterNetwork
 from tests.fakes.router_disk import DiskCopy
 from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import Cidr
-from weave_cli.router.ipam.election import InitialRing
+from weave_cli.net.ipam_init import IpamInit
 from weave_cli.router.ipam.lease_messages import CHANNEL
 from weave_cli.router.ipam.leases import Leases
 from weave_cli.router.ipam.operations import Refused, Succeeded
@@ -72,9 +72,7 @@ class LeaseNetwork(RouterNetwork):
     ) -> None:
         """kinds: a letter per host: p(ermanent), e(phemeral) or g(o). seeds: how many divide the range."""
         names = tuple(map(peer_name, range(1, (seeds or len(kinds)) + 1)))
-        super().__init__(
-            seed, whole=whole, make_setup=lambda _: InitialRing(seeds=names), discovery=discovery
-        )
+        super().__init__(seed, whole=whole, make_setup=lambda _: IpamInit(seeds=names), discovery=discovery)
         self.guard = _Guard()
         self.lease_hosts = {
             number: LeaseHost(LEASE_S * (kind == "e"), has_leases=kind != "g")

@@ -8,7 +8,7 @@ from tests.fakes.allocators import FakeAllocatorMesh, FakePeer
 from tests.sim.seeds import with_seeds
 from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import Cidr
-from weave_cli.router.ipam.election import InitialRing
+from weave_cli.net.ipam_init import IpamInit
 
 pytestmark = pytest.mark.sim
 
@@ -31,7 +31,7 @@ def owners(peer: FakePeer) -> list[tuple[int, PeerName]]:
 
 def elect(mesh: FakeAllocatorMesh) -> list[FakePeer]:
     """Start an election on all peers at once, under heavy loss, and wait until they agree on a ring."""
-    peers = [mesh.add(number, InitialRing(peer_count=PEERS)) for number in range(1, PEERS + 1)]
+    peers = [mesh.add(number, IpamInit(peer_count=PEERS)) for number in range(1, PEERS + 1)]
     for peer in peers:
         peer.wait_for_ring()
     mesh.wait(20)

@@ -6,7 +6,7 @@ import pytest
 
 from tests.fakes.allocators import FakeAllocatorMesh, FakePeer, copy_of
 from weave_cli.base.names import PeerName
-from weave_cli.router.ipam.election import InitialRing
+from weave_cli.net.ipam_init import IpamInit
 
 pytestmark = pytest.mark.sim
 
@@ -73,8 +73,8 @@ def restore_old_journal(*, used: int) -> tuple[FakeAllocatorMesh, FakePeer, Fake
     mesh = FakeAllocatorMesh(1)
     names = (PeerName(0x7A0000000001), PeerName(0x7A0000000002))
     host1, host2, host3 = (
-        mesh.add(1, InitialRing(seeds=names)),
-        mesh.add(2, InitialRing(seeds=names)),
+        mesh.add(1, IpamInit(seeds=names)),
+        mesh.add(2, IpamInit(seeds=names)),
         mesh.add(3),
     )
     mesh.gossip()

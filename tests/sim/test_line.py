@@ -17,11 +17,11 @@ from tests.fakes.names import lookup
 from tests.fakes.network import FakeNetwork, Station
 from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import parse_cidr
+from weave_cli.net.ipam_init import IpamInit
 from weave_cli.router.dns.registry.registry import CHANNEL as NAME_CHANNEL
 from weave_cli.router.dns.registry.registry import NameRegistry
 from weave_cli.router.ipam.address_pool import SavedState
 from weave_cli.router.ipam.allocator import Allocator
-from weave_cli.router.ipam.election import InitialRing
 from weave_cli.router.ipam.messages import CHANNEL as ADDRESS_CHANNEL
 from weave_cli.router.ipam.operations import Refused, Succeeded
 from weave_cli.router.mesh.node import MeshNode
@@ -96,7 +96,7 @@ class Line(FakeNetwork):
             nickname=f"host{number}",
             whole=_RANGE.network,
             default_subnet=_RANGE,
-            setup=InitialRing(peer_count=self.length),
+            setup=IpamInit(peer_count=self.length),
             journal=FakeJournal(),
             saved=SavedState(),
             directory=station.node,

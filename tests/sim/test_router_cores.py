@@ -15,7 +15,7 @@ from tests.fakes.mesh_nodes import peer_name
 from tests.fakes.router_cores import RouterNetwork
 from tests.fakes.router_disk import DiskCopy
 from weave_cli.net.addresses import Cidr, parse_cidr
-from weave_cli.router.ipam.election import InitialRing
+from weave_cli.net.ipam_init import IpamInit
 
 pytestmark = pytest.mark.sim
 
@@ -35,11 +35,11 @@ class Scenario:
         )
         self.dead: list[int] = []
 
-    def setup_of(self, number: int) -> InitialRing:
+    def setup_of(self, number: int) -> IpamInit:
         if self.first_ring == "seeds":
-            return InitialRing(seeds=tuple(peer_name(seed) for seed in range(1, max(2, self.count // 2) + 1)))
+            return IpamInit(seeds=tuple(peer_name(seed) for seed in range(1, max(2, self.count // 2) + 1)))
         is_observer = self.first_ring == "observers" and number > self.count - (self.count - 1) // 2
-        return InitialRing(peer_count=self.count, is_observer=is_observer)
+        return IpamInit(peer_count=self.count, is_observer=is_observer)
 
     def run(self) -> None:
         self.join()
@@ -208,7 +208,7 @@ def test_sparsely_connected_routers_agree(count: int) -> None:
     rng = random.Random(1)
     seeds = tuple(peer_name(number) for number in range(1, 9))
     network = RouterNetwork(
-        1, whole="10.32.0.0/16", make_setup=lambda _: InitialRing(seeds=seeds), discovery=False
+        1, whole="10.32.0.0/16", make_setup=lambda _: IpamInit(seeds=seeds), discovery=False
     )
     network.spread = 20
     network.add(count)

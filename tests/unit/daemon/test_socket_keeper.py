@@ -20,11 +20,11 @@ from weave_cli.base.settings import RESTARTED
 from weave_cli.daemon import unix_sockets as socket_keeper
 from weave_cli.daemon.tasks import cancel
 from weave_cli.daemon.unix_sockets import keep_socket
+from weave_cli.net.ipam_init import IpamInit
 from weave_cli.plugin.server import DriverServer
 from weave_cli.proxy.http import listening
 from weave_cli.proxy.http.listening import announce, open_beacon
 from weave_cli.router.http.server import ApiServer
-from weave_cli.router.ipam.election import InitialRing
 
 
 @pytest.fixture(autouse=True)
@@ -74,7 +74,7 @@ async def test_plugin_listens_again(tmp_path: Path) -> None:
 
 async def test_router_listens_again(tmp_path: Path) -> None:
     path = tmp_path / "router.sock"
-    router = ApiRouter(tmp_path / "weave.db", setup=InitialRing(seeds=(US,)))
+    router = ApiRouter(tmp_path / "weave.db", setup=IpamInit(seeds=(US,)))
     await router.start()
     server = ApiServer(router, str(path))
     await server.start()

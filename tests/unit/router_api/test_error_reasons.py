@@ -11,7 +11,7 @@ from tests.fakes.api_router import THEM, US, ApiRouter, running
 from tests.fakes.router_http import CannedResponse, serving
 from tests.fakes.until import until
 from weave_cli.net.addresses import parse_cidr
-from weave_cli.router.ipam.election import InitialRing
+from weave_cli.net.ipam_init import IpamInit
 from weave_cli.router_api import endpoints, legacy
 from weave_cli.router_api.aio import AsyncRouterClient
 from weave_cli.router_api.error_reasons import (
@@ -98,7 +98,7 @@ def test_unknown_reason_is_other(header: str) -> None:
 async def test_router_sends_the_reason(
     tmp_path: Path, call: endpoints.Call[object], reason: Reason, owner: str
 ) -> None:
-    router = ApiRouter(tmp_path / "weave.db", setup=InitialRing(seeds=(US, THEM)))
+    router = ApiRouter(tmp_path / "weave.db", setup=IpamInit(seeds=(US, THEM)))
     async with running(router) as request:
         for path in ("/ip/c1/10.32.0.1/12", "/ip/_/10.32.0.2/12", "/ip/c1/10.9.0.1/16"):
             assert (await request("PUT", path)).status == 204

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import copy
 import logging
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Final, Protocol
 
@@ -63,8 +63,7 @@ class Allocations:
 
     def find(self, ident: str, part: Range) -> list[Cidr]:
         """The addresses of an owner in a range, in the order in which they were allocated."""
-        holding = self._holdings.get(ident)
-        return [cidr for cidr in holding.cidrs if cidr.address in part] if holding else []
+        return [cidr for cidr in self.cidrs_of(ident) if cidr.address in part]
 
     def all(self) -> dict[str, list[Cidr]]:
         return {ident: list(holding.cidrs) for ident, holding in self._holdings.items()}
@@ -129,17 +128,6 @@ class Takeover:
 NO_CHANGE: Final = RingChange(updated=False, gained=0)
 
 
-def _exclude(reserved: Iterable[Range], part: Range) -> Iterator[Range]:
-    """Yield the pieces of `part` outside the reserved ranges. Input and output are ascending."""
-    start = part.start
-    for block in reserved:
-        if start < min(block.start, part.end):
-            yield Range(start, min(block.start, part.end))
-        start = max(start, block.end)
-    if start < part.end:
-        yield Range(start, part.end)
-
-
 class AddressPool:
     """This host's share of the range, and the ring that records who owns the rest."""
 
@@ -159,12 +147,6 @@ class AddressPool:
         """Whether the range has been divided."""
         return not self.ring.is_empty
 
-    def owner_of(self, address: int) -> PeerName | None:
-        return self.ring.owner_of(address)
-
-    def is_free(self, address: int) -> bool:
-        return self._space.is_free(address)
-
     # Allocate and release
 
     def use_next_free(
@@ -178,7 +160,7 @@ class AddressPool:
         reserved = (
             () if takes_reserved else [part for part in self.reserved if part.size < subnet.network.size]
         )
-        parts = _exclude(reserved, subnet.usable)
+        parts = subtract_ranges([subnet.usable], reserved)
         address = next((free for free in map(self._space.next_free, parts) if free is not None), None)
         if address is None:
             return None

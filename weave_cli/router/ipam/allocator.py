@@ -127,13 +127,14 @@ class Allocator(RingPeer):
     def free(self, ident: str, address: int, now: float) -> None:
         """Release one address; raises RouterError if it is not the owner's."""
         owner = owner_name(ident, address)
-        for cidr in self._pool.allocations.cidrs_of(owner):
-            if cidr.address == address:
-                self._pool.release(owner, cidr)
-                self._refuse_pending_if_blocked()
-                self._operations.retry(now)
-                return
-        raise RouterError(f"Unable to free: Free: address {format_address(address)} not found for {ident}")
+        cidrs = self._pool.allocations.find(owner, Range(address, address + 1))
+        if not cidrs:
+            raise RouterError(
+                f"Unable to free: Free: address {format_address(address)} not found for {ident}"
+            )
+        self._pool.release(owner, cidrs[0])
+        self._refuse_pending_if_blocked()
+        self._operations.retry(now)
 
     def delete(self, ident: str, now: float, *, reuse_last: bool = False) -> None:
         """Release all addresses of an owner; raises RouterError if it has none.

@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from weave_cli.base.names import UNKNOWN_PEER, PeerName
+from weave_cli.net.ipam_init import IpamInit
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -128,26 +129,13 @@ def _higher(first: Claims, second: Claims) -> Claims:
     return Claims(max(first.promise, second.promise), accepted.accepted, accepted.value, accepted.origin)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class InitialRing:
-    """How the range is first divided (`--ipalloc-init`).
-
-    peer_count is the expected number of hosts; 0 means this host plus the configured peers. Seeds divide the
-    range without an election. An observer waits for a ring from other peers.
-    """
-
-    peer_count: int = 0
-    seeds: tuple[PeerName, ...] = ()
-    is_observer: bool = False
-
-
 class Election:
     """This peer's part in the election, from the first request that needs a ring until a ring exists."""
 
     def __init__(
         self,
         node: NodeId,
-        setup: InitialRing,
+        setup: IpamInit,
         list_targets: Callable[[], Sequence[str]],
         count_hosts: Callable[[Sequence[str]], int],
     ) -> None:

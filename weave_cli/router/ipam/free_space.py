@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 from weave_cli.net.addresses import Range
@@ -32,10 +32,6 @@ class FreeSpace:
             if start < end:
                 yield Range(start, end)
             index += 1
-
-    def is_free(self, address: int) -> bool:
-        index = self._index_at(address)
-        return index >= 0 and address in self._free[index]
 
     def next_free(self, part: Range) -> int | None:
         """The lowest free address; those released with `reuse_last` only if there is no other."""
@@ -78,11 +74,7 @@ class FreeSpace:
         free = list(self.free_in(wanted))
         if not free:
             return None
-        biggest = biggest_block(free[0])
-        for free_range in free[1:]:
-            block = biggest_block(free_range)
-            if block.size >= biggest.size:
-                biggest = block
+        biggest = max(map(biggest_block, reversed(free)), key=lambda block: block.size)  # the last of equals
         if biggest.size > sum(free_range.size for free_range in free) // 2:
             return Range(biggest.start + biggest.size // 2, biggest.end)
         return biggest
@@ -102,17 +94,15 @@ def biggest_block(free_range: Range) -> Range:
         size //= 2
 
 
-def subtract_ranges(ranges: Iterable[Range], taken: Iterable[Range]) -> list[Range]:
+def subtract_ranges(ranges: Iterable[Range], taken: Sequence[Range]) -> list[Range]:
     """Return the parts of `ranges` that are not in `taken`. Both are ascending."""
-    left = list(ranges)
-    for cut in taken:
-        left = [
-            piece
-            for part in left
-            for piece in (
-                Range(part.start, min(part.end, cut.start)),
-                Range(max(part.start, cut.end), part.end),
-            )
-            if piece.start < piece.end
-        ]
+    left = []
+    for part in ranges:
+        start = part.start
+        for cut in taken:
+            if start < (end := min(cut.start, part.end)):
+                left.append(Range(start, end))
+            start = max(start, cut.end)
+        if start < part.end:
+            left.append(Range(start, part.end))
     return left

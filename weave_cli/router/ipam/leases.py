@@ -354,9 +354,8 @@ class Leases(LeasePeer):
             self.wake(now)
             return
         was_valid, self._chosen = self._is_valid(), current.ballot
-        self._valid_until = (
-            sent_at + lease.seconds / 2 if is_new else max(self._valid_until, sent_at + lease.seconds / 2)
-        )
+        valid_until = sent_at + lease.seconds / 2
+        self._valid_until = valid_until if is_new else max(self._valid_until, valid_until)
         if not lease.seconds and (self._is_leaving or not self._seconds):
             self._seconds = 0
             del self._rounds[host]

@@ -317,7 +317,7 @@ class Operations:
         is_paused = self.is_paused or not self._messenger.may_allocate()
         if is_inside and is_paused and not pending.no_error_on_unknown:
             return False
-        owner = pool.owner_of(cidr.address)
+        owner = pool.ring.owner_of(cidr.address)
         if is_inside and owner != self._us:
             return self._claim_elsewhere(pending, owner)
         pool.use(pending.ident, cidr, is_container=pending.is_container)

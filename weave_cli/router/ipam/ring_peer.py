@@ -14,8 +14,9 @@ from typing import Final, Protocol
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import UNKNOWN_PEER, PeerName, format_peer_name
 from weave_cli.net.addresses import Cidr, Range
+from weave_cli.net.ipam_init import IpamInit
 from weave_cli.router.ipam.address_pool import AddressPool, Journal, RingChange, SavedState
-from weave_cli.router.ipam.election import Election, InitialRing, NodeId
+from weave_cli.router.ipam.election import Election, NodeId
 from weave_cli.router.ipam.messages import (
     CurrentState,
     State,
@@ -72,7 +73,7 @@ class RingPeer(Gossiper):
         nickname: str,
         whole: Range,
         default_subnet: Cidr,
-        setup: InitialRing,
+        setup: IpamInit,
         journal: Journal,
         saved: SavedState,
         directory: PeerDirectory,

@@ -155,12 +155,7 @@ class AllocatorService:
                 request = next(self._request_numbers)
                 self._late_claims[request] = ident
                 self._allocator.claim(
-                    request,
-                    ident,
-                    cidr,
-                    no_error_on_unknown=True,
-                    is_container=False,
-                    now=self._clock(),
+                    request, ident, cidr, no_error_on_unknown=True, is_container=False, now=self._clock()
                 )
 
     def take_over(self, peer: str) -> int:
@@ -201,11 +196,10 @@ class AllocatorService:
                 log.warning("two containers may have address %s: %s", late, event.reason)
             if future is None or future.done():
                 continue
-            match event:
-                case Succeeded() | Cancelled():
-                    future.set_result(event)
-                case Refused(reason=reason, code=code, owner=owner):
-                    future.set_exception(RequestRefusedError(reason, code, owner=owner))
+            if isinstance(event, Refused):
+                future.set_exception(RequestRefusedError(event.reason, event.code, owner=event.owner))
+            else:
+                future.set_result(event)
 
     def cancel_all(self) -> None:
         """Cancel all pending requests because the router is stopping."""

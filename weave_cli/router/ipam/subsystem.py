@@ -5,13 +5,13 @@ from __future__ import annotations
 import random
 import time
 from collections.abc import Callable, Iterable
+from dataclasses import replace
 
 from weave_cli.base.names import PeerName
 from weave_cli.router.context import RouterContext
 from weave_cli.router.datapath.exposures import ExposureManager
 from weave_cli.router.dns.service import NameRecordService
 from weave_cli.router.ipam.allocator import Allocator
-from weave_cli.router.ipam.election import InitialRing
 from weave_cli.router.ipam.ephemeral import LeaseEffects
 from weave_cli.router.ipam.journal import SqliteJournal
 from weave_cli.router.ipam.leases import Leases
@@ -37,18 +37,16 @@ class IpamSubsystem:
         options = context.options
         assert options.address_range is not None and options.default_subnet is not None
         self._journal = journal
-        has_rejoined = joins_existing_mesh(context.store)
+        setup = options.first_ring
+        if joins_existing_mesh(context.store):
+            setup = replace(setup, seeds=(), is_observer=True)
         self.allocator = Allocator(
             name=context.name,
             uid=context.uid,
             nickname=options.nickname,
             whole=options.address_range.network,
             default_subnet=options.default_subnet,
-            setup=InitialRing(
-                peer_count=options.first_ring.peer_count,
-                seeds=() if has_rejoined else options.first_ring.seeds,
-                is_observer=has_rejoined or options.first_ring.is_observer,
-            ),
+            setup=setup,
             journal=journal,
             saved=journal.load(),
             directory=context.node,

@@ -17,10 +17,10 @@ from weave_cli.base.control_socket import TcpChanges, control_socket
 from weave_cli.base.errors import HostError, RouterError
 from weave_cli.cli.doctor.checks.access import explain_refusal
 from weave_cli.host.system.tcp_owner import find_tcp_owner, find_tcp_program
+from weave_cli.net.ipam_init import IpamInit
 from weave_cli.router.http import connections
 from weave_cli.router.http.access import detect_browser_request, is_change
 from weave_cli.router.http.server import ApiServer
-from weave_cli.router.ipam.election import InitialRing
 from weave_cli.router_api.aio import AsyncRouterClient
 from weave_cli.router_api.report.reports import RefusedProgram
 from weave_cli.router_api.sync import RouterClient
@@ -49,7 +49,7 @@ def path(tmp_path: Path) -> Path:
 @asynccontextmanager
 async def read_only_router(path: Path) -> AsyncIterator[ApiRouter]:
     """A router that accepts no changes over TCP."""
-    router = ApiRouter(path, setup=InitialRing(seeds=(US,)), changes=TcpChanges.NOBODY)
+    router = ApiRouter(path, setup=IpamInit(seeds=(US,)), changes=TcpChanges.NOBODY)
     await router.start()
     try:
         yield router
@@ -58,7 +58,7 @@ async def read_only_router(path: Path) -> AsyncIterator[ApiRouter]:
 
 
 async def test_tcp_is_read_only(path: Path) -> None:
-    async with running(ApiRouter(path, setup=InitialRing(seeds=(US,)), changes=TcpChanges.NOBODY)) as request:
+    async with running(ApiRouter(path, setup=IpamInit(seeds=(US,)), changes=TcpChanges.NOBODY)) as request:
         for target in READS:
             assert (await request("GET", target)).status == 200, target
         for method, target in CHANGES:
@@ -78,7 +78,7 @@ async def test_tcp_is_read_only(path: Path) -> None:
     ],
 )
 async def test_requests_from_web_pages_are_refused(path: Path, headers: Mapping[str, str]) -> None:
-    async with running(ApiRouter(path, setup=InitialRing(seeds=(US,)))) as request:
+    async with running(ApiRouter(path, setup=IpamInit(seeds=(US,)))) as request:
         for method, target in (("POST", "/ip/c1"), ("GET", "/ip/c1"), ("GET", "/report?format=x")):
             assert (await request(method, target, headers=headers)).status == 403, target
         assert (await request("POST", "/ip/c1", headers={"Host": "localhost:6784"})).status == 200
@@ -132,7 +132,7 @@ def test_closed_connection_has_no_owner() -> None:
 
 async def test_changes_from_root_can_be_allowed_over_tcp(path: Path) -> None:
     """The lab tests cover other users."""
-    async with running(ApiRouter(path, setup=InitialRing(seeds=(US,)), changes=TcpChanges.ROOT)) as request:
+    async with running(ApiRouter(path, setup=IpamInit(seeds=(US,)), changes=TcpChanges.ROOT)) as request:
         for target in ("/ip/c1", "/forget"):
             assert (await request("POST", target)).status == 200
 
@@ -254,7 +254,7 @@ async def test_first_request_may_be_fragmented_or_invalid(
 
 async def test_refused_programs_are_logged_once(path: Path, caplog: pytest.LogCaptureFixture) -> None:
     """Programs written for Weave Net ignore the response."""
-    router = ApiRouter(path, setup=InitialRing(seeds=(US,)), changes=TcpChanges.NOBODY)
+    router = ApiRouter(path, setup=IpamInit(seeds=(US,)), changes=TcpChanges.NOBODY)
     async with running(router) as request:
 
         async def read_refused() -> list[dict[str, object]] | None:

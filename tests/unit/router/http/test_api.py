@@ -19,10 +19,10 @@ from weave_cli.base.errors import HostError, StoreError
 from weave_cli.base.names import PeerName
 from weave_cli.host.firewall.rules import Exposure
 from weave_cli.net.addresses import parse_cidr
+from weave_cli.net.ipam_init import IpamInit
 from weave_cli.router.http.access import AccessPolicy
 from weave_cli.router.http.clients import ApiClients
 from weave_cli.router.http.server import ApiServer, make_application
-from weave_cli.router.ipam.election import InitialRing
 from weave_cli.router.mesh.peers import Peer
 from weave_cli.router.mesh.topology_codec import encode_peers
 from weave_cli.router_api.container_records import format_record
@@ -49,7 +49,7 @@ def count_pending(router: ApiRouter) -> int:
 
 @pytest.mark.parametrize(("method", "target"), BLOCKING_CALLS)
 async def test_disconnect_cancels_the_pending_request(path: Path, method: str, target: str) -> None:
-    router = ApiRouter(path, setup=InitialRing(peer_count=3))
+    router = ApiRouter(path, setup=IpamInit(peer_count=3))
     async with running(router) as request:
         call = asyncio.create_task(request(method, target))
         await until(lambda: bool(router.addresses._waiting))
@@ -66,7 +66,7 @@ async def test_disconnect_cancels_the_pending_request(path: Path, method: str, t
 
 def create_ring(router: ApiRouter) -> None:
     """Deliver another peer's gossip that gives us the whole range."""
-    donor = ApiRouter(router.store.path.with_name("donor.db"), setup=InitialRing(seeds=(US,)))
+    donor = ApiRouter(router.store.path.with_name("donor.db"), setup=IpamInit(seeds=(US,)))
     try:
         state = donor.allocator.encode_state(router.clock())
     finally:
@@ -86,7 +86,7 @@ def create_ring(router: ApiRouter) -> None:
 async def test_blocking_call_returns_once_there_is_a_ring(
     path: Path, method: str, target: str, status: int, body: str
 ) -> None:
-    router = ApiRouter(path, setup=InitialRing(peer_count=3))
+    router = ApiRouter(path, setup=IpamInit(peer_count=3))
     async with running(router) as request:
         call = asyncio.create_task(request(method, target))
         await until(lambda: bool(router.addresses._waiting))
@@ -96,7 +96,7 @@ async def test_blocking_call_returns_once_there_is_a_ring(
 
 
 async def test_claim_with_no_error_on_unknown_returns_immediately(path: Path) -> None:
-    router = ApiRouter(path, setup=InitialRing(peer_count=3))
+    router = ApiRouter(path, setup=IpamInit(peer_count=3))
     async with running(router) as request:
         response = await request("PUT", "/ip/c1/10.32.0.7/12", data={"noErrorOnUnknown": "true"})
         assert response.status == 204
@@ -106,7 +106,7 @@ async def test_claim_with_no_error_on_unknown_returns_immediately(path: Path) ->
 
 
 async def test_calls_end_when_we_leave_the_mesh(path: Path) -> None:
-    router = ApiRouter(path, setup=InitialRing(peer_count=3))
+    router = ApiRouter(path, setup=IpamInit(peer_count=3))
     async with running(router) as request:
         calls = [asyncio.create_task(request(method, target)) for method, target in BLOCKING_CALLS]
         await until(lambda: len(router.addresses._waiting) == len(BLOCKING_CALLS))
@@ -179,7 +179,7 @@ async def test_parameters_come_from_query_and_form_alike(path: Path, value: str)
 
 
 async def test_dead_peer_is_taken_over_by_its_nickname(path: Path) -> None:
-    router = ApiRouter(path, setup=InitialRing(seeds=(US, PeerName(0x99))))
+    router = ApiRouter(path, setup=IpamInit(seeds=(US, PeerName(0x99))))
     async with running(router) as request:
         response = await request("DELETE", "/peer/00:00:00:00:00:99")
         assert await response.text() == "524288 IPs taken over from 00:00:00:00:00:99\n"

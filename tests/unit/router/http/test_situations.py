@@ -11,8 +11,8 @@ from tests.fakes.allocators import FakeAllocatorMesh, FakePeer
 from tests.fakes.mesh_reports import mesh_report
 from tests.vectors.load import load
 from weave_cli.base.names import format_peer_name
+from weave_cli.net.ipam_init import IpamInit
 from weave_cli.router.http import status_text
-from weave_cli.router.ipam.election import InitialRing
 from weave_cli.router.reporting import report_addresses
 from weave_cli.router_api.report.reports import Report
 
@@ -82,11 +82,11 @@ def play(peer: FakePeer, situation: dict[str, Any]) -> int:
 def test_two_hosts_are_shown_as_the_go_routers_show_them() -> None:
     alone, joined, at_second, after_kill = SITUATIONS
     mesh = FakeAllocatorMesh(1, whole="10.32.0.0/12")
-    first = mesh.add(1, InitialRing(peer_count=3))
+    first = mesh.add(1, IpamInit(peer_count=3))
     compared = play(first, alone)
     (abandoned,) = first.allocator.view().pending_allocations
     first.do(lambda allocator: allocator.cancel(abandoned.request, mesh.now))
-    second = mesh.add(2, InitialRing(peer_count=3))
+    second = mesh.add(2, IpamInit(peer_count=3))
     mesh.wait(6)
     compared += play(first, joined)
     compared += play(second, at_second)
@@ -99,7 +99,7 @@ def test_two_hosts_are_shown_as_the_go_routers_show_them() -> None:
 @pytest.mark.parametrize("has_request", [False, True])
 def test_isolated_observer_is_priming_after_a_request(has_request: bool) -> None:
     mesh = FakeAllocatorMesh(1, whole="10.32.0.0/12")
-    observer = mesh.add(1, InitialRing(is_observer=True))
+    observer = mesh.add(1, IpamInit(is_observer=True))
     if has_request:
         observer.allocate("c1")
     page = allocator_block(status_text.overview(report_of(observer)))

@@ -74,10 +74,10 @@ def test_address_in_use_after_a_lost_range_is_not_a_conflict() -> None:
     theirs.entries[0] = Entry(token=WHOLE.start, peer=OTHER, version=9, free=32)
     theirs.entries.insert(1, Entry(token=WHOLE.start + 32, peer=US, version=1, free=95))
     assert pool.merge(theirs).updated
-    assert pool.owner_of(WHOLE.start + 31) == OTHER
-    assert not pool.is_free(WHOLE.start + 31)
-    assert pool.is_free(WHOLE.start + 33)
-    assert pool.owner_of(WHOLE.start + 100) == US
+    assert pool.ring.owner_of(WHOLE.start + 31) == OTHER
+    assert not pool.has_free(Range(WHOLE.start + 31, WHOLE.start + 32))
+    assert pool.has_free(Range(WHOLE.start + 33, WHOLE.start + 34))
+    assert pool.ring.owner_of(WHOLE.start + 100) == US
 
 
 def test_loss_of_a_wrapped_range_is_a_conflict() -> None:
@@ -98,7 +98,7 @@ def test_leaving_without_an_heir_is_not_saved() -> None:
     journal.commit()
     pool.hand_over(None)
     assert pool.ring.owners() == [UNKNOWN_PEER]
-    assert not pool.is_free(WHOLE.start + 1)
+    assert not pool.has_free(Range(WHOLE.start + 1, WHOLE.start + 2))
     before = journal.committed
     journal.commit()
     assert journal.committed == before
@@ -107,4 +107,4 @@ def test_leaving_without_an_heir_is_not_saved() -> None:
 def test_ranges_without_an_owner_can_be_taken_over() -> None:
     pool = load(SavedState(halves(upper=UNKNOWN_PEER)))
     assert pool.take_over(UNKNOWN_PEER) == 128
-    assert pool.is_free(WHOLE.end - 1)
+    assert pool.has_free(Range(WHOLE.end - 1, WHOLE.end))

@@ -6,8 +6,8 @@ from tests.fakes.allocators import FakeAllocatorMesh, FakePeer
 from weave_cli.base.errors import RemoteProtocolError, RouterError
 from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import Cidr, parse_address, parse_cidr
+from weave_cli.net.ipam_init import IpamInit
 from weave_cli.router.ipam.address_pool import SavedState
-from weave_cli.router.ipam.election import InitialRing
 
 
 def one_peer(whole: str = "10.32.0.0/12") -> tuple[FakeAllocatorMesh, FakePeer]:
@@ -183,13 +183,13 @@ def test_owner_that_is_in_the_mesh_is_not_taken_over() -> None:
 
 def test_two_expected_peers_wait_for_each_other() -> None:
     mesh = FakeAllocatorMesh(1)
-    host1 = mesh.add(1, InitialRing(peer_count=2))
+    host1 = mesh.add(1, IpamInit(peer_count=2))
     number = host1.allocate("a")
     mesh.deliver()
     assert number not in host1.answers
     view = host1.allocator.view()
     assert (view.is_electing, view.quorum, view.known_nodes) == (True, 2, 1)
-    host2 = mesh.add(2, InitialRing(peer_count=2))
+    host2 = mesh.add(2, IpamInit(peer_count=2))
     mesh.gossip()
     mesh.wait(5)
     assert host1.answers[number] == parse_cidr("10.32.0.1/26")
@@ -222,7 +222,7 @@ def test_claim_of_our_own_address_succeeds_after_losing_the_journal() -> None:
     """From the seeds alone the address appears to be another peer's, which first denies the request."""
     mesh = FakeAllocatorMesh(1)
     names = (PeerName(0x7A0000000001), PeerName(0x7A0000000002))
-    host1, host2 = mesh.add(1, InitialRing(seeds=names)), mesh.add(2, InitialRing(seeds=names))
+    host1, host2 = mesh.add(1, IpamInit(seeds=names)), mesh.add(2, IpamInit(seeds=names))
     number = host2.claim("c", "10.32.0.7/26")
     mesh.deliver()
     assert host2.answers[number] == parse_cidr("10.32.0.7/26")

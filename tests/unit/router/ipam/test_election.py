@@ -6,7 +6,8 @@ import pytest
 
 from tests.fakes.allocators import FakeAllocatorMesh, FakePeer
 from weave_cli.base.names import PeerName, format_peer_name
-from weave_cli.router.ipam.election import Election, InitialRing, NodeId
+from weave_cli.net.ipam_init import IpamInit
+from weave_cli.router.ipam.election import Election, NodeId
 from weave_cli.router.ipam.messages import decode_state
 from weave_cli.router.ipam.nicknames import Nicknames
 
@@ -14,7 +15,7 @@ US, OTHER, THIRD = PeerName(1), PeerName(2), PeerName(3)
 
 
 def make_election(
-    setup: InitialRing,
+    setup: IpamInit,
     list_targets: Callable[[], Sequence[str]] = tuple,
     count_hosts: Callable[[Sequence[str]], int] = len,
     name: PeerName = US,
@@ -26,14 +27,14 @@ def make_election(
     ("peer_count", "targets", "quorum"), [(1, 9, 1), (2, 0, 2), (3, 0, 2), (0, 0, 1), (0, 3, 3)]
 )
 def test_quorum_is_more_than_half(peer_count: int, targets: int, quorum: int) -> None:
-    election = make_election(InitialRing(peer_count=peer_count), lambda: ["host"] * targets)
+    election = make_election(IpamInit(peer_count=peer_count), lambda: ["host"] * targets)
     election.propose()
     assert election.quorum == quorum
 
 
 def test_targets_are_counted_when_the_election_begins() -> None:
     targets: list[str] = []
-    election = make_election(InitialRing(), lambda: tuple(targets))
+    election = make_election(IpamInit(), lambda: tuple(targets))
     targets += ["a", "b", "c", "d"]
     election.propose()
     assert election.quorum == 3
@@ -45,7 +46,7 @@ def test_targets_are_counted_when_the_election_begins() -> None:
 
 def test_target_that_is_this_host_does_not_count_towards_the_quorum() -> None:
     ours: set[str] = set()
-    election = make_election(InitialRing(), lambda: ("a", "b"), lambda targets: len(set(targets) - ours))
+    election = make_election(IpamInit(), lambda: ("a", "b"), lambda targets: len(set(targets) - ours))
     election.propose()
     assert (election.quorum, election.decision()) == (2, None)
     ours |= {"a", "b"}
@@ -54,9 +55,9 @@ def test_target_that_is_this_host_does_not_count_towards_the_quorum() -> None:
 
 
 def test_observer_sends_and_accepts_no_claims() -> None:
-    election = make_election(InitialRing(is_observer=True))
+    election = make_election(IpamInit(is_observer=True))
     election.propose()
-    voter = make_election(InitialRing(peer_count=1), name=OTHER)
+    voter = make_election(IpamInit(peer_count=1), name=OTHER)
     voter.propose()
     assert election.claims_to_send() is None
     assert not election.follow(voter.claims_to_send() or {})
@@ -89,7 +90,7 @@ def test_idle_allocator_sends_nothing() -> None:
 
 def test_proposals_repeat_after_five_seconds_and_then_back_off() -> None:
     mesh = FakeAllocatorMesh(1)
-    peer = mesh.add(1, InitialRing(peer_count=3))
+    peer = mesh.add(1, IpamInit(peer_count=3))
     sent = broadcasts_of(mesh, peer)
     peer.allocate("c")
     mesh.wait(6)
@@ -103,8 +104,8 @@ def test_proposals_repeat_after_five_seconds_and_then_back_off() -> None:
 
 def test_repeated_requests_from_an_observer_start_one_election() -> None:
     mesh = FakeAllocatorMesh(1)
-    elector = mesh.add(1, InitialRing(peer_count=3))
-    observer = mesh.add(2, InitialRing(is_observer=True))
+    elector = mesh.add(1, IpamInit(peer_count=3))
+    observer = mesh.add(2, IpamInit(is_observer=True))
     observer.wait_for_ring()
     mesh.wait(1)
     sent = broadcasts_of(mesh, elector)
@@ -117,7 +118,7 @@ def test_repeated_requests_from_an_observer_start_one_election() -> None:
 
 def test_voter_with_its_own_request_proposes_at_once() -> None:
     mesh = FakeAllocatorMesh(1)
-    host1, host2 = mesh.add(1, InitialRing(peer_count=5)), mesh.add(2, InitialRing(peer_count=5))
+    host1, host2 = mesh.add(1, IpamInit(peer_count=5)), mesh.add(2, IpamInit(peer_count=5))
     host1.allocate("c")
     mesh.deliver()
     assert not host2.allocator.view().is_electing
@@ -162,7 +163,7 @@ def test_nicknames_of_owners_and_of_this_peer_are_kept() -> None:
 
 def test_election_messages_grow_linearly_with_the_number_of_peers(monkeypatch: pytest.MonkeyPatch) -> None:
     mesh = FakeAllocatorMesh(1, whole="10.32.0.0/12")
-    peers = [mesh.add(number, InitialRing(peer_count=40)) for number in range(1, 41)]
+    peers = [mesh.add(number, IpamInit(peer_count=40)) for number in range(1, 41)]
     post, received = mesh.post, []
 
     def count(source: PeerName, to: PeerName | None, data: bytes) -> None:

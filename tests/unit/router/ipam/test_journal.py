@@ -13,8 +13,8 @@ from tests.fakes.router_disk import JournalStore
 from weave_cli.base.errors import StoreError
 from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import Cidr, Range, parse_cidr
+from weave_cli.net.ipam_init import IpamInit
 from weave_cli.router.ipam.address_pool import OwnedAddresses, SavedState
-from weave_cli.router.ipam.election import InitialRing
 from weave_cli.router.ipam.messages import decode_state
 from weave_cli.router.ipam.ring import VERSIONS_AHEAD, Entry, Ring
 
@@ -241,7 +241,7 @@ def test_allocator_can_restart_from_every_commit(seed: int, tmp_path: Path) -> N
         for number in (1, 2, 3):
             journal = StoredJournal(tmp_path / f"{number}.db", PeerName(US - 1 + number))
             stack.callback(journal.store.close)
-            peer = mesh.add(number, InitialRing(seeds=(US, OTHER)), journal)
+            peer = mesh.add(number, IpamInit(seeds=(US, OTHER)), journal)
             journal.on_commit = partial(reload_copy, peer, journal.path, tmp_path / "copy")
         for step in range(60):
             peer = mesh.rng.choice(list(mesh.peers.values()))

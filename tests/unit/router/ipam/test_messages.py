@@ -14,7 +14,8 @@ from tests.vectors.load import load
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName, format_peer_name
 from weave_cli.net.addresses import Range, format_address, parse_address
-from weave_cli.router.ipam.election import Claims, InitialRing, ProposalId
+from weave_cli.net.ipam_init import IpamInit
+from weave_cli.router.ipam.election import Claims, ProposalId
 from weave_cli.router.ipam.messages import (
     State,
     UnicastKind,
@@ -154,7 +155,7 @@ def record_messages() -> tuple[FakeAllocatorMesh, list[FakePeer], list[tuple[boo
     host2.claim("b", "10.32.0.9/26")
     host1.allocate("c")
     mesh.deliver()
-    isolated = mesh.add(3, InitialRing(peer_count=3))
+    isolated = mesh.add(3, IpamInit(peer_count=3))
     mesh.cut([host1, host2], [isolated])
     isolated.allocate("d")
     return mesh, [host1, host2, isolated], messages

@@ -15,8 +15,8 @@ from tests.unit.router.ipam.builders import entries
 from tests.vectors.load import load
 from weave_cli.base.names import PeerName, parse_peer_name
 from weave_cli.net.addresses import Cidr, Range, format_address, parse_address, parse_cidr
+from weave_cli.net.ipam_init import IpamInit
 from weave_cli.router.ipam.allocator import Allocator
-from weave_cli.router.ipam.election import InitialRing
 from weave_cli.router.ipam.messages import State, encode_state
 from weave_cli.router.ipam.ring import Entry, Ring, merge_rings
 
@@ -44,7 +44,7 @@ def receive_ring(peer: FakePeer, ring: Ring, source: PeerName) -> None:
 def test_ring_of_an_older_router_is_adopted_unchanged(vector: dict[str, Any]) -> None:
     ring = seeded(vector)
     mesh = FakeAllocatorMesh(1, whole=vector["range"])
-    observer = mesh.add(0xFE, InitialRing(is_observer=True))
+    observer = mesh.add(0xFE, IpamInit(is_observer=True))
     waiting = observer.wait_for_ring()
     receive_ring(observer, ring, ring.entries[0].peer)
     assert waiting in observer.answers
@@ -65,7 +65,7 @@ def test_ring_of_an_older_router_is_adopted_unchanged(vector: dict[str, Any]) ->
 @pytest.mark.parametrize("vector", load("space-donate-1.4")["vectors"], ids=lambda vector: vector["name"])
 def test_donation_of_an_older_router_is_usable_at_once(vector: dict[str, Any]) -> None:
     mesh = FakeAllocatorMesh(1, whole="10.0.0.0/8")
-    requester = mesh.add(2, InitialRing(is_observer=True))
+    requester = mesh.add(2, IpamInit(is_observer=True))
     whole = mesh.range.network
     ring = Ring(whole, [Entry(token=whole.start, peer=OLDER)])
     donations = [step for step in vector["successive_requests"] if step.get("size")]

@@ -156,9 +156,9 @@ def test_address_of_a_stopped_container_is_released_for_an_exact_request() -> No
         assert claim("another") is Refused
         assert claim("10.0.0.7", has_stopped=True) is Succeeded
     host.operations.release_spare(WHOLE)
-    assert not host.pool.is_free(address), "any other address can be granted instead"
+    assert not host.pool.has_free(Range(address, address + 1)), "any other address can be granted instead"
     host.operations.release_spare(only)
-    assert host.pool.is_free(address)
+    assert host.pool.has_free(Range(address, address + 1))
     assert claim("10.0.0.7", has_stopped=True) is Succeeded
     assert claim("another") is Succeeded
     host.operations.release_spare(only)

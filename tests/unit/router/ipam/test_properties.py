@@ -164,7 +164,7 @@ def test_space_agrees_with_a_plain_set(free: list[Range], taken: list[int], want
     space = FreeSpace(free)
     model = {address for part in free for address in range(part.start, part.end)}
     for address in taken:
-        assert space.is_free(address) == (address in model)
+        assert space.count_free(Range(address, address + 1)) == (address in model)
         if address in model:
             space.take(Range(address, address + 1))
             model.remove(address)

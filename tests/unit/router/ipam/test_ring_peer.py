@@ -10,8 +10,8 @@ from tests.fakes.allocators import FakeAllocatorMesh, FakePeer
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import Cidr, Range, parse_address, parse_cidr
+from weave_cli.net.ipam_init import IpamInit
 from weave_cli.router.ipam.allocator import Allocator
-from weave_cli.router.ipam.election import InitialRing
 from weave_cli.router.ipam.messages import State, decode_state, encode_range, encode_state
 from weave_cli.router.ipam.ring import Entry, Ring
 
@@ -23,7 +23,7 @@ ONE, TWO, THREE = (PeerName(0x7A0000000000 + number) for number in (1, 2, 3))
 def seeded(*names: PeerName) -> tuple[FakeAllocatorMesh, FakePeer, FakePeer]:
     """Two peers that start with a ring from the same seeds."""
     mesh = FakeAllocatorMesh(1)
-    return mesh, mesh.add(1, InitialRing(seeds=names)), mesh.add(2, InitialRing(seeds=names))
+    return mesh, mesh.add(1, IpamInit(seeds=names)), mesh.add(2, IpamInit(seeds=names))
 
 
 def state_of(peer: FakePeer) -> State:
@@ -73,14 +73,14 @@ def check_free_counts(peer: FakePeer) -> None:
 
 def test_voters_send_an_empty_election_and_observers_none() -> None:
     mesh = FakeAllocatorMesh(1)
-    elector, observer = mesh.add(1, InitialRing(peer_count=2)), mesh.add(2, InitialRing(is_observer=True))
+    elector, observer = mesh.add(1, IpamInit(peer_count=2)), mesh.add(2, IpamInit(is_observer=True))
     assert (state_of(elector).paxos, state_of(elector).ring) == ({}, None)
     assert (state_of(observer).paxos, state_of(observer).ring) == (None, None)
 
 
 def test_no_election_state_is_sent_once_a_ring_exists() -> None:
     mesh, host1, _ = seeded(ONE, TWO)
-    observer = mesh.add(3, InitialRing(is_observer=True))
+    observer = mesh.add(3, IpamInit(is_observer=True))
     mesh.gossip()
     assert state_of(host1).paxos is None
     assert state_of(observer).paxos is None
@@ -89,7 +89,7 @@ def test_no_election_state_is_sent_once_a_ring_exists() -> None:
 
 def test_request_from_an_observer_starts_an_election() -> None:
     mesh = FakeAllocatorMesh(1)
-    elector, observer = mesh.add(1, InitialRing(peer_count=1)), mesh.add(2, InitialRing(is_observer=True))
+    elector, observer = mesh.add(1, IpamInit(peer_count=1)), mesh.add(2, IpamInit(is_observer=True))
     number = observer.wait_for_ring()
     mesh.deliver()
     assert {entry.peer for entry in ring_of(elector).entries} == {ONE}
@@ -99,7 +99,7 @@ def test_request_from_an_observer_starts_an_election() -> None:
 def test_request_by_periodic_gossip_starts_no_election() -> None:
     # Periodic gossip identifies only the neighbour, not the requester.
     mesh = FakeAllocatorMesh(1)
-    elector, observer = mesh.add(1, InitialRing(peer_count=1)), mesh.add(2, InitialRing(is_observer=True))
+    elector, observer = mesh.add(1, IpamInit(peer_count=1)), mesh.add(2, IpamInit(is_observer=True))
     elector.do(lambda allocator: allocator.on_gossip(observer.allocator.encode_state(mesh.now), mesh.now))
     assert state_of(elector).ring is None
 
@@ -109,7 +109,7 @@ def test_request_by_periodic_gossip_starts_no_election() -> None:
 
 def test_non_blocking_claim_is_recorded_once_a_ring_exists() -> None:
     mesh = FakeAllocatorMesh(1)
-    peer = mesh.add(1, InitialRing(peer_count=2))
+    peer = mesh.add(1, IpamInit(peer_count=2))
     number = peer.claim("c1", "10.32.0.1/26", early=True)
     mesh.deliver()
     assert peer.answers == {number: parse_cidr("10.32.0.1/26")}
@@ -124,7 +124,7 @@ def test_non_blocking_claim_is_recorded_once_a_ring_exists() -> None:
 
 def test_cancelled_claims_and_waits_are_forgotten() -> None:
     mesh = FakeAllocatorMesh(1)
-    peer = mesh.add(1, InitialRing(peer_count=2))
+    peer = mesh.add(1, IpamInit(peer_count=2))
     late = peer.claim("c1", "10.32.0.1/26")
     ring_wait = peer.wait_for_ring()
     for number in (late, ring_wait, 99):
@@ -222,7 +222,7 @@ def test_ring_with_too_much_free_space_is_refused(free: int) -> None:
 
 def test_free_counts_are_always_exact() -> None:
     mesh = FakeAllocatorMesh(3)
-    peers = [mesh.add(number, InitialRing(seeds=(ONE, TWO))) for number in (1, 2, 3)]
+    peers = [mesh.add(number, IpamInit(seeds=(ONE, TWO))) for number in (1, 2, 3)]
     for step in range(150):
         peer = mesh.rng.choice(peers)
         owners = list(peer.allocator.owned())
@@ -251,7 +251,7 @@ def test_donor_sends_its_ring_even_after_a_denial() -> None:
 
 def test_space_request_before_a_ring_exists_is_ignored() -> None:
     mesh, _, host2 = seeded(TWO)
-    ringless = mesh.add(3, InitialRing(peer_count=5))
+    ringless = mesh.add(3, IpamInit(peer_count=5))
     ringless.claim("x", "10.32.0.5/26")
     in_flight(mesh)
     ringless.do(lambda allocator: allocator.on_unicast(TWO, b"\0" + encode_range_of(1), mesh.now))
@@ -268,7 +268,7 @@ def encode_range_of(offset: int) -> bytes:
 
 def test_leaving_cancels_each_request_once() -> None:
     mesh = FakeAllocatorMesh(1)
-    peer = mesh.add(1, InitialRing(peer_count=2))
+    peer = mesh.add(1, IpamInit(peer_count=2))
     numbers = [
         peer.allocate("c1"),
         peer.claim("c2", "10.32.0.5/26"),

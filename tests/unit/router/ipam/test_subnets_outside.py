@@ -14,7 +14,7 @@ from tests.fakes.api_router import ApiRouter
 from tests.unit.router.ipam.builders import BIG, US, WHOLE, Host
 from weave_cli.base.errors import RouterError
 from weave_cli.net.addresses import Cidr, Range, parse_address, parse_cidr
-from weave_cli.router.ipam.election import InitialRing
+from weave_cli.net.ipam_init import IpamInit
 from weave_cli.router.ipam.operations import Succeeded
 from weave_cli.router.ipam.ring import Entry, Ring
 from weave_cli.router.ipam.service import AllocatorService
@@ -31,7 +31,7 @@ class Addresses:
 
     def __init__(self, path: Path) -> None:
         self.networks = [SHOP, INSIDE]
-        self.router = ApiRouter(path, setup=InitialRing(seeds=(ROUTER,)))
+        self.router = ApiRouter(path, setup=IpamInit(seeds=(ROUTER,)))
         self.service = AllocatorService(
             self.router.allocator,
             self.router.clock,

@@ -6,7 +6,7 @@ import pytest
 
 from tests.fakes.allocators import FakeAllocatorMesh, FakeJournal, FakePeer, copy_of
 from weave_cli.net.addresses import Cidr
-from weave_cli.router.ipam.election import InitialRing
+from weave_cli.net.ipam_init import IpamInit
 
 
 def address_of(peer: FakePeer, request: int) -> Cidr:
@@ -22,7 +22,7 @@ def mesh() -> FakeAllocatorMesh:
 
 @pytest.fixture
 def hosts(mesh: FakeAllocatorMesh) -> tuple[FakePeer, FakePeer]:
-    seeds = InitialRing(seeds=(mesh.add(8).name, mesh.add(9).name))
+    seeds = IpamInit(seeds=(mesh.add(8).name, mesh.add(9).name))
     mesh.peers.clear()
     return mesh.add(8, seeds), mesh.add(9, seeds)
 
