@@ -8,6 +8,7 @@ VENV ?= .venv
 ENGINE ?= 20.10
 SECONDS ?= 600
 WORKERS ?= 6
+NIGHT_WORKERS ?= 4
 RETRIES ?= 0
 STEPS ?= 100000
 MINUTES ?= 60
@@ -68,16 +69,27 @@ surface: venv ## test the command tree, completions, imports and docs
 sim: venv ## run the simulations with many routers in one process
 	$(PYTEST) tests/sim
 
+# The random steps mostly wait, so the other tests run next to them.
 .PHONY: night
 night: export WEAVE_LAB_NO_FORK = 1
-night: venv needs ## run the long tests: more engines, 1000 simulations, the full matrix, MINUTES=60 of random steps; root
-	$(PYTEST) -n auto --dist loadgroup -m night tests/sim tests/kernel tests/lab --engine $(ENGINE)
-	WEAVE_LAB_BURST=20 WEAVE_LAB_CROWD=20 WEAVE_LAB_ATTACHED=20 WEAVE_LAB_INTERRUPTS=3 $(PYTEST) \
-	    $(patsubst %,tests/lab/test_%.py,addresses concurrent_commands reset interrupts) --engine $(ENGINE)
-	$(PYTEST) tests/sim/test_router_cores.py --sim-seeds 1000
-	WEAVE_LAB_COMBINATIONS=all $(PYTEST) tests/lab/test_combinations.py
+night: bytecode needs ## run the long tests: more engines, 1000 simulations, the full matrix, MINUTES=60 of random steps; root
+	$(MAKE) $(STEP_FLAGS) --jobs 2 random-steps night-tests night-matrix night-bursts night-simulations
+
+# Steps of `night`.
+.PHONY: random-steps night-tests night-matrix night-bursts night-simulations
+random-steps:
 	WEAVE_LAB_STEPS=$(STEPS) WEAVE_LAB_MINUTES=$(MINUTES) WEAVE_LAB_SEED=$(SEED) \
 	    $(PYTEST) -s tests/lab/test_random_steps.py --engine $(ENGINE)
+night-tests:
+	$(PYTEST) -n $(NIGHT_WORKERS) --dist loadgroup -m night tests/kernel tests/lab --engine $(ENGINE)
+night-matrix:
+	WEAVE_LAB_COMBINATIONS=all $(PYTEST) -n $(NIGHT_WORKERS) tests/lab/test_combinations.py
+night-bursts:
+	WEAVE_LAB_BURST=20 WEAVE_LAB_CROWD=20 WEAVE_LAB_ATTACHED=20 WEAVE_LAB_INTERRUPTS=3 $(PYTEST) -n 2 \
+	    $(patsubst %,tests/lab/test_%.py,addresses concurrent_commands reset interrupts) --engine $(ENGINE)
+night-simulations:
+	$(PYTEST) -q -n auto --dist worksteal -m night tests/sim
+	$(PYTEST) -q -n auto --dist worksteal -m 'not night' tests/sim/test_router_cores.py --sim-seeds 1000
 
 .PHONY: pythons
 pythons: venv ## run unit and surface tests on Python 3.11 to 3.14; root; select with ROWS='3.12-newest 3.11-oldest'
