@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+import base64
 import contextlib
+import io
 import json
 import os
 import socket
 import subprocess
+import tarfile
 import time
 import uuid
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Any, Final
 
@@ -21,6 +25,13 @@ from tests.machines.matrix import Row
 _TIMEOUT_S: Final = 600.0
 _BOOT_S: Final = 900.0
 _MEMORY: Final = "2G"
+_REPOSITORY: Final = Path(__file__).parents[2]
+
+DEFAULT_CPU: Final = "Nehalem,+rdrand"
+#: Boot options that save the time for Docker's start.
+WITHOUT_DOCKER: Final = tuple(
+    f"systemd.mask={unit}" for unit in ("docker.service", "docker.socket", "containerd.service")
+)
 
 
 class MachineError(Exception):
@@ -41,8 +52,13 @@ class Machine:
         *,
         is_isolated: bool = False,
         boot_options: tuple[str, ...] = (),
+        cpu: str = DEFAULT_CPU,
+        instruction_ns: int = 4,
     ) -> None:
-        """`is_isolated`: the machine has no external peers, so its clock may skip idle time."""
+        """`is_isolated`: the machine has no external peers, so its clock may skip idle time.
+
+        `cpu`: QEMU's model. `instruction_ns`: what an instruction takes on the clock, a power of two.
+        """
         self.row = row
         self.name = f"host{number}"
         self.number = number
@@ -51,6 +67,8 @@ class Machine:
         self._lab = lab
         self._is_isolated = is_isolated
         self._boot_options = boot_options
+        self._cpu = cpu
+        self._clock_shift = instruction_ns.bit_length() - 1
         self._environment = lab.environment() | {"PATH": "/opt/weave/bin:/usr/sbin:/usr/bin:/sbin:/bin"}
         self._socket = lab.slot.directory / f"{self.name}.agent"
         self._agent: socket.socket | None = None
@@ -112,6 +130,15 @@ class Machine:
             raise CommandError(str(result))
         return result.stdout.rstrip()
 
+    def copy_in(self, files: Iterable[Path], target: str) -> None:
+        """Copy files of this repository to the same relative paths in the directory `target`."""
+        archive = io.BytesIO()
+        with tarfile.open(fileobj=archive, mode="w:gz") as tar:
+            for file in files:
+                tar.add(file, file.relative_to(_REPOSITORY))
+        encoded = base64.b64encode(archive.getvalue()).decode()
+        self.run(f"mkdir -p {target} && base64 -d | tar -xzm -C {target}", stdin=encoded)
+
     def reboot(self) -> None:
         """Reboot cleanly, keeping the disk. Raises MachineError."""
         self._send_command("systemctl --no-block reboot", _TIMEOUT_S)  # the response may be cut off
@@ -151,8 +178,8 @@ class Machine:
             *("qemu-system-x86_64", "-nodefaults", "-display", "none", "-no-user-config"),
             # The clock counts instructions, so that load on the test machine cannot cause timeouts.
             *("-accel", "tcg,thread=single"),
-            *("-icount", f"shift=2,sleep={'off' if self._is_isolated else 'on'}"),
-            *("-cpu", "Nehalem,+rdrand", "-smp", "1", "-m", _MEMORY),
+            *("-icount", f"shift={self._clock_shift},sleep={'off' if self._is_isolated else 'on'}"),
+            *("-cpu", self._cpu, "-smp", "1", "-m", _MEMORY),
             *("-uuid", str(uuid.uuid4())),
             *("-kernel", str(kernel.image), "-initrd", str(kernel.initrd), "-append", " ".join(settings)),
             *("-drive", f"file={disk},if=virtio,format=raw,snapshot=on,cache=unsafe,file.locking=off"),

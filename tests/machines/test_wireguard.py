@@ -13,7 +13,7 @@ from typing import Final
 import pytest
 
 from tests.lab.hosts import Lab
-from tests.machines.machine import Machine
+from tests.machines.machine import WITHOUT_DOCKER, Machine
 from tests.machines.matrix import DEBIAN_12, DEBIAN_13, DEBIAN_UNSTABLE, Row
 
 _HERE: Final = Path(__file__).parent
@@ -34,10 +34,8 @@ _ROWS: Final = (
 
 @pytest.fixture
 def machine(row: Row, lab: Lab) -> Iterator[Machine]:
-    with Machine(row, lab, is_isolated=True) as guest:
-        for file in _FILES:
-            copy = Path("/run/scenarios") / file.relative_to(_REPOSITORY)
-            guest.run(f"mkdir -p {copy.parent}; cat >{copy}", stdin=file.read_text())
+    with Machine(row, lab, is_isolated=True, boot_options=WITHOUT_DOCKER) as guest:
+        guest.copy_in(_FILES, "/run/scenarios")
         yield guest
 
 
@@ -52,5 +50,19 @@ def test_wireguard_encrypts_between_hosts_with_a_password(
     machine: Machine, scenarios: tuple[str, ...]
 ) -> None:
     for scenario in scenarios:
-        command = f"cd /run/scenarios && python -m tests.machines.wireguard.{scenario}"
-        sys.stdout.write(f"{machine.run(command, timeout=3600)}\n")
+        _run_scenario(machine, scenario)
+
+
+@pytest.mark.timeout(3600)
+@pytest.mark.parametrize(
+    "row",
+    [Row(userland=DEBIAN_12, kernel=kernel, firewall="none") for kernel in ("bullseye", "sid")],
+    ids=str,
+)
+def test_the_shortcut_leads_into_wireguard(machine: Machine) -> None:
+    _run_scenario(machine, "shortcut")
+
+
+def _run_scenario(machine: Machine, scenario: str) -> None:
+    command = f"cd /run/scenarios && python -m tests.machines.wireguard.{scenario}"
+    sys.stdout.write(f"{machine.run(command, timeout=3600)}\n")
