@@ -1,16 +1,18 @@
 """Weave beside Docker's overlay, a Docker bridge and VXLAN set up by hand.
 
-    python -m tests.bench.bench_compare [--chart docs/benchmarks.svg] [--runs 5]
+    python -m tests.bench.bench_compare [--chart docs/benchmarks.svg] [--runs 5] [--encrypted-only]
 
 Measures CPU cost (see path_cost.py), iperf3 throughput, `docker run` and memory. Docker's networks and weave
 share two hosts; the bridge connects two containers of one host. Manual VXLAN connects namespaces on hosts
-without Docker or firewall rules. On a kernel with WireGuard and ESP, the encrypted networks follow.
+without Docker or firewall rules. On a kernel with WireGuard and ESP, the encrypted networks follow;
+`python -m tests.machines.compare` runs those in an emulated machine.
 """
 
 from __future__ import annotations
 
 import argparse
 import pathlib
+import re
 import statistics
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack
@@ -20,8 +22,8 @@ from typing import Final
 from tests.bench.bench_overlay import Path, manual_vxlan_path, path_in, wait_for_weave_rules
 from tests.bench.chart import draw_chart
 from tests.bench.docker_hosts import Hosts, launch, on_new_hosts, restore, time_on
-from tests.bench.measure import Row, alternate, paired_ratio, run_benchmark, spread
-from tests.bench.path_cost import Connection, Samples, measure_costs
+from tests.bench.measure import BenchError, Row, alternate, paired_ratio, run_benchmark, spread
+from tests.bench.path_cost import SLICES, Connection, Samples, measure_costs
 from tests.lab.checks import until
 from tests.lab.hosts import LabHost
 
@@ -34,20 +36,34 @@ _CAN_ENCRYPT: Final = (
     "unshare --net sh -c 'ip link add wg type wireguard && ip xfrm state add src 127.0.0.1 dst 127.0.0.1"
     f' proto esp spi 256 aead "rfc4106(gcm(aes))" 0x{"1" * 40} 128\''
 )
+_CANNOT_ENCRYPT: Final = "the kernel lacks WireGuard or ESP"
+#: Not in /root, which lab hosts share with this machine.
+_PASSWORD_FILE: Final = "/etc/weave-password"
 
 
-def collect(hosts: Hosts, *, runs: int, chart: pathlib.Path | None) -> list[Row]:
-    with ExitStack() as stack:
-        rows = list(_compare(hosts, stack, runs=runs, chart=chart, is_encrypted=False))
-    if hosts[0].sh(_CAN_ENCRYPT).status != 0:
-        return [*rows, Row(measure="encrypted", value="not measured: the kernel lacks WireGuard or ESP")]
+def collect(
+    hosts: Hosts, *, runs: int, slices: int, chart: pathlib.Path | None, encrypted_only: bool
+) -> list[Row]:
+    def compare(*, is_encrypted: bool) -> list[Row]:
+        with ExitStack() as stack:
+            return list(
+                _compare(hosts, stack, runs=runs, slices=slices, chart=chart, is_encrypted=is_encrypted)
+            )
+
+    can_encrypt = hosts[0].sh(_CAN_ENCRYPT).status == 0
+    if encrypted_only:
+        if not can_encrypt:
+            raise BenchError(_CANNOT_ENCRYPT)
+        return compare(is_encrypted=True)
+    rows = compare(is_encrypted=False)
+    if not can_encrypt:
+        return [*rows, Row(measure="encrypted", value=f"not measured: {_CANNOT_ENCRYPT}")]
     restore(hosts)
-    with ExitStack() as stack:
-        return [*rows, *_compare(hosts, stack, runs=runs, chart=None, is_encrypted=True)]
+    return [*rows, *compare(is_encrypted=True)]
 
 
 def _compare(
-    hosts: Hosts, stack: ExitStack, *, runs: int, chart: pathlib.Path | None, is_encrypted: bool
+    hosts: Hosts, stack: ExitStack, *, runs: int, slices: int, chart: pathlib.Path | None, is_encrypted: bool
 ) -> Iterator[Row]:
     one, other = hosts
     prefix = "encrypted, " if is_encrypted else ""
@@ -60,8 +76,8 @@ def _compare(
     paths = {_OVERLAY: path_in(hosts, "overlay")}
     swarm_mb = _read_memory(one, "-x dockerd") - engine_mb
     for host in hosts:
-        host.run("umask 077; echo a long and random one >/root/weave-password")
-    launch(hosts, "--password-file=/root/weave-password" if is_encrypted else "")
+        host.run(f"umask 077; echo a long and random one >{_PASSWORD_FILE}")
+    launch(hosts, f"--password-file={_PASSWORD_FILE}" if is_encrypted else "")
     for host in hosts:
         host.run(
             "docker network create -d weave --ipam-driver weave --subnet 10.33.1.0/24"
@@ -81,11 +97,13 @@ def _compare(
             host.run(f"{sysctl}; for name in /run/docker/netns/1-*; do nsenter --net=$name {sysctl}; done")
         for name in ("weave", _ISOLATED):
             until(partial(_has_shortcut, paths[name], connections[name]), 60, f"{name} takes the shortcut")
-        costs = measure_costs(connections)
+        costs = measure_costs(connections, slices)
         for measure, samples in costs.items():
             title = f"{prefix}{measure}, {label} br_netfilter"
-            yield from _list_rows(title, samples, "us", _TARGETS[measure])
-    if chart:
+            yield from _list_rows(title, samples, "us", 0 if is_encrypted else _TARGETS[measure])
+    if is_encrypted:
+        _check_encryption(one)
+    elif chart:
         chart.write_text(_draw(costs))
     if runs:
         rates = alternate(runs, **{name: partial(path.gigabits, 1) for name, path in paths.items()})
@@ -101,6 +119,16 @@ def _compare(
             value=f"{_read_memory(one, '-f [w]eave_cli[.]')} MB",
             baseline=f"dockerd {engine_mb} MB, and {swarm_mb} MB more as a swarm manager with an overlay",
         )
+
+
+def _check_encryption(host: LabHost) -> None:
+    """Raise BenchError unless the overlay has used ESP, and weave WireGuard."""
+    states = host.run("ip xfrm state")
+    if not re.search(r"oseq 0x0*[1-9a-f]", states):
+        raise BenchError(f"the overlay has sent no ESP packets: {states}")
+    connections = host.run("weave status connections")
+    if not re.search(r"encrypted +wireguard", connections):
+        raise BenchError(f"weave does not use WireGuard: {connections}")
 
 
 def _make_references(hosts: Hosts, stack: ExitStack) -> dict[str, Path]:
@@ -156,7 +184,7 @@ def _list_rows(title: str, samples: Mapping[str, list[float]], unit: str, target
         has_target = bool(target) and name in ("weave", _ISOLATED)
         yield Row(
             measure=f"{title}: {name}",
-            value=f"{statistics.median(values):.1f} us" if target else spread(values, unit, 1),
+            value=f"{statistics.median(values):.1f} us" if unit == "us" else spread(values, unit, 1),
             compared=f"{ratio:.3f} x overlay",
             target=f"<= {target}" if has_target else "",
             is_met=ratio <= target if has_target else None,
@@ -187,4 +215,11 @@ if __name__ == "__main__":
     )
     parser.add_argument("--runs", type=int, default=5, help="of iperf3 and docker run; 0: CPU cost only")
     parser.add_argument("--chart", type=pathlib.Path, help="write the CPU cost with br_netfilter as SVG")
-    run_benchmark(partial(on_new_hosts, partial(collect, **vars(parser.parse_args()))))
+    parser.add_argument("--slices", type=int, default=SLICES, help="how often the paths take turns")
+    parser.add_argument("--encrypted-only", action="store_true", help="skip the unencrypted networks")
+    parser.add_argument("--image-cache", type=pathlib.Path, help="a directory that keeps the hosts' images")
+    options = vars(parser.parse_args())
+    if options["slices"] < 1:
+        parser.error("--slices must be at least 1")
+    image_cache = options.pop("image_cache")
+    run_benchmark(partial(on_new_hosts, partial(collect, **options), image_cache))

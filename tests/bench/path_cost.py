@@ -3,12 +3,15 @@
 One pinned thread holds both ends of each TCP connection. Between namespaces the kernel delivers a packet
 inside the send call, so elapsed time is the CPU cost of the whole path. The paths take turns every
 millisecond or two, which exposes all of them to the same noise.
+
+WireGuard encrypts in kernel threads on all CPUs, so its elapsed time is its CPU cost only with a single CPU.
 """
 
 from __future__ import annotations
 
 import itertools
 import os
+import select
 import socket
 import statistics
 import time
@@ -20,7 +23,7 @@ from typing import Final
 from tests.bench.measure import alternate
 from tests.kernel.namespaces import call_in
 
-_SLICES: Final = 300
+SLICES: Final = 300
 _BLOCK: Final = bytes(65536)
 
 #: Samples by measure and path.
@@ -57,7 +60,11 @@ class Connection:
     def _send_block(self) -> None:
         remaining = len(_BLOCK)
         while remaining:
-            in_flight = self._client.send(_BLOCK[:remaining], socket.MSG_DONTWAIT)
+            try:
+                in_flight = self._client.send(_BLOCK[:remaining], socket.MSG_DONTWAIT)
+            except BlockingIOError:  # acknowledgements are still in WireGuard's queues
+                select.select([], [self._client], [])
+                continue
             remaining -= in_flight
             while in_flight:
                 in_flight -= self._server.recv_into(self._buffer)
@@ -75,12 +82,12 @@ MEASURES: Final = {
 }
 
 
-def measure_costs(connections: Mapping[str, Connection]) -> Samples:
+def measure_costs(connections: Mapping[str, Connection], slices: int = SLICES) -> Samples:
     cpus = os.sched_getaffinity(0)
     os.sched_setaffinity(0, {min(cpus)})
     try:
         return {
-            name: alternate(_SLICES, **{key: partial(measure, value) for key, value in connections.items()})
+            name: alternate(slices, **{key: partial(measure, value) for key, value in connections.items()})
             for name, measure in MEASURES.items()
         }
     finally:

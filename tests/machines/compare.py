@@ -1,0 +1,62 @@
+"""Compare weave's WireGuard with Docker's encrypted overlay, if this machine's kernel lacks WireGuard or ESP.
+
+Runs the encrypted part of tests/bench/bench_compare.py in an emulated machine with Linux 6.1. Its clock
+counts a nanosecond for each instruction, whatever that instruction would cost on a real CPU.
+"""
+
+from __future__ import annotations
+
+import argparse
+import sys
+from pathlib import Path
+from typing import Final
+
+from tests.bench.measure import prepare_process
+from tests.lab import engines
+from tests.lab.hosts import Lab
+from tests.machines.machine import WITHOUT_DOCKER, Machine
+from tests.machines.matrix import DEBIAN_12, Row
+
+_ROW: Final = Row(userland=DEBIAN_12, kernel="bookworm", firewall="none")
+_TESTS: Final = Path(__file__).parents[1]
+_FILES: Final = ("bench/*.py", "lab/*.py", "lab/boot.sh", "lab/bin/*", "kernel/namespaces.py")
+#: The lab hosts in the machine take their images from its disk, which saves minutes.
+_PREPARE: Final = f"""set -e
+cp "$(ls /var/lib/docker/overlay2/*/diff/bin/busybox | head -n 1)" /usr/bin/
+mkdir /var/cache/images
+ln -s /var/lib/docker /var/cache/images/{engines.DEFAULT}
+modprobe br_netfilter
+"""
+#: ESP depends on AES-NI and PCLMULQDQ, and WireGuard on SSSE3 and AVX2.
+_DESCRIBE: Final = (
+    "uname -r; grep -Eow 'aes|pclmulqdq|ssse3|avx|avx2|avx512f' /proc/cpuinfo | xargs;"
+    " awk '/^driver.*rfc4106/ {print $3}' /proc/crypto | xargs"
+)
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(prog="python -m tests.machines.compare", description=__doc__)
+    parser.add_argument("--cpu", default="Haswell-v4", help="QEMU's model; Nehalem has no AES-NI or AVX")
+    parser.add_argument("--slices", type=int, default=15, help="how often the paths take turns")
+    options = parser.parse_args()
+    prepare_process()
+    with (
+        Lab(engines.prepare(engines.DEFAULT)) as lab,
+        Machine(
+            _ROW, lab, is_isolated=True, boot_options=WITHOUT_DOCKER, cpu=options.cpu, instruction_ns=1
+        ) as machine,
+    ):
+        machine.copy_in((file for pattern in _FILES for file in _TESTS.glob(pattern)), "/opt/checkout")
+        machine.run(_PREPARE)
+        result = machine.sh(
+            "cd /opt/checkout && python -m tests.bench.bench_compare --encrypted-only --runs=0"
+            f" --slices={options.slices} --image-cache=/var/cache/images",
+            timeout=3600,
+        )
+        sys.stdout.write(f"{result.stdout}Emulated, on {options.cpu}:\n{machine.run(_DESCRIBE)}\n")
+        sys.stderr.write(result.stderr)
+        return result.status
+
+
+if __name__ == "__main__":
+    sys.exit(main())
