@@ -21,7 +21,7 @@ T = TypeVar("T")
 _RESTART_DELAY_S: Final = 5.0
 _MIN_ALIGNED_DELAY_S: Final = 8.0
 #: Keeps processes that share a clock from waking at the same time.
-_PHASE_S: Final = time.monotonic() % 1
+_PHASE_S: Final = time.monotonic()
 
 
 async def run_until(event: asyncio.Event, work: Coroutine[object, object, None]) -> None:
@@ -122,3 +122,12 @@ async def wait_for_event(event: asyncio.Event, limit_s: float | None) -> bool:
 def align_timer(when: float, now: float) -> float:
     """Delay a distant timer by up to a second, so that hundreds of timers share a few wake-ups."""
     return when if when - now < _MIN_ALIGNED_DELAY_S else math.ceil(when - _PHASE_S) + _PHASE_S
+
+
+def time_to_tick(interval_s: float) -> float:
+    """Return the delay to the next multiple of the interval, so that periodic tasks share their wake-ups.
+
+    Waking up takes an idle daemon more CPU time than most of these tasks.
+    """
+    delay_s = -(time.monotonic() - _PHASE_S) % interval_s
+    return delay_s if delay_s > interval_s / 100 else delay_s + interval_s  # a timer can fire early

@@ -12,7 +12,7 @@ from dataclasses import replace
 from typing import Any, Final
 
 from weave_cli.base.errors import HostError
-from weave_cli.daemon.tasks import cancel
+from weave_cli.daemon.tasks import cancel, time_to_tick
 from weave_cli.host.changes import (
     open_firewall_events,
     open_routing_events,
@@ -214,7 +214,7 @@ async def _wait(
         await asyncio.sleep(UPKEEP_INTERVAL_S)
         return
     with suppress(TimeoutError):
-        async with asyncio.timeout(UPKEEP_INTERVAL_S):
+        async with asyncio.timeout(time_to_tick(UPKEEP_INTERVAL_S)):
             firewall, routing = events
             changes = (wait_for_change(firewall, on_firewall_change), receive_event(routing))
             waiting: list[asyncio.Task[Any]] = [asyncio.create_task(change) for change in changes]

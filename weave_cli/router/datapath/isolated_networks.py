@@ -15,6 +15,7 @@ from typing import Final
 
 from weave_cli.base.errors import HostError
 from weave_cli.base.names import PeerName
+from weave_cli.daemon.tasks import time_to_tick
 from weave_cli.host.devices.bridge import ensure_bridge
 from weave_cli.host.devices.veth import is_link_present
 from weave_cli.host.devices.wireguard import TunnelSettings
@@ -113,7 +114,7 @@ class IsolatedNetworkManager:
 
     async def repair_forever(self) -> None:
         while True:
-            await asyncio.sleep(_INTERVAL_S)
+            await asyncio.sleep(time_to_tick(_INTERVAL_S))
             try:
                 await self.repair()
             except (HostError, OSError) as error:

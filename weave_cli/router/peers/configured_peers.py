@@ -17,7 +17,7 @@ from typing import Final
 
 from weave_cli.base.errors import UsageError
 from weave_cli.base.host_port import host_of, join_host_port
-from weave_cli.daemon.tasks import in_thread
+from weave_cli.daemon.tasks import in_thread, time_to_tick
 from weave_cli.host.netlink.ip_sockets import resolve_host
 from weave_cli.host.system.own_addresses import is_own_address, lacks_family
 from weave_cli.net.addresses import split_target
@@ -135,7 +135,7 @@ class ConfiguredPeers:
 
     async def _resolve_periodically(self) -> None:
         while True:
-            await asyncio.sleep(self._interval_s)
+            await asyncio.sleep(time_to_tick(self._interval_s))
             if self._unresolved:
                 await self._resolve_pending()
                 self._pump()

@@ -17,7 +17,7 @@ from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.escaping import escape_line
 from weave_cli.base.host_port import join_host_port
 from weave_cli.base.names import PeerName
-from weave_cli.daemon.tasks import wait_for_event
+from weave_cli.daemon.tasks import time_to_tick, wait_for_event
 from weave_cli.host.system.own_addresses import find_source, is_own_address, list_external_addresses
 from weave_cli.router.mesh.name_conflicts import (
     DuplicateNameDetector,
@@ -178,7 +178,7 @@ class NameGuard:
 
     async def _probe_periodically(self, dial: Dial) -> None:
         while True:
-            await asyncio.sleep(_PROBE_INTERVAL_S)
+            await asyncio.sleep(time_to_tick(_PROBE_INTERVAL_S))
             if self.refusal() is not None:
                 self._probe(tuple(self._informed_hosts), dial)
 

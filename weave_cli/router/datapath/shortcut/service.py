@@ -12,7 +12,7 @@ from typing import Final, TypeVar
 
 from weave_cli.base.escaping import escape_line
 from weave_cli.base.names import VXLAN_DEVICE
-from weave_cli.daemon.tasks import cancel, supervise
+from weave_cli.daemon.tasks import cancel, supervise, time_to_tick
 from weave_cli.host.changes import open_firewall_events, receive_event, receive_pending
 from weave_cli.host.devices.bridge_ports import open_device_events, read_changed
 from weave_cli.host.devices.container_links import is_index_present
@@ -105,16 +105,21 @@ class Shortcut:
             events = None
             with suppress(OSError):  # a kernel without nftables
                 events = stack.enter_context(open_firewall_events())
+            is_due = True
             while True:
                 has_changed = await _wait_for_change(events)
+                is_due |= has_changed
                 if has_changed or has_legacy_tables():
                     self._hooks = BridgeHooks()
                 async with self._checking:
-                    # Docker changes rules for each container, so without flows the check can wait.
-                    if len(self._cache) or not has_changed:
+                    # Without flows the result is only reported. So it can wait until the changes have ended
+                    # (Docker makes some for each container), and an idle host polls only a known obstacle.
+                    if len(self._cache) or (not has_changed and (is_due or self._obstacles)):
+                        is_due = False
                         for vxlan, network in list(self._networks.items()):
                             await self._check(vxlan, network)
-                await asyncio.sleep(_SHORT_PAUSE_S)
+                if has_changed:
+                    await asyncio.sleep(_SHORT_PAUSE_S)
 
     def _start_samplers(self, links: list[Link]) -> None:
         for link in links:
@@ -179,7 +184,7 @@ class Shortcut:
 async def _wait_for_change(events: socket.socket | None) -> bool:
     """Wait for a change to nftables, at most for the polling interval. Returns whether there was one."""
     with suppress(TimeoutError):
-        async with asyncio.timeout(_POLL_S):
+        async with asyncio.timeout(time_to_tick(_POLL_S)):
             if events is None:
                 await asyncio.Event().wait()
             else:
