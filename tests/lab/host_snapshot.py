@@ -19,7 +19,7 @@ _COMMANDS: Final = {
     # The lock file must stay: another command may be waiting for it.
     "file": "find /etc /run /var/lib -path /var/lib/docker -prune"
     " -o -ipath '*weave*' ! -type d ! -path /run/weave.lock -print",
-    "daemon.json": "cat /etc/docker/daemon.json 2>/dev/null",
+    "daemon.json": "awk 1 /etc/docker/daemon.json 2>/dev/null",  # adds a missing final newline
     "container": "docker ps -a --format '{{.Names}}'",
     "network": "docker network ls --format '{{.Name}}'",
     "volume": "docker volume ls -q",

@@ -194,7 +194,7 @@ def test_interrupted_or_killed_command_leaves_nothing_on_the_remote_host(
     host2.stop_engine()
     # Hosts of the lab share the home of this machine's root.
     remote_env = "export DOCKER_CONFIG=/run/operator PATH=/run/operator/bin:$PATH;"
-    host2.run("mkdir -p /run/operator/bin && cat > /run/operator/bin/ssh", stdin=_SSH)
+    host2.run("rm -rf /run/operator; mkdir -p /run/operator/bin && cat > /run/operator/bin/ssh", stdin=_SSH)
     host2.run("chmod +x /run/operator/bin/ssh")
     host2.run(f"{remote_env} docker context create far --docker host=ssh://me@far && docker context use far")
     with listening(host1, "--tls=false", "-H", "tcp://0.0.0.0:2375"):
@@ -209,8 +209,11 @@ def test_interrupted_or_killed_command_leaves_nothing_on_the_remote_host(
             assert typed.wait_for_end() == 130
             assert "interrupted" in typed.seen
         assert has_no_helper(host1)
+        # A helper that was created but not started stays until `weave reset`.
+        running = "curl -sf $HOST1:2375/containers/json | grep -q weavehelper-"
+        pause = f"until {running}; do sleep 0.2; done; sleep 1"
         for signal, status in (("TERM", 143), ("KILL", 137)):
-            ended = host2.sh(f"{remote_env} weave attach box & sleep 1.5; kill -{signal} $!; wait $!")
+            ended = host2.sh(f"{remote_env} weave attach box & {pause}; kill -{signal} $!; wait $!")
             assert ended.status == status
             until(lambda: has_no_helper(host1), 10, "the helper has ended")
         killed = host2.sh(f"{remote_env} weave prime & sleep 1; kill -KILL $!; wait $!")
