@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import json
 import re
+import time
 from collections.abc import Callable
 
 import pytest
@@ -33,7 +35,18 @@ def test_full_mesh_forms_and_notices_a_blocked_port(router: Callable[..., Router
     def count(text: str) -> int:
         return last.ask("GET", "/status/connections")[1].count(text)
 
+    def count_sent() -> int:
+        (device,) = json.loads(last.host.run("ip -j -s link show weave-vxlan"))
+        return int(device["stats64"]["tx"]["packets"])
+
+    def is_idle() -> bool:
+        """The broadcasts of a new host count as traffic, and paths with traffic are checked every second."""
+        before = count_sent()
+        time.sleep(8)
+        return count_sent() - before < _COUNT
+
     eventually(lambda: count(" established vxlan ") == _COUNT - 1, last.log, timeout_s=60)
+    eventually(is_idle, last.log, timeout_s=120)
     last.host.block_udp(6784)
     eventually(lambda: count(" established sleeve ") == _COUNT - 1, last.log, timeout_s=90)
     silences_s = re.findall(r"for (\d+) s: is the port blocked", last.log())
