@@ -266,8 +266,10 @@ class Reconciler:
                 self._releases.enqueue(held.address)
         unrecorded = {address for address in orphans.unrecorded if self._journal.find_serial(address) is None}
         for address in sorted(unrecorded):
-            log.warning("releasing unused address %s", format_address(address))
-            self._releases.enqueue(address)
+            # An ephemeral host's router refuses a stopped container's address until it has got it back.
+            if not self._keeper.keep(address):
+                log.warning("releasing unused address %s", format_address(address))
+                self._releases.enqueue(address)
         for endpoint_id in sorted(orphans.endpoints):
             log.warning("removing endpoint %s, which Docker no longer knows", endpoint_id)
             self._journal.mark_endpoint_gone(endpoint_id)
