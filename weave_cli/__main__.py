@@ -17,7 +17,10 @@ def main() -> None:
     try:
         from weave_cli.base.settings import is_completing
         from weave_cli.cli.root import run
-    except KeyboardInterrupt:
+    except (KeyboardInterrupt, RuntimeError) as error:
+        # Python 3.11 wraps an interrupt that arrives while it creates a class.
+        if not isinstance(error.__cause__ or error, KeyboardInterrupt):
+            raise
         sys.stderr.write("interrupted\n")
         sys.exit(_INTERRUPTED)
     if is_completing():

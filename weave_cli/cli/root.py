@@ -167,6 +167,9 @@ def _run(arguments: Sequence[str], output: Output) -> int:
         text = ascii(error.object[error.start : error.end])
         output.fail(UsageError(f"argument is not valid UTF-8: {text}"))
     except Exception as error:  # users see a traceback only with WEAVE_DEBUG
+        if isinstance(error.__cause__, KeyboardInterrupt):  # during an import; see __main__.py
+            output.fail(WeaveError("interrupted", code=Code.INTERRUPTED))
+            return ExitStatus.INTERRUPTED
         if output.is_json:
             output.fail(WeaveError(describe_bug(error), hint=BUG_HINT, code=Code.BUG))
         if not output.is_json or wants_traceback():

@@ -16,7 +16,7 @@ from tests.fakes.veth_pairs import FakeVethPairs
 from weave_cli.net.addresses import parse_address, parse_cidr
 from weave_cli.plugin.ipam.address_keeper import AddressKeeper
 from weave_cli.plugin.ipam.allocations import ReleaseQueue
-from weave_cli.plugin.journal import Journal
+from weave_cli.plugin.journal import ContainerAddress, Journal
 from weave_cli.plugin.network_config import NetworkConfig, default_config
 from weave_cli.plugin.recovery.orphans import LeakCounter
 from weave_cli.plugin.recovery.reconciler import Reconciler, UnrecordedEndpoints
@@ -138,6 +138,23 @@ def test_orphans_are_counted_and_then_removed(tmp_path: Path) -> None:
         assert host.links.devices == set() and "net-a" in host.links.created
         assert {record.container for record in await host.client.list_names()} == {alive}
         assert sum(leak_counts(host)["suspected"].values()) == 0
+        task.cancel()
+
+    with_host(tmp_path, scenario)
+
+
+def test_an_unrecorded_address_of_a_stopped_container_is_kept_for_it(tmp_path: Path) -> None:
+    """The router refused its claim, and has got it back since."""
+
+    async def scenario(host: Host) -> None:
+        entry = ContainerAddress("stopped", "net", LIVE, 12, is_configured=False)
+        host.journal.save_container("stopped", [entry])
+        for address in ("10.32.0.1", "10.32.0.2"):
+            host.router.owned[address] = [parse_cidr(f"{address}/12")]
+        task = await start(host.reconciler())
+        await until(lambda: "10.32.0.2" not in host.router.owned)
+        assert [kept.address for kept in host.journal.list_kept()] == [LIVE]
+        assert list(host.router.owned) == ["10.32.0.1"]
         task.cancel()
 
     with_host(tmp_path, scenario)
