@@ -128,8 +128,12 @@ class Reconciler:
         devices = await self._links.list_unknown({*endpoints, *self._journal.list_endpoints(is_gone=True)})
         known = await self._docker.call(read_resources_in_use, networks)
         for entry in held:
-            if format_address(entry.address) in known.addresses and entry.address not in addresses:
+            if (text := format_address(entry.address)) not in known.addresses:
+                continue
+            if entry.address not in addresses:
                 await self._claim_again(entry)
+            elif text not in owned:  # this host has got it back, and given it to an attached container
+                await self._renumber(text)
         await self._reclaim_used(networks, known)
         return Orphans(
             addresses=frozenset(
