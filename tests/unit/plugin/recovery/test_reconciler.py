@@ -245,8 +245,9 @@ def test_address_lost_by_the_router_is_claimed_again(tmp_path: Path) -> None:
     with_host(tmp_path, scenario)
 
 
-def test_container_without_its_interface_is_reconnected_although_its_address_is_free(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("owner", ["10.32.0.1", "attached"], ids=["free", "given to another container"])
+def test_container_without_its_interface_is_reconnected_although_its_address_is_back(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, owner: str
 ) -> None:
     reconnected = []
     monkeypatch.setattr(
@@ -258,9 +259,11 @@ def test_container_without_its_interface_is_reconnected_although_its_address_is_
         host.journal.save_address(LIVE, 12)
         host.journal.save_endpoint("net-a", "net", "10.32.0.1/12")  # this machine has no such interface
         container = host.engine.add("a", addresses={"net": "10.32.0.1"})
+        if owner == "attached":
+            host.router.owned[owner] = [parse_cidr("10.32.0.1/12")]
         task = await start(host.reconciler())
-        await until(lambda: reconnected == [container.id])
-        assert "10.32.0.1" in host.router.owned
+        await until(lambda: set(reconnected) == {container.id})
+        assert list(host.router.owned) == [owner]
         task.cancel()
 
     with_host(tmp_path, scenario)
