@@ -14,6 +14,7 @@ import argparse
 import pathlib
 import re
 import statistics
+import time
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack
 from functools import partial
@@ -95,9 +96,7 @@ def _compare(
             # The overlay's bridge is in a namespace of its own.
             sysctl = f"sysctl -qw net.bridge.bridge-nf-call-iptables={enabled}"
             host.run(f"{sysctl}; for name in /run/docker/netns/1-*; do nsenter --net=$name {sysctl}; done")
-        for name in ("weave", _ISOLATED):
-            until(partial(_has_shortcut, paths[name], connections[name]), 60, f"{name} takes the shortcut")
-        costs = measure_costs(connections, slices)
+        costs = _measure_with_shortcut(paths, connections, slices)
         for measure, samples in costs.items():
             title = f"{prefix}{measure}, {label} br_netfilter"
             yield from _list_rows(title, samples, "us", 0 if is_encrypted else _TARGETS[measure])
@@ -163,19 +162,36 @@ def _connect(path: Path, stack: ExitStack) -> Connection:
     return Connection(near, far, path.target, stack)
 
 
-def _has_shortcut(path: Path, connection: Connection) -> bool:
+def _measure_with_shortcut(
+    paths: Mapping[str, Path], connections: Mapping[str, Connection], slices: int
+) -> Samples:
+    """Repeat the measurement if a filter expired during it, as each does for a few seconds in a hundred."""
+    names = ("weave", _ISOLATED)
+    for _ in range(3):
+        for name in names:
+            until(partial(_has_shortcut, paths[name], connections[name]), 60, f"{name} takes the shortcut")
+        began = time.monotonic()
+        costs = measure_costs(connections, slices)
+        elapsed_s = int(time.monotonic() - began)
+        if all(_has_shortcut(paths[name], connections[name], elapsed_s) for name in names):
+            return costs
+    raise BenchError("the shortcut ended during each measurement: use fewer --slices")
+
+
+def _has_shortcut(path: Path, connection: Connection, min_age_s: int = 0) -> bool:
     """Whether both directions have a filter on both hosts."""
     connection.time_round_trip()
-    return all(
+    filters = "".join(
         host.run(
             f"port=$(nsenter -t {pid} -n ip -br link | grep -Po 'ethwe\\w*@if\\K\\d+');"
             ' port=$(ip -o link | grep -Po "^$port: \\K\\w+");'
             " for device in $port $(ls /sys/class/net/$port/master/brif | grep ^weave); do"
-            " tc filter show dev $device ingress; done | grep -c mirred || true"
+            " tc -s filter show dev $device ingress; done"
         )
-        == "2"
         for host, pid in zip(path.hosts, path.pids, strict=True)
     )
+    ages_s = [int(age) for age in re.findall(r"installed (\d+) sec", filters)]
+    return filters.count("mirred") == 4 and (not min_age_s or sum(age >= min_age_s for age in ages_s) == 4)
 
 
 def _list_rows(title: str, samples: Mapping[str, list[float]], unit: str, target: float = 0) -> Iterator[Row]:
