@@ -95,7 +95,7 @@ class Ring:
         """Other owners with free addresses in entries that overlap a range, and how many they have."""
         donors: dict[PeerName, int] = {}
         for index, entry in enumerate(self.entries):
-            if entry.peer != us and entry.free and self.ranges_of(index)[0].overlaps(wanted):
+            if entry.peer != us and entry.free and any(map(wanted.overlaps, self.ranges_of(index))):
                 donors[entry.peer] = donors.get(entry.peer, 0) + entry.free
         return donors
 

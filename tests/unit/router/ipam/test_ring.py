@@ -53,6 +53,14 @@ def test_grant_before_the_first_token_keeps_the_ring_sorted() -> None:
     assert ring.owned_by(us) == [Range(WHOLE.start, WHOLE.start + 16), Range(WHOLE.start + 32, WHOLE.end)]
 
 
+def test_an_entry_that_wraps_around_is_a_donor_for_both_ends() -> None:
+    us, other = PeerName(1), PeerName(2)
+    start = WHOLE.start
+    ring = Ring(WHOLE, [Entry(token=start + 64, peer=us), Entry(token=start + 128, peer=other, free=190)])
+    for offset, donors in ((0, {other: 190}), (64, {}), (128, {other: 190})):
+        assert ring.donors_for(Range(start + offset, start + offset + 64), us) == donors
+
+
 def test_versions_are_capped_at_32_bits() -> None:
     us, heir = PeerName(1), PeerName(2)
     ring = Ring(WHOLE, [Entry(token=WHOLE.start, peer=us, version=(1 << 32) - 2, free=256)])
