@@ -119,7 +119,7 @@ def test_a_restarted_host_uses_no_address_before_it_has_heard_from_the_others() 
     network.hosts[3].waiting[0] = "restarted"
     allocator.claim(0, ident, cidr, no_error_on_unknown=False, is_container=True, now=network.now)
     assert not network.allocates(3) and "restarted" not in network.hosts[3].containers
-    allocator.cancel(0, network.now)
+    allocator.cancel(0)
     settle(network)
     assert network.allocates(3) and network.lease_hosts[1].removed == []
 

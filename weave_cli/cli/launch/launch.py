@@ -192,7 +192,6 @@ def _plan_router(
         )
     preflight.check_host(options.get("--host"))
     preflight.check_dns_clients(options, reporter)
-    # With a password, the kernel's WireGuard overlay needs a port as well.
     for needed in preflight.list_needed_ports(
         settings.port, settings.http_address, dns_address, mesh_address=options.get("--host")
     ):

@@ -114,7 +114,7 @@ class Allocator(RingPeer):
         """Reserve these parts of the range for requests in their subnets, while other addresses are free."""
         self._pool.reserved = tuple(sorted(parts))
 
-    def cancel(self, request: int, now: float) -> None:
+    def cancel(self, request: int) -> None:
         """Drop the request of a caller that has disconnected."""
         self._operations.cancel(request)
 

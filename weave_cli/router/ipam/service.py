@@ -204,7 +204,7 @@ class AllocatorService:
     def cancel_all(self) -> None:
         """Cancel all pending requests because the router is stopping."""
         for request, future in self._waiting.items():
-            self._allocator.cancel(request, self._clock())
+            self._allocator.cancel(request)
             if not future.done():
                 future.set_result(Cancelled(request))
         self._waiting.clear()
@@ -240,7 +240,7 @@ class AllocatorService:
         except BaseException:
             # The client disconnected or the commit failed, so no address may be allocated for it later.
             self._waiting.pop(request, None)
-            self._allocator.cancel(request, self._clock())
+            self._allocator.cancel(request)
             raise
 
 

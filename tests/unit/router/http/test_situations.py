@@ -85,7 +85,7 @@ def test_two_hosts_are_shown_as_the_go_routers_show_them() -> None:
     first = mesh.add(1, IpamInit(peer_count=3))
     compared = play(first, alone)
     (abandoned,) = first.allocator.view().pending_allocations
-    first.do(lambda allocator: allocator.cancel(abandoned.request, mesh.now))
+    first.do(lambda allocator: allocator.cancel(abandoned.request))
     second = mesh.add(2, IpamInit(peer_count=3))
     mesh.wait(6)
     compared += play(first, joined)

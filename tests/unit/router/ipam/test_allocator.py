@@ -83,7 +83,7 @@ def test_cancelled_request_gets_nothing() -> None:
     peer.allocate("a")
     peer.allocate("b")
     waiting = peer.allocate("c")
-    peer.do(lambda allocator: allocator.cancel(waiting, mesh.now))
+    peer.do(lambda allocator: allocator.cancel(waiting))
     peer.delete("a")
     mesh.deliver()
     assert waiting not in peer.answers

@@ -128,7 +128,7 @@ def test_cancelled_claims_and_waits_are_forgotten() -> None:
     late = peer.claim("c1", "10.32.0.1/26")
     ring_wait = peer.wait_for_ring()
     for number in (late, ring_wait, 99):
-        peer.allocator.cancel(number, mesh.now)
+        peer.allocator.cancel(number)
     receive_ring(peer, [Entry(token=START, peer=ONE, free=64)])
     mesh.deliver()
     assert (peer.answers, peer.allocator.owned()) == ({}, {})
