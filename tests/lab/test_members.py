@@ -386,6 +386,30 @@ def test_a_plain_network_is_encrypted_and_a_failed_join_is_rolled_back(lab: Lab,
 
 
 @pytest.mark.night
+def test_a_member_with_a_password_file_keeps_its_key_when_it_joins(lab: Lab) -> None:
+    one, two, three = hosts = lab.hosts(3)
+    for host in hosts:
+        host.run(f"weave launch-router {write_password(host, 'correct horse')} $HOST1", timeout=120)
+    wait_for_mesh(*hosts)
+    keys = {member["Key"] for member in report(one)["Router"]["Members"]}
+    invitations = two.run("weave invite >/dev/null && weave invite ls")
+    for host in (two, three):
+        host.run("weave stop-router")
+    one.run(f"weave revoke {three.name}")
+
+    join(two, one, "launch-router")
+    assert {member["Key"] for member in report(one)["Router"]["Members"]} < keys
+    assert two.run("weave invite ls") == invitations and read_secret(two) == read_secret(one)
+    two.run("weave stop-router && weave launch-router", timeout=120)
+    wait_for_mesh(one, two)
+
+    line = one.run("weave invite").replace("launch", "launch-router")
+    assert_refused(three.sh(line), "no longer a member; first run 'weave reset'")
+    three.run(f"weave reset && {line}", timeout=120)
+    wait_for_mesh(*hosts)
+
+
+@pytest.mark.night
 @both_families
 def test_membership_survives_services_reboots_and_copies(lab: Lab, family: int) -> None:
     one, two, _ = use_family(lab, family, 3)

@@ -27,6 +27,8 @@ class Refusal(StrEnum):
     UNKNOWN = "unknown"
     REVOKED = "revoked"
     """The inviter is no longer a member."""
+    NOT_MEMBER = "not-member"
+    """The request has the key of a former member."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

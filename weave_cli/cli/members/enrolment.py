@@ -102,10 +102,12 @@ class Enrolment:
             grant = self._joining.redeem()
             self.password = bytes.fromhex(grant["password"])
             self._files[NETWORK_FILE] = {**self._files[NETWORK_FILE], "password": grant["password"]}
+            own = self._read_membership()
             self._files[MEMBERS_FILE] = {
+                **{field: own[field] for field in ("name", "invitations") if field in own},
                 "key": self._joining.key.seed.hex(),
                 "secret": grant["secret"],
-                "records": grant["records"],
+                "records": sorted({*grant["records"], *own.get("records", ())}),
                 # So that the join can be repeated if this command is killed before the router starts.
                 "trusted": [self._token.inviter],
             }
@@ -175,7 +177,8 @@ class Enrolment:
 
         self._reporter.progress("contacting the inviter")
         nickname = options.get("--nickname") or socket.gethostname()
-        self._joining = JoinClient(token, nickname, options.get("--host"))
+        key_seed = bytes.fromhex(self._read_membership().get("key", ""))
+        self._joining = JoinClient(token, nickname, options.get("--host"), key_seed)
         shared = self._joining.read_options()
         given = dict(options.daemon_values)
         if self._settings.port != MESH_PORT:
@@ -215,6 +218,10 @@ class Enrolment:
                 code=Code.OTHER_NETWORK,
             )
         self._files[NETWORK_FILE] = {**network, "password": new.hex()}
+
+    def _read_membership(self) -> dict[str, Any]:
+        """A member that was launched with a password needs the token for the secret, but keeps its key."""
+        return self._read(MEMBERS_FILE, "key") if self.is_member() else {}
 
     def _read(self, name: str, *required: str) -> dict[str, Any]:
         directory = self._find_directory()

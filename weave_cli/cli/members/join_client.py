@@ -40,21 +40,22 @@ _REFUSALS: Final = {
     Refusal.USED: (f"the token has already been used; {_ASK_AGAIN}", Code.TOKEN_USED),
     Refusal.UNKNOWN: (f"the token's invitation was removed; {_ASK_AGAIN}", Code.TOKEN_WITHDRAWN),
     Refusal.REVOKED: (f"the host that issued the token was revoked; {_ASK_AGAIN}", Code.TOKEN_WITHDRAWN),
+    Refusal.NOT_MEMBER: ("this host is no longer a member; first run 'weave reset'", Code.OTHER_NETWORK),
 }
 
 
 class JoinClient:
     """`address` is where the inviter has responded."""
 
-    def __init__(self, token: Token, nickname: str, source: str | None) -> None:
-        """source: the local address to connect from."""
+    def __init__(self, token: Token, nickname: str, source: str | None, key_seed: bytes = b"") -> None:
+        """source: the local address to connect from. key_seed: of this host's key, if it is a member."""
         self._token = token
         self._nickname = nickname
         self._source = source
         self.address = ""
         path = on_host(_SEED_FILE)
         self._seed = read_secret_file(path, "seed").get("seed") or os.urandom(SEED_SIZE).hex()
-        self.key = HostKey(sha256(self._seed.encode() + token.secret).digest())
+        self.key = HostKey(key_seed or sha256(self._seed.encode() + token.secret).digest())
 
     def read_options(self) -> dict[str, Any]:
         """Check the token without using it, and return the options that all hosts share."""

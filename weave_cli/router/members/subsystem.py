@@ -156,9 +156,11 @@ class MembersSubsystem:
         roster = self._roster
         if not roster.is_member:
             return {"refusal": Refusal.REVOKED}
-        has_joined = request.key in roster.trusted or self._invitations.was_used_by(request.key)
-        if has_joined and not roster.accepts(request.key):
-            return {"refusal": Refusal.USED}
+        if not roster.accepts(request.key):
+            if self._invitations.was_used_by(request.key):
+                return {"refusal": Refusal.USED}
+            if request.key in roster.trusted:
+                return {"refusal": Refusal.NOT_MEMBER}
         if refusal := self._invitations.use(request, now):
             return {"refusal": refusal}
         if not request.redeem:

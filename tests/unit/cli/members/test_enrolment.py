@@ -72,6 +72,19 @@ def test_a_join_can_be_repeated_if_its_router_never_ran(tmp_path: Path) -> None:
     assert launch(tmp_path, token=TOKEN)[0] == launch(tmp_path, token=TOKEN)[0] == b"shared"
 
 
+@pytest.mark.parametrize("is_member", [True, False])
+def test_only_a_member_keeps_its_key_and_records(tmp_path: Path, mocker, is_member: bool) -> None:
+    grant = {"options": {}, "password": b"shared".hex(), "secret": "", "records": ["theirs"]}
+    mocker.patch("weave_cli.cli.members.join_client.JoinClient._ask", return_value=grant)
+    mocker.patch("weave_cli.cli.members.join_client.on_host", lambda path: tmp_path / Path(path).name)
+    own = {"key": "ab" * 32, "records": ["ours"], "trusted": [TOKEN.inviter] if is_member else []}
+    write_secret_file(tmp_path / MEMBERS_FILE, own)
+    launch(tmp_path, token=TOKEN)
+    stored = read_secret_file(tmp_path / MEMBERS_FILE)
+    assert (stored["key"] == own["key"]) is is_member
+    assert stored["records"] == (["ours", "theirs"] if is_member else ["theirs"])
+
+
 @pytest.mark.parametrize(
     ("options", "text", "path", "message"),
     [
