@@ -66,8 +66,9 @@ def test_other_machines_get_recursion_on_request_only(two_hosts: tuple[LabHost, 
     host.run("cp /etc/resolv.conf /etc/resolv.before && echo nameserver 127.0.0.9 >/etc/resolv.conf")
     upstream = host.run("python -m tests.lab.dns_client serve 127.0.0.9 >/dev/null 2>&1 & echo $!")
     try:
-        host.run("weave launch-router; weave dns-add 10.9.9.9 -h db.weave.local", timeout=120)
-        until(lambda: "WEAVE-DNS-GUARD" in host.run("iptables -S"), 20, "the default address is guarded")
+        assert "WEAVE-DNS-GUARD" in host.run("weave launch-router && iptables -S", timeout=120)
+        host.run("weave dns-add 10.9.9.9 -h db.weave.local")
+        assert "restored firewall rules" not in host.run("docker logs weave 2>&1")
         host.run("weave stop")
         output = host.run("weave launch --dns-listen-address $HOST1:53 2>&1", timeout=120)
         until(lambda: ask(host, *questions, server=host.ip) == resolved, 20, "the host resolves all names")

@@ -49,8 +49,6 @@ class HostUpkeep:
     def __init__(self, config: HostNetworkConfig) -> None:
         self._config = config
         self._derives_mtu = config.mtu is None
-        #: The configuration that was applied last. A change that no caller waits for is applied within 1 s.
-        self._applied: HostNetworkConfig | None = None
         self._changing = asyncio.Lock()
         self._network: HostNetwork | None = None
         self._last_error: str | None = None
@@ -73,20 +71,25 @@ class HostUpkeep:
 
         On failure, raises HostError and keeps the previous configuration.
         """
-        await self._set_firewall(replace(self._config.firewall, exposures=exposures))
+        await self._change_firewall(lambda facts: replace(facts, exposures=exposures))
 
     async def redirect_dns(self, address: str, former: tuple[str, ...]) -> None:
-        """Redirect DNS queries from the `former` addresses of weaveDNS to `address`. Raises HostError.
+        """Block other hosts' queries to weaveDNS's `address`, and redirect those to its `former` addresses.
 
-        The rule that blocks queries from other hosts is added within 1 s, so that launch need not wait.
+        Raises HostError.
         """
         async with self._changing:
+            # Recorded first, so that a later check adds the guard if this call fails.
+            is_guarded = self._config.firewall.dns_listen_address == address
             self._config = replace(
                 self._config, firewall=replace(self._config.firewall, dns_listen_address=address)
             )
         if former or self._config.firewall.dns_address:
-            wanted = replace(self._config.firewall, dns_address=address, former_dns_addresses=former)
-            await self._set_firewall(wanted)
+            await self._change_firewall(
+                lambda facts: replace(facts, dns_address=address, former_dns_addresses=former)
+            )
+        elif not is_guarded:
+            await self._change_firewall(lambda facts: facts)
 
     async def use_ipv6(self, on_recreated: Callable[[HostNetwork], Awaitable[None]]) -> None:
         """Lower the MTU for IPv6 headers and add the IPv6 VXLAN device. Raises HostError."""
@@ -98,16 +101,14 @@ class HostUpkeep:
                 # Otherwise `follow_guest_mtus` would restore the old MTU.
                 self._network = replace(self.network, mtu=mtu)
             self._config = replace(self._config, uses_ipv6=True, mtu=mtu)
-            self._applied = self._config
             self._network = await asyncio.to_thread(ensure_network, self._config)
         await on_recreated(self._network)
 
-    async def _set_firewall(self, firewall: FirewallFacts) -> None:
+    async def _change_firewall(self, change: Callable[[FirewallFacts], FirewallFacts]) -> None:
         async with self._changing:
-            config = replace(self._config, firewall=firewall)
+            config = replace(self._config, firewall=change(self._config.firewall))
             if self._network is not None:
                 await asyncio.to_thread(ensure_network, config)
-                self._applied = config
             self._config = config
 
     async def prepare(self) -> HostNetwork:
@@ -117,7 +118,6 @@ class HostUpkeep:
             self._network = network = await asyncio.to_thread(ensure_network, self._config)
             # Keep the initial MTU and tunnel choice: containers already depend on them.
             self._config = replace(self._config, mtu=network.mtu, makes_tunnel=network.tunnel is not None)
-            self._applied = self._config
         self._warn_if_mtu_too_large(network)
         if network.failed_sysctls:
             log.warning("cannot set sysctls: %s", ", ".join(network.failed_sysctls))
@@ -148,8 +148,7 @@ class HostUpkeep:
                 log.info("cannot subscribe to firewall changes, polling instead: %s", error)
             while True:
                 await asyncio.sleep(_MIN_INTERVAL_S)
-                if self._applied == self._config:
-                    await _wait(events, self._force_full_check)
+                await _wait(events, self._force_full_check)
                 await self._check(on_recreated)
                 if events is None or has_legacy_tables():
                     self._force_full_check()  # firewall rules may change without an event
@@ -163,8 +162,7 @@ class HostUpkeep:
             # Take the snapshot first, so that a change during the check triggers another one.
             snapshot = (self._config, *take_snapshot())
             now = time.monotonic()
-            is_applied = self._applied == self._config
-            if is_applied and snapshot == self._checked and now < self._full_check_at:
+            if snapshot == self._checked and now < self._full_check_at:
                 ensure_sysctls()
                 return
             self._force_full_check()
@@ -184,7 +182,6 @@ class HostUpkeep:
         """Restore missing rules and devices: other programs flush chains and delete devices."""
         async with self._changing:
             before = self.network
-            self._applied = self._config
             after = await asyncio.to_thread(ensure_network, self._config)
         if after.underlay_mtu != before.underlay_mtu:
             self._warn_if_mtu_too_large(after)

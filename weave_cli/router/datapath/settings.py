@@ -35,6 +35,8 @@ class DataPathSettings:
     docker_bridge: str = DOCKER_BRIDGE
     linger_s: float = LINGER_S
     control_address: str = HTTP_ADDRESS
+    dns_address: str = ""
+    """Where weaveDNS will listen, if that is on Docker's bridge."""
     clear_sources: tuple[Cidr, ...] | None
     wants_vxlan: bool = True
     uses_ipv6: bool = False
@@ -73,6 +75,7 @@ def make_network_config(settings: DataPathSettings) -> HostNetworkConfig:
             mesh_address=settings.host,
             docker_bridge=settings.docker_bridge,
             control_address=settings.control_address,
+            dns_listen_address=settings.dns_address,
             clear_sources=settings.clear_sources,
         ),
         tunnel=settings.tunnel,

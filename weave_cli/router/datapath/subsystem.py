@@ -34,6 +34,7 @@ class DataPathSubsystem:
             mtu=options.mtu,
             docker_bridge=options.docker_bridge,
             control_address=options.http_address,
+            dns_address=options.dns_listen[0] if options.dns_listen and options.dns_follows_bridge else "",
             wants_vxlan=options.wants_fastdp,
             clear_sources=None if options.password_file is None else options.trusted_subnets,
             uses_ipv6=self.ipv6.is_in_use,

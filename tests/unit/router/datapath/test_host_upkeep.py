@@ -137,9 +137,7 @@ async def test_unchanged_host_is_fully_checked_only_with_legacy_iptables(
     task.cancel()
 
 
-async def test_dns_listener_rules_are_applied_without_a_host_change(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
+async def test_a_new_dns_address_is_guarded_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
     applied: list[str] = []
 
     def ensure(config: HostNetworkConfig) -> HostNetwork:
@@ -147,17 +145,26 @@ async def test_dns_listener_rules_are_applied_without_a_host_change(
         return network(2)
 
     monkeypatch.setattr(host_upkeep, "ensure_network", ensure)
-    monkeypatch.setattr(host_upkeep, "take_snapshot", lambda: ("unchanged",))
-    monkeypatch.setattr(host_upkeep, "has_legacy_tables", lambda: False)
-    monkeypatch.setattr(host_upkeep, "_MIN_INTERVAL_S", 0.001)
     upkeep = make_upkeep()
     await upkeep.prepare()
-    await upkeep.redirect_dns("172.17.0.1", ())
-    assert applied == [""]
-    task = asyncio.create_task(upkeep.repair_forever(ignore_recreation))
-    await until(lambda: len(applied) > 1)
-    assert applied == ["", "172.17.0.1"]
-    task.cancel()
+    for _ in range(2):
+        await upkeep.redirect_dns("172.17.0.1", ())
+        assert applied == ["", "172.17.0.1"]
+
+
+async def test_concurrent_firewall_changes_both_apply(monkeypatch: pytest.MonkeyPatch) -> None:
+    applied: list[FirewallFacts] = []
+
+    def ensure(config: HostNetworkConfig) -> HostNetwork:
+        time.sleep(0.05)
+        applied.append(config.firewall)
+        return network(2)
+
+    monkeypatch.setattr(host_upkeep, "ensure_network", ensure)
+    upkeep, exposures = make_upkeep(), (Exposure(parse_cidr("10.32.0.9/12")),)
+    await upkeep.prepare()
+    await asyncio.gather(upkeep.redirect_dns("172.18.0.1", ("172.17.0.1",)), upkeep.set_exposures(exposures))
+    assert (applied[-1].former_dns_addresses, applied[-1].exposures) == (("172.17.0.1",), exposures)
 
 
 async def test_change_during_prepare_is_applied_before_it_returns(
