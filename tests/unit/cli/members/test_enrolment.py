@@ -8,6 +8,7 @@ from typing import Any
 from unittest.mock import Mock
 
 import pytest
+from pytest_mock import MockerFixture
 
 from tests.fakes.reporter import FakeReporter
 from tests.unit.net.test_join_token import TEXT, TOKEN
@@ -73,7 +74,9 @@ def test_a_join_can_be_repeated_if_its_router_never_ran(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("is_member", [True, False])
-def test_only_a_member_keeps_its_key_and_records(tmp_path: Path, mocker, is_member: bool) -> None:
+def test_only_a_member_keeps_its_key_and_records(
+    tmp_path: Path, mocker: MockerFixture, is_member: bool
+) -> None:
     grant = {"options": {}, "password": b"shared".hex(), "secret": "", "records": ["theirs"]}
     mocker.patch("weave_cli.cli.members.join_client.JoinClient._ask", return_value=grant)
     mocker.patch("weave_cli.cli.members.join_client.on_host", lambda path: tmp_path / Path(path).name)
