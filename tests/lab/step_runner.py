@@ -280,8 +280,8 @@ class Runner:
         until(self._do_all_respond, _DISRUPTED_S, "all hosts respond again")
 
     def _do_all_respond(self) -> bool:
-        silent = (peer for host in self._hosts for peer in report(host)["Router"].get("SilentPeers", ()))
-        return {peer["Address"] for peer in silent}.isdisjoint(host.ip for host in self._hosts)
+        ips = {host.ip for host in self._hosts}
+        return all(_is_in_contact(report(host), ips) for host in self._hosts)
 
 
 _ACTIONS: Final[Mapping[str, Callable[[Runner, LabHost], None]]] = {
@@ -296,6 +296,16 @@ _ACTIONS: Final[Mapping[str, Callable[[Runner, LabHost], None]]] = {
     "expire-off": Runner._expire_off,
     "expire-cut": Runner._expire_cut,
 }
+
+
+def _is_in_contact(state: Mapping[str, Any], ips: set[str]) -> bool:
+    """A router that started during a partition has no silent peers. If ephemeral, it refuses containers."""
+    router = state["Router"]
+    return (
+        ips.isdisjoint(peer["Address"] for peer in router.get("SilentPeers", ()))
+        and any(connection["State"] == "established" for connection in router["Connections"] or ())
+        and not state["IPAM"].get("HasLapsed")
+    )
 
 
 def _find_lease_s(host: LabHost, peer: str) -> int:
