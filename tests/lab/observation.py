@@ -87,7 +87,7 @@ class Observer:
         }
 
     def forget_all(self) -> None:
-        """Forget the addresses of stopped containers, after the host has lost its data."""
+        """Forget the addresses of stopped containers, after the host has lost or released them."""
         self._former.clear()
 
     def _observe(self) -> Host:

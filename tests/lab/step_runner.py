@@ -51,6 +51,8 @@ class Runner:
         self._rest: Sequence[Mapping[str, Any]] = ()
         """The state of each host without containers."""
         self._cut: set[int] = set()
+        self._shortages: set[str] = set()
+        """The log lines in which a plugin has released the addresses of stopped containers."""
         self._since: dict[Fault, float] = {}
         """When each fault was first seen, for those that are there now."""
         self.rounds: list[Round] = []
@@ -81,6 +83,8 @@ class Runner:
         is_disrupted = any(step.is_disruption for step in steps)
         before = self.seen
         results = at_once(*(lambda step=step: self._carry_out(step) for step in steps))
+        if is_disrupted or self._cut:
+            self._accept_shortages()
         self.seen = self._settle(steps, before, _DISRUPTED_S if is_disrupted else _SETTLE_S)
         if is_disrupted or self._cut:
             return
@@ -98,6 +102,14 @@ class Runner:
             host.run("weave hide; docker ps -aq --filter ancestor=busybox | xargs -r docker rm -f")
         for host, baseline in zip(self._hosts, self._rest, strict=True):
             _wait_for_baseline(host, baseline)
+
+    def _accept_shortages(self) -> None:
+        """A host that cannot get more addresses from another one uses those of its stopped containers."""
+        for host, observer in zip(self._hosts, self._observers, strict=True):
+            log = host.sh("docker logs weaveplugin 2>&1 | grep 'no free addresses: released'").stdout
+            if new := set(log.splitlines()) - self._shortages:
+                self._shortages |= new
+                observer.forget_all()
 
     def _has_settled(self) -> bool:
         self.seen = self._settle((), self.seen, _DISRUPTED_S)
