@@ -25,6 +25,7 @@ from tests.kernel.namespaces import call_in
 
 SLICES: Final = 300
 _BLOCK: Final = bytes(65536)
+_SO_RCVBUFFORCE: Final = 33
 
 #: Samples by measure and path.
 Samples = dict[str, dict[str, list[float]]]
@@ -36,6 +37,8 @@ class Connection:
     def __init__(self, near: str, far: str, address: str, stack: ExitStack) -> None:
         self._near = near
         self._listener = stack.enter_context(call_in(far, lambda: socket.create_server((address, 0))))
+        # While the kernel tunes the buffer's size, a connection's cost for 64 kB jumps by up to a fifth.
+        self._listener.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, 1 << 20)
         self._target = self._listener.getsockname()
         self._client = stack.enter_context(call_in(near, lambda: socket.create_connection(self._target)))
         self._server = stack.enter_context(self._listener.accept()[0])

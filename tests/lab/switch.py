@@ -30,6 +30,8 @@ class Switch:
         )
         # The switch must not route packets that it is not allowed to bridge.
         self._run("sysctl", "-qw", "net.ipv4.ip_forward=0")
+        # On by default in a new namespace, where it would add to the cost of every path in the benchmarks.
+        self._run("sysctl", "-qwe", *(f"net.bridge.bridge-nf-call-ip{six}tables=0" for six in ("", "6")))
         # Each read of /proc/net/tcp scans the whole table, which is otherwise the machine's. Since Linux 6.1.
         self._run("sysctl", "-qwe", "net.ipv4.tcp_child_ehash_entries=4096")
 
