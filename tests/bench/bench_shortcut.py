@@ -21,6 +21,7 @@ from tests.bench.path_cost import Connection, measure_costs
 from tests.kernel.namespaces import Host, Underlay, call_in
 from tests.lab.checks import until
 from weave_cli.base.names import VXLAN_DEVICE
+from weave_cli.host.devices.port_filter import add_qdisc
 from weave_cli.host.devices.port_guard import guard_port
 from weave_cli.host.netlink.links import get_link, list_links, pack_mac
 from weave_cli.router.datapath.shortcut.flows import FlowCache
@@ -93,6 +94,7 @@ def _add_flows(others: list[bytes], measured: list[bytes]) -> None:
         if link.master:
             guard_port(link)
     cache, vxlan = FlowCache(), get_link(VXLAN_DEVICE).index
+    add_qdisc(vxlan)
     cache.add(vxlan, others)
     if not all(cache.add(vxlan, [flow]) for flow in measured):
         raise BenchError("the measured flows got no shortcut")

@@ -32,9 +32,9 @@ def eventually(is_true: Callable[[], bool]) -> None:
 
 
 def entries(host: Host) -> set[tuple[str, str]]:
-    """MAC address and destination of all entries of the VXLAN device, including learned ones."""
+    """MAC address and destination of the VXLAN entries that lead to a host, including learned ones."""
     listed = json.loads(host.run("bridge -j fdb show dev weave-vxlan"))
-    return {(entry["mac"], entry["dst"]) for entry in listed if "dst" in entry}
+    return {(entry["mac"], entry["dst"]) for entry in listed if entry.get("dst", "0.0.0.0") != "0.0.0.0"}
 
 
 def addresses(host: Host) -> set[str]:

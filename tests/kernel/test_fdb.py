@@ -5,13 +5,17 @@ from __future__ import annotations
 import socket
 from collections.abc import Iterator
 from contextlib import ExitStack
+from functools import partial
 
 import pytest
 
 from tests.kernel.namespaces import Host, Underlay, call_in, udp_socket
+from tests.kernel.programs import eventually
+from tests.lab.isolation_probes import LINK_LOCAL_MACS, Namespace, probe_frames
 from weave_cli.host.devices.bridge import ensure_bridge
 from weave_cli.host.devices.fdb import (
     RemovedEntry,
+    extend_fdb,
     forget_hosts,
     forget_learned,
     open_fdb_events,
@@ -19,7 +23,10 @@ from weave_cli.host.devices.fdb import (
     read_removed,
     reconcile_fdb,
 )
+from weave_cli.host.devices.vxlan import ensure_vxlan
+from weave_cli.host.devices.vxlan_traffic import read_used_entries
 from weave_cli.host.netlink.interfaces import is_running
+from weave_cli.net.networks import AUTOMATIC, Network, derive_isolated_network
 from weave_cli.net.overlays import FLOOD_MAC, FdbEntry, Forwarding
 
 MAC = bytes.fromhex("020000000007")
@@ -111,3 +118,35 @@ def test_full_table_evicts_entries_for_a_new_host(host: Host) -> None:
     call_in(host.namespace, lambda: reconcile_fdb(wanted, device="vx"))
     present = call_in(host.namespace, lambda: read_fdb(device="vx"))
     assert {item.entry for item in present if item.is_ours} == wanted.entries
+
+
+@pytest.mark.parametrize(
+    "network", [AUTOMATIC, derive_isolated_network("shop")], ids=["automatic", "isolated"]
+)
+@pytest.mark.parametrize("ipv6", [False, True], ids=["ipv4", "ipv6"])
+def test_vxlan_devices_drop_link_local_frames(underlay: Underlay, network: Network, ipv6: bool) -> None:
+    near, far = underlay.host(), underlay.host()
+    _, address = (host.add_ipv6() if ipv6 else host.address for host in (near, far))
+    for host in (near, far):
+        call_in(host.namespace, partial(ensure_bridge, f"7a:00:00:00:00:0{host.number}", 1430, network))
+        create = partial(ensure_vxlan, f"0a:00:00:00:00:0{host.number}", 1430, 6784, network, ipv6=ipv6)
+        device = call_in(host.namespace, create).name
+    wanted = Forwarding(frozenset({FdbEntry(FLOOD_MAC, address)}))
+    sender, receiver = Namespace.named(near.container(network.bridge)), Namespace.named(far.namespace)
+    call_in(near.namespace, lambda: extend_fdb(wanted.entries, device))
+    eventually(lambda: bool(probe_frames(sender, receiver, LINK_LOCAL_MACS[:1])), lambda: "no spanning tree")
+
+    near.run(f"ip link set {device} down")
+    near.run(f"ip link set {device} up")
+    call_in(near.namespace, lambda: reconcile_fdb(wanted, device))
+    assert probe_frames(sender, receiver, LINK_LOCAL_MACS[1:]) == set()
+    # The router must not take these entries for paths to a host.
+    used = call_in(near.namespace, lambda: read_used_entries(device, 0))
+    assert {entry.address for entry in used} == {address}
+
+    # Another program empties the table.
+    for mac in (bytes(6), *LINK_LOCAL_MACS[1:]):
+        near.run(f"bridge fdb del {mac.hex(':')} dev {device} self")
+    call_in(near.namespace, lambda: reconcile_fdb(wanted, device))
+    assert probe_frames(sender, receiver)
+    assert probe_frames(sender, receiver, LINK_LOCAL_MACS[1:]) == set()

@@ -151,7 +151,8 @@ def test_link_local_frames_do_not_cross_hosts(router: Callable[[], Router]) -> N
     eventually(lambda: "vxlan" in connections(one) and bool(probe_frames(sender, receiver)), one.log)
     # Hosts that run 0.2.0 would accept them.
     assert probe_frames(sender, Namespace.named(two.host.namespace), LINK_LOCAL_MACS[1:]) == set()
-    one.host.run("tc filter del dev weave-vxlan egress")
+    assert not one.host.run("tc filter show dev weave-vxlan egress"), "a filter would slow down every frame"
+    one.host.run(f"bridge fdb del {LINK_LOCAL_MACS[14].hex(':')} dev weave-vxlan self")
     assert probe_frames(sender, Namespace.named(two.host.namespace), LINK_LOCAL_MACS[1:])
     assert read_port(two.host, "weave-tap")["group_fwd_mask"] == "0xfffd"
     assert_stays_out(near, two.host)

@@ -34,10 +34,21 @@ def test_frames_take_the_shortcut_until_a_rule_applies(machine: Machine, peer: L
     wait_for_ping(machine, ping)
     until(lambda: machine.run(ping) and machine.run(_COUNT_BUSY_FILTERS) == "2", SETTLE_S, "both directions")
     assert "bypasses the bridge" in _ask_doctor(machine)
+    _assert_drops_link_local_frames(machine, peer)
 
     machine.run(f"iptables -t mangle -A FORWARD -d {far} -j DROP")
     until(lambda: machine.sh(ping).status, SETTLE_S, "the rule applies")
     assert "-t mangle -A FORWARD" in _ask_doctor(machine)
+
+
+def _assert_drops_link_local_frames(machine: Machine, peer: LabHost) -> None:
+    """Send a frame to the last link-local address and to the next one. The peer learns what arrives."""
+    for last in ("0f", "10"):
+        frame = f'bytes.fromhex("0180c20000{last} 02deadbeef{last} 88b6") + bytes(46)'
+        send = f'socket.socket(socket.AF_PACKET, socket.SOCK_RAW).sendto({frame}, ("weave-vxlan", 0))'
+        machine.run(f"python3 -c 'import socket; {send}'")
+    until(lambda: "02:de:ad:be:ef:10" in peer.run("bridge fdb show"), SETTLE_S, "other multicast arrives")
+    assert "02:de:ad:be:ef:0f" not in peer.run("bridge fdb show")
 
 
 def _ask_doctor(machine: Machine) -> str:

@@ -1,6 +1,7 @@
 """Forwarding entries of VXLAN devices and bridges, as `bridge fdb` shows, changes and monitors them.
 
     bridge fdb append MAC dev weave-vxlan dst HOST self permanent     reconcile_fdb, extend_fdb
+    bridge fdb append MAC dev weave-vxlan dst 0.0.0.0 self permanent  block_link_local
     bridge fdb del MAC dev weave-vxlan dst HOST self                  forget_learned
     bridge fdb replace MAC dev weave-tap master extern_learn          TapEntries
     bridge monitor fdb                                                read_removed
@@ -20,7 +21,15 @@ from typing import Final, Literal, NamedTuple
 
 from weave_cli.base.names import VXLAN_DEVICE
 from weave_cli.host.netlink.ip_sockets import pack_ip, unpack_ip
-from weave_cli.host.netlink.links import find_link, get_link, kernel_error, kernel_errors, pack_mac, set_port
+from weave_cli.host.netlink.links import (
+    Link,
+    find_link,
+    get_link,
+    kernel_error,
+    kernel_errors,
+    pack_mac,
+    set_port,
+)
 from weave_cli.host.netlink.netlink_socket import (
     APPEND,
     CREATE,
@@ -42,6 +51,7 @@ from weave_cli.host.netlink.netlink_socket import (
     request,
     split_messages,
 )
+from weave_cli.net.networks import AUTOMATIC, VXLAN6_PREFIX
 from weave_cli.net.overlays import FLOOD_MAC, FdbEntry, Forwarding
 
 log = logging.getLogger(__name__)
@@ -58,6 +68,8 @@ _EVICTION_COUNT: Final = 1024
 _MAX_TRIES: Final = 3
 #: Messages per send. Even if all of them fail, the errors fit into the socket buffer.
 _BATCH: Final = 100
+#: Spanning tree (00) is not blocked, so that switches can detect loops.
+_LINK_LOCAL_MACS: Final = tuple(f"01:80:c2:00:00:{last:02x}" for last in range(1, 16))
 
 
 class PresentEntry(NamedTuple):
@@ -91,8 +103,11 @@ def reconcile_fdb(wanted: Forwarding, device: str) -> None:
     bridge's entries for the device are then flushed, because those frames now need another path. Raises
     HostError.
     """
-    index = get_link(device).index
-    changes = plan_changes(_read_entries(index), wanted)
+    link = get_link(device)
+    index, present = link.index, _read_entries(link.index)
+    if wanted.entries and not any(item.is_ours for item in present):
+        block_link_local(link)  # another program may have flushed the table
+    changes = plan_changes(present, wanted)
     for change in changes:
         if change.verb == "del":
             _remove(index, _NTF_SELF, pack_mac(change.entry.mac), change.entry.address)
@@ -108,6 +123,16 @@ def extend_fdb(entries: frozenset[FdbEntry], device: str) -> None:
     index = get_link(device).index
     for change in plan_changes((), Forwarding(entries)):
         _add(index, change)
+
+
+def block_link_local(device: Link) -> None:
+    """Make a VXLAN device drop link-local frames, with entries that have no destination. Raises HostError.
+
+    Unlike a `tc` filter, this costs other frames nothing.
+    """
+    unspecified = "::" if device.name.startswith((AUTOMATIC.vxlan6, VXLAN6_PREFIX)) else "0.0.0.0"
+    for mac in _LINK_LOCAL_MACS:
+        _add(device.index, FdbChange("append", FdbEntry(mac, unspecified)))
 
 
 def plan_changes(present: Iterable[PresentEntry], wanted: Forwarding) -> list[FdbChange]:
@@ -167,6 +192,11 @@ def dump_entries(index: int) -> list[bytes]:
     return list_objects(GETNEIGH, LINK.pack(socket.AF_BRIDGE, 0, index, 0, 0))
 
 
+def has_destination(attributes: Mapping[int, bytes]) -> bool:
+    """False for the bridge's entries and those of `block_link_local`."""
+    return any(attributes.get(NDA_DST, b""))
+
+
 def decode_entry(attributes: Mapping[int, bytes]) -> FdbEntry:
     address = unpack_ip(attributes[NDA_DST], read_number(attributes.get(_NDA_IFINDEX)))
     return FdbEntry(attributes[NDA_LLADDR].hex(":"), address)
@@ -182,8 +212,7 @@ def _read_entries(index: int) -> list[PresentEntry]:
             idle=read_number(attributes.get(NDA_CACHEINFO, b"")[4:]),
         )
         for device, state, attributes in map(_decode, bodies)
-        # Entries without a destination belong to the bridge.
-        if device == index and NDA_DST in attributes
+        if device == index and has_destination(attributes)
     ]
 
 

@@ -90,6 +90,13 @@ _VERDICTS: Final[_Program] = (
 )
 
 
+def add_qdisc(index: int) -> None:
+    """Give the interface the qdisc that holds filters, unless it has one. Raises OSError."""
+    with suppress(FileExistsError):
+        qdisc = _TCMSG.pack(index, _CLSACT_HANDLE, _CLSACT_PARENT, 0)
+        request(_NEWQDISC, qdisc + encode_attributes({_TCA_KIND: "clsact"}), CREATE | EXCLUSIVE)
+
+
 def add_filter(index: int, *, drops_advertisements: bool) -> None:
     """Drop outgoing link-local frames on this interface, and optionally router advertisements.
 
@@ -103,9 +110,7 @@ def add_filter(index: int, *, drops_advertisements: bool) -> None:
             _TCA_BPF_FLAGS: _DIRECT_ACTION,
         }
     )
-    with suppress(FileExistsError):
-        qdisc = _TCMSG.pack(index, _CLSACT_HANDLE, _CLSACT_PARENT, 0)
-        request(_NEWQDISC, qdisc + encode_attributes({_TCA_KIND: "clsact"}), CREATE | EXCLUSIVE)
+    add_qdisc(index)
     with suppress(FileExistsError):
         header = _TCMSG.pack(index, 1, _EGRESS, _PRIORITY << 16 | socket.htons(_ETH_P_ALL))
         attributes = encode_attributes({_TCA_KIND: "bpf", _TCA_OPTIONS | NESTED: options})

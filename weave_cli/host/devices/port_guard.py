@@ -43,7 +43,8 @@ def guard_port(port: Link) -> None:
     if is_guarded(port):
         return
     # Virtual machines and physical interfaces keep their own tc configuration and router advertisements.
-    if port.kind == "veth" or not port.is_guest:
+    # Our VXLAN devices drop link-local frames without a filter: see vxlan.py.
+    if port.kind == "veth" or (port.kind == "tun" and not port.is_guest):
         try:
             add_filter(port.index, drops_advertisements=port.kind == "veth")
         except OSError as error:

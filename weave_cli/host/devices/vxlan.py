@@ -13,11 +13,14 @@ address family, so hosts that are reached over IPv6 need a second one, with `loc
 from __future__ import annotations
 
 import struct
+from contextlib import suppress
 from typing import Final, NamedTuple
 
 from weave_cli.base.names import VXLAN_DEVICE
 from weave_cli.host.devices.bridge import get_bridge
 from weave_cli.host.devices.bridge_ports import isolate_port
+from weave_cli.host.devices.fdb import block_link_local
+from weave_cli.host.devices.port_filter import add_qdisc
 from weave_cli.host.devices.wireguard import TunnelSettings
 from weave_cli.host.netlink.ip_sockets import pack_ip, unpack_ip
 from weave_cli.host.netlink.links import (
@@ -100,6 +103,10 @@ def ensure_vxlan(
     if old is None:
         _create(name, mac, mtu, wanted, ipv6=ipv6)
     device = get_link(name)
+    block_link_local(device)
+    # For the shortcut, if the kernel supports it. Adding a qdisc later would briefly interrupt traffic.
+    with suppress(OSError):
+        add_qdisc(device.index)
     set_link(device, f"set up the VXLAN device {name}", mac=mac, mtu=mtu, master=master.index)
     isolate_port(device)
     bring_up_on_port(device, f"the VXLAN device {name}", udp_port)

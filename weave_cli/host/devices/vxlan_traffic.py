@@ -11,7 +11,7 @@ import struct
 import time
 from typing import Final
 
-from weave_cli.host.devices.fdb import NDA_CACHEINFO, NDA_DST, decode_entry, dump_entries
+from weave_cli.host.devices.fdb import NDA_CACHEINFO, decode_entry, dump_entries, has_destination
 from weave_cli.host.netlink.netlink_socket import NEIGHBOUR, read_attributes
 from weave_cli.host.netlink.packet_sockets import open_filtered_socket
 from weave_cli.net.overlays import FdbEntry
@@ -51,6 +51,6 @@ def read_used_entries(device: str, since: float) -> list[FdbEntry]:
         if (length, kind) == (_CACHEINFO.size, NDA_CACHEINFO) and idle > max_idle:
             continue
         attributes = read_attributes(body[NEIGHBOUR.size :])
-        if NDA_DST in attributes:  # the others belong to the bridge
+        if has_destination(attributes):
             used.append(decode_entry(attributes))
     return used

@@ -22,5 +22,6 @@ A peer at address HOST has three kinds of forwarding entries (planned in forward
        CONTAINER_MAC dst HOST self
 
 There are no routes or ARP entries: `bridge fdb show dev weave-vxlan` shows the whole state. While a path is
-held, entries 2 and 3 are removed. See docs/protocol/overlay.md#vxlan.
+held, entries 2 and 3 are removed. Entries with `dst 0.0.0.0` belong to no peer: they drop link-local frames.
+See docs/protocol/overlay.md#vxlan.
 """
