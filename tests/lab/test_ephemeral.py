@@ -125,6 +125,29 @@ def test_an_ephemeral_host_is_removed_by_the_majority_and_rejoins(
     wait_for_ping(host3, "kept", first)
 
 
+@pytest.mark.timeout(600)
+def test_a_lost_interface_is_restored_after_a_relaunch(lab: Lab, two_hosts: tuple[LabHost, LabHost]) -> None:
+    """The launch gets the address back before the plugin runs, so the router's records show nothing wrong."""
+    host1, host2 = two_hosts
+    host1.run("weave launch", timeout=120)
+    first = start(host1, "first")
+    host2.run("weave launch --ephemeral=10s $HOST1", timeout=120)
+    until(lambda: host2.sh(RUN).status == 0, 60, "the host allocates")
+    lost = start(host2, "lost")
+    host2.run("docker kill weaveplugin")
+    lab.cut(host2)
+    until(lambda: "host2" not in shares(host1).values(), 60, "it is removed")
+    start(host1, "heir", f"--net=weave --ip {lost}")
+    lab.heal(host2)
+    until(lambda: "ethwe" not in host2.run("docker exec lost ip link"), 120, "the interface is removed")
+    host1.run("docker rm -f heir")
+
+    host2.run("weave stop && weave launch $HOST1", timeout=120)
+    wait_for_ping(host2, "lost", first, timeout=40)
+    until(lambda: host1.run("weave dns-lookup lost") == address(host2, "lost"), 30, "its name resolves")
+    assert list_problems(host2, "containers") == []
+
+
 @pytest.mark.night
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("family", [4, 6])

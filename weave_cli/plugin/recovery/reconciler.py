@@ -29,19 +29,16 @@ from weave_cli.engine.attachments import (
 )
 from weave_cli.engine.client import read_engine_facts
 from weave_cli.engine.facts import CONTAINER_ID
-from weave_cli.engine.lookup import list_running
-from weave_cli.engine.recovery import renumber
 from weave_cli.host.devices.bridge_addresses import list_addresses_or_warn
-from weave_cli.host.devices.veth import is_link_present
 from weave_cli.net.addresses import Cidr, format_address, is_address6, parse_cidr
 from weave_cli.plugin.ipam.address_keeper import AddressKeeper
 from weave_cli.plugin.ipam.allocations import ReleaseQueue
 from weave_cli.plugin.journal import HeldAddress, Journal
 from weave_cli.plugin.network_config import default_config, parse_config
+from weave_cli.plugin.recovery.lost_interfaces import restore_interfaces
 from weave_cli.plugin.recovery.orphans import LeakCounter, Orphans, OrphanTracker
 from weave_cli.plugin.veth_pairs import VethPairs
 from weave_cli.router_api.aio import AsyncRouterClient
-from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
 from weave_cli.router_api.report.address_use import RECOVERED_OWNER
 
 log = logging.getLogger(__name__)
@@ -104,6 +101,7 @@ class Reconciler:
                 orphans = await self._find_orphans()
                 self._leaks.set_suspected(orphans)
                 await self._remove(self._tracker.update(orphans, began=began, ended=clock()))
+                await restore_interfaces(self._docker, self._router, self._journal)
             except (DockerError, RouterError, StoreError, HostError) as error:
                 log.info("skipped the comparison with Docker: %s", error)
                 self._tracker.reset()
@@ -128,12 +126,8 @@ class Reconciler:
         devices = await self._links.list_unknown({*endpoints, *self._journal.list_endpoints(is_gone=True)})
         known = await self._docker.call(read_resources_in_use, networks)
         for entry in held:
-            if (text := format_address(entry.address)) not in known.addresses:
-                continue
-            if entry.address not in addresses:
+            if format_address(entry.address) in known.addresses and entry.address not in addresses:
                 await self._claim_again(entry)
-            elif text not in owned:  # this host has got it back, and given it to an attached container
-                await self._renumber(text)
         await self._reclaim_used(networks, known)
         return Orphans(
             addresses=frozenset(
@@ -241,25 +235,6 @@ class Reconciler:
                 cidr,
                 describe_error(error),
             )
-            if not (isinstance(error, RequestRefusedError) and error.reason is Reason.OWNED_BY_PEER):
-                return
-        await self._renumber(format_address(held.address))
-
-    async def _renumber(self, address: str) -> None:
-        """The router of an ephemeral host removes an interface whose address was given away.
-
-        The interface stays missing even if the address has become free again.
-        """
-        lost = {
-            endpoint_id
-            for endpoint_id, used in self._journal.list_endpoint_addresses()
-            if used == address and not is_link_present(host_link(endpoint_id))
-        }
-        for container in await self._docker.call(lambda client: list(list_running(client))) if lost else ():
-            for endpoint in container.endpoints:
-                if endpoint.id in lost and not endpoint.is_fixed:
-                    log.warning("giving container %s a new address instead of %s", container.name, address)
-                    await self._docker.call(renumber, container.id, endpoint.network_name)
 
     async def _remove(self, orphans: Orphans) -> None:
         # An address allocated again since the check has a new serial and stays.

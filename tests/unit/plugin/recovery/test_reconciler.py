@@ -18,9 +18,11 @@ from weave_cli.plugin.ipam.address_keeper import AddressKeeper
 from weave_cli.plugin.ipam.allocations import ReleaseQueue
 from weave_cli.plugin.journal import ContainerAddress, Journal
 from weave_cli.plugin.network_config import NetworkConfig, default_config
+from weave_cli.plugin.recovery import lost_interfaces
 from weave_cli.plugin.recovery.orphans import LeakCounter
 from weave_cli.plugin.recovery.reconciler import Reconciler, UnrecordedEndpoints
 from weave_cli.router_api.aio import AsyncRouterClient
+from weave_cli.router_api.responses import AllocatorState
 
 DRIVERS = ("weavemesh", "weave")
 ORPHAN_COUNTS = {"endpoints": 0, "addresses": 2, "devices": 1, "names": 1}
@@ -67,6 +69,14 @@ class Host:
             unrecorded=NoUnrecordedEndpoints(),
             interval_s=interval_s,
         )
+
+
+@pytest.fixture(autouse=True)
+def reconnected(monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    """The IDs of the containers that the plugin has asked Docker to connect again."""
+    containers: list[str] = []
+    monkeypatch.setattr(lost_interfaces, "renumber", lambda _, container, _name: containers.append(container))
+    return containers
 
 
 def leak_counts(host: Host) -> Any:
@@ -245,26 +255,53 @@ def test_address_lost_by_the_router_is_claimed_again(tmp_path: Path) -> None:
     with_host(tmp_path, scenario)
 
 
-@pytest.mark.parametrize("owner", ["10.32.0.1", "attached"], ids=["free", "given to another container"])
-def test_container_without_its_interface_is_reconnected_although_its_address_is_back(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, owner: str
-) -> None:
-    reconnected = []
-    monkeypatch.setattr(
-        "weave_cli.plugin.recovery.reconciler.renumber",
-        lambda _, container, _name: reconnected.append(container),
-    )
+def add_container_without_interface(host: Host) -> str:
+    host.journal.save_address(LIVE, 12)
+    host.journal.save_endpoint("net-a", "net", "10.32.0.1/12")  # this machine has no such interface
+    return host.engine.add("a", addresses={"net": "10.32.0.1"}).id
 
+
+@pytest.mark.parametrize(
+    "owner", ["", "10.32.0.1", "attached"], ids=["free", "claimed by launch", "given to another container"]
+)
+def test_container_without_its_interface_is_reconnected_although_its_address_is_back(
+    tmp_path: Path, reconnected: list[str], owner: str
+) -> None:
     async def scenario(host: Host) -> None:
-        host.journal.save_address(LIVE, 12)
-        host.journal.save_endpoint("net-a", "net", "10.32.0.1/12")  # this machine has no such interface
-        container = host.engine.add("a", addresses={"net": "10.32.0.1"})
-        if owner == "attached":
+        container = add_container_without_interface(host)
+        if owner:
             host.router.owned[owner] = [parse_cidr("10.32.0.1/12")]
         task = await start(host.reconciler())
-        await until(lambda: set(reconnected) == {container.id})
-        assert list(host.router.owned) == [owner]
+        await until(lambda: set(reconnected) == {container})
+        assert list(host.router.owned) == [owner or "10.32.0.1"]
         task.cancel()
+
+    with_host(tmp_path, scenario)
+
+
+def test_container_is_reconnected_only_once_the_router_allocates(
+    tmp_path: Path, reconnected: list[str]
+) -> None:
+    async def scenario(host: Host) -> None:
+        container = add_container_without_interface(host)
+        for state, expected in ((AllocatorState.UNAVAILABLE, []), (AllocatorState.READY, [container])):
+            host.router.allocator_state = state
+            await lost_interfaces.restore_interfaces(host.docker, host.client, host.journal)
+            assert reconnected == expected
+
+    with_host(tmp_path, scenario)
+
+
+def test_starting_container_is_not_reconnected(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, reconnected: list[str]
+) -> None:
+    """Its interface is created while Docker lists the containers."""
+
+    async def scenario(host: Host) -> None:
+        add_container_without_interface(host)
+        monkeypatch.setattr(lost_interfaces, "is_link_present", lambda _: bool(host.engine.queries))
+        await lost_interfaces.restore_interfaces(host.docker, host.client, host.journal)
+        assert "list containers" in host.engine.queries and reconnected == []
 
     with_host(tmp_path, scenario)
 
