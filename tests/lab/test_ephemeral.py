@@ -133,18 +133,23 @@ def test_a_lost_interface_is_restored_after_a_relaunch(lab: Lab, two_hosts: tupl
     first = start(host1, "first")
     host2.run("weave launch --ephemeral=10s $HOST1", timeout=120)
     until(lambda: host2.sh(RUN).status == 0, 60, "the host allocates")
-    lost = start(host2, "lost")
+    lost, fixed = start(host2, "lost"), start(host2, "fixed", "--net=weave --ip 10.40.9.9")
     host2.run("docker kill weaveplugin")
     lab.cut(host2)
     until(lambda: "host2" not in shares(host1).values(), 60, "it is removed")
-    start(host1, "heir", f"--net=weave --ip {lost}")
+    for number, taken in enumerate((lost, fixed)):
+        start(host1, f"heir{number}", f"--net=weave --ip {taken}")
     lab.heal(host2)
-    until(lambda: "ethwe" not in host2.run("docker exec lost ip link"), 120, "the interface is removed")
-    host1.run("docker rm -f heir")
+    until(lambda: "vethwl" not in host2.run("ip link"), 120, "the interfaces are removed")
+    host1.run("docker rm -f heir0 heir1")
 
     host2.run("weave stop && weave launch $HOST1", timeout=120)
     wait_for_ping(host2, "lost", first, timeout=40)
     until(lambda: host1.run("weave dns-lookup lost") == address(host2, "lost"), 30, "its name resolves")
+    (problem,) = list_problems(host2, "containers")
+    assert "container fixed has lost its interface on network weave" in problem
+    host2.run("docker restart fixed")
+    wait_for_ping(host1, "first", fixed)
     assert list_problems(host2, "containers") == []
 
 

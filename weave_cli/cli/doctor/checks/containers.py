@@ -9,20 +9,28 @@ from pathlib import Path
 from typing import Final
 
 from weave_cli.attach.address_use import list_unrecorded, list_used
-from weave_cli.base.names import GLOBAL_DRIVER, GUEST_LINK, MESH_DRIVER, WAIT_PROGRAM, WAIT_TIMEOUT_S
+from weave_cli.base.names import (
+    GLOBAL_DRIVER,
+    GUEST_LINK,
+    MESH_DRIVER,
+    WAIT_PROGRAM,
+    WAIT_TIMEOUT_S,
+    host_link,
+)
 from weave_cli.base.plurals import format_count
 from weave_cli.cli.doctor.checks.duplicates import check_docker_ipam, check_duplicates
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, failure, ok, warning
 from weave_cli.deploy.proxy_beacon import find_proxy
 from weave_cli.engine import lookup
-from weave_cli.engine.attachments import list_driver_networks
+from weave_cli.engine.attachments import has_endpoint, list_driver_networks
 from weave_cli.engine.client import Docker
 from weave_cli.engine.facts import RunningContainer
 from weave_cli.engine.networks import inspect_network
 from weave_cli.host.devices.guest_mtu import LargerMtu, find_larger_mtus
+from weave_cli.host.devices.veth import is_link_present
 from weave_cli.host.netlink.netns import read_interfaces
-from weave_cli.net.addresses import Cidr, parse_cidr
+from weave_cli.net.addresses import Cidr, format_address, parse_cidr
 from weave_cli.router_api.report.address_use import UnrecordedAddress, UsedAddress, find_shared
 from weave_cli.router_api.sync import RouterClient
 
@@ -41,6 +49,10 @@ def check_containers(context: CheckContext) -> Iterator[Finding]:
         used, api = list_used(client), RouterClient(context.settings.http_address)
         unrecorded = list_unrecorded(client, api, used)
         yield from check_addresses(used, unrecorded)
+    explained = {entry.used.container for entry in unrecorded}
+    yield from _check_endpoints(
+        client, [container for container in with_network if container.name not in explained]
+    )
     yield from check_duplicates(context, reported={entry.used.cidr.address for entry in unrecorded})
     yield from check_docker_ipam(context)
     yield from _check_networks(client)
@@ -132,6 +144,31 @@ def check_addresses(
             )
     if used and not shared and not unrecorded:
         yield ok(code, f"{format_count(len(used), 'address')} in use, all recorded by the router")
+
+
+def _check_endpoints(client: Docker, containers: Sequence[RunningContainer]) -> Iterator[Finding]:
+    """Find containers that Docker lists on one of our networks, although their interface is gone."""
+    ours = {net.id for net in list_driver_networks(client) if net.driver in (MESH_DRIVER, GLOBAL_DRIVER)}
+    for container in containers:
+        for endpoint in container.endpoints:
+            if endpoint.network_id not in ours or is_link_present(host_link(endpoint.id)):
+                continue
+            with suppress(ProcessLookupError):
+                # Weave Net's plugin gave its ports other names.
+                present = {
+                    format_address(cidr.address)
+                    for link in read_interfaces(container.pid)
+                    for cidr in link.addresses
+                }
+                # Docker 20.10 also lists endpoints that it failed to connect.
+                if endpoint.address not in present and has_endpoint(client, endpoint.network_id, endpoint.id):
+                    yield failure(
+                        "containers.interface",
+                        f"container {container.name} has lost its interface"
+                        f" on network {endpoint.network_name}",
+                        why=f"it is unreachable at {endpoint.address}",
+                        fix=f"docker restart {container.name}",
+                    )
 
 
 def _check_networks(client: Docker) -> Iterator[Finding]:
