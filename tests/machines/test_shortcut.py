@@ -32,13 +32,20 @@ def test_frames_take_the_shortcut_until_a_rule_applies(machine: Machine, peer: L
     far = peer.run("docker inspect -f '{{.NetworkSettings.Networks.weave.IPAddress}}' box")
     ping = f"docker exec box ping -c3 -i0.2 -W2 -q {far}"
     wait_for_ping(machine, ping)
-    until(lambda: machine.run(ping) and machine.run(_COUNT_BUSY_FILTERS) == "2", SETTLE_S, "both directions")
+    _wait_for_shortcut(machine, ping)
     assert "bypasses the bridge" in _ask_doctor(machine)
     _assert_drops_link_local_frames(machine, peer)
 
+    # On a slow machine the filters are about to expire. The router replaces them after a change to the port.
+    machine.run("ip link set weave-vxlan alias changed")
+    _wait_for_shortcut(machine, ping)
     machine.run(f"iptables -t mangle -A FORWARD -d {far} -j DROP")
     until(lambda: machine.sh(ping).status, SETTLE_S, "the rule applies")
     assert "-t mangle -A FORWARD" in _ask_doctor(machine)
+
+
+def _wait_for_shortcut(machine: Machine, ping: str) -> None:
+    until(lambda: machine.run(ping) and machine.run(_COUNT_BUSY_FILTERS) == "2", SETTLE_S, "both directions")
 
 
 def _assert_drops_link_local_frames(machine: Machine, peer: LabHost) -> None:
