@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from tests.lab.checks import until, wait_for_ping
-from tests.lab.fault_points import ALL_POINTS, LIMIT_S, kill_at_each, plugin_hooks
+from tests.lab.fault_points import ALL_POINTS, FAULT_FILE, LIMIT_S, kill_at_each, plugin_hooks
 from tests.lab.hosts import LabHost
 from tests.lab.leftovers import inject_leaks, leaks, state_of
 from tests.lab.operations import report, start
@@ -59,3 +59,12 @@ def test_a_plugin_that_dies_within_a_call_leaves_nothing(host: LabHost) -> None:
 def _removed(host: LabHost, planted: dict[str, int]) -> Mapping[str, int] | None:
     removed = leaks(host)["removed"]
     return removed if all(removed[kind] >= count for kind, count in planted.items()) else None
+
+
+def test_a_container_restarts_although_the_plugin_dies_during_its_start(host: LabHost) -> None:
+    host.run(f"{plugin_hooks(reconcile_interval_s=60, has_faults=True)} weave launch", timeout=120)
+    start(host, "web", "--net=weave --restart=always")
+    host.run(f"echo NetworkDriver.CreateEndpoint before >{FAULT_FILE}")
+    host.run("kill -KILL $(docker inspect -f '{{.State.Pid}}' web)")
+    until(lambda: host.sh(f"test -e {FAULT_FILE}").status, 30, "the plugin dies")
+    until(lambda: "ethwe" in host.sh("docker exec web ip link").stdout, 60, "the container runs again")

@@ -43,6 +43,8 @@ _MAC_HIDDEN_SINCE: Final = "1.52"
 _PERSISTENT_SETTINGS: Final = ("IPAMConfig", "Links", "GwPriority")
 #: The plugin's response to an address request while Docker starts hundreds of containers.
 STARTS_LATER: Final = "the weave plugin starts this container when Docker is up"
+#: The plugin's response to a call that Docker began with its previous process.
+WAS_RESTARTED: Final = "the weave plugin was restarted during this call"
 #: Start errors caused by a missing plugin or router. Docker stores only the text, so there is no code to
 #: match. Each pattern names a weave driver or message, because the container may also use other plugins.
 _PLUGIN_MISSING: Final = re.compile(
@@ -60,6 +62,7 @@ _PLUGIN_MISSING: Final = re.compile(
             rf"{_CALL}{_NO_ADDRESS}the router did not answer (GET|POST|PUT|DELETE) /",
             rf"{_CALL}\S+ bridge not present\. Did you launch weave\?",
             rf"{_CALL}{STARTS_LATER}",
+            rf"{_CALL}{WAS_RESTARTED}",
             # The container can start after the rejoin.
             rf"{_CALL}this host \S+ is a copy of .*: run 'weave rejoin' here",
             rf"{_CALL}.*this ephemeral host has lost contact with the majority",

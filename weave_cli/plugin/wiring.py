@@ -21,6 +21,7 @@ from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.attachments import has_endpoint
 from weave_cli.engine.client import read_engine_facts
 from weave_cli.engine.events import Event
+from weave_cli.engine.recovery import WAS_RESTARTED
 from weave_cli.host.system.firewall_lock import keep_lock_shared
 from weave_cli.host.system.host_names import keep_copies_current
 from weave_cli.host.system.run_directory import keep_router_linked
@@ -287,10 +288,7 @@ def _require_body(call: CallHandler) -> CallHandler:
 
     async def checked(body: Mapping[str, Any]) -> dict[str, Any]:
         if not body:
-            raise UsageError(
-                "the weave plugin was restarted during this call, and Docker repeated it without parameters:"
-                " try again"
-            )
+            raise UsageError(f"{WAS_RESTARTED}, and Docker repeated it without parameters: try again")
         return await call(body)
 
     return checked
