@@ -1,4 +1,4 @@
-"""Killing the plugin during Docker's calls leaks nothing.
+"""A fault during Docker's calls leaks nothing, and leaves no container stopped or disconnected.
 
 By default only the fault points that change state are tested. WEAVE_LAB_FAULTS=all tests all of them, and
 `-s` shows the outcome of each.
@@ -12,11 +12,13 @@ import time
 from collections.abc import Mapping
 from typing import Final
 
+import pytest
+
 from tests.lab.checks import until, wait_for_ping
 from tests.lab.fault_points import ALL_POINTS, FAULT_FILE, LIMIT_S, kill_at_each, plugin_hooks
-from tests.lab.hosts import LabHost
+from tests.lab.hosts import Lab, LabHost
 from tests.lab.leftovers import inject_leaks, leaks, state_of
-from tests.lab.operations import report, start
+from tests.lab.operations import address, list_problems, report, start
 
 #: The points at which something could leak, or be done twice.
 _POINTS: Final = (
@@ -68,3 +70,39 @@ def test_a_container_restarts_although_the_plugin_dies_during_its_start(host: La
     host.run("kill -KILL $(docker inspect -f '{{.State.Pid}}' web)")
     until(lambda: host.sh(f"test -e {FAULT_FILE}").status, 30, "the plugin dies")
     until(lambda: "ethwe" in host.sh("docker exec web ip link").stdout, 60, "the container runs again")
+
+
+@pytest.mark.parametrize("call", ["NetworkDriver.Leave", "NetworkDriver.CreateEndpoint"])
+def test_a_container_is_reconnected_although_the_plugin_dies_meanwhile(host: LabHost, call: str) -> None:
+    host.run(f"{plugin_hooks(reconcile_interval_s=2, has_faults=True)} weave launch", timeout=120)
+    other = start(host, "other")
+    start(host, "web", "--net=weave --network-alias shop")
+    host.run(f"echo {call} before >{FAULT_FILE}")
+    host.run("nsenter -n -t $(docker inspect -f '{{.State.Pid}}' web) ip link delete ethwe0")
+    until(lambda: host.sh(f"test -e {FAULT_FILE}").status, 30, "the plugin dies")
+    wait_for_ping(host, "web", other, timeout=60)
+    wait_for_ping(host, "other", "shop")
+    until(lambda: host.run("weave dns-lookup web") == address(host, "web"), 30, "its name resolves")
+    assert list_problems(host, "containers") == []
+
+
+@pytest.mark.parametrize("reason", ["allocator status", "the router cancelled"])
+def test_a_container_restarts_after_its_address_request_failed(
+    lab: Lab, two_hosts: tuple[LabHost, LabHost], reason: str
+) -> None:
+    """A host that has lost its database cannot allocate until it reaches a peer."""
+    host1, host2 = two_hosts
+    host1.run("weave launch", timeout=120)
+    first = start(host1, "first")
+    host2.run("weave launch $HOST1", timeout=120)
+    start(host2, "web", "--net=weave --restart=always")
+    host2.run("docker stop -t 0 web && weave stop && docker volume rm weavedb", timeout=120)
+    lab.cut(host2)
+    host2.sh("docker start web", timeout=120)
+    host2.run("weave launch $HOST1", timeout=120)
+    if reason == "the router cancelled":
+        until(lambda: report(host2)["IPAM"]["PendingAllocates"], 30, "the request waits")
+        host2.run("docker restart weave")
+    until(lambda: reason in host2.run("docker logs weaveplugin 2>&1"), 30, "the start fails")
+    lab.heal(host2)
+    wait_for_ping(host2, "web", first, timeout=90)

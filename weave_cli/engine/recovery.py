@@ -45,8 +45,8 @@ _PERSISTENT_SETTINGS: Final = ("IPAMConfig", "Links", "GwPriority")
 STARTS_LATER: Final = "the weave plugin starts this container when Docker is up"
 #: The plugin's response to a call that Docker began with its previous process.
 WAS_RESTARTED: Final = "the weave plugin was restarted during this call"
-#: Start errors caused by a missing plugin or router. Docker stores only the text, so there is no code to
-#: match. Each pattern names a weave driver or message, because the container may also use other plugins.
+#: Start errors caused by a missing plugin, router or peer. Docker stores only the text, so there is no code
+#: to match. Each pattern names a weave driver or message, because the container may also use other plugins.
 _PLUGIN_MISSING: Final = re.compile(
     "|".join(
         (
@@ -60,6 +60,8 @@ _PLUGIN_MISSING: Final = re.compile(
             # Written by 0.1.0 and 0.2.0: Docker keeps the message across an upgrade.
             rf"{_CALL}{_NO_ADDRESS}weave container is not present\. Have you launched it\?",
             rf"{_CALL}{_NO_ADDRESS}the router did not answer (GET|POST|PUT|DELETE) /",
+            rf"{_CALL}the router cancelled the address request",
+            rf"{_CALL}{_NO_ADDRESS}allocator status: ",
             rf"{_CALL}\S+ bridge not present\. Did you launch weave\?",
             rf"{_CALL}{STARTS_LATER}",
             rf"{_CALL}{WAS_RESTARTED}",
@@ -142,7 +144,7 @@ def restart_failed(client: Docker, failed: FailedContainer) -> bool:
 
 
 class DisconnectedContainer(NamedTuple):
-    """A stopped container whose network was removed."""
+    """A container that must be connected to a network again."""
 
     id: str
     name: str
@@ -224,23 +226,42 @@ def _read_mac(client: Docker, details: Facts) -> str:
     return config.get("MacAddress") or ""
 
 
-def renumber(client: Docker, container_id: str, network: str) -> None:
-    """Connect a running container to a network again, which gives it a new address. Raises DockerError."""
+def prepare_reconnect(client: Docker, container_id: str, network: str) -> DisconnectedContainer | None:
+    """Read the settings that a disconnection discards; None unless the container runs on that network."""
     details = inspect_container(client, container_id)
-    if details is not None and details["State"]["Running"] and network in read_networks(details):
-        name, endpoint = details["Name"].removeprefix("/"), _read_endpoint(client, details, network)
-        reconnect(client, DisconnectedContainer(container_id, name, endpoint), network)
+    if details is None or not details["State"]["Running"] or network not in read_networks(details):
+        return None
+    name = details["Name"].removeprefix("/")
+    return DisconnectedContainer(container_id, name, _read_endpoint(client, details, network))
 
 
 def reconnect(client: Docker, container: DisconnectedContainer, network: str) -> None:
     """Connect the container to the current network of that name, with all settings of its endpoint."""
+    _connect(client, container, network, disconnect_first=True)
+
+
+def finish_reconnect(client: Docker, container: DisconnectedContainer, network: str) -> None:
+    """Connect the container if an interrupted `reconnect` has left it disconnected. Raises DockerError."""
+    details = inspect_container(client, container.id)
+    if details is None:
+        return
+    entry = read_networks(details).get(network)
+    # A failed connection can leave an entry without an endpoint.
+    if entry is None or (details["State"]["Running"] and not entry.get("EndpointID")):
+        _connect(client, container, network, disconnect_first=False)
+
+
+def _connect(
+    client: Docker, container: DisconnectedContainer, network: str, *, disconnect_first: bool
+) -> None:
     load_sdk()
     from docker.errors import NotFound
 
     api: Any = client.api
     # The container or the network may have been removed in the meantime.
     with docker_errors(f"connect container {container.name} to network {network}"), suppress(NotFound):
-        api.disconnect_container_from_network(container.id, network, force=True)
+        if disconnect_first:
+            api.disconnect_container_from_network(container.id, network, force=True)
         # The SDK's method does not support gateway priority.
         response = api._post_json(
             api._url("/networks/{0}/connect", network),

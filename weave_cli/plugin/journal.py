@@ -262,6 +262,13 @@ class Journal:
     def find_fact(self, name: str) -> str | None:
         return next(iter(self._column("SELECT value FROM facts WHERE name = ?", name)), None)
 
+    def list_facts(self, prefix: str) -> list[tuple[str, str]]:
+        """Name and value of the facts whose names start with the prefix."""
+        return self._rows("SELECT name, value FROM facts WHERE instr(name, ?) = 1 ORDER BY name", prefix)
+
+    def remove_fact(self, name: str) -> None:
+        self._write("DELETE FROM facts WHERE name = ?", (name,), is_durable=True)
+
     @contextmanager
     def _transaction(self, *, is_durable: bool = False) -> Iterator[None]:
         with _translated_errors(f"write {self._path}"), self._database:

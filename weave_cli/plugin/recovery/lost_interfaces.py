@@ -2,17 +2,24 @@
 
 The router of an ephemeral host removes an interface whose address was given away. Only the kernel shows that
 reliably: the host may have got the address back since.
+
+Docker forgets an endpoint's settings when it disconnects it, so the journal holds them until the container is
+connected again.
 """
 
 from __future__ import annotations
 
+import json
 import logging
+from collections.abc import Callable
+from typing import Final
 
 from weave_cli.base.errors import DockerError
 from weave_cli.base.names import host_link
 from weave_cli.engine.async_client import AsyncDockerClient
+from weave_cli.engine.client import Docker
 from weave_cli.engine.lookup import list_running
-from weave_cli.engine.recovery import renumber
+from weave_cli.engine.recovery import DisconnectedContainer, finish_reconnect, prepare_reconnect, reconnect
 from weave_cli.host.devices.veth import is_link_present
 from weave_cli.net.addresses import format_address
 from weave_cli.plugin.journal import Journal
@@ -21,25 +28,50 @@ from weave_cli.router_api.responses import AllocatorState
 
 log = logging.getLogger(__name__)
 
+#: The journal's facts are named `reconnect/CONTAINER/NETWORK`.
+_PREFIX: Final = "reconnect/"
+
 
 async def restore_interfaces(docker: AsyncDockerClient, router: AsyncRouterClient, journal: Journal) -> None:
     """Skips containers with a fixed address. Raises DockerError, RouterError or StoreError."""
+    for key, value in journal.list_facts(_PREFIX):
+        await _run_pending(docker, journal, finish_reconnect, key, value)
     if not (suspects := _find_lost(journal)):
         return
     for container in await docker.call(lambda client: list(list_running(client))):
         for endpoint in container.endpoints:
             if endpoint.id not in suspects or endpoint.is_fixed:
                 continue
-            # Without a new address, Docker would leave the container disconnected for good.
             if (await router.get_allocator_status()).state is AllocatorState.UNAVAILABLE:
                 return
             if endpoint.id not in _find_lost(journal):  # it was starting, or has stopped
                 continue
             log.warning("container %s has lost %s: connecting it again", container.name, endpoint.address)
-            try:
-                await docker.call(renumber, container.id, endpoint.network_name)
-            except DockerError as error:
-                log.error("%s", error)
+            if settings := await docker.call(prepare_reconnect, container.id, endpoint.network_name):
+                key = f"{_PREFIX}{container.id}/{endpoint.network_name}"
+                value = json.dumps({"name": settings.name, "endpoint": settings.endpoint})
+                journal.save_fact(key, value)
+                await _run_pending(docker, journal, reconnect, key, value)
+
+
+async def _run_pending(
+    docker: AsyncDockerClient,
+    journal: Journal,
+    connect: Callable[[Docker, DisconnectedContainer, str], None],
+    key: str,
+    value: str,
+) -> None:
+    """Connect the container that a fact describes. After an error, the fact stays for the next comparison."""
+    container_id, _, network = key.removeprefix(_PREFIX).partition("/")
+    saved = json.loads(value)
+    try:
+        await docker.call(
+            connect, DisconnectedContainer(container_id, saved["name"], saved["endpoint"]), network
+        )
+    except DockerError as error:
+        log.error("%s", error)
+    else:
+        journal.remove_fact(key)
 
 
 def _find_lost(journal: Journal) -> set[str]:

@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -13,6 +14,7 @@ from tests.fakes.docker_engine import FakeDocker, FakeEngine
 from tests.fakes.router_api import FakeRouterApi, running_router
 from tests.fakes.until import until
 from tests.fakes.veth_pairs import FakeVethPairs
+from weave_cli.base.errors import DockerError
 from weave_cli.net.addresses import parse_address, parse_cidr
 from weave_cli.plugin.ipam.address_keeper import AddressKeeper
 from weave_cli.plugin.ipam.allocations import ReleaseQueue
@@ -75,7 +77,7 @@ class Host:
 def reconnected(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     """The IDs of the containers that the plugin has asked Docker to connect again."""
     containers: list[str] = []
-    monkeypatch.setattr(lost_interfaces, "renumber", lambda _, container, _name: containers.append(container))
+    monkeypatch.setattr(lost_interfaces, "reconnect", lambda _, lost, _name: containers.append(lost.id))
     return containers
 
 
@@ -288,6 +290,25 @@ def test_container_is_reconnected_only_once_the_router_allocates(
             host.router.allocator_state = state
             await lost_interfaces.restore_interfaces(host.docker, host.client, host.journal)
             assert reconnected == expected
+
+    with_host(tmp_path, scenario)
+
+
+def test_failed_reconnection_is_retried_until_it_succeeds(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    connect = Mock(side_effect=[DockerError("no address"), DockerError("no address"), None])
+    monkeypatch.setattr(lost_interfaces, "reconnect", connect)
+    monkeypatch.setattr(lost_interfaces, "finish_reconnect", connect)
+
+    async def scenario(host: Host) -> None:
+        host.journal.save_fact("unrelated", "no")
+        container = add_container_without_interface(host)
+        for _ in range(4):
+            await lost_interfaces.restore_interfaces(host.docker, host.client, host.journal)
+            host.journal.mark_endpoint_gone("net-a")
+        assert [call.args[1].id for call in connect.call_args_list] == [container] * 3
+        assert host.journal.list_facts("") == [("unrelated", "no")]
 
     with_host(tmp_path, scenario)
 
