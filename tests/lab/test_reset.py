@@ -17,7 +17,10 @@ MAX_RESPONSE_S = 8.0
 _CONTAINERS = int(os.environ.get("WEAVE_LAB_ATTACHED", "3"))
 _END_S = 30.0
 
-_LIST_STATE = "docker ps -aq; docker network ls -q; ls /sys/class/net; iptables -S; ls /run/docker/plugins"
+#: The rules are sorted because the router reorders them shortly after Docker has created docker_gwbridge.
+_LIST_STATE = (
+    "docker ps -aq; docker network ls -q; ls /sys/class/net; iptables -S | sort; ls /run/docker/plugins"
+)
 
 LEFTOVERS = {
     "containers": "docker ps -aq --filter label=works.weave",
