@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from itertools import chain
 from typing import Any, Final
 
 from tests.lab.box import BoxError
@@ -111,6 +112,15 @@ class Runner:
                 self._shortages |= new
                 observer.forget_all()
 
+    def _accept_takeovers(self, seen: Sequence[Host]) -> None:
+        """A stopped container loses its address to one that uses it, or reserves it on another host."""
+        for host, observer in zip(seen, self._observers, strict=True):
+            for other in seen:
+                held = set() if other is host else set(chain.from_iterable(other.owned.values()))
+                for container in other.containers:
+                    taken = container.addresses | (container.wanted & held)
+                    observer.forget_taken(dict.fromkeys(taken, container.id))
+
     def _has_settled(self) -> bool:
         self.seen = self._settle((), self.seen, _DISRUPTED_S)
         return not self._since
@@ -141,14 +151,7 @@ class Runner:
             if problems:
                 raise AssertionError(self._explain(problems))
             if seen and all(fault.rule in EVENTUAL for fault in faults):
-                users = {
-                    address: container.id
-                    for host in seen
-                    for container in host.containers
-                    for address in container.addresses
-                }
-                for observer in self._observers:
-                    observer.forget_taken(users)
+                self._accept_takeovers(seen)
                 return seen
             time.sleep(0.1)
 

@@ -59,3 +59,28 @@ def test_docker_kernel_and_router_agree_after_random_steps(
     sys.stdout.write(
         f"{sum(map(len, runner.rounds))} steps in {len(runner.rounds)} rounds; {dict(actions)}\n"
     )
+
+
+#: Host 2 reserves the address for a container that never runs. After a relaunch, it allocates its lowest
+#: free address, even if that was released recently.
+_RESERVED_ELSEWHERE: Final = """
+host1$ docker run -d --init --name a1 --net weave --ip 10.32.0.1 busybox sleep 1d
+host1$ docker stop -t 1 a1
+host2$ docker create --name a2 --net weave --ip 10.32.0.1 busybox
+host2$ until curl -s localhost:6784/ip | grep -q 10.32.0.1/; do sleep 0.1; done
+host2$ docker rm a2
+host2$ while curl -s localhost:6784/ip | grep -q 10.32.0.1/; do sleep 0.1; done
+host2! relaunch
+host2$ docker run -d --init --name b2 --net weave busybox sleep 1d
+"""
+
+
+@pytest.mark.night
+def test_an_address_that_another_host_reserved_and_released_is_free(
+    lab: Lab, three_hosts: tuple[LabHost, LabHost, LabHost]
+) -> None:
+    runner = Runner(lab, three_hosts)
+    runner.launch()
+    for steps in parse_rounds(_RESERVED_ELSEWHERE):
+        runner.run(steps)
+    assert [container.addresses for container in runner.seen[1].containers] == [{"10.32.0.1"}]
