@@ -8,6 +8,7 @@ import os
 import socket
 import subprocess
 import threading
+import time
 from collections.abc import Callable
 from typing import TypeVar
 
@@ -223,4 +224,9 @@ class Host:
         self.run(f"ip link set vethwg{number} netns {name} name eth0")
         self.underlay.run_in(name, f"ip addr add 10.32.{self.number}.{number}/16 dev eth0")
         self.underlay.run_in(name, "ip link set eth0 up")
+        # The kernel enables the port from a work queue. Until then, the bridge drops its frames.
+        deadline = time.monotonic() + 10
+        while "state forwarding" not in (port := self.run(f"bridge link show dev vethwl{number}")):
+            assert time.monotonic() < deadline, port
+            time.sleep(0.01)
         return name

@@ -7,6 +7,7 @@ import select
 import socket
 import time
 from collections.abc import Callable
+from contextlib import ExitStack
 
 import pytest
 
@@ -55,19 +56,16 @@ def test_broadcasts_arrive_once_and_all_containers_reach_each_other(
 
 def check_broadcasts(mesh: Mesh) -> None:
     """Uses containers of its own, so that the addresses of `mesh.containers` are not learned yet."""
-    senders = [udp_socket(host.container()) for host in mesh.hosts]
-    receivers = [udp_socket(host.container(), port=5000) for host in mesh.hosts]
-    texts = [f"{number} of {sender}".encode() for number in range(3) for sender in range(len(senders))]
-    for text in texts:
-        senders[int(text[-1:])].sendto(text, _BROADCAST)
-        time.sleep(0.02)
-    for receiver in receivers:
-        assert sorted(receiver.recv(100) for _ in texts) == sorted(texts)
-    assert select.select(receivers, [], [], 0.5)[0] == [], "a broadcast arrived twice"
-    for receiver in receivers:
-        receiver.close()
-    for sender in senders:
-        sender.close()
+    with ExitStack() as stack:
+        senders = [stack.enter_context(udp_socket(host.container())) for host in mesh.hosts]
+        receivers = [stack.enter_context(udp_socket(host.container(), port=5000)) for host in mesh.hosts]
+        texts = [f"{number} of {sender}".encode() for number in range(3) for sender in range(len(senders))]
+        for text in texts:
+            senders[int(text[-1:])].sendto(text, _BROADCAST)
+            time.sleep(0.02)
+        for receiver in receivers:
+            assert sorted(receiver.recv(100) for _ in texts) == sorted(texts)
+        assert select.select(receivers, [], [], 0.5)[0] == [], "a broadcast arrived twice"
 
 
 def check_unicasts(mesh: Mesh) -> None:
