@@ -209,3 +209,24 @@ def test_an_invited_ephemeral_host_reboots_stops_leaves_and_is_revoked(
     until(lambda: "host3" in shares(host1).values(), 30, "it has a share")
     host2.run("weave revoke host3")
     until(lambda: not leases(host1) and "host3" not in shares(host1).values(), 60, "it is removed at once")
+
+
+def test_waiting_for_the_majority_does_not_release_kept_addresses(
+    lab: Lab, two_hosts: tuple[LabHost, LabHost]
+) -> None:
+    """Requests wait for some seconds after the router's start, before it refuses them."""
+    host1, host2 = two_hosts
+    host1.run(f"weave launch && {RUN}", timeout=120)
+    host2.run("weave launch --ephemeral=1h $HOST1", timeout=120)
+    kept = start(host2, "stopped")
+    host2.run("docker stop -t 0 stopped && docker create -ti --name new --net=weave busybox")
+    lab.cut(host2)
+    host2.run("docker restart weave")
+    until(lambda: host2.run("curl -sf localhost:6784/status"), 30, "the router is ready")
+    assert LAPSED in host2.sh("docker start new").stderr
+
+    lab.heal(host2)
+    until(lambda: host2.run("docker start new"), 90, "the host allocates again")
+    host2.run("docker start stopped")
+    assert address(host2, "stopped") == kept
+    assert "no free addresses" not in host2.run("docker logs weaveplugin 2>&1")

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from tests.lab.checks import until
-from tests.lab.hosts import LabHost
-from tests.lab.operations import address, launch_joined, start, wait_for_connections
+from tests.lab.hosts import Lab, LabHost
+from tests.lab.operations import address, launch_joined, list_problems, start, wait_for_connections
 
 _IN_VOLUME = "cd $(docker volume inspect -f '{{.Mountpoint}}' weavedb) && "
 
@@ -44,3 +44,29 @@ def test_addresses_in_use_are_not_allocated_again(two_hosts: tuple[LabHost, LabH
 
     assert host1.run("weave attach attached") == attached
     assert f"{len(in_use) - 1} addresses in use, all recorded" in host1.sh("weave doctor").stdout
+
+
+def test_a_router_that_waits_for_a_peer_says_so(lab: Lab, two_hosts: tuple[LabHost, LabHost]) -> None:
+    """The plugin must not mistake the wait for a full range, and release stopped containers' addresses."""
+    host1, _ = two_hosts
+    launch_joined(two_hosts)
+    start(host1, "running")
+    kept = start(host1, "stopped")
+    host1.run("docker stop -t 0 stopped && docker kill weave")
+    lab.cut(host1)
+    host1.run(f"{_IN_VOLUME} rm weave.db* && docker start weave")
+    until(lambda: host1.run("curl -sf 127.0.0.1:6784/status"), 30, "the router is ready")
+
+    refused = host1.sh("docker run --rm --net=weave busybox true")
+    assert "no free addresses" not in host1.run("docker logs weaveplugin 2>&1")
+    reason = "waiting for another host to connect"
+    assert reason in refused.stderr
+    assert reason in host1.run("weave status")
+    assert reason in host1.run("curl -sf 127.0.0.1:6784/overview")
+    assert any(reason in problem for problem in list_problems(host1, "daemons.addresses"))
+
+    lab.heal(host1)
+    until(lambda: reason not in host1.run("weave status"), 90, "the wait has ended")
+    host1.run("docker start stopped")
+    assert address(host1, "stopped") == kept
+    assert list_problems(host1, "daemons.addresses") == []

@@ -35,6 +35,7 @@ from weave_cli.router_api.report.reports import (
     Dns,
     Ipam,
     LocalConnection,
+    PauseCode,
     PeerLabel,
     Report,
     Router,
@@ -253,6 +254,10 @@ def report_addresses(allocator: Allocator) -> Ipam:
     }
     if (refusal := allocator.blocked_reason()) is not None:
         report["Refusal"] = escape_line(refusal)
+    elif view.is_waiting_for_peer:
+        report["Pause"] = PauseCode.INCOMPLETE_RECORDS.value
+    elif view.entries and view.pending_allocations and not allocator.may_allocate():
+        report["Pause"] = PauseCode.UNCONFIRMED_LEASE.value
     return report
 
 

@@ -114,7 +114,7 @@ class ContainerRestarter:
 
 def _log_started(failed: FailedContainer) -> None:
     log.warning(
-        "started container %s, which had failed because weave was not running when Docker started it (%s)",
+        "started container %s, which had failed because weave was not ready when Docker started it (%s)",
         failed.name,
         failed.reason,
     )

@@ -105,7 +105,7 @@ class RouterRoutes:
         if ipam is None:
             return web.json_response({"state": AllocatorState.DISABLED, "description": ""})
         state = AllocatorState.UNAVAILABLE
-        if "Refusal" not in ipam:
+        if "Refusal" not in ipam and "Pause" not in ipam:
             state = _ALLOCATOR_STATES.get(find_ring_state(ipam), state)
         return web.json_response({"state": state, "description": status_text.describe_allocator(ipam)})
 

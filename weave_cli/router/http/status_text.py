@@ -13,6 +13,7 @@ from weave_cli.router_api.report.report_states import (
     REVOKED,
     RingState,
     describe_conflict,
+    describe_pause,
     describe_storage,
     find_ring_state,
     list_live_names,
@@ -143,6 +144,8 @@ def describe_allocator(ipam: Ipam) -> str:
     """The allocator's state, in the wording that scripts expect."""
     if "Refusal" in ipam:
         return f"no addresses: {ipam['Refusal']}"
+    if "Pause" in ipam:
+        return describe_pause(ipam["Pause"])
     match find_ring_state(ipam):
         case RingState.UNREACHABLE:
             return "all IP ranges owned by unreachable peers - use 'rmpeer' if they are dead"

@@ -41,6 +41,7 @@ class AllocatorView:
     entries: tuple[RingEntryView, ...]
     is_electing: bool
     is_voter: bool
+    is_waiting_for_peer: bool
     quorum: int
     known_nodes: int
     pending_claims: tuple[PendingClaim, ...]
@@ -272,6 +273,7 @@ class Allocator(RingPeer):
             entries=entries,
             is_electing=election.is_running,
             is_voter=election.is_voter,
+            is_waiting_for_peer=self._operations.is_paused,
             quorum=election.quorum,
             known_nodes=election.known_nodes,
             pending_claims=tuple(self._operations.claims),

@@ -34,6 +34,7 @@ from weave_cli.router_api.report.report_states import (
     REVOKED,
     RingState,
     describe_conflict,
+    describe_pause,
     describe_removal,
     describe_storage,
     find_lease,
@@ -171,6 +172,8 @@ def list_local_problems(report: Report) -> Iterator[str]:
         return
     if "Refusal" in ipam:
         yield f"containers get no addresses: {ipam['Refusal']}"
+    elif "Pause" in ipam:
+        yield f"containers get no addresses yet: {describe_pause(ipam['Pause'])}"
     elif find_ring_state(ipam) is RingState.UNREACHABLE:
         yield "containers get no addresses: all belong to hosts that are not connected"
     elif ipam["PendingAllocates"]:

@@ -11,7 +11,16 @@ from typing import Final
 
 from weave_cli.base.durations import describe_duration
 from weave_cli.base.escaping import is_plain_word
-from weave_cli.router_api.report.reports import Dns, DnsEntry, Ipam, Lease, Member, NameConflict, Storage
+from weave_cli.router_api.report.reports import (
+    Dns,
+    DnsEntry,
+    Ipam,
+    Lease,
+    Member,
+    NameConflict,
+    PauseCode,
+    Storage,
+)
 
 #: States of connections, in the order in which they are listed.
 CONNECTION_STATES: Final = ("established", "pending", "retrying", "failed", "connecting", "waiting")
@@ -29,7 +38,7 @@ class RingState(StrEnum):
     PRIMING = "priming"
     AWAITING_CONSENSUS = "awaiting-consensus"
     WAITING = "waiting"
-    """A request is waiting for an address, but none is free."""
+    """A request is waiting for an address: none is free, or allocation is paused."""
     UNREACHABLE = "unreachable"
     """The whole range belongs to peers that cannot be reached."""
     READY = "ready"
@@ -45,6 +54,16 @@ def find_ring_state(ipam: Ipam) -> RingState:
     if paxos := ipam["Paxos"]:
         return RingState.AWAITING_CONSENSUS if paxos["Elector"] else RingState.PRIMING
     return RingState.IDLE
+
+
+def describe_pause(code: str) -> str:
+    """Describe a PauseCode, which may be an unknown one from a later version."""
+    match code:
+        case PauseCode.INCOMPLETE_RECORDS:
+            return "waiting for another host to connect, because address records were lost"
+        case PauseCode.UNCONFIRMED_LEASE:
+            return "waiting for the majority to confirm this ephemeral host"
+    return "paused"
 
 
 def describe_conflict(conflict: NameConflict) -> str:

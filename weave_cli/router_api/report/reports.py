@@ -258,6 +258,13 @@ class Lease(TypedDict):
     """Whether enough hosts are reachable to remove it or, if it is this host, to keep it."""
 
 
+class PauseCode(StrEnum):
+    """Why address requests wait although addresses may be free. The values are part of the API."""
+
+    INCOMPLETE_RECORDS = "incomplete-records"
+    UNCONFIRMED_LEASE = "unconfirmed-lease"
+
+
 class Ipam(TypedDict):
     """The allocator's part of a report."""
 
@@ -273,6 +280,8 @@ class Ipam(TypedDict):
     """Why this host allocates no addresses."""
     HasLapsed: NotRequired[bool]
     """The reason is that it is ephemeral, and has lost contact with the majority."""
+    Pause: NotRequired[str]
+    """A PauseCode. Never present together with Refusal."""
     Leases: NotRequired[list[Lease]]
 
 

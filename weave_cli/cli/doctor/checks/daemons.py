@@ -14,6 +14,7 @@ from weave_cli.engine.managed_spec import ManagedPlugin
 from weave_cli.router_api.report.host_states import list_hosts
 from weave_cli.router_api.report.report_states import (
     RingState,
+    describe_pause,
     describe_removal,
     describe_storage,
     find_lease,
@@ -134,6 +135,15 @@ def check_allocator(ipam: Ipam, *, may_run: Container[str] = ()) -> Iterator[Fin
             f"no addresses are allocated: {ipam['Refusal']}",
             why="they belong to other hosts and would be duplicates",
             fix="weave rejoin",
+        )
+        return
+    if "Pause" in ipam:
+        # This host's view of the owners may be outdated, so do not suggest 'weave rmpeer'.
+        yield warning(
+            code,
+            f"addresses cannot be allocated yet: {describe_pause(ipam['Pause'])}",
+            why="they could be duplicates",
+            fix="Wait a minute, or run: weave connect <another host>",
         )
         return
     if state in (RingState.PRIMING, RingState.AWAITING_CONSENSUS):
