@@ -118,7 +118,9 @@ def _assert_within(condition: Callable[[], bool], limit_s: float, what: str) -> 
 
 
 def _start_time(host: LabHost, container: str) -> float:
-    return float(host.run(f"{enter(host, container)} cat /began"))
+    """Docker returns before the container's shell has written the file."""
+    read = f"{enter(host, container)} cat /began"
+    return float(until(lambda: host.run(read), 30, f"{container} has recorded its start"))
 
 
 def _has_restarted(host: LabHost, container: str, since: float) -> bool:
