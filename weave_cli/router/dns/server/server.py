@@ -158,6 +158,9 @@ class _RunningServer:
         self._has_event_loop.set()
         server = await asyncio.start_server(self._streams.accept, sock=self._tcp)
         await self._stopping.wait()
+        # asyncio leaks a connection that it has accepted, but not yet set up, when its server closes.
+        self._event_loop.remove_reader(self._tcp)
+        await asyncio.sleep(0)
         server.close()
 
     def _defer(self, query: bytes, client: Any) -> bytes | None:

@@ -55,6 +55,8 @@ class StreamService:
         client = asyncio.create_task(self._serve(reader, writer))
         self._clients.add(client)
         client.add_done_callback(self._clients.discard)
+        # Not in the task, which may be cancelled before it starts.
+        client.add_done_callback(lambda _: writer.transport.abort())
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:
@@ -65,7 +67,6 @@ class StreamService:
             log.exception("weaveDNS failed on a TCP query")
         finally:
             self._idle.pop(writer, None)
-            writer.transport.abort()
 
     async def _respond_to_all(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         timeout_s = _FIRST_QUERY_TIMEOUT_S

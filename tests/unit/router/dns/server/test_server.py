@@ -8,7 +8,7 @@ import os
 import socket
 import threading
 from collections.abc import Callable
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
 
 import dns.edns
@@ -193,6 +193,15 @@ def test_stop_ends_threads_and_frees_the_port_despite_pending_queries(
             restarted.stop()
     assert threading.active_count() == before
     assert caplog.records == []
+
+
+def test_stop_closes_connections_that_are_being_accepted() -> None:
+    """Accepting takes several iterations of the event loop, and the stop may come between any two."""
+    for _ in range(300):
+        with serving() as server, connection(server) as tcp:
+            server.stop()
+            with suppress(ConnectionResetError):  # it was still in the kernel's backlog
+                assert tcp.recv(1) == b""
 
 
 def test_server_responds_while_the_callers_event_loop_is_blocked() -> None:
