@@ -26,6 +26,7 @@ ANY_ADDRESS: Final = "0.0.0.0"
 #: Large enough that a burst of queries is not lost while another thread runs.
 _RECEIVE_BUFFER: Final = 1 << 20
 _BACKLOG: Final = 128
+_FREE_PORT_RETRIES: Final = 10
 
 # linux/in.h; Python has no names for them
 _IP_PKTINFO: Final = 8
@@ -76,6 +77,13 @@ def open_sockets(address: str, port: int, *, freebind: bool = False) -> Sockets:
     With `freebind` the host need not have the address yet. Raises HostError, which names the address and any
     process that is using it.
     """
+    for _ in range(_FREE_PORT_RETRIES if port == 0 else 0):
+        with suppress(HostError):  # the port that the kernel chose for TCP may be in use for UDP
+            return _bind_sockets(address, port, freebind=freebind)
+    return _bind_sockets(address, port, freebind=freebind)
+
+
+def _bind_sockets(address: str, port: int, *, freebind: bool) -> Sockets:
     udp = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
     tcp = socket.socket(socket.AF_INET, socket.SOCK_STREAM)
     protocol = "tcp"

@@ -33,6 +33,7 @@ from tests.unit.router.dns.server.loopback import (
 from weave_cli.base.errors import HostError
 from weave_cli.router.dns.registry.resolution import Client, Question, Resolution
 from weave_cli.router.dns.server import streams as dns_streams
+from weave_cli.router.dns.server.sockets import open_sockets
 
 
 @pytest.mark.parametrize("tcp", [False, True])
@@ -161,6 +162,17 @@ def test_port_in_use_error_names_the_owner_and_leaves_nothing_open(protocol: str
         assert "--dns-listen-address" in (caught.value.hint or "")
     server.start()
     server.stop()
+
+
+def test_port_zero_selects_a_port_that_is_free_for_udp_too() -> None:
+    address = "127.0.0.77"  # no other test uses it
+    with ExitStack() as stack:
+        for _ in range(500):
+            stack.enter_context(socket.socket(type=socket.SOCK_DGRAM)).bind((address, 0))
+        for _ in range(500):
+            udp, tcp = open_sockets(address, 0)
+            with udp, tcp:
+                assert udp.getsockname() == tcp.getsockname()
 
 
 def test_missing_address_is_explained() -> None:
