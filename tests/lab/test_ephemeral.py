@@ -224,9 +224,12 @@ def test_waiting_for_the_majority_does_not_release_kept_addresses(
     host2.run("docker restart weave")
     until(lambda: host2.run("curl -sf localhost:6784/status"), 30, "the router is ready")
     assert LAPSED in host2.sh("docker start new").stderr
+    assert LAPSED in host2.sh("docker start stopped").stderr
 
     lab.heal(host2)
     until(lambda: host2.run("docker start new"), 90, "the host allocates again")
     host2.run("docker start stopped")
     assert address(host2, "stopped") == kept
-    assert "no free addresses" not in host2.run("docker logs weaveplugin 2>&1")
+    log = host2.run("docker logs weaveplugin 2>&1")
+    assert "no free addresses" not in log
+    assert "does not get its last address" not in log

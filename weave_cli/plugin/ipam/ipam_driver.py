@@ -217,13 +217,16 @@ class IpamDriver:
         """Claim the address that the starting container had last, if it is known and free.
 
         The claim does not wait for other hosts, so it needs no shorter time limit than a new address.
+        Raises RouterError if the router cannot decide yet: a new address would replace the last one for good.
         """
         last = await self._starts.find_last_address(pool, request.container_name)
         if last is None:
             return None
         try:
             return await self._acquire(request._replace(address=last.address, is_optional=True))
-        except (RouterError, UsageError) as error:
+        except (RequestRefusedError, UsageError) as error:
+            if isinstance(error, RequestRefusedError) and error.reason is Reason.OTHER:
+                raise
             log.info("a container does not get its last address %s again: %s", last, describe_error(error))
             return None
 
@@ -305,7 +308,7 @@ class IpamDriver:
             return f"{summary}: {error}"
         if status.state is AllocatorState.DISABLED:
             return f"{summary}: the router runs without an allocator"
-        if status.state is not AllocatorState.READY:
+        if status.state is not AllocatorState.READY or request.is_optional:  # no other host was asked
             return f"{summary}: allocator status: {status.description}"
         if request.address is None:
             return f"{summary}: allocator status: all peers with free addresses are busy or unreachable"

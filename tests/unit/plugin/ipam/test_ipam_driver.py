@@ -12,6 +12,7 @@ from tests.unit.plugin.drivers import POOL, Host, with_host
 from weave_cli.base.errors import RouterError, UsageError
 from weave_cli.net.addresses import parse_address, parse_cidr
 from weave_cli.router_api.aio import ROUTER_NOT_RUNNING
+from weave_cli.router_api.error_reasons import Reason
 from weave_cli.router_api.responses import AllocatorState
 
 
@@ -155,6 +156,34 @@ def test_starting_container_gets_its_last_address_unless_it_is_taken(tmp_path: P
         await host.release("10.32.0.7")
         host.router.foreign[parse_address("10.32.0.7")] = "host2"
         assert await host.request() == "10.32.0.1/12"
+
+    with_host(tmp_path, scenario)
+
+
+def test_start_fails_while_the_router_refuses_a_last_address_that_is_not_taken(tmp_path: Path) -> None:
+    """The router may accept the very next request, which would give the container a new address."""
+
+    async def scenario(host: Host) -> None:
+        host.starts.last = parse_cidr("10.32.0.7/12")
+        host.router.answers["PUT /ip/10.32.0.7/10.32.0.7/12"] = (400, "not now", Reason.OTHER, "")
+        with pytest.raises(RouterError, match="not now"):
+            await host.request()
+        host.router.answers.clear()
+        assert await host.request() == "10.32.0.7/12"
+
+    with_host(tmp_path, scenario)
+
+
+def test_no_new_address_is_requested_after_the_claim_of_the_last_one_times_out(tmp_path: Path) -> None:
+    async def scenario(host: Host) -> None:
+        host.starts.last = parse_cidr("10.32.0.7/12")
+        host.router.ring.clear()
+        with pytest.raises(RouterError) as caught:
+            await host.request()
+        assert not [line for line in host.router.requests if line.startswith("POST /ip/")]
+        assert "allocator status: " in caught.value.message  # the plugin retries such starts
+        host.router.ring.set()
+        assert await host.request() == "10.32.0.7/12"
 
     with_host(tmp_path, scenario)
 
