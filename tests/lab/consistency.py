@@ -6,7 +6,7 @@ Each rule compares two of Docker, kernel and router, and returns a Fault for eac
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network
 from typing import Final
@@ -50,6 +50,8 @@ class Container:
     pid: int = 0
     always_restarts: bool = False
     is_proxied: bool = False
+    ran_unobserved: bool = False
+    """It started and stopped between two observations, so its last addresses are unknown."""
     endpoints: tuple[Endpoint, ...] = ()
     interfaces: tuple[Interface, ...] = ()
     """The weave interfaces, according to the kernel."""
@@ -94,6 +96,18 @@ class Host:
     """The router's allocations by owner: a container ID, or the address itself if Docker requested it."""
     named: Mapping[str, frozenset[str]]
     """weaveDNS records that this host's router registered: addresses by container."""
+
+    @property
+    def used(self) -> frozenset[str]:
+        """The addresses that containers have, request or are known to keep."""
+        return frozenset[str]().union(
+            *(container.addresses | container.wanted | container.kept for container in self.containers)
+        )
+
+    @property
+    def unexplained(self) -> frozenset[str]:
+        """The other addresses that the router has allocated for Docker."""
+        return frozenset(owner for owner, addresses in self.owned.items() if owner in addresses) - self.used
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -279,17 +293,16 @@ def _check_table(host: Host) -> Iterator[Fault]:
                 text=f"{container.name} has {address}, which the router considers free",
             )
     ids = {container.id for container in host.containers if container.is_running}
-    used = frozenset[str]().union(
-        *(container.addresses | container.wanted | container.kept for container in host.containers)
-    )
+    unexplained = host.unexplained
+    is_leaking = len(unexplained) > _count_unknown_addresses(host, known)
     for owner, addresses in host.owned.items():
         if owner == EXPOSED:
             # A `weave expose` that is interrupted leaves its address to the next one.
             left = addresses - host.exposed if host.exposed else frozenset()
-        elif owner in ids:
+        elif owner in ids or (owner in unexplained and not is_leaking):
             continue
         else:
-            left = addresses if len(owner) == 64 else addresses - used
+            left = addresses if len(owner) == 64 else addresses - host.used
         for address in left:
             yield Fault(
                 rule="leftover address",
@@ -297,6 +310,16 @@ def _check_table(host: Host) -> Iterator[Fault]:
                 about=address,
                 text=f"{address} is reserved for {owner} but unused",
             )
+
+
+def _count_unknown_addresses(host: Host, allocated: Collection[str]) -> int:
+    """How many addresses the router may be keeping for containers whose last run was not observed."""
+    return sum(
+        not endpoint.wanted and endpoint.former not in allocated
+        for container in host.containers
+        if container.ran_unobserved
+        for endpoint in container.endpoints
+    )
 
 
 def _check_devices(host: Host) -> Iterator[Fault]:

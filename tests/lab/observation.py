@@ -28,6 +28,8 @@ T = TypeVar("T")
 _OWN_CONTAINERS: Final = frozenset({"/weave", "/weaveplugin", "/weaveproxy"})
 _DRIVERS: Final = frozenset({"weavemesh", "weave"})
 _TIMEOUT_S: Final = 5.0
+#: Docker's start time of a container that has not run.
+_NEVER: Final = "0001-01-01T00:00:00Z"
 
 
 class ObservationError(Exception):
@@ -68,6 +70,8 @@ class Observer:
         self._host = host
         self._former: dict[tuple[str, str], str] = {}
         """Addresses that containers last had on a network."""
+        self._starts = {_NEVER}
+        """Start times of the containers that were observed while running."""
 
     def observe(self) -> Host:
         """Raises ObservationError."""
@@ -106,11 +110,12 @@ class Observer:
             }
             endpoints = _list_endpoints(docker, networks)
             rows = docker.read("/containers/json?all=1")
-            containers = [
-                self._container(docker.read(f"/containers/{row['Id']}/json"), networks, endpoints)
+            inspected = [
+                docker.read(f"/containers/{row['Id']}/json")
                 for row in rows
                 if not _OWN_CONTAINERS.intersection(row["Names"])
             ]
+            containers = [self._container(details, networks, endpoints) for details in inspected]
             # `inspect` waits for a starting container, whose endpoint is then missing from the first list.
             if _list_endpoints(docker, networks) != endpoints:
                 raise ObservationError(
@@ -120,6 +125,7 @@ class Observer:
             docker.close()
             router.close()
         self._remember(containers)
+        self._starts |= {details["State"]["StartedAt"] for details in inspected if details["State"]["Pid"]}
         devices, bridge_mtu = self._inside("/proc/1/ns/net", lambda: (dump_interfaces(), read_mtu(BRIDGE)))
         peer = report["Router"]["Name"]
         named: dict[str, frozenset[str]] = {}
@@ -178,6 +184,7 @@ class Observer:
             pid=pid,
             always_restarts=details["HostConfig"]["RestartPolicy"]["Name"] == "always",
             is_proxied=PROXIED in (details["Config"]["Labels"] or ()),
+            ran_unobserved=not pid and state["StartedAt"] not in self._starts,
             endpoints=tuple(
                 Endpoint(
                     id=entry["EndpointID"],

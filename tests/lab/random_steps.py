@@ -313,4 +313,5 @@ def is_failure_expected(step: Step, before: Sequence[Host], after: Sequence[Host
     held |= {address for host in before for owner in ids for address in host.owned.get(owner, ())}
     # A crash can leave an address allocated for a while. The rule "leftover address" limits that time.
     held |= {fault.about for fault in find_faults(before) if fault.rule == "leftover address"}
+    held |= {address for host in before for address in host.unexplained}
     return bool(wanted & held)

@@ -15,7 +15,9 @@ from typing import Final
 
 import pytest
 
+from tests.lab.consistency import find_faults
 from tests.lab.hosts import Lab, LabHost
+from tests.lab.operations import address
 from tests.lab.random_steps import Chooser, Round, format_rounds, parse_rounds
 from tests.lab.step_runner import Runner
 
@@ -84,3 +86,25 @@ def test_an_address_that_another_host_reserved_and_released_is_free(
     for steps in parse_rounds(_RESERVED_ELSEWHERE):
         runner.run(steps)
     assert [container.addresses for container in runner.seen[1].containers] == [{"10.32.0.1"}]
+
+
+@pytest.mark.night
+def test_a_container_that_ran_between_two_observations_keeps_its_address(
+    lab: Lab, three_hosts: tuple[LabHost, LabHost, LabHost]
+) -> None:
+    host = three_hosts[0]
+    runner = Runner(lab, three_hosts)
+    runner.launch()
+    host.run("docker run -d --init --name a1 --net weave busybox sleep 1d")
+    kept = address(host, "a1")
+    expire, start, stop = parse_rounds("host1! expire-off\nhost1$ docker start a1\nhost1$ docker stop a1")
+
+    runner.run(expire)
+    assert runner.seen[0].unexplained == {kept}
+    assert "leftover address" not in {fault.rule for fault in find_faults(runner.seen)}
+
+    runner.run(start)
+    assert address(host, "a1") == kept
+    runner.run(stop)
+    assert not runner.seen[0].containers[0].ran_unobserved
+    runner.finish()

@@ -70,6 +70,19 @@ def test_container_that_differs_from_dockers_view(container: Container, rule: st
     assert rule in rules(make_host(1, DB, container))
 
 
+def test_an_unobserved_run_explains_one_address() -> None:
+    def check(container: Container, *addresses: str) -> set[str]:
+        owned = {address: frozenset({address}) for address in addresses}
+        return rules(replace(make_host(1, container), owned=owned))
+
+    unobserved = replace(stopped(WEB), ran_unobserved=True)
+    assert check(unobserved, "10.32.0.9") == set()
+    assert check(unobserved, "10.32.0.9", "10.32.0.10") == {"leftover address"}
+    assert check(unobserved, "10.32.0.9", *WEB.addresses) == {"leftover address"}
+    assert check(stopped(WEB), "10.32.0.9") == {"leftover address"}
+    assert check(replace(stopped(DB), ran_unobserved=True), "10.32.0.9") == {"leftover address"}
+
+
 def test_the_router_has_lost_an_address() -> None:
     assert rules(replace(make_host(1, DB), owned={})) == {"unknown to the router"}
 
