@@ -6,6 +6,7 @@ import pytest
 
 from tests.lab.checks import assert_refused, until, wait_for_ping
 from tests.lab.hosts import Lab, LabHost
+from tests.lab.leftovers import owned
 from tests.lab.operations import (
     address,
     at_once,
@@ -225,11 +226,15 @@ def test_waiting_for_the_majority_does_not_release_kept_addresses(
     until(lambda: host2.run("curl -sf localhost:6784/status"), 30, "the router is ready")
     assert LAPSED in host2.sh("docker start new").stderr
     assert LAPSED in host2.sh("docker start stopped").stderr
+    host2.run("docker create --net=weave --ip 10.32.0.9 busybox")
+    until(lambda: host2.run("docker logs weaveplugin 2>&1 | grep 'WARN.* 10.32.0.9 '"), 60, "it is refused")
 
     lab.heal(host2)
     until(lambda: host2.run("docker start new"), 90, "the host allocates again")
     host2.run("docker start stopped")
     assert address(host2, "stopped") == kept
+    until(lambda: "10.32.0.9" in owned(host2), 30, "the address from --ip is reserved")
     log = host2.run("docker logs weaveplugin 2>&1")
+    assert "already in use" not in log
     assert "no free addresses" not in log
     assert "does not get its last address" not in log

@@ -71,7 +71,7 @@ class AddressKeeper:
         self._claimed = 0
         self._claim_round_ended = asyncio.Event()
         self._conflicting: set[int] = set()
-        """Configured addresses that another owner has."""
+        """Configured addresses that the router has refused."""
 
     def on_event(self, event: Event) -> None:
         if event.action != "die" and event.container_id:
@@ -255,13 +255,13 @@ class AddressKeeper:
         elif entry.address not in self._conflicting:
             self._conflicting.add(entry.address)
             log.warning(
-                "container %s will not start: its address %s is already in use",
+                "container %s cannot start until its address %s is available",
                 entry.container[:12],
                 format_address(entry.address),
             )
 
     async def _hold(self, cidr: Cidr, *, is_configured: bool) -> bool:
-        """False if another owner has the address. Raises RouterUnreachableError after a timeout."""
+        """False if the router refuses the address. Raises RouterUnreachableError after a timeout."""
         is_held = None
         with suppress(TimeoutError):
             async with asyncio.timeout(_CLAIM_LIMIT_S):

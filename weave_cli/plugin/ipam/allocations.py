@@ -116,7 +116,7 @@ class ReleaseQueue:
     def hold_in_background(self, cidr: Cidr, *, is_configured: bool) -> asyncio.Task[bool | None]:
         """Make the router hold the address for a stopped container, until a request names that address.
 
-        The result is False if another owner has it, None if the router is unreachable. There is no timeout:
+        The result is False if the router refuses it, None if it is unreachable. There is no timeout:
         a claim that took effect late could affect a container that has restarted.
 
         is_configured: set with `--ip`. Only then is it taken from a stopped container of another host.
