@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import socket
 import threading
 from collections.abc import Callable, Iterator, Sequence
@@ -32,10 +33,7 @@ def fake_upstream(
     behaviour: Behaviour = respond_with_refused, *, address: str = "127.0.0.1", port: int = 0
 ) -> Iterator[FakeUpstream]:
     """Serve until the context exits; one query per TCP connection."""
-    family, *_, socket_address = socket.getaddrinfo(address, port, type=socket.SOCK_STREAM)[0]
-    tcp = socket.create_server(socket_address, family=family)
-    udp = socket.socket(family, socket.SOCK_DGRAM)
-    udp.bind((socket_address[0], tcp.getsockname()[1], *socket_address[2:]))
+    udp, tcp = bind_udp_and_tcp(address, port)
     fake = FakeUpstream(address, udp.getsockname()[1])
 
     def serve_udp() -> None:
@@ -68,6 +66,23 @@ def fake_upstream(
             thread.join()
         udp.close()
         tcp.close()
+
+
+def bind_udp_and_tcp(address: str = "127.0.0.1", port: int = 0) -> tuple[socket.socket, socket.socket]:
+    """Bind both protocols to one port. The one that the kernel chooses for TCP may be in use for UDP."""
+    family, *_, socket_address = socket.getaddrinfo(address, port, type=socket.SOCK_STREAM)[0]
+    while True:
+        tcp = socket.create_server(socket_address, family=family)
+        udp = socket.socket(family, socket.SOCK_DGRAM)
+        try:
+            udp.bind(tcp.getsockname())
+        except OSError as error:
+            udp.close()
+            tcp.close()
+            if port or error.errno != errno.EADDRINUSE:
+                raise
+        else:
+            return udp, tcp
 
 
 def _start(target: Callable[[], None]) -> threading.Thread:

@@ -13,6 +13,7 @@ import dns.message
 import dns.rrset
 import pytest
 
+from tests.fakes.dns_upstream import bind_udp_and_tcp
 from weave_cli.router_api import dns_client as dns_question
 from weave_cli.router_api.dns_client import (
     InvalidNameError,
@@ -83,21 +84,10 @@ def test_malformed_response_raises_only_the_documented_error() -> None:
     assert 0 < rejected < 2000
 
 
-def _bind_udp_and_tcp() -> tuple[socket.socket, socket.socket]:
-    """Bind both protocols to one port. A port that is free for UDP may be taken for TCP."""
-    while True:
-        udp = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-        udp.bind(("127.0.0.1", 0))
-        try:
-            return udp, socket.create_server(udp.getsockname())
-        except OSError:
-            udp.close()
-
-
 @contextmanager
 def _serving(respond: Callable[[bytes, bool], bytes], monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     """Serve UDP and TCP; `respond` gets the query and whether it came over TCP."""
-    udp, tcp = _bind_udp_and_tcp()
+    udp, tcp = bind_udp_and_tcp()
     port = udp.getsockname()[1]
     monkeypatch.setattr(dns_question, "_PORT", port)
 
