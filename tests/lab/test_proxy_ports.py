@@ -47,7 +47,8 @@ def test_clients_need_a_certificate_where_docker_wants_one(host: LabHost) -> Non
     host.run(MAKE_CERTIFICATES.format(where=_TLS_DIR, ip="127.0.0.1"))
     with configured(host, tls=True, hosts=[_SOCKET], **_FILES):
         _check_certificate_required(host)
-        host.run("touch /etc/docker/daemon.json")
+        # A change within 2 s of Docker's start counts as made before it.
+        host.run("sleep 2.5 && touch /etc/docker/daemon.json")
         refused = host.sh("weave launch-proxy -H tcp://127.0.0.1:12376")
         assert refused.status == 1 and "was changed after Docker had started" in refused.stderr
     # With socket activation, systemd rather than Docker has called listen().
