@@ -92,6 +92,20 @@ def test_wrong_clock_is_reported_on_every_host(router: Callable[..., Router]) ->
         assert HostState.REFUSED not in [host.state for host in list_hosts(wait_for_reasons(host, {}))]
 
 
+def test_lost_host_is_removed_by_the_nickname_that_status_shows(router: Callable[..., Router]) -> None:
+    """The second host sends no allocator state, like one that stops right after it was granted a range."""
+    host1, host2 = router(), router()
+    start_with_dns(host1, "--ipalloc-init=seed=7a:00:00:00:00:01,7a:00:00:00:00:02")
+    start_with_dns(host2, "--ipalloc-range=", host1.host.address)
+    wait_for_reasons(host1, {})
+    host2.stop()
+    eventually(
+        lambda: [host.label for host in list_hosts(read_report(host1)) if not host.is_in_mesh] == ["host2"],
+        host1.log,
+    )
+    assert host1.ask("DELETE", "/peer/host2") == (200, "524288 IPs taken over from host2\n")
+
+
 def test_named_address_replaces_a_discovered_one(router: Callable[..., Router]) -> None:
     host1, host2, host3 = router(), router(), router()
     host1.host.run(f"ip link add private type veth peer name private netns {host2.host.namespace}")

@@ -335,6 +335,10 @@ class Router:
     def _on_forgotten(self, names: Iterable[PeerName]) -> None:
         forgotten = frozenset(names)
         if self._ipam:
+            nicknames = self._peers.contacts.nicknames()
+            self._ipam.allocator.learn_nicknames(
+                {name: nicknames[name] for name in forgotten if name in nicknames}
+            )
             self._ipam.allocator.peers_forgotten(forgotten)
         if self._dns:
             self._dns.registry.peers_forgotten(forgotten, self._context.clock())

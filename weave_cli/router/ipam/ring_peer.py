@@ -132,8 +132,8 @@ class RingPeer(Gossiper):
         self._operations.is_paused = True
 
     def learn_nicknames(self, nicknames: Mapping[PeerName, str]) -> None:
-        """Restore the nicknames of unreachable owners after a restart."""
-        self._nicknames.learn(nicknames)
+        """Add missing nicknames: after a restart, or of peers that left before they sent their state."""
+        self._nicknames.learn({**nicknames, **self._nicknames.as_dict()})
 
     def peers_forgotten(self, names: Iterable[PeerName]) -> None:
         """Drop the nicknames of peers that left the mesh and own nothing."""
