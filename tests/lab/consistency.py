@@ -106,7 +106,7 @@ class Host:
 
     @property
     def unexplained(self) -> frozenset[str]:
-        """The other addresses that the router has allocated for Docker."""
+        """The addresses allocated for Docker that no container has, requests or is known to keep."""
         return frozenset(owner for owner, addresses in self.owned.items() if owner in addresses) - self.used
 
 
@@ -293,7 +293,7 @@ def _check_table(host: Host) -> Iterator[Fault]:
                 text=f"{container.name} has {address}, which the router considers free",
             )
     ids = {container.id for container in host.containers if container.is_running}
-    unexplained = host.unexplained
+    used, unexplained = host.used, host.unexplained
     is_leaking = len(unexplained) > _count_unknown_addresses(host, known)
     for owner, addresses in host.owned.items():
         if owner == EXPOSED:
@@ -302,7 +302,7 @@ def _check_table(host: Host) -> Iterator[Fault]:
         elif owner in ids or (owner in unexplained and not is_leaking):
             continue
         else:
-            left = addresses if len(owner) == 64 else addresses - host.used
+            left = addresses if len(owner) == 64 else addresses - used
         for address in left:
             yield Fault(
                 rule="leftover address",
