@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
+from signal import SIGKILL
 from typing import Any, Final, NamedTuple
 
 import urllib3
@@ -13,7 +14,7 @@ from weave_cli.base.errors import DockerError
 from weave_cli.engine.client import Docker, docker_errors
 
 #: Container events after which its health may differ.
-HEALTH_ACTIONS: Final = ("health_status", "pause", "unpause")
+HEALTH_ACTIONS: Final = ("health_status", "pause", "unpause", "kill")
 
 #: Without a filter Docker also reports every command executed in a container, including each health check.
 _ACTIONS: Final = ("create", "start", "die", "rename", "destroy", "connect", "disconnect", "prune")
@@ -28,6 +29,8 @@ class ContainerEvent(NamedTuple):
     """The container's exit status, in a `die` event."""
     old_name: str = ""
     """The container's previous name, in a `rename` event."""
+    signal: int = 0
+    """The number of the signal that Docker sent, in a `kill` event."""
 
 
 class NetworkEvent(NamedTuple):
@@ -71,17 +74,24 @@ class EventStream:
 
 
 def read_event(message: Mapping[str, Any]) -> Event | None:
-    """Parse an event; None if it concerns neither a container nor a network."""
+    """Parse an event; None if it concerns neither a container nor a network.
+
+    SIGKILL is also left out, because `die` follows at once.
+    """
     actor = message.get("Actor") or {}
     attributes = actor.get("Attributes") or {}
     action = (message.get("Action") or "").partition(":")[0]  # as in "health_status: healthy"
     if message.get("Type") == "container":
         status = attributes.get("exitCode") or ""
+        signal = int(text) if (text := attributes.get("signal") or "").isdecimal() else 0
+        if action == "kill" and signal == SIGKILL:
+            return None
         return ContainerEvent(
             action=action,
             container_id=actor.get("ID") or "",
             exit_status=int(status) if status.isdecimal() else None,
             old_name=(attributes.get("oldName") or "").removeprefix("/"),
+            signal=signal,
         )
     if message.get("Type") == "network":
         return NetworkEvent(

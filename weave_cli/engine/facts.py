@@ -111,6 +111,9 @@ class RunningContainer:
     compose_service: str = ""
     health: str = ""
     """The container's health: starting, healthy, unhealthy or paused; empty without a health check."""
+    stop_signal: str = ""
+    """The name or number of the signal that `docker stop` sends; empty for the default."""
+    stop_timeout_s: int | None = None
 
     @property
     def fqdn(self) -> str | None:
@@ -201,6 +204,8 @@ def read_running(details: Facts | None) -> RunningContainer | None:
         service=labels.get("com.docker.swarm.service.name") or "",
         compose_service=labels.get("com.docker.compose.service") or "",
         health=_read_health(details["State"]),
+        stop_signal=config.get("StopSignal") or "",
+        stop_timeout_s=config.get("StopTimeout"),
     )
 
 

@@ -305,7 +305,11 @@ def report_names(registry: NameRegistry, server: DnsServer, records: Iterable[St
             for entry in registry.entries()
         ],
         "Containers": [
-            {**format_record(_escape_record(stored.record)), "Origin": format_peer_name(stored.origin)}
+            {
+                **format_record(_escape_record(stored.record)),
+                "Health": stored.record.health.value,
+                "Origin": format_peer_name(stored.origin),
+            }
             for stored in current
         ],
     }

@@ -6,7 +6,7 @@ The plugin and the proxy put records, and routers replicate them (docs/protocol/
 from __future__ import annotations
 
 from enum import StrEnum
-from typing import Final, NamedTuple, TypedDict, TypeVar
+from typing import Final, NamedTuple, NotRequired, TypedDict, TypeVar
 
 from weave_cli.base.errors import UsageError
 from weave_cli.net.addresses import format_address, parse_any_address
@@ -29,6 +29,8 @@ class Health(StrEnum):
     HEALTHY = "healthy"
     UNHEALTHY = "unhealthy"
     PAUSED = "paused"
+    STOPPING = "stopping"
+    """The container has received its stop signal."""
 
     @property
     def is_serving(self) -> bool:
@@ -87,11 +89,12 @@ class ContainerData(TypedDict):
     Name: str
     Service: str
     Health: str
+    Stopping: NotRequired[bool]
     Endpoints: list[EndpointData]
 
 
 def format_record(record: ContainerRecord) -> ContainerData:
-    return {
+    data: ContainerData = {
         "ContainerID": record.id,
         "Name": record.name,
         "Service": record.service,
@@ -110,6 +113,9 @@ def format_record(record: ContainerRecord) -> ContainerData:
             for endpoint in record.endpoints
         ],
     }
+    if record.health is Health.STOPPING:  # weave 0.3.0 rejects a health that it does not know
+        data["Health"], data["Stopping"] = Health.UNHEALTHY.value, True
+    return data
 
 
 def parse_record(data: object) -> ContainerRecord:
@@ -121,7 +127,7 @@ def parse_record(data: object) -> ContainerRecord:
         id=_read_required(data, "ContainerID"),
         name=_read_text(data, "Name"),
         service=_read_text(data, "Service"),
-        health=Health(health),
+        health=Health.STOPPING if _read(data, "Stopping", False) else Health(health),
         endpoints=tuple(map(_parse_endpoint, _read_list(data, "Endpoints", MAX_ENDPOINTS))),
     )
 

@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+import time
+from collections.abc import Callable, Collection
 
 from weave_cli.attach.records import NameScope, list_connected, list_name_scopes, make_record
+from weave_cli.attach.registrar.stop_signals import StopSignals
 from weave_cli.engine.async_client import AsyncDockerClient
+from weave_cli.engine.events import Event
 from weave_cli.engine.facts import RunningContainer
 from weave_cli.engine.lookup import find_running
 from weave_cli.router_api.aio import AsyncRouterClient
+from weave_cli.router_api.container_records import Health
 
 
 class RecordPublisher:
@@ -19,11 +23,22 @@ class RecordPublisher:
     Records are not cached, because other processes put them as well.
     """
 
-    def __init__(self, docker: AsyncDockerClient, router: AsyncRouterClient) -> None:
+    def __init__(
+        self,
+        docker: AsyncDockerClient,
+        router: AsyncRouterClient,
+        refresh_later: Callable[[str, float], None],
+    ) -> None:
+        """Create a publisher. `refresh_later(container_id, delay_s)` schedules a call of `refresh`."""
+        self._refresh_later = refresh_later
+        self._stop_signals = StopSignals()
         self._docker = docker
         self._router = router
         self._scopes: dict[str, NameScope] = {}
         self._published: set[str] = set()
+
+    def on_event(self, event: Event) -> None:
+        self._stop_signals.on_event(event, time.monotonic())
 
     def is_published(self, container_id: str) -> bool:
         return container_id in self._published
@@ -37,6 +52,9 @@ class RecordPublisher:
         if any(endpoint.network_id not in self._scopes for endpoint in list_connected(container)):
             self._scopes = await self._docker.call(list_name_scopes)
         if (record := make_record(container, self._scopes)) is not None:
+            if left_s := self._stop_signals.time_left(container, time.monotonic()):
+                record = record._replace(health=Health.STOPPING)
+                self._refresh_later(container.id, left_s)  # it may survive the signal
             self._published.add(container.id)
             await self._router.put_container(record)
         elif container.id in self._published:

@@ -58,7 +58,7 @@ class Registrar(ABC):
         self._router = router
         self._monitor = monitor
         self._reaper = AddressReaper(docker, router)
-        self._records = RecordPublisher(docker, router)
+        self._records = RecordPublisher(docker, router, self._refresh_record_later)
         self._queue: asyncio.Queue[Callable[[], Awaitable[None]]] = asyncio.Queue()
         self._has_retry = False
         #: Containers to inspect once they run.
@@ -99,6 +99,7 @@ class Registrar(ABC):
 
     def on_event(self, event: Event) -> None:
         self._reaper.on_event(event)
+        self._records.on_event(event)
         if self._is_ours(event.container_id):
             self._queue.put_nowait(partial(self._handle, event))
         self._queue.put_nowait(partial(self._follow_record, event))
@@ -196,6 +197,13 @@ class Registrar(ABC):
     async def _refresh_record(self, container_id: str) -> None:
         with self._logging_failure(f"update the record of {container_id[:12]}"):
             await self._records.refresh(container_id)
+
+    def _refresh_record_later(self, container_id: str, delay_s: float) -> None:
+        async def refresh() -> None:
+            if self._records.is_published(container_id):
+                await self._refresh_record(container_id)
+
+        self._schedule(delay_s, refresh)
 
     async def _put_record(self, container: RunningContainer) -> None:
         with self._logging_failure(f"update the record of {container.id[:12]}"):

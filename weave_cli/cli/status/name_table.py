@@ -18,6 +18,7 @@ _STYLES: Final[dict[str, str]] = {
     Health.HEALTHY: "good",
     Health.STARTING: "warn",
     Health.PAUSED: "warn",
+    Health.STOPPING: "warn",
     Health.UNHEALTHY: "bad",
 }
 
