@@ -29,6 +29,7 @@ class FakeSdkClient:
     """What `FakeEngine.client` returns."""
 
     api_version = "1.41"
+    facts = Docker.facts
     read_log = Docker.read_log
 
     def __init__(self, engine: FakeEngine) -> None:

@@ -160,6 +160,13 @@ def test_devices_of_another_weave_are_refused(host: Host, name: str, kind: str) 
     assert error.hint is not None and "weave reset" in error.hint
 
 
+def test_tear_down_removes_the_rules_of_a_deleted_tunnel(host: Host) -> None:
+    before = host.run("ip rule")
+    host.run("ip rule add from 192.0.2.9 table 0x776576 priority 100")
+    call_in(host.namespace, tear_down)
+    assert host.run("ip rule") == before
+
+
 def test_tear_down_leaves_nothing_of_ours(host: Host) -> None:
     before = host.run("ip -o link"), host.run("iptables-save -t filter").count("WEAVE")
     ensure(host)

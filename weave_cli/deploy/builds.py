@@ -8,7 +8,6 @@ from __future__ import annotations
 import sys
 from collections.abc import Iterator
 from contextlib import suppress
-from functools import cache
 from pathlib import Path
 from typing import Final
 
@@ -27,7 +26,6 @@ from weave_cli.engine.managed_spec import ManagedPlugin
 from weave_cli.host.system import systemd
 
 SWARM_PLUGIN: Final = "swarm-plugin"
-_find_own_content_id: Final = cache(find_content_id)
 
 
 def is_outdated(daemon: OurContainer | ManagedPlugin) -> bool:
@@ -36,7 +34,7 @@ def is_outdated(daemon: OurContainer | ManagedPlugin) -> bool:
         # A service has no image. It runs the installation's files as they were when it started.
         is_other_python = Path(*daemon.command[:1]).parent != Path(sys.executable).parent
         return is_other_python or has_changed_since(systemd.read_start_time(daemon.id))
-    content = _find_own_content_id()
+    content = find_content_id()
     return daemon.version != __version__ or (content is not None and daemon.content != content)
 
 

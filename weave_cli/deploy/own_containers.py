@@ -30,7 +30,7 @@ from weave_cli.deploy.specs import (
     ContainerSpec,
     Mount,
 )
-from weave_cli.engine.client import Docker, docker_errors, read_engine_facts
+from weave_cli.engine.client import Docker, docker_errors
 from weave_cli.engine.lookup import list_container_rows
 
 _CONFLICT: Final = 409
@@ -64,7 +64,7 @@ def create_container(client: Docker, spec: ContainerSpec) -> str:
     """Create a container with its password file, but do not start it. Returns the full id."""
     for volume in spec.volumes:
         ensure_volume(client, volume)
-    mapped = MAPPED_CAPABILITIES if read_engine_facts(client).maps_user_ids else ()
+    mapped = MAPPED_CAPABILITIES if client.facts.maps_user_ids else ()
     policy = {"Name": "always" if spec.restarts else "no", "MaximumRetryCount": 0}
     is_restarted = spec.extra.host_config.get("RestartPolicy", policy)["Name"] in ("always", "unless-stopped")
     environment = {**({RESTARTED: "yes"} if is_restarted else {}), **spec.environment}

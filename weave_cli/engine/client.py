@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
+from functools import cached_property
 from typing import Any, Final
 
 import requests
@@ -47,6 +48,14 @@ class Docker:
         sdk = get_sdk(self.settings, _RESPONSE_TIMEOUT_S)
         self.api = sdk.api
         self.images = sdk.images
+
+    @cached_property
+    def facts(self) -> EngineFacts:
+        """The engine's settings, read once: Docker runs two programs for each query.
+
+        Use `read_engine_facts` in daemons, and for swarm membership, which changes while the engine runs.
+        """
+        return read_engine_facts(self)
 
     def close(self) -> None:
         self.api.close()

@@ -40,7 +40,7 @@ from weave_cli.host.firewall.rules import FirewallFacts
 from weave_cli.host.firewall.vxlan_guard import ensure_guard, remove_guard
 from weave_cli.host.netlink.ip_sockets import has_ipv6
 from weave_cli.host.netlink.links import Link, find_link, get_link, list_links, remove_link
-from weave_cli.host.netlink.routes import read_underlay_mtu
+from weave_cli.host.netlink.routes import read_underlay_mtu, uses_custom_tables
 from weave_cli.host.system.identity import choose_peer_name
 from weave_cli.host.system.sysctls import ensure_sysctls, read_sysctl, set_sysctls
 from weave_cli.net.addresses import Cidr, Cidr6, is_ipv6
@@ -321,7 +321,9 @@ def _choose_mtu(wanted: int | None, underlay_mtu: int, overhead: int) -> int:
 
 def tear_down() -> list[str]:
     """Remove everything, including containers' veth pairs. Returns the names of the removed devices."""
-    tunnels = [TUNNEL_DEVICE] if remove_tunnel() else []
+    # The tunnel's rules can outlive its device. Removing them imports pyroute2, which is slow.
+    may_have_tunnel = is_link_present(TUNNEL_DEVICE) or uses_custom_tables()
+    tunnels = [TUNNEL_DEVICE] if may_have_tunnel and remove_tunnel() else []
     ours = [link for link in list_links() if _is_ours(link)]
     removed = [link.name for link in ours if remove_link(link.name)]
     release_docker_ports()

@@ -1,5 +1,6 @@
 """`python -m weave_cli.router`: runs the router in the foreground."""
 
+import gc
 import logging
 import sys
 
@@ -18,14 +19,19 @@ _CAPABILITIES = (
     Capability.DAC_READ_SEARCH,
     Capability.DAC_OVERRIDE,
 )
+#: Imports create little garbage. At the default threshold, looking for it takes an eighth of their time.
+_IMPORT_GC_THRESHOLD = 10_000
 
 
 def _run() -> int:
     """Import the router, which takes most of the startup time, run it, and return the exit status."""
     hold_sockets(sys.argv[1:])
+    thresholds = gc.get_threshold()
+    gc.set_threshold(_IMPORT_GC_THRESHOLD)
     # Imported late, so that DNS queries are queued in the meantime.
     from weave_cli.router.program import main
 
+    gc.set_threshold(*thresholds)
     return main()
 
 

@@ -1,4 +1,4 @@
-"""The launch commands: check everything, then start the router, proxy and plugin in this order.
+"""The launch commands: check everything, start the router, then the proxy and the plugin.
 
 The plugin needs the router's default subnet. An error or interrupt rolls the launch back.
 """
@@ -126,28 +126,44 @@ def _start(
     # Services last: building the image may be slow or fail, and written units are not rolled back.
     for supervisor in sorted({*supervisors.values()}, key=lambda candidate: isinstance(candidate, Services)):
         supervisor.prepare([daemon for name, daemon in daemons.items() if supervisors[name] is supervisor])
-    started = {}
     with ExitStack() as stack:
         if daemons.keys() - {"proxy"}:
             stack.enter_context(using_state(client, settings, reporter))
-        if "router" in daemons:
-            stack.enter_context(enrolment.stored(config))
-        stack.enter_context(storing(config))
-        for name, daemon in daemons.items():
-            started[name] = start_daemon(stack, host, supervisors[name], daemon, reporter)
-            if name == "router":
-                enrolment.confirm(config)
+        started = start_daemons(stack, host, reporter, supervisors, daemons, config, enrolment)
     return started
 
 
-def start_daemon(
-    stack: ExitStack, host: Host, supervisor: Supervisor, daemon: Daemon, reporter: Reporter
-) -> str:
-    """Start a daemon, which is removed if `stack` ends with an error, and return its ID."""
-    stack.enter_context(undone_by(supervisor.make_undo(daemon)))
-    if daemon.component == "router":
-        host.allow_bridge_traffic(reporter)
-    return supervisor.serve(daemon)
+def start_daemons(
+    stack: ExitStack,
+    host: Host,
+    reporter: Reporter,
+    supervisors: Mapping[Component, Supervisor],
+    daemons: Mapping[Component, Daemon],
+    config: HostConfig,
+    enrolment: Enrolment,
+) -> dict[Component, str]:
+    """Store the configuration, start prepared daemons, and return their IDs when all are ready.
+
+    All of it is rolled back if `stack` ends with an error.
+    """
+    if "router" in daemons:
+        stack.enter_context(enrolment.stored(config))
+    stack.enter_context(storing(config))
+    started: dict[Component, str] = {}
+    for name, daemon in daemons.items():
+        supervisor = supervisors[name]
+        stack.enter_context(undone_by(supervisor.make_undo(daemon)))
+        if name == "router":
+            host.allow_bridge_traffic(reporter)
+            started[name] = supervisor.serve(daemon)
+            enrolment.confirm(config)
+        else:
+            started[name] = supervisor.start(daemon)
+    # Proxy and plugin do not depend on each other, so they load at the same time.
+    for name, daemon in daemons.items():
+        if name != "router":
+            supervisors[name].wait(daemon, started[name])
+    return started
 
 
 def finish_launch(

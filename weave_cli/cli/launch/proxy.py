@@ -18,7 +18,7 @@ from weave_cli.cli.launch.dockerd_config import CERTIFICATE_FILES, DockerdConfig
 from weave_cli.deploy.config_values import Values, expand_values
 from weave_cli.deploy.launch_options import LaunchOptions
 from weave_cli.deploy.preflight import NeededPort
-from weave_cli.engine.client import Docker, read_engine_facts
+from weave_cli.engine.client import Docker
 from weave_cli.net.addresses import is_ipv6, is_loopback
 from weave_cli.net.proxy_listeners import ANY_ADDRESS, ListenAddress, parse_listen_address
 
@@ -54,7 +54,7 @@ def _choose_listeners(
     wants_port = (
         any(listener.path is None for listener in listeners) if listeners else not _uses_socket(settings)
     )
-    if wants_port and (plugins := read_engine_facts(client).authorization_plugins):
+    if wants_port and (plugins := client.facts.authorization_plugins):
         # Docker takes a user's name from the TLS certificate only, and the proxy uses Docker's socket.
         reason = f"Docker's authorization plugin {plugins[0]} cannot identify the proxy's clients"
         if not listeners:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator
 from contextlib import ExitStack
 from dataclasses import replace
+from functools import cached_property
 from typing import Final
 
 from weave_cli.attach.name_transfer import save_names
@@ -19,7 +20,7 @@ from weave_cli.base.names import SWARM_DRIVER, image_name
 from weave_cli.base.plan import PlannedAction, execute_plan, removal
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
-from weave_cli.cli.launch.launch import finish_launch, start_daemon, warn_about_losses
+from weave_cli.cli.launch.launch import finish_launch, start_daemons, warn_about_losses
 from weave_cli.cli.launch.local_host import Host
 from weave_cli.cli.launch.planning import apply_options, check_daemon, describe_daemon
 from weave_cli.cli.launch.stop import find_component, plan_stop_plugin, plan_stop_proxy, release_network
@@ -30,7 +31,7 @@ from weave_cli.deploy.builds import is_outdated
 from weave_cli.deploy.config_migration import find_config, use_stored_name
 from weave_cli.deploy.config_values import DOCKER_ARGS, collect_values, format_values, list_changed
 from weave_cli.deploy.extra_options import parse_extra_options
-from weave_cli.deploy.host_config import HostConfig, storing, write_config
+from weave_cli.deploy.host_config import HostConfig, write_config
 from weave_cli.deploy.image.builder import find_image, list_outdated_images
 from weave_cli.deploy.launch_options import COMPONENTS, Component, LaunchOptions, container_name
 from weave_cli.deploy.managed_plugin import find_ours
@@ -141,9 +142,13 @@ class Relaunch:
             return True
         if component == "plugin" and self._changes_network():
             return True
-        return not daemon.is_service and (
-            find_image(self._client) == "aged"
-            or daemon.image_id != lookup.find_image_id(self._client, image_name())
+        return not daemon.is_service and daemon.image_id != self._usable_image_id
+
+    @cached_property
+    def _usable_image_id(self) -> str | None:
+        """The ID of the image before the relaunch; None if it is missing or has outdated libraries."""
+        return (
+            None if find_image(self._client) == "aged" else lookup.find_image_id(self._client, image_name())
         )
 
     def _changes_secret(self) -> bool:
@@ -196,7 +201,7 @@ class Relaunch:
     def _replace_daemons(self) -> dict[Component, str]:
         client, host, settings, reporter = self._client, self._host, self._settings, self._reporter
         restores: dict[Component, Callable[[], None]] = {}
-        started = {}
+        started: dict[Component, str] = {}
         with ExitStack() as stack:
             stack.enter_context(using_state(client, settings, reporter))
             stack.enter_context(undone_by(lambda: self._roll_back(restores)))
@@ -212,12 +217,9 @@ class Relaunch:
                 supervisor.prepare([daemon])
                 supervisor.vacate(name)
                 config = config.with_values(name, self._new.values(name))
-                if name == "router":
-                    stack.enter_context(self._enrolment.stored(config))
-                stack.enter_context(storing(config))
-                started[name] = start_daemon(stack, host, supervisor, daemon, reporter)
-                if name == "router":
-                    self._enrolment.confirm(config)
+                started |= start_daemons(
+                    stack, host, reporter, self._supervisors, {name: daemon}, config, self._enrolment
+                )
             if self._updates_managed:
                 install_managed_plugin(client, settings, self._new.values("swarm-plugin"), reporter)
         return started

@@ -38,7 +38,7 @@ from weave_cli.deploy.specs import (
 )
 from weave_cli.deploy.state_files import SENTINEL
 from weave_cli.engine import lookup, networks
-from weave_cli.engine.client import Docker, read_engine_facts
+from weave_cli.engine.client import Docker
 from weave_cli.engine.facts import OurContainer
 from weave_cli.host.netlink.interfaces import find_dns_address
 from weave_cli.host.system import systemd
@@ -112,8 +112,6 @@ class Supervisor(ABC):
                 self._host.prepare_control_socket(daemon.http_address)
                 api = RouterClient(daemon.http_address)
                 stack.enter_context(self._host.restoring_addresses(self._client, api, self._reporter))
-            elif daemon.component == "plugin":
-                self._host.install_failfast_spec(self._reporter)
             daemon_id = start() if start else self.start(daemon)
             self.wait(daemon, daemon_id)
         return daemon_id
@@ -133,6 +131,7 @@ class Containers(Supervisor):
     """Runs daemons as Docker containers."""
 
     limit_s = 120
+    _has_image = False
 
     def find_running(self, component: Component) -> OurContainer | None:
         """Return the daemon's running container, if any, and remove a stopped one."""
@@ -161,8 +160,9 @@ class Containers(Supervisor):
         for daemon in daemons:
             for warning in self._make_spec(daemon).extra.warnings:
                 self._reporter.notice(warning, NoticeCode.IGNORED)
-        if daemons:
+        if daemons and not self._has_image:
             self._host.ensure_image(self._client, self._reporter)
+            self._has_image = True
 
     def make_undo(self, daemon: Daemon) -> Callable[[], None]:
         """Return a function that rolls back the start of a daemon.
@@ -172,7 +172,6 @@ class Containers(Supervisor):
         client, component = self._client, daemon.component
         volume = WAIT_VOLUME if component == "proxy" else self._settings.state_volume
         creates_volume = component != "plugin" and not own_containers.has_volume(client, volume)
-        # `has_bridge` needs slow imports, which a successful launch avoids.
         had_device = any(name == BRIDGE for _, name in socket.if_nameindex())
 
         def undo() -> None:
@@ -217,6 +216,7 @@ class Containers(Supervisor):
 
     def start(self, daemon: Daemon) -> str:
         if daemon.component == "plugin":
+            self._host.install_failfast_spec(self._reporter)
             self._host.remove_dead_sockets()
         spec = self._make_spec(daemon)
         self._reporter.progress(f"starting container {spec.name}")
@@ -232,7 +232,7 @@ class Containers(Supervisor):
         docker_socket = real_host_path(self._settings.docker_socket)
         if daemon.component == "proxy":
             return make_proxy_spec(daemon, daemon.settings, docker_socket)
-        directory = read_engine_facts(self._client).directory_to_correct
+        directory = self._client.facts.directory_to_correct
         return make_plugin_spec(daemon, daemon.settings, docker_socket, directory)
 
     def name(self, component: Component) -> str:
@@ -276,7 +276,7 @@ class Services(Supervisor):
             map(_follow_bridge, daemons),
             self._settings.docker_socket,
             services.list_units(),
-            read_engine_facts(self._client).directory_to_correct,
+            self._client.facts.directory_to_correct,
         )
 
     def write_units(self, daemons: Sequence[Daemon]) -> None:
@@ -310,6 +310,8 @@ class Services(Supervisor):
             systemd.control("reset-failed", UNITS[component])
 
     def start(self, daemon: Daemon) -> str:
+        if daemon.component == "plugin":
+            self._host.install_failfast_spec(self._reporter)
         unit = UNITS[daemon.component]
         self._reporter.progress(f"starting {unit}")
         # Only a directory that exists can be hidden from the router.

@@ -9,6 +9,7 @@ import hashlib
 import platform
 from collections.abc import Iterable
 from contextlib import suppress
+from functools import cache
 from pathlib import Path
 from typing import Final
 
@@ -28,12 +29,15 @@ CONTENT_FILE: Final = "/weave/content"
 def content_id() -> str:
     """Return a digest of everything that the image is built from, except system libraries.
 
-    This takes tens of milliseconds. Finding the libraries would take a second, so the image lists them in a
-    label instead. Raises HostError if no image can be built on this host.
+    The first call takes tens of milliseconds. Finding the libraries would take a second, so the image lists
+    them in a label instead. Raises HostError if no image can be built on this host.
     """
     packed = read_own_content()
-    if packed is not None:
-        return packed
+    return _digest_installation() if packed is None else packed
+
+
+@cache
+def _digest_installation() -> str:
     interpreter = installation.find_interpreter()
     facts = [str(RECIPE_VERSION), __version__, platform.python_version(), _fingerprint(interpreter)]
     facts += [_describe(distribution) for distribution in installation.find_distributions()]

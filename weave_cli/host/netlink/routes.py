@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import socket
 from collections.abc import Iterable, Iterator
 from pathlib import Path
@@ -26,7 +27,9 @@ _ROUTES: Final = Path("/proc/net/route")
 _DEVICE, _DESTINATION, _MASK = 0, 1, 7
 
 # From linux/rtnetlink.h.
+_DEFAULT_TABLE: Final = 253
 _MAIN_TABLE: Final = 254
+_LOCAL_TABLE: Final = 255
 
 _DEFAULT_MTU: Final = 1500
 
@@ -71,6 +74,15 @@ def _may_be_uplink(name: str) -> bool:
 def list_routing_rules() -> list[bytes]:
     """Return the undecoded IPv4 routing rules, cheaply enough to poll for changes. Raises OSError."""
     return list_objects(GETRULE, ROUTE.pack(socket.AF_INET, 0, 0, 0, 0, 0))
+
+
+def uses_custom_tables() -> bool:
+    """Return whether any IPv4 routing rule leads elsewhere than to a built-in table. Raises HostError."""
+    rules = []
+    with kernel_errors("read the routing rules", {errno.EOPNOTSUPP: None}):
+        rules = list_routing_rules()
+    tables = {table for _, _, table, *_ in map(ROUTE.unpack_from, rules)}
+    return not tables <= {_DEFAULT_TABLE, _MAIN_TABLE, _LOCAL_TABLE}
 
 
 def _default_devices(family: int) -> set[int]:

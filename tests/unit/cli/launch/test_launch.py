@@ -71,12 +71,27 @@ def test_launch_starts_router_then_plugin(engine: FakeEngine, settings: Settings
     assert reporter.notices == []
 
 
+def test_engine_settings_are_read_once(engine: FakeEngine, settings: Settings, mocker) -> None:
+    read = mocker.spy(engine, "read")
+    _launch(engine, settings)
+    assert read.call_args_list.count(mocker.call("/info")) == 1
+
+
+def test_plugin_starts_while_the_proxy_loads(engine: FakeEngine, settings: Settings) -> None:
+    def is_proxy_listening() -> bool:
+        engine.calls.append("wait for proxy")
+        return True
+
+    _launch(engine, replace(settings, wants_proxy=True), is_proxy_listening=is_proxy_listening)
+    assert engine.calls[-2:] == ["start weaveplugin", "wait for proxy"]
+
+
 @pytest.mark.parametrize("has_services", [False, True])
 def test_launch_enables_a_disabled_managed_plugin(
     engine: FakeEngine, settings: Settings, monkeypatch: pytest.MonkeyPatch, has_services: bool
 ) -> None:
     monkeypatch.setattr(services, "are_installed", lambda: has_services)
-    for step in ("find_running", "prepare", "serve"):
+    for step in ("find_running", "prepare", "serve", "start", "wait"):
         monkeypatch.setattr(supervisors.Services, step, lambda *_: None)
     monkeypatch.setattr(launch, "enable_managed_plugin", lambda *_: engine.calls.append("resume managed"))
     _launch(engine, settings)

@@ -170,6 +170,7 @@ def test_content_id_changes_only_when_a_source_changes(
     source.write_text("1")
     monkeypatch.setattr(installation, "find_sources", lambda: [source])
     monkeypatch.setattr(installation, "find_host_programs", list)
+    monkeypatch.setattr(recipe, "_digest_installation", recipe._digest_installation.__wrapped__)  # uncached
     before = recipe.content_id()
     assert recipe.content_id() == before
     source.write_text("12")
