@@ -62,7 +62,7 @@ def test_each_network_has_its_own_names(launched_pair: tuple[LabHost, LabHost]) 
 
     one.run("weave dns-add 192.0.2.1 -h '*.apps.weave.local'")
     wait_for(two, "blogger", "x.y.apps.weave.local.", "192.0.2.1")
-    assert ask(two, a("apps.weave.local."), a("api.weave.local.")) == [("NXDOMAIN", [])] * 2
+    assert ask(two, a("apps.weave.local."), a("api.weave.local.")) == [("NOERROR", []), ("NXDOMAIN", [])]
     one.run("weave dns-remove 192.0.2.1 -h '*.apps.weave.local'")
 
     # Neither the router of the name nor that of the client loses it by restarting.

@@ -2,7 +2,7 @@
 
 dnspython is not used: its import alone takes half of the time budget of a read-only command.
 
-    query     id | flags 0x0100 | 1 0 0 0 | name | type A 1 or AAAA 28 | class IN 1    (RFC 1035, section 4)
+    query     id | flags | 1 0 0 0 | name | type A 1 or AAAA 28 | class IN 1    (RFC 1035, section 4)
     response  id | flags | section counts | questions | answers: name, type, class, TTL, length, data
 """
 
@@ -55,8 +55,10 @@ def resolve_addresses(
 
 def encode_query(name: str, query_id: int, *, ipv6: bool = False) -> bytes:
     """Encode a query. Raises InvalidNameError."""
+    # With recursion, weaveDNS would ask the LAN for a single label that no container has.
+    flags = _FLAG_RECURSION_DESIRED if "." in name.strip(".") else 0
     return (
-        _HEADER.pack(query_id, _FLAG_RECURSION_DESIRED, 1, 0, 0, 0)
+        _HEADER.pack(query_id, flags, 1, 0, 0, 0)
         + _encode_name(name)
         + struct.pack("!HH", _TYPE_AAAA if ipv6 else _TYPE_A, _CLASS_IN)
     )

@@ -38,7 +38,7 @@ def _response(query: bytes, *addresses: str) -> dns.message.Message:
 @pytest.mark.parametrize("name", ["web", "web.weave.local", "web.weave.local.", "_x.a-b", "a" * 63, "."])
 def test_query_is_valid(name: str) -> None:
     parsed = dns.message.from_wire(encode_query(name, 7))
-    assert parsed.id == 7 and parsed.flags == dns.flags.RD
+    assert parsed.id == 7 and parsed.flags == (dns.flags.RD if "." in name.strip(".") else 0)
     (first,) = parsed.question
     assert first.name.to_text() == (name if name.endswith(".") else f"{name}.")
     assert (first.rdtype, first.rdclass) == (1, 1)

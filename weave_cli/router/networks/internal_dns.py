@@ -43,7 +43,7 @@ class NetworkNames:
         # Every container has an IPv4 address, so those decide whether the name exists here.
         resolution = self._names.resolve(question._replace(ipv6=False), find_client)
         if not any(map(self._contains, resolution.addresses or ())):
-            return Resolution(None)
+            return Resolution(None, has_descendants=resolution.has_descendants)
         if question.ipv6 is not False:
             resolution = self._names.resolve(question, find_client)
         return Resolution(list(filter(self._contains, resolution.addresses or ())))

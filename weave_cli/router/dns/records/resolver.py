@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from typing import NamedTuple, TypeVar
+from typing import Final, NamedTuple, TypeVar
 
 from weave_cli.router.dns.records.table import Member, RecordTable, fold_relative
 from weave_cli.router.dns.registry.entries import Entry
 from weave_cli.router.dns.registry.recovery import RecoveringNames
 from weave_cli.router.dns.registry.registry import NameRegistry
 from weave_cli.router.dns.registry.resolution import Client, Question, Resolution
-from weave_cli.router_api.container_records import EndpointRecord
+from weave_cli.router_api.container_records import EndpointRecord, Health
 
 T = TypeVar("T")
+
+_TASKS_PREFIX: Final = "tasks."
+_SHORT_ID_LENGTH: Final = 12
 
 
 class _ClientNetworks(NamedTuple):
@@ -90,22 +93,34 @@ class NameResolver:
         return -1 - self._names.generation - self._records.generation
 
     def reverse(self, address: int) -> str | None:
-        return self._names.reverse(address)
+        """The name of an address; ID.NETWORK in the domain if other containers share its explicit name."""
+        name = self._names.reverse(address)
+        entries = self._names.find(name) if name else ()
+        owners = {entry.container_id for entry in entries if entry.address == address}
+        if any(entry.container_id not in owners for entry in entries):
+            for member in self._records.find_address(address):
+                if member.stored.record.id in owners and self._find_by_id(unique := _format_id_name(member)):
+                    return f"{unique}{self._suffix}."
+        return name
 
     def resolve(self, question: Question, find_client: Callable[[], Client]) -> Resolution:
         """Resolve a question from explicit names, then network-scoped names, then wildcards."""
         client, name = _LazyClient(find_client, self._records), fold_relative(question.name)
         if question.is_in_domain:
             name = name.removesuffix(self._suffix)
-            if entries := [e for e in self._names.find(question.name) if self._is_visible(e, name, client)]:
+            entries = self._names.find(question.name)
+            if entries := [entry for entry in entries if self._is_visible(entry, name, question, client)]:
                 return client.conclude(self._choose_entries(entries, question, client))
-        members = self._find_members(name, client, allows_host=question.is_in_domain)
-        if members := self._without_ambiguous(members):
-            return client.conclude(self._choose_members(members, question))
-        if question.allows_wildcard and not client.conclude(None).is_pending:
-            if wildcard := self._find_wildcard(question.name):
-                return client.conclude(self._choose_entries(wildcard, question, client))
-        return client.conclude(None)
+        if members := self._find_scoped(name, question, client):
+            return client.conclude(_list_addresses(members, question))
+        missing = client.conclude(None)
+        if question.is_short or not question.is_in_domain or missing.is_pending:
+            return missing
+        if wildcard := self._find_wildcard(question.name):
+            return client.conclude(self._choose_entries(wildcard, question, client))
+        if self._records.has_network(name) or self._registry.has_descendants(question.name):
+            return missing._replace(has_descendants=True)
+        return missing
 
     # Explicit names
 
@@ -118,15 +133,18 @@ class NameResolver:
                 break
         return ()
 
-    def _is_visible(self, entry: Entry, name: str, client: _LazyClient) -> bool:
+    def _is_visible(self, entry: Entry, name: str, question: Question, client: _LazyClient) -> bool:
         """Whether an explicit name's entry should be returned to this client.
 
         False for another project's `db`: the client cannot reach it, and has or had a `db` of its own.
+        Outside weave's networks, a `db` on an isolated network must not hide the LAN's either.
         """
         record = self._records.find_record(entry.origin, entry.container_id)
         targets = [e for e in record.endpoints if entry.address in e.addresses] if record else []
         if not targets or not (self._records.isolated_clients or any(e.is_isolated for e in targets)):
             return True
+        if question.is_short and all(e.is_isolated for e in targets) and client.get().client.is_outside_weave:
+            return False
         owners = self._records.find_networks(name) | self._records.find_networks(name + self._suffix)
         if owners <= {target.network_id for target in targets}:
             return True
@@ -147,6 +165,27 @@ class NameResolver:
         return record is None or record.health.is_serving
 
     # Network-scoped names
+
+    def _find_scoped(self, name: str, question: Question, client: _LazyClient) -> Sequence[Member]:
+        """The containers whose addresses the client gets for a name without the domain."""
+        members = self._find_members(name, client, allows_host=question.is_in_domain)
+        if not members and question.is_in_domain:
+            members = self._find_by_id(name)
+        if members:
+            return _prefer(self._select_live(members), lambda member: member.stored.record.health.is_serving)
+        if not name.startswith(_TASKS_PREFIX):
+            return ()
+        name = name.removeprefix(_TASKS_PREFIX)
+        # A service's name has no dot. The alias example.com must not hide tasks.example.com.
+        replicas = {member.stored.record.id for member in self._records.find_name(name.partition(".")[0])}
+        members = self._find_members(name, client, allows_host=question.is_in_domain)
+        return self._select_live([member for member in members if member.stored.record.id in replicas])
+
+    def _find_by_id(self, name: str) -> list[Member]:
+        """The container ID.NETWORK. It resolves for all clients, since all get it from reverse lookups."""
+        if name.find(".") != _SHORT_ID_LENGTH:
+            return []
+        return [m for m in self._records.find_name(name[:_SHORT_ID_LENGTH]) if _format_id_name(m) == name]
 
     def _find_members(self, name: str, client: _LazyClient, *, allows_host: bool) -> list[Member]:
         """The containers that have this name, or NAME.NETWORK, on a network of the client."""
@@ -195,15 +234,22 @@ class NameResolver:
     def _is_live(self, member: Member) -> bool:
         return not member.stored.is_former and member.stored.origin not in self._registry.silent
 
-    def _choose_members(self, members: Sequence[Member], question: Question) -> list[int]:
-        members = _prefer(members, self._is_live)
-        members = _prefer(members, lambda member: member.stored.record.health.is_serving)
-        # A container that shares several networks with the client must not get more requests than others.
-        chosen: dict[tuple[int, str], list[int]] = {}
-        for stored, endpoint in members:
-            if addresses := [address for address in endpoint.addresses if question.wants(address)]:
-                chosen.setdefault((stored.origin, stored.record.id), addresses)
-        return [address for addresses in chosen.values() for address in addresses]
+    def _select_live(self, members: Sequence[Member]) -> Sequence[Member]:
+        members = _prefer(self._without_ambiguous(members), self._is_live)
+        return _prefer(members, lambda member: member.stored.record.health is not Health.STOPPING)
+
+
+def _list_addresses(members: Sequence[Member], question: Question) -> list[int]:
+    # A container that shares several networks with the client must not get more requests than others.
+    chosen: dict[tuple[int, str], list[int]] = {}
+    for stored, endpoint in members:
+        if addresses := [address for address in endpoint.addresses if question.wants(address)]:
+            chosen.setdefault((stored.origin, stored.record.id), addresses)
+    return [address for addresses in chosen.values() for address in addresses]
+
+
+def _format_id_name(member: Member) -> str:
+    return fold_relative(f"{member.stored.record.id[:_SHORT_ID_LENGTH]}.{member.endpoint.network_name}")
 
 
 def _prefer(items: Sequence[T], is_preferred: Callable[[T], bool]) -> Sequence[T]:

@@ -182,6 +182,11 @@ def wire_order(entry: Entry) -> tuple[str, PeerName, str, int]:
     return (entry.hostname, entry.origin, entry.container_id, entry.address)
 
 
+#: These limit the memory that the ancestors of a peer's name can take.
+_MAX_NAME_LENGTH: Final = 254
+_MAX_INDEXED_LABELS: Final = 16
+
+
 class EntryIndex:
     """Live entries by case-insensitive name and by address, in storage order.
 
@@ -191,6 +196,11 @@ class EntryIndex:
 
     def __init__(self) -> None:
         self._live: dict[str | int, tuple[Entry, ...]] = {}
+        #: The number of live names below each name.
+        self._descendants: dict[str, int] = {}
+
+    def has_descendants(self, name: str) -> bool:
+        return fold_name(name) in self._descendants
 
     def find_name(self, name: str) -> tuple[Entry, ...]:
         return self._live.get(fold_name(name), ())
@@ -214,8 +224,19 @@ class EntryIndex:
         for key, states in by_key.items():
             live = [entry for entry in self._live.get(key, ()) if entry.identity not in states]
             live += filter(is_kept, states.values())
+            if isinstance(key, str) and bool(live) != (key in self._live):
+                self._count_descendant(key, 1 if live else -1)
             if live:
                 live.sort(key=storage_order)
                 self._live[key] = tuple(live)
             else:
                 self._live.pop(key, None)
+
+    def _count_descendant(self, name: str, change: int) -> None:
+        if len(name) > _MAX_NAME_LENGTH or name.count(".") > _MAX_INDEXED_LABELS:
+            return
+        while name := name.partition(".")[2]:
+            if count := self._descendants.get(name, 0) + change:
+                self._descendants[name] = count
+            else:
+                del self._descendants[name]

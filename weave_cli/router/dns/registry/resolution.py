@@ -24,6 +24,11 @@ class Client:
     def is_container(self) -> bool:
         return bool(self.subnets)
 
+    @property
+    def is_outside_weave(self) -> bool:
+        """Whether this is a container on none of weave's networks."""
+        return self.is_container and not self.interfaces
+
     def is_like(self, other: Client) -> bool:
         return (self.subnets, self.interfaces, self.is_new) == (other.subnets, other.interfaces, other.is_new)
 
@@ -38,7 +43,8 @@ class Question(NamedTuple):
     ipv6: bool | None = False
     """The family of the wanted addresses; None if the query is for another record type."""
     is_in_domain: bool = True
-    allows_wildcard: bool = True
+    is_short: bool = False
+    """The query had a single label, to which the domain was added."""
 
     def wants(self, address: int) -> bool:
         return is_address6(address) == self.ipv6
@@ -51,3 +57,5 @@ class Resolution(NamedTuple):
     """The client for which the result is valid; None for all clients."""
     is_pending: bool = False
     """The client's networks are not known yet, so the name may exist after all."""
+    has_descendants: bool = False
+    """The name has no addresses itself, but names below it do, so it must not get NXDOMAIN (RFC 8020)."""

@@ -104,6 +104,10 @@ class NameTable:
         matches = (*self._index.find_name(name), *self._local.index.find_name(name))
         return without_ambiguous(matches, self._find_address_owners, self._us, self.silent)
 
+    def has_descendants(self, name: str) -> bool:
+        """Whether there are live entries below an absolute name."""
+        return self._index.has_descendants(name) or self._local.index.has_descendants(name)
+
     def select(self, entries: Sequence[Entry], subnets: Subnets) -> list[Entry]:
         """Omit entries that the client cannot reach or that are on unresponsive peers, if there are others.
 

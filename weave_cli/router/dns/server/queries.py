@@ -11,6 +11,7 @@
 from __future__ import annotations
 
 import struct
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -26,6 +27,7 @@ RA: Final = 0x0080
 CD: Final = 0x0010
 
 TYPE_A: Final = 1
+TYPE_SOA: Final = 6
 TYPE_PTR: Final = 12
 TYPE_AAAA: Final = 28
 TYPE_OPT: Final = 41
@@ -34,7 +36,7 @@ CLASS_IN: Final = 1
 
 #: Types that describe a zone, not a host: NS, SOA, DS, RRSIG, NSEC, DNSKEY, NSEC3, NSEC3PARAM, CDS, CDNSKEY.
 #: Validating resolvers query them for top-level domains, which have one label like container names.
-ZONE_TYPES: Final = frozenset((2, 6, TYPE_DS, 46, 47, 48, 50, 51, 59, 60))
+ZONE_TYPES: Final = frozenset((2, TYPE_SOA, TYPE_DS, 46, 47, 48, 50, 51, 59, 60))
 
 #: Response codes of servers without EDNS support: FORMERR and NOTIMP.
 _NO_EDNS_RCODES: Final = (1, 4)
@@ -52,6 +54,7 @@ _POINTER: Final = 0xC0
 _COUNTS: Final = struct.Struct("!4H")
 _TYPE_CLASS: Final = struct.Struct("!HH")
 _RECORD: Final = struct.Struct("!HHIH")
+_SOA_NUMBERS: Final = struct.Struct("!5I")  # serial, refresh, retry, expire, negative TTL
 
 #: The UDP size that every client accepts, even one that announces less (RFC 6891, section 6.2.3).
 MIN_UDP_LIMIT: Final = 512
@@ -143,6 +146,17 @@ def encode_name(name: str) -> bytes | None:
         return None
     wire = b"".join(len(label).to_bytes(1, "big") + label for label in labels) + b"\0"
     return wire if len(wire) <= _MAX_NAME else None
+
+
+def encode_pointer(skipped: Sequence[bytes] = ()) -> bytes:
+    """A compression pointer to the question's name, without its `skipped` leading labels."""
+    return (_POINTER << 8 | HEADER_LENGTH + len(skipped) + sum(map(len, skipped))).to_bytes(2, "big")
+
+
+def encode_soa(zone: bytes, ttl: int) -> bytes:
+    """An SOA record with the values for locally served zones (RFC 6303, section 3); `zone` is encoded."""
+    data = zone + b"\6nobody\7invalid\0" + _SOA_NUMBERS.pack(1, 3600, 1200, 604800, ttl)
+    return zone + _RECORD.pack(TYPE_SOA, CLASS_IN, ttl, len(data)) + data
 
 
 def _read_labels(packet: bytes, offset: int) -> tuple[tuple[bytes, ...], int]:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import random
 import struct
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from enum import Enum
 from ipaddress import ip_address
 from itertools import repeat
@@ -32,6 +32,7 @@ from weave_cli.router.dns.server.queries import (
     TYPE_AAAA,
     TYPE_DS,
     TYPE_PTR,
+    TYPE_SOA,
     ZONE_TYPES,
     Edns,
     MalformedQueryError,
@@ -39,6 +40,8 @@ from weave_cli.router.dns.server.queries import (
     append_opt,
     encode_name,
     encode_opt,
+    encode_pointer,
+    encode_soa,
     has_opt,
     parse_query,
 )
@@ -62,6 +65,10 @@ _COUNTS: Final = struct.Struct("!4H")
 _ID_LENGTH: Final = 2
 _RCODE: Final = 0x000F
 _RECORD_HEAD: Final = struct.Struct("!HHIH")
+_QUESTION_NAME: Final = encode_pointer()
+
+#: A missing name is often a container that is about to start, so a long --dns-ttl does not apply to it.
+_MAX_NEGATIVE_TTL: Final = 1
 
 #: The maximum that TCP's two-byte length prefix can express.
 _MAX_MESSAGE: Final = 65535
@@ -124,6 +131,7 @@ class DnsResponder:
         self._names = names
         self._domain = tuple(label.encode().lower() for label in domain.split(".") if label)
         self._ttl = ttl
+        self._negative_ttl = min(ttl, _MAX_NEGATIVE_TTL)
         self._rng = rng
 
     def prepare(
@@ -168,14 +176,14 @@ class DnsResponder:
                 return self._reverse(flags, query, address)
         if len(name) == 1 and query.question_count == 1:
             if query.record_type not in ZONE_TYPES:
-                return self._local(flags, query, over_udp, find_client)
+                return self._short(flags, query, over_udp, find_client)
         elif query.question_count != 1 or query.record_type not in _IS_IPV6:
             return Unanswered.ASK_UPSTREAM
         # An alias may be any name, but it exists only for the clients on its network.
         resolution = self._resolve(query, find_client, is_in_domain=len(name) == 1)
         if resolution.addresses is None:
             return Unanswered.WAIT if resolution.is_pending else Unanswered.ASK_UPSTREAM
-        return replace(self._answer(flags, query, over_udp, resolution.addresses), client=resolution.client)
+        return self._answer(flags, query, over_udp, resolution, zone=_QUESTION_NAME)
 
     def _local(
         self, flags: int, query: Query, over_udp: bool, find_client: Callable[[], Client]
@@ -183,35 +191,69 @@ class DnsResponder:
         """Answer for a name in our domain."""
         if query.question_count != 1:
             return _fixed(_body(flags | RA, _NXDOMAIN, query))
+        relative = query.labels[: len(query.labels) - len(self._domain)]
+        zone = encode_pointer(relative)
+        if not relative and query.record_type == TYPE_SOA:
+            return _fixed(_body(flags | AA | RA, _NOERROR, query, [encode_soa(zone, self._negative_ttl)]))
         resolution = self._resolve(query, find_client, is_in_domain=True)
         if resolution.addresses is not None:
-            prepared = self._answer(flags, query, over_udp, resolution.addresses)
-        elif resolution.is_pending or not self._is_complete():
+            return self._answer(flags, query, over_udp, resolution, zone=zone)
+        if resolution.is_pending or not self._is_complete():
             return Unanswered.WAIT
-        else:
-            # Without AA, Docker 20.10 tries the next server, which is right only for a single label.
-            prepared = _fixed(_body(flags | RA | (AA if len(query.labels) > 1 else 0), _NXDOMAIN, query))
-        return prepared if resolution.client is None else replace(prepared, client=resolution.client)
+        rcode = _NXDOMAIN if relative and not resolution.has_descendants else _NOERROR
+        return _fixed(self._negative(flags | AA, rcode, query, zone), resolution.client)
 
-    def _answer(self, flags: int, query: Query, over_udp: bool, wanted: Sequence[int]) -> PreparedResponses:
+    def _short(
+        self, flags: int, query: Query, over_udp: bool, find_client: Callable[[], Client]
+    ) -> PreparedResponses | Unanswered:
+        """Answer for a single label. Clients that are on no weave network may mean a machine on the LAN."""
+        resolution = self._resolve(query, find_client, is_in_domain=True)
+        if resolution.addresses is not None:
+            return self._answer(flags, query, over_udp, resolution, zone=_QUESTION_NAME)
+        client = resolution.client or find_client()
+        if flags & RD and client.is_outside_weave:
+            return Unanswered.ASK_UPSTREAM
+        if resolution.is_pending or not self._is_complete():
+            return Unanswered.WAIT
+        # An unidentified client may be on a weave network after all, so no network must have the name.
+        if flags & RD and not client.is_container and resolution.client is None:
+            return Unanswered.ASK_UPSTREAM
+        # Without AA, Docker 20.10 tries the next server.
+        return _fixed(self._negative(flags, _NXDOMAIN, query, _QUESTION_NAME), client)
+
+    def _negative(self, flags: int, rcode: int, query: Query, zone: bytes) -> bytes:
+        """A response without answers, whose SOA record says how long it may be cached (RFC 2308).
+
+        A name outside the domain stands for its own zone, except in queries that look for zones.
+        """
+        if zone == _QUESTION_NAME and query.record_type in ZONE_TYPES:
+            return _body(flags | RA, rcode, query)
+        return _body(flags | RA, rcode, query, soa=encode_soa(zone, self._negative_ttl))
+
+    def _answer(
+        self, flags: int, query: Query, over_udp: bool, resolution: Resolution, *, zone: bytes
+    ) -> PreparedResponses:
         """Answer for a name that exists."""
-        if not wanted:
-            return _fixed(_body(flags | AA | RA, _NOERROR, query))
+        if not resolution.addresses:
+            return _fixed(self._negative(flags | AA, _NOERROR, query, zone), resolution.client)
         size = 4 if query.record_type == TYPE_A else 16
-        head = query.wire_name + _RECORD_HEAD.pack(query.record_type, CLASS_IN, self._ttl, size)
-        records = [head + address.to_bytes(size, "big") for address in wanted]
+        head = _QUESTION_NAME + _RECORD_HEAD.pack(query.record_type, CLASS_IN, self._ttl, size)
+        records = [head + address.to_bytes(size, "big") for address in resolution.addresses]
+        if len(records) == 1:
+            return _fixed(_body(flags | AA | RA, _NOERROR, query, records), resolution.client)
         limit = min(query.udp_limit, _MAX_DATAGRAM) if over_udp else _MAX_MESSAGE
-        space = max(limit - len(_body(0, _NOERROR, query)) - _ID_LENGTH, 0)
+        space = limit - len(_body(0, _NOERROR, query)) - _ID_LENGTH
         fitting = min(len(records), space // len(records[0]))
         truncated = TC if fitting < len(records) else 0
 
         def make_body(chosen: Sequence[bytes]) -> bytes:
             return _body(flags | AA | RA | truncated, _NOERROR, query, chosen)
 
-        if len(records) == 1:
-            return _fixed(make_body(records[:fitting]))
-        cached_bytes = len(head) * len(records) + _ORDERS * len(make_body(records[:fitting]))
-        return PreparedResponses(bodies=_shuffled(make_body, records, fitting, self._rng), size=cached_bytes)
+        return PreparedResponses(
+            bodies=_shuffled(make_body, records, fitting, self._rng),
+            size=len(records[0]) * len(records) + _ORDERS * len(make_body(records[:fitting])),
+            client=resolution.client,
+        )
 
     def _resolve(self, query: Query, find_client: Callable[[], Client], *, is_in_domain: bool) -> Resolution:
         """Look up the name in a query.
@@ -221,26 +263,29 @@ class DnsResponder:
         is_short = len(query.labels) <= 1
         labels = (*query.labels, *self._domain) if is_short else query.labels
         name = "".join(f"{_label_text(label)}." for label in labels)
-        question = Question(
-            name, _IS_IPV6.get(query.record_type), is_in_domain, is_in_domain and not is_short
-        )
+        question = Question(name, _IS_IPV6.get(query.record_type), is_in_domain, is_short)
         return self._names.resolve(question, find_client)
 
     def _reverse(self, flags: int, query: Query, address: int | None) -> PreparedResponses | Unanswered:
         """Answer a reverse lookup. `address` is None if the name does not encode a valid one."""
-        if query.record_type in ZONE_TYPES:
-            if address is None or self._names.reverse(address) is None:
-                return Unanswered.ASK_UPSTREAM
-            # NXDOMAIN from upstream would be cached for the container's PTR record too.
-            return _fixed(_body(flags | AA | RA, _NOERROR, query))
-        if address is None or query.question_count != 1 or query.record_type != TYPE_PTR:
+        if query.question_count != 1:
             return _fixed(_body(flags | RA, _NXDOMAIN, query))
+        if address is None:
+            if query.record_type in ZONE_TYPES:
+                return Unanswered.ASK_UPSTREAM
+            # A prefix such as 32.10.in-addr.arpa has names below it.
+            octets = query.labels[: -len(_REVERSE)]
+            is_prefix = len(octets) < 4 and all(map(bytes.isdigit, octets))
+            return _fixed(self._negative(flags, _NOERROR if is_prefix else _NXDOMAIN, query, _QUESTION_NAME))
         hostname = self._names.reverse(address)
         data = encode_name(hostname) if hostname is not None else None
         if data is None:
             is_private = not ip_address(address).is_global
             return Unanswered.WAIT if is_private and not self._is_complete() else Unanswered.ASK_UPSTREAM
-        record = query.wire_name + _RECORD_HEAD.pack(TYPE_PTR, CLASS_IN, self._ttl, len(data)) + data
+        if query.record_type != TYPE_PTR:
+            # NXDOMAIN would be cached for the container's PTR record too.
+            return _fixed(self._negative(flags | AA, _NOERROR, query, _QUESTION_NAME))
+        record = _QUESTION_NAME + _RECORD_HEAD.pack(TYPE_PTR, CLASS_IN, self._ttl, len(data)) + data
         return _fixed(_body(flags | AA | RA, _NOERROR, query, [record]))
 
 
@@ -287,11 +332,11 @@ def add_missing_opt(response: bytes, packet: bytes, *, over_udp: bool) -> bytes:
     return response[:2] + _body(flags & ~QR & ~_RCODE | TC, flags & _RCODE, query)
 
 
-def _body(flags: int, rcode: int, query: Query, records: Sequence[bytes] = ()) -> bytes:
+def _body(flags: int, rcode: int, query: Query, records: Sequence[bytes] = (), soa: bytes = b"") -> bytes:
     """A response without its ID, with an OPT record if the query has one."""
     opt = b"" if query.edns is None else encode_opt(query.edns, rcode)
-    counts = _COUNTS.pack(1 if query.question else 0, len(records), 0, 1 if opt else 0)
-    return b"".join((_FLAGS.pack(QR | flags | rcode & _RCODE), counts, query.question, *records, opt))
+    counts = _COUNTS.pack(1 if query.question else 0, len(records), 1 if soa else 0, 1 if opt else 0)
+    return b"".join((_FLAGS.pack(QR | flags | rcode & _RCODE), counts, query.question, *records, soa, opt))
 
 
 def _bare(flags: int, rcode: int, edns: Edns | None = None) -> PreparedResponses:
@@ -301,8 +346,8 @@ def _bare(flags: int, rcode: int, edns: Edns | None = None) -> PreparedResponses
     return _fixed(_FLAGS.pack(QR | flags & (OPCODE | RD) | rcode) + counts + opt)
 
 
-def _fixed(body: bytes) -> PreparedResponses:
-    return PreparedResponses(bodies=repeat(body), size=len(body))
+def _fixed(body: bytes, client: Client | None = None) -> PreparedResponses:
+    return PreparedResponses(bodies=repeat(body), size=len(body), client=client)
 
 
 def _shuffled(

@@ -131,7 +131,7 @@ def _explain(error: OSError, protocol: str, address: str, port: int) -> HostErro
             owner = find_listener("udp" if protocol == "udp" else "tcp", port, address) or "another program"
             return HostError(
                 f"{prefix}: the port is in use by {owner}",
-                hint="Stop that program or bind it to other addresses, "
+                hint="Stop that program or bind it to other addresses (for a container: -p ADDRESS:53:53), "
                 "choose another address with --dns-listen-address, or launch with --no-dns.",
             )
         case errno.EADDRNOTAVAIL:

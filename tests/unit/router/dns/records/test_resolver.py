@@ -77,7 +77,8 @@ def names() -> Names:
 def test_name_resolves_only_on_its_network(names: Names, name: str, elsewhere: str) -> None:
     names.put(make_record("shop-db-1", "10.32.0.1 fd00::1", "db", "Sql.example.com"))
     assert (names.ask(SHOP, name), names.ask(SHOP, name, "AAAA")) == ("10.32.0.1", "fd00::1")
-    assert {names.ask(client, name) for client in (BLOG, PLAIN, OFF_WEAVE, UNKNOWN_CLIENT)} == {elsewhere}
+    assert {names.ask(client, name) for client in (BLOG, PLAIN, UNKNOWN_CLIENT)} == {elsewhere}
+    assert names.ask(OFF_WEAVE, name) == (elsewhere if "." in name else "ASK_UPSTREAM")
 
 
 def test_full_name_has_the_replicas_of_all_hosts_also_for_the_host(names: Names) -> None:
@@ -94,7 +95,7 @@ def test_full_name_has_the_replicas_of_all_hosts_also_for_the_host(names: Names)
 def test_explicit_name_resolves_for_all_networks(names: Names) -> None:
     names.put(make_record("db", network="blog"), "db")
     for name in ("db", "db.weave.local"):
-        assert {names.ask(client, name) for client in (SHOP, BLOG, PLAIN, OFF_WEAVE)} == {"10.32.0.1"}
+        assert {names.ask(client, name) for client in (SHOP, BLOG, PLAIN, UNKNOWN_CLIENT)} == {"10.32.0.1"}
 
 
 def test_projects_with_the_same_host_name_never_get_each_others_address(names: Names) -> None:
@@ -115,8 +116,8 @@ def test_only_the_latest_names_of_stopped_containers_are_remembered() -> None:
 def test_explicit_name_wins_unless_it_is_another_projects(names: Names) -> None:
     names.put(make_record("shop-db", "10.32.0.1", "db"))
     names.put(make_record("db", "10.32.0.2", network="blog"), "db", origin=THIRD)
-    answers = [names.ask(client, "db") for client in (SHOP, PLAIN, BLOG, OFF_WEAVE, UNKNOWN_CLIENT)]
-    assert answers == ["10.32.0.1", *["10.32.0.2"] * 4]
+    answers = [names.ask(client, "db") for client in (SHOP, PLAIN, BLOG, UNKNOWN_CLIENT)]
+    assert answers == ["10.32.0.1", *["10.32.0.2"] * 3]
     names.table.remove(OTHER, "shop-db")
     assert names.ask(SHOP, "db") == "NXDOMAIN"
     names.put(make_record("shop-db", "10.32.0.1", "db"))
@@ -145,7 +146,8 @@ def test_response_is_cached_for_all_clients_only_if_it_is_the_same_for_them(name
     names.put(make_record("web", "10.32.0.2", network="weave"), "web")
     assert is_for_all("web")
     names.put(make_record("shop-web", "10.32.0.3", "web"))
-    assert (is_for_all("db"), is_for_all("web"), is_for_all("unknown")) == (False, False, True)
+    assert (is_for_all("db"), is_for_all("web"), is_for_all("unknown")) == (False, False, False)
+    assert is_for_all("unknown.weave.local")
     for client in ("in-shop", "in-blog"):
         names.table.remove(US, client)
     assert is_for_all("web")
@@ -218,7 +220,7 @@ def test_new_client_waits_for_its_record_only_if_that_could_change_the_answer(na
         ("alias.apps.weave.local", "10.32.0.1"),
         ("apps.weave.local", "0.0.0.3"),
         ("a\\.apps.weave.local", "0.0.0.3"),
-        ("weave.local", "NXDOMAIN"),
+        ("weave.local", "NOERROR"),
         ("single", "NXDOMAIN"),
         ("a.apps", "ASK_UPSTREAM"),
     ],
@@ -230,3 +232,50 @@ def test_wildcard_matches_names_that_do_not_exist(names: Names, name: str, answe
     names.put(make_record("web", "10.32.0.1", "alias.apps"))
     assert names.ask(SHOP, name) == answer
     assert names.resolver.reverse(1) is None
+
+
+def test_clients_outside_weave_get_short_names_from_the_lan(names: Names) -> None:
+    names.put(make_record("db"), "db")
+    names.put(make_record("web", "10.32.0.2", network="weave"), "web")
+    answers = [names.ask(OFF_WEAVE, name) for name in ("nas", "db", "db.weave.local", "web")]
+    assert answers == ["ASK_UPSTREAM", "ASK_UPSTREAM", "10.32.0.1", "10.32.0.2"]
+    assert (names.ask(UNKNOWN_CLIENT, "nas"), names.ask(SHOP, "nas")) == ("ASK_UPSTREAM", "NXDOMAIN")
+    prepared = names.prepare(SHOP, "db")
+    assert isinstance(prepared, PreparedResponses) and prepared.client is SHOP
+
+
+def test_tasks_has_all_replicas_whatever_their_health(names: Names) -> None:
+    names.put(make_record("one", "10.32.0.1", "api", "example.com"), origin=US)
+    names.put(make_record("two", "10.32.0.2 fd00::2", "api", health=Health.UNHEALTHY))
+    names.put(make_record("old", "10.32.0.4", "api", health=Health.STOPPING))
+    for name in ("tasks.api", "Tasks.api.shop", "tasks.api.weave.local", "tasks.api.shop.weave.local"):
+        assert (names.ask(SHOP, name), names.ask(SHOP, name, "AAAA")) == ("10.32.0.1 10.32.0.2", "fd00::2")
+    assert names.ask(BLOG, "tasks.api") == names.ask(SHOP, "tasks.example.com") == "ASK_UPSTREAM"
+    assert names.ask(Client(_SUBNETS, ("new",), is_new=True), "tasks.api") == "WAIT"
+    names.put(make_record("tasks.api", "10.32.0.3"))
+    assert names.ask(SHOP, "tasks.api") == "10.32.0.3"
+
+
+def test_reverse_name_of_a_replica_leads_back_to_it(names: Names) -> None:
+    def add_replica(digit: str, origin: PeerName) -> None:
+        record = make_record("shop-api-1", f"10.32.0.{digit}", digit * 12)._replace(id=digit * 64)
+        names.put(record, "shop-api-1", origin=origin)
+
+    add_replica("1", OTHER)
+    assert names.ask(SHOP, "1.0.32.10.in-addr.arpa", "PTR") == "shop-api-1.weave.local."
+    add_replica("2", THIRD)
+    name = names.ask(SHOP, "1.0.32.10.in-addr.arpa", "PTR")
+    assert name == "111111111111.shop.weave.local."
+    assert {names.ask(client, name) for client in (SHOP, BLOG, UNKNOWN_CLIENT)} == {"10.32.0.1"}
+    names.table.remove(OTHER, "1" * 64)  # like a Go router's container
+    assert names.ask(SHOP, "1.0.32.10.in-addr.arpa", "PTR") == "shop-api-1.weave.local."
+
+
+def test_name_exists_while_there_are_names_below_it(names: Names) -> None:
+    assert (names.ask(SHOP, "shop.weave.local"), names.ask(SHOP, "shop")) == ("NOERROR", "NXDOMAIN")
+    for owner in ("a", "b"):
+        names.harness.registry.add(f"{owner}.x.Sub.weave.local.", owner, 1, NOW)
+    for owner in ("a", "b"):
+        assert names.ask(SHOP, "sub.weave.local") == names.ask(SHOP, "X.sub.weave.local") == "NOERROR"
+        names.harness.registry.remove(container=owner, now=NOW)
+    assert names.ask(SHOP, "sub.weave.local") == "NXDOMAIN"

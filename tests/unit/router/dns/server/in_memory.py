@@ -12,10 +12,11 @@ import dns.rcode
 import dns.rdatatype
 
 from tests.fakes.names import FakeNames
-from weave_cli.net.addresses import parse_address
+from weave_cli.net.addresses import parse_address, parse_cidr
 from weave_cli.router.dns.registry.resolution import Client
 from weave_cli.router.dns.server.responses import DnsResponder, PreparedResponses
 
+ON_WEAVE = Client((parse_cidr("10.32.0.0/12"),), ("vethwl1",))
 MANY_ADDRESSES: list[int] = [parse_address(f"10.40.0.{number}") for number in range(1, 61)]
 
 
@@ -42,7 +43,7 @@ def make_answerer(
 
 def response_to(packet: bytes, *, over_udp: bool = True, to: DnsResponder | None = None) -> bytes:
     """The bytes of a response that must come from our own names."""
-    ready = (to or make_answerer()).prepare(packet, over_udp=over_udp, find_client=Client)
+    ready = (to or make_answerer()).prepare(packet, over_udp=over_udp, find_client=lambda: ON_WEAVE)
     assert isinstance(ready, PreparedResponses)
     return packet[:2] + next(ready.bodies)
 

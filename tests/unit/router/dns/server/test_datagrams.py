@@ -96,9 +96,9 @@ def test_external_queries_are_deferred_every_time() -> None:
 
 def test_cache_size_is_bounded() -> None:
     names = FakeNames(addresses={f"n{number}.weave.local.": list(range(60)) for number in range(20)})
-    udp = ScriptedSocket(query(f"n{n}.weave.local.", size) for n in range(20) for size in range(4000, 4040))
+    udp = ScriptedSocket(query(f"n{n}.weave.local.", size) for n in range(20) for size in range(4000, 4080))
     loop = run(names, udp)
-    assert len(udp.responses) == 800
+    assert len(udp.responses) == 1600
     assert 0 < loop.cached_bytes <= CACHE_LIMIT < sum(16 * len(response) for response in udp.responses)
 
 

@@ -15,17 +15,29 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from tests.fakes.names import FakeNames
-from tests.unit.router.dns.server.in_memory import MANY_ADDRESSES, ask, make_answerer, records_of, response_to
+from tests.unit.router.dns.server.in_memory import (
+    MANY_ADDRESSES,
+    ON_WEAVE,
+    ask,
+    make_answerer,
+    records_of,
+    response_to,
+)
 from tests.vectors.load import load
 from weave_cli.net.addresses import parse_address
 from weave_cli.router.dns.registry.resolution import Client
 from weave_cli.router.dns.server.responses import PreparedResponses, Unanswered, server_failure
 
+#: Go routers deny these names although they exist.
+_EXISTING = ("A of the domain itself", "A under in-addr.arpa", "PTR malformed")
+
 
 @pytest.mark.parametrize("vector", load("dns-queries")["vectors"], ids=lambda vector: str(vector["name"]))
 def test_queries_are_answered_as_by_a_go_router(vector: dict[str, Any]) -> None:
     packet = bytes.fromhex(vector["query_hex"])
-    result = make_answerer().prepare(packet, over_udp=vector["transport"] == "udp", find_client=Client)
+    result = make_answerer().prepare(
+        packet, over_udp=vector["transport"] == "udp", find_client=lambda: ON_WEAVE
+    )
     if vector.get("no_answer"):
         assert result is Unanswered.IGNORE
         return
@@ -35,21 +47,20 @@ def test_queries_are_answered_as_by_a_go_router(vector: dict[str, Any]) -> None:
         return
     assert isinstance(result, PreparedResponses)
     response = packet[:2] + next(result.bodies)
-    if vector["edns_size"]:  # Go routers omit the OPT record
-        assert response[10:12] == b"\0\1" and response[-11:].hex() == "00002904d0000000000000"
-        response = response[:10] + b"\0\0" + response[12:-11]
-    message = dns.message.from_wire(response)
-    if message.rcode() == dns.rcode.NXDOMAIN and message.flags & dns.flags.AA:  # Go routers never set both
-        response = response[:2] + bytes([response[2] & ~0x04]) + response[3:]
+    ours, theirs = map(dns.message.from_wire, (response, bytes.fromhex(vector["response_hex"])))
+    assert (ours.id, ours.question) == (theirs.id, theirs.question)
+    assert ours.edns == (0 if vector["edns_size"] else -1)  # Go routers omit the OPT record
+    if theirs.rcode() == dns.rcode.NXDOMAIN:
+        theirs.flags |= ours.flags & dns.flags.AA  # Go routers never set both
+    if vector["name"] in _EXISTING:
+        theirs.set_rcode(dns.rcode.NOERROR)
     if expected["answer_count"] <= 1:
-        assert response.hex() == vector["response_hex"]
+        assert (ours.flags, list(map(str, ours.answer))) == (theirs.flags, list(map(str, theirs.answer)))
         return
-    # The order is random, so compare the bytes before the records, and check that the records are known.
-    start = len(packet) - (11 if vector["edns_size"] else 0)
-    assert response[:start].hex() == vector["response_hex"][: 2 * start]
-    assert len(response) == expected["size"]
-    addresses = records_of(dns.message.from_wire(response))
-    assert len(set(addresses)) == expected["answer_count"]
+    # The order is random, and Go routers do not compress names, so fewer of their records fit.
+    addresses = records_of(ours)
+    assert ours.flags == theirs.flags & ~dns.flags.TC | dns.flags.TC * (len(addresses) < len(MANY_ADDRESSES))
+    assert len(addresses) >= expected["answer_count"]
     assert {parse_address(address) for address in addresses} <= set(MANY_ADDRESSES)
 
 
@@ -87,11 +98,11 @@ def test_each_address_comes_first_about_equally_often() -> None:
 def test_edns_size_below_512_is_treated_as_512(size: int) -> None:
     query = dns.message.make_query("many.weave.local.", "A", use_edns=0, payload=size)
     response = dns.message.from_wire(response_to(query.to_wire()))
-    assert response.flags & dns.flags.TC and len(records_of(response)) == 14
+    assert response.flags & dns.flags.TC and len(records_of(response)) == 29
 
 
 def test_tcp_response_fits_its_length_prefix() -> None:
-    names = FakeNames(addresses={"huge.weave.local.": list(range(3000))})
+    names = FakeNames(addresses={"huge.weave.local.": list(range(5000))})
     packet = dns.message.make_query("huge.weave.local.", "A").to_wire()
     response = response_to(packet, to=make_answerer(names), over_udp=False)
     assert 65000 < len(response) <= 65535 and dns.message.from_wire(response).flags & dns.flags.TC
@@ -128,7 +139,7 @@ def test_hostname_that_is_invalid_in_dns_is_forwarded_upstream(hostname: str) ->
 
 @pytest.mark.parametrize(
     "name",
-    ["in-addr.arpa.", "x.0.0.10.in-addr.arpa.", "256.0.0.10.in-addr.arpa.", "5.1.0.0.10.in-addr.arpa."],
+    ["x.in-addr.arpa.", "x.0.0.10.in-addr.arpa.", "256.0.0.10.in-addr.arpa.", "5.1.0.0.10.in-addr.arpa."],
 )
 def test_reverse_names_without_a_valid_address_get_nxdomain(name: str) -> None:
     assert ask(name, "PTR").rcode() == dns.rcode.NXDOMAIN
@@ -151,7 +162,7 @@ def test_zone_queries_go_upstream_unless_a_container_has_the_name(kind: str) -> 
         assert ask("1.0.32.10.in-addr.arpa.", kind).rcode() == dns.rcode.NOERROR
 
 
-def test_single_label_host_queries_are_never_forwarded() -> None:
+def test_single_labels_from_weave_networks_are_never_forwarded() -> None:
     for kind in ("A", "AAAA", "MX", "TXT", "HTTPS", "ANY"):
         assert ask("com.", kind).rcode() == dns.rcode.NXDOMAIN
 
@@ -259,12 +270,12 @@ def test_errors_have_an_opt_record_too() -> None:
     assert dns.message.from_wire(server_failure(query)).edns == 0
 
 
-def test_single_record_of_a_very_long_name_is_truncated_too() -> None:
+def test_single_record_of_a_very_long_name_fits() -> None:
     name = ".".join(["x" * 59] * 4) + ".lan."
     names = FakeNames(addresses={name: [1]})
     packet = dns.message.make_query(name, "A").to_wire()
     response = response_to(packet, to=make_answerer(names, domain="lan."))
-    assert len(response) <= 512 and dns.message.from_wire(response).flags & dns.flags.TC
+    assert len(response) <= 512 and records_of(dns.message.from_wire(response)) == ["0.0.0.1"]
 
 
 def test_failure_of_upstream_keeps_question_and_id() -> None:
@@ -276,9 +287,30 @@ def test_failure_of_upstream_keeps_question_and_id() -> None:
 
 @pytest.mark.parametrize(("name", "is_authoritative"), [("missing.weave.local.", True), ("missing.", False)])
 def test_nxdomain_is_authoritative_only_inside_the_domain(name: str, is_authoritative: bool) -> None:
-    packet = dns.message.make_query(name, "A").to_wire()
-    result = make_answerer().prepare(packet, over_udp=True, find_client=Client)
-    assert isinstance(result, PreparedResponses)
-    response = dns.message.from_wire(packet[:2] + next(result.bodies))
+    response = ask(name)
     assert response.rcode() == dns.rcode.NXDOMAIN
     assert bool(response.flags & dns.flags.AA) == is_authoritative
+
+
+@pytest.mark.parametrize(
+    ("name", "kind", "rcode", "zone"),
+    [
+        ("a.missing.Weave.local.", "A", "NXDOMAIN", "Weave.local."),
+        ("web.weave.local.", "AAAA", "NOERROR", "weave.local."),
+        ("web.weave.local.", "SOA", "NOERROR", "weave.local."),
+        ("weave.local.", "A", "NOERROR", "weave.local."),
+        ("web.", "AAAA", "NOERROR", "web."),
+        ("missing.", "A", "NXDOMAIN", "missing."),
+        ("32.10.in-addr.arpa.", "A", "NOERROR", "32.10.in-addr.arpa."),
+        ("1.0.32.10.in-addr.arpa.", "A", "NOERROR", "1.0.32.10.in-addr.arpa."),
+    ],
+)
+def test_negative_response_may_be_cached_for_a_second(name: str, kind: str, rcode: str, zone: str) -> None:
+    response = ask(name, kind)
+    assert (dns.rcode.to_text(response.rcode()), response.answer) == (rcode, [])
+    assert [str(rrset.name) for rrset in response.authority] == [zone]
+    assert response.resolve_chaining().minimum_ttl == 1
+
+
+def test_domain_has_the_soa_record_of_its_negative_responses() -> None:
+    assert ask("weave.local.", "SOA").answer == ask("missing.weave.local.").authority != []

@@ -48,7 +48,7 @@ def test_names_are_answered(tcp: bool) -> None:
 def test_large_response_is_truncated_over_udp_and_complete_over_tcp() -> None:
     with serving() as server:
         truncated = ask(server, "many.weave.local.")
-        assert truncated.flags & dns.flags.TC and len(addresses(truncated)) == 14
+        assert truncated.flags & dns.flags.TC and len(addresses(truncated)) == 29
         assert len(addresses(ask(server, "many.weave.local.", tcp=True))) == 60
 
 
@@ -123,12 +123,11 @@ def test_one_tcp_connection_serves_many_queries() -> None:
         query = dns.message.make_query("web.weave.local.", "A").to_wire()
         framed = len(query).to_bytes(2, "big") + query
         tcp.sendall(framed * 3 + framed[:5])
-        received = b""
-        while len(received) < 3 * (2 + 64):
-            received += tcp.recv(4096)
-        assert len(received) == 3 * (2 + 64)
+        size = len(framed) + 16  # one A record
+        with tcp.makefile("rb") as stream:
+            assert len(stream.read(3 * size)) == 3 * size
         tcp.sendall(framed[5:])
-        assert len(tcp.recv(4096)) == 2 + 64
+        assert len(tcp.recv(4096)) == size
 
 
 def test_idle_connections_make_room_for_new_ones() -> None:
