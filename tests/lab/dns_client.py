@@ -35,6 +35,8 @@ _WEAVE_DNS: Final = "172.17.0.1"
 
 OUTSIDE: Final = {
     ("A", "www.example.com."): "192.0.2.9",
+    ("A", "nas."): "192.0.2.10",
+    ("A", "db."): "192.0.2.11",
     ("PTR", "9.2.0.192.in-addr.arpa."): "www.example.com.",
 }
 

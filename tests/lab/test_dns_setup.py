@@ -19,7 +19,7 @@ _OPTIONS: Final = (
     "-H=unix:///run/docker.sock",
     "-H=tcp://127.0.0.1:2375",
 )
-#: The only name that the fake upstream server knows is www.example.com.
+#: The address of www.example.com on the fake upstream server.
 _WWW: Final = "192.0.2.9"
 _PRINTER: Final = "192.0.2.7"
 #: A client that has other search domains than the Docker host.

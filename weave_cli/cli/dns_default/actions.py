@@ -21,7 +21,7 @@ from weave_cli.cli.dns_default.state import DockerDns, read_docker_dns
 from weave_cli.cli.framework.output_options import get_output, print_dry_run
 from weave_cli.cli.framework.session import root_session
 from weave_cli.cli.output.progress import Progress
-from weave_cli.host.system.host_resolver import list_name_servers
+from weave_cli.host.system.host_resolver import list_name_servers, list_resolver_options
 from weave_cli.router_api.responses import NoDnsError
 
 
@@ -40,7 +40,9 @@ def enable(fallback: tuple[str, ...], *, no_fallback: bool, dry_run: bool) -> No
                 hint="Use a name server that works while weave is stopped.",
                 code=Code.BAD_ADDRESS,
             )
-        steps = changes.plan_enable(state, address, chosen, list_name_servers(), progress)
+        steps = changes.plan_enable(
+            state, address, chosen, list_name_servers(), list_resolver_options(), progress
+        )
         if _apply(steps, "enabled", progress, dry_run=dry_run):
             _report(settings, state, address, progress)
 
@@ -65,7 +67,7 @@ def _apply(steps: Sequence[Step], outcome: str, reporter: Reporter, *, dry_run: 
 
 def _report(settings: Settings, before: DockerDns, address: str | None, progress: Progress) -> None:
     state = read_docker_dns(settings)
-    needs_restart = state.needs_restart or (state.dockerd is not None and state.servers != before.servers)
+    needs_restart = state.needs_restart or (state.dockerd is not None and state.text != before.text)
     if needs_restart:
         changes.report_restart(progress)
     progress.clear()

@@ -13,7 +13,7 @@ from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import HostError
 from weave_cli.base.plan import PlannedAction, Step, removal
 from weave_cli.base.reporter import Reporter
-from weave_cli.cli.dns_default import daemon_json, files
+from weave_cli.cli.dns_default import daemon_json, files, resolver_options
 from weave_cli.cli.dns_default.state import DockerDns
 
 #: Resolvers read three `nameserver` lines, and weaveDNS takes one.
@@ -32,7 +32,12 @@ def is_usable(server: str) -> bool:
 
 
 def plan_enable(
-    state: DockerDns, address: str, chosen: list[str] | None, host_servers: Sequence[str], reporter: Reporter
+    state: DockerDns,
+    address: str,
+    chosen: list[str] | None,
+    host_servers: Sequence[str],
+    host_options: Sequence[str],
+    reporter: Reporter,
 ) -> list[Step]:
     """Return no step if nothing would change.
 
@@ -64,8 +69,12 @@ def plan_enable(
             hint="Remove --dns from its command line ('systemctl cat docker' shows where it is set), restart"
             f" Docker and try again. Or change it to: {' '.join(f'--dns={server}' for server in servers)}",
         )
-    if servers == state.configured:
+    text = resolver_options.remove_options(state.text or "", record)
+    options = resolver_options.choose_options(text, state.list_flags("--dns-opt"), host_options)
+    text = resolver_options.set_options(daemon_json.set_value(text, "dns", json.dumps(servers)), options)
+    if daemon_json.parse(text) == daemon_json.parse(state.text or ""):
         return []
+    _report_ndots(state, options, reporter)
     if not fallbacks and chosen is None:
         reporter.notice(
             "WARNING: containers cannot reach any name server of this host, so they will resolve no names"
@@ -84,8 +93,8 @@ def plan_enable(
         chosen=chosen,
         boot_id=files.read_boot_id(),
         uptime_s=files.read_uptime(),
+        options=options,
     )
-    text = daemon_json.set_value(state.text or "", "dns", json.dumps(servers))
 
     def enable() -> None:
         files.write_record(changed)  # first, so that a crash cannot lose the former value
@@ -148,10 +157,25 @@ def report_restart(reporter: Reporter) -> None:
     )
 
 
+def _report_ndots(state: DockerDns, added: list[str] | None, reporter: Reporter) -> None:
+    effect = "Docker does not pass names without a dot to weaveDNS"
+    if added is not None:
+        reporter.notice(
+            f'With this host\'s resolver option ndots, {effect}. "dns-opts": {json.dumps(added)} keeps it'
+            " from containers."
+        )
+    elif resolver_options.has_ndots(state.options):
+        reporter.notice(
+            f"WARNING: with ndots in its dns-opts, {effect}. Remove that option, or give containers weave's"
+            " search domain."
+        )
+
+
 def _plan_undo(record: files.Record, address: str | None) -> list[Step]:
     before = text = files.read_config(record.file)
     if before is not None:
-        text = daemon_json.set_value(before, "dns", _find_former(before, record, address))
+        text = resolver_options.remove_options(before, record)
+        text = daemon_json.set_value(text, "dns", _find_former(before, record, address))
         # dockerd does not start if a file that --config-file names is missing.
         if record.was_missing and record.file == files.DAEMON_JSON and not daemon_json.parse(text):
             text = None

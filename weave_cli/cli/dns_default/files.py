@@ -36,6 +36,8 @@ class Record(NamedTuple):
     boot_id: str
     uptime_s: float
     """When the value was written. Unlike the time of day, it is comparable with dockerd's start."""
+    options: list[str] | None = None
+    """The value of `dns-opts` that was added, if any."""
 
 
 def read_boot_id() -> str:
@@ -68,7 +70,7 @@ def read_record() -> Record | None:
         return None
     try:
         return _parse_record(data)
-    except (ValueError, KeyError, TypeError) as error:
+    except (ValueError, TypeError) as error:
         raise HostError(
             f"{RECORD} is damaged",
             hint=f"Remove it. 'weave dns-default disable' then removes weaveDNS from {DAEMON_JSON}.",
@@ -77,7 +79,7 @@ def read_record() -> Record | None:
 
 def _parse_record(data: bytes) -> Record:
     stored = daemon_json.parse(daemon_json.decode(data))
-    record = Record(*(stored[name] for name in Record._fields))
+    record = Record(**{name: stored[name] for name in Record._fields if name in stored})
     for servers in (json.dumps(record.servers), json.dumps(record.chosen), record.former or "null"):
         daemon_json.read_servers(f'{{"dns": {servers}}}')
     if not (record.servers and isinstance(record.file, str) and isinstance(record.uptime_s, float)):

@@ -6,7 +6,7 @@ import os
 from typing import NamedTuple
 
 from weave_cli.base.settings import Settings
-from weave_cli.cli.dns_default import daemon_json, files
+from weave_cli.cli.dns_default import daemon_json, files, resolver_options
 from weave_cli.cli.framework.arguments import list_option_values
 from weave_cli.host.system.unix_sockets import Server, find_server
 
@@ -31,6 +31,15 @@ class DockerDns(NamedTuple):
     @property
     def servers(self) -> list[str]:
         return self.flags or self.configured
+
+    @property
+    def options(self) -> list[str]:
+        """Docker's own resolver options, which replace the host's."""
+        return self.list_flags("--dns-opt") or resolver_options.read_options(self.text or "")
+
+    def list_flags(self, option: str) -> list[str]:
+        """Return the values of an option on dockerd's command line."""
+        return list(list_option_values(self.dockerd.arguments, option)) if self.dockerd else []
 
     def find_weave_dns(self, current: str | None) -> str | None:
         """Return the first server if it is weaveDNS, at its `current` address or the one that was written."""

@@ -39,6 +39,13 @@ def list_search_domains() -> list[str]:
     return [domain for domain in domains if isinstance(domain, str)]
 
 
+def list_resolver_options() -> list[str]:
+    """Return the options in the host's resolv.conf, which Docker copies into containers."""
+    return [
+        value for keyword, values in _read_lines(_RESOLV_CONF) if keyword == "options" for value in values
+    ]
+
+
 def _read_docker_domains() -> list[str]:
     with suppress(ValueError, RecursionError):
         match json.loads(_read_text(_DAEMON_JSON)):

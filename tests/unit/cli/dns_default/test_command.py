@@ -212,3 +212,32 @@ def test_doctor_follows_the_setting(host: DockerHost) -> None:
     host.arguments = ()
     host.config.write_text("{}")
     assert "no longer the first" in _diagnose()
+
+
+@pytest.mark.parametrize(("options", "kept"), [("ndots:1", "attempts:2"), ("edns0 ndots:0", "edns0")])
+def test_ndots_of_the_host_is_kept_from_containers(host: DockerHost, options: str, kept: str) -> None:
+    host.config.write_text('{"debug":true}')
+    host.run("enable")
+    record = json.loads((host.root / files.RECORD[1:]).read_text())
+    del record["options"]  # as weave 0.3.0 wrote it
+    host.write(files.RECORD, json.dumps(record))
+    host.restart_docker()
+    host.write("/etc/resolv.conf", f"nameserver 192.0.2.53\noptions {options}\n")
+    assert host.run("enable")["data"]["restartNeeded"]
+    assert json.loads(host.config.read_text()) == {"debug": True, "dns": _SERVERS, "dns-opts": [kept]}
+    assert "nothing-to-do" in host.run("enable")["noticeCodes"]
+    host.run("disable")
+    assert host.config.read_text() == '{"debug":true}'
+
+
+def test_resolver_options_of_the_user_are_left_alone(host: DockerHost) -> None:
+    host.write("/etc/resolv.conf", "nameserver 192.0.2.53\noptions ndots:1\n")
+    host.run("enable")
+    host.config.write_text(host.config.read_text().replace("attempts:2", "ndots:3"))
+    host.run("disable")
+    assert host.run("enable")["notices"][0].startswith("WARNING: with ndots")
+    assert json.loads(host.config.read_text())["dns-opts"] == ["ndots:3"]
+    host.config.unlink()
+    host.arguments = ("--dns-opt=rotate",)  # dockerd would not start with both
+    host.run("enable")
+    assert json.loads(host.config.read_text()) == {"dns": _SERVERS}

@@ -12,11 +12,12 @@ from typing import Final, NamedTuple
 
 from weave_cli.base.docker_service import find_docker_service
 from weave_cli.base.errors import HostError
-from weave_cli.base.host_port import WILDCARDS, host_of
+from weave_cli.base.host_port import WILDCARDS, host_of, parse_host_port
 from weave_cli.base.names import EXTERN_OWNER
 from weave_cli.base.plurals import format_count
 from weave_cli.cli.dns_default import files
 from weave_cli.cli.dns_default.state import DockerDns, read_docker_dns
+from weave_cli.cli.doctor.checks import docker_dns
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, as_comment, failure, note, ok, warning
 from weave_cli.engine.facts import Facts, read_networks, read_running
@@ -24,13 +25,12 @@ from weave_cli.engine.lookup import inspect_container, list_container_rows
 from weave_cli.engine.networks import inspect_network
 from weave_cli.host.netlink.interfaces import find_dns_address
 from weave_cli.host.netlink.netns import read_interfaces
-from weave_cli.host.system.host_resolver import list_name_servers
+from weave_cli.host.system.host_resolver import list_name_servers, list_resolver_options, list_search_domains
 from weave_cli.router_api.dns_client import InvalidNameError, InvalidResponseError, resolve_addresses
 from weave_cli.router_api.report.report_states import list_live_names
 from weave_cli.router_api.report.reports import Dns
 
 _PROBE_TIMEOUT_S: Final = 1.0
-_MAX_LISTED: Final = 5
 _NAME: Final = re.compile(r"[a-z0-9_-]+(?:\.[a-z0-9_-]+)*")
 
 
@@ -64,11 +64,40 @@ def check_resolvers(context: CheckContext) -> Iterator[Finding]:
         has_plugin = context.plugin is not None and context.plugin.is_running
         yield from check_default(state, address, sees_host=has_plugin or not is_container)
         defaults = () if state.needs_restart else state.servers
-    if report is None or dns is None or address is None:
+        if dns is not None and address in defaults:
+            options = state.options or list_resolver_options()
+            search = state.list_flags("--dns-search") or list_search_domains()
+            yield from docker_dns.check_default_ndots(options, search, dns["Domain"])
+    if address is None or (report is None and context.client is None):
+        return
+    rows = list_container_rows(context.docker, all=True)
+    containers = list(filter(None, (inspect_container(context.docker, row["Id"]) for row in rows)))
+    if listener := _find_listener(context, dns, address):
+        yield from docker_dns.check_published_port(containers, *listener)
+    resolv_confs = {
+        details["Name"].removeprefix("/"): docker_dns.read_resolv_conf(details)
+        for details in containers
+        if details["State"]["Running"]
+    }
+    if address in defaults:
+        yield from docker_dns.check_reload(context.docker.version()["Version"], resolv_confs)
+    if report is None or dns is None:
         return
     remote = _list_remote_names(dns, report["Router"]["Name"])
-    servers = defaults or list_name_servers()
-    yield from check_clients(list(_list_clients(context)), address, servers, remote, cache(_resolves))
+    servers, clients = defaults or list_name_servers(), list(_list_clients(context, containers))
+    yield from check_clients(clients, address, servers, remote, cache(_resolves))
+    users = (client.name for client in clients if address in (client.servers or servers))
+    yield from docker_dns.check_container_ndots({name: resolv_confs[name] for name in users}, dns["Domain"])
+
+
+def _find_listener(context: CheckContext, dns: Dns | None, bridge_address: str) -> tuple[str, int] | None:
+    """Return where weaveDNS listens, or would after a launch; None if it is off."""
+    if dns is not None:
+        return parse_host_port(dns["Address"])
+    stored = context.config.values("router")
+    if "--no-dns" in stored:
+        return None
+    return parse_host_port(stored.get("--dns-listen-address") or bridge_address, default_port=53)
 
 
 def check_default(state: DockerDns, address: str | None, *, sees_host: bool) -> Iterator[Finding]:
@@ -183,7 +212,7 @@ def check_clients(
                 fix=fix,
             )
     if others:
-        names = ", ".join(sorted(others)[:_MAX_LISTED]) + (", ..." if len(others) > _MAX_LISTED else "")
+        names = docker_dns.format_names(others)
         yield note(
             code,
             f"{format_count(len(others), 'container')} on weave networks without weaveDNS: {names}",
@@ -220,15 +249,14 @@ def _list_remote_names(dns: Dns, own_peer: str) -> set[str]:
     return names - local
 
 
-def _list_clients(context: CheckContext) -> Iterator[Client]:
+def _list_clients(context: CheckContext, containers: Sequence[Facts]) -> Iterator[Client]:
     @cache
     def is_internal(network_id: str) -> bool:
         return bool(network_id and (inspect_network(context.docker, network_id) or {}).get("Internal"))
 
-    for row in list_container_rows(context.docker):
-        details = inspect_container(context.docker, row["Id"])
+    for details in containers:
         container = read_running(details)
-        if details is None or container is None or not container.has_own_network:
+        if container is None or not container.has_own_network:
             continue
         with suppress(ProcessLookupError):
             if any(link.is_guest for link in read_interfaces(container.pid)):

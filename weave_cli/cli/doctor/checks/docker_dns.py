@@ -1,0 +1,114 @@
+"""Checks for what in Docker keeps weaveDNS from working: a published port 53, `ndots`, and a reload."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Final
+
+from weave_cli.base.docker_service import find_docker_service
+from weave_cli.base.host_files import on_host, real_host_path
+from weave_cli.base.host_port import WILDCARDS
+from weave_cli.base.settings import is_older
+from weave_cli.cli.doctor.findings import Finding, failure, note, warning
+from weave_cli.engine.facts import Facts
+
+#: A container can write to its resolv.conf.
+_MAX_FILE_BYTES: Final = 8192
+_MAX_LISTED: Final = 5
+_EMBEDDED_SERVER: Final = "127.0.0.11"
+#: Docker lists the servers behind its own in a comment.
+_CORRUPT_SERVER: Final = re.compile(r"^(nameserver|# ExtServers:) .*invalid IP", re.MULTILINE)
+_NDOTS_EFFECT: Final = "Docker then does not forward names without a dot, such as a service on another host"
+
+
+def check_published_port(containers: Iterable[Facts], address: str, port: int) -> Iterator[Finding]:
+    """Find containers that have the address and port of weaveDNS, or failed to start for lack of them."""
+    for details in containers:
+        state, name = details["State"], details["Name"].removeprefix("/")
+        # Only a running container shows the address that Docker's default stands for.
+        published = details["NetworkSettings"].get("Ports") or details["HostConfig"].get("PortBindings") or {}
+        if (state["Running"] or f":{port}:" in state["Error"] or f":{port}/" in state["Error"]) and any(
+            binding["HostPort"] == str(port)
+            and (address in WILDCARDS or binding["HostIp"] in ("", "0.0.0.0", address))
+            for bindings in published.values()
+            for binding in bindings or ()
+        ):
+            yield warning(
+                "dns.port",
+                f"container {name} publishes port {port} on an address that weaveDNS needs ({address})",
+                why="weaveDNS cannot listen" if state["Running"] else "the container cannot start",
+                fix="# Recreate the container with the port on one other address of this host:"
+                f" -p ADDRESS:{port}:53/udp -p ADDRESS:{port}:53/tcp",
+            )
+
+
+def check_reload(version: str, resolv_confs: Mapping[str, str]) -> Iterator[Finding]:
+    """Check for the bug by which a reload corrupts Docker's `dns` setting. The files are by container."""
+    if broken := [name for name, text in resolv_confs.items() if _CORRUPT_SERVER.search(text)]:
+        yield failure(
+            "dns.reload",
+            f"Docker gave the name server 'invalid IP' to {format_names(broken)}",
+            why='Docker 29.0 to 29.2 corrupt their "dns" setting on a reload, so names do not resolve',
+            fix=f"{find_docker_service().restart}  # with live-restore, also restart those containers",
+        )
+    elif is_older(version, "29.3") and not is_older(version, "29.0"):
+        yield note(
+            "dns.reload",
+            f'Docker {version} corrupts its "dns" setting when it is reloaded',
+            why="containers that start after 'systemctl reload docker' have no name server",
+            fix="# Upgrade to Docker 29.3 or later. Until then, restart Docker instead of reloading it.",
+        )
+
+
+def check_default_ndots(options: Sequence[str], search: Sequence[str], domain: str) -> Iterator[Finding]:
+    """Check the resolver options and search domains that Docker gives to containers."""
+    if _blocks_short_names(options, search, domain):
+        yield warning(
+            "dns.ndots",
+            "Docker gives containers the resolver option ndots",
+            why=_NDOTS_EFFECT,
+            fix="# Remove ndots from Docker's dns-opts if it is there."
+            f" Then: weave dns-default enable && {find_docker_service().restart}",
+        )
+
+
+def check_container_ndots(resolv_confs: Mapping[str, str], domain: str) -> Iterator[Finding]:
+    """Check the resolv.conf of containers that use weaveDNS. The files are by container."""
+    if names := [
+        name
+        for name, text in resolv_confs.items()
+        if _EMBEDDED_SERVER in _list_values(text, "nameserver")
+        and _blocks_short_names(_list_values(text, "options"), _list_values(text, "search"), domain)
+    ]:
+        yield note(
+            "dns.ndots",
+            f"the resolver option ndots is set in {format_names(names)}",
+            why=_NDOTS_EFFECT,
+            fix=f"# Recreate the container with --dns-search={domain} ('dns_search:' in a Compose file).",
+        )
+
+
+def read_resolv_conf(details: Facts) -> str:
+    """Return the text of a container's resolv.conf; empty if it cannot be read."""
+    path = on_host(real_host_path(details.get("ResolvConfPath") or "/"))
+    try:
+        with path.open("rb") as file:
+            return file.read(_MAX_FILE_BYTES).decode(errors="replace")
+    except OSError:
+        return ""
+
+
+def format_names(names: Sequence[str]) -> str:
+    """List the first few container names."""
+    return ", ".join(sorted(names)[:_MAX_LISTED]) + (", ..." if len(names) > _MAX_LISTED else "")
+
+
+def _blocks_short_names(options: Sequence[str], search: Sequence[str], domain: str) -> bool:
+    is_searched = domain.lower().rstrip(".") in (entry.lower().rstrip(".") for entry in search)
+    return not is_searched and any(re.match(r"ndots:[1-9]", option) for option in options)
+
+
+def _list_values(resolv_conf: str, keyword: str) -> list[str]:
+    lines = map(str.split, resolv_conf.splitlines())
+    return [value for words in lines if words[:1] == [keyword] for value in words[1:]]
