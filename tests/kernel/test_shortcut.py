@@ -2,25 +2,32 @@
 
 from __future__ import annotations
 
+import asyncio
+import errno
 import json
 import re
 import socket
+import struct
 import subprocess
 from collections.abc import Callable
+from contextlib import ExitStack
 from typing import Any
 
 import pytest
 
 from tests.kernel.datapath_traffic import exchange, stream
-from tests.kernel.namespaces import Host, Underlay, call_in
+from tests.kernel.namespaces import Host, Underlay, call_in, packet_socket
 from tests.kernel.programs import eventually
 from tests.kernel.routers import Router
+from weave_cli.host.changes import receive_pending
+from weave_cli.host.devices.bridge_ports import open_device_events
 from weave_cli.host.devices.veth import create_endpoint_veth
 from weave_cli.host.netlink.links import get_link, pack_mac
-from weave_cli.router.datapath.shortcut import flows
+from weave_cli.router.datapath.shortcut import flows, sampling
 
 MAC = "02:00:00:00:00:99"
 MOVING = "10.32.9.9"
+SOL_PACKET, PACKET_ADD_MEMBERSHIP, PACKET_MR_PROMISC = 263, 1, 1
 
 
 def count_redirected(host: Host, *ports: str) -> int:
@@ -101,6 +108,18 @@ def test_frames_take_the_shortcut_only_where_the_bridge_would_send_them(
     host.run("bridge link set dev vethwl1 isolated off")
     wait_for_shortcut(one, client, MOVING)
 
+    # A capture on the bridge, opened as tcpdump does, sees both directions.
+    with packet_socket(host.namespace, "weave") as capture:
+        bridge = call_in(host.namespace, lambda: get_link("weave").index)
+        capture.setsockopt(SOL_PACKET, PACKET_ADD_MEMBERSHIP, struct.pack("iH10x", bridge, PACKET_MR_PROMISC))
+        eventually(lambda: not has_filters(host, "vethwl1", "weave-vxlan"), one.log)
+        eventually(lambda: pings(client, MOVING) and read_report(one)["Shortcut"]["Obstacles"], one.log)
+        assert read_report(one)["Shortcut"]["Obstacles"][0]["Code"] == "captured"
+        sources = {socket.inet_aton(MOVING), socket.inet_aton("10.32.1.1")}
+        while sources:
+            sources.discard(capture.recv(100)[26:30])
+    wait_for_shortcut(one, client, MOVING)
+
     # The address moves here and back while both ports stay up, as a floating MAC address does.
     here = start_moving_container(host, "b")
     assert pings(here, "10.32.1.1") or pings(here, "10.32.1.1")
@@ -162,6 +181,28 @@ def test_packets_that_stay_on_the_bridge_and_expiry(
     for address in ("10.32.1.2", "fd00::2"):
         assert [is_redirected(address, size) for size in (1, 1350, 1500)] == [True, True, False], address
 
+    def survives(command: str) -> bool:
+        with ExitStack() as stack:
+            events = call_in(host.namespace, lambda: stack.enter_context(open_device_events()))
+            host.run(command)
+            datagrams = receive_pending(events)
+        assert datagrams
+        call_in(host.namespace, lambda: cache.invalidate(datagrams))
+        return has_filters(host, "vethwl1")
+
+    # Link events end the shortcut only if they change something that it depends on.
+    assert survives("bridge link set dev vethwl1 state 3")  # as when the forward delay has passed
+    assert survives("ip link set weave alias changed")
+    for command, changed, original in (
+        ("bridge link set dev vethwl1 isolated", "on", "off"),
+        ("bridge link set dev vethwl1 state", 0, 3),
+        ("ip link set weave promisc", "on", "off"),
+        ("ip link set vethwl2 mtu", 1400, 1450),
+    ):
+        assert not survives(f"{command} {changed}"), command
+        host.run(f"{command} {original}")
+        assert call_in(host.namespace, lambda: cache.add(uplink, [macs])), command
+
     # Once the flow has expired, the bridge sees its source again.
     host.run(f"bridge fdb del {macs[6:].hex(':')} dev vethwl1 master")
     assert call_in(host.namespace, lambda: cache.expire(uplink))
@@ -169,3 +210,35 @@ def test_packets_that_stay_on_the_bridge_and_expiry(
     assert not call_in(host.namespace, lambda: cache.expire(uplink))
     assert not has_filters(host, "vethwl1") and pings(sender, "10.32.1.2")
     assert macs[6:].hex(":") in host.run("bridge fdb show dev vethwl1")
+
+
+def test_a_sample_finds_all_new_flows_among_busier_ones(
+    underlay: Underlay, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    host = underlay.host()
+    macs = [
+        struct.pack("!HIHI", 0x200, number // 30, 0x200, 0xC0A80000 + number % 30) for number in range(700)
+    ]
+    known, new = macs[:600], macs[600:]
+    # The known flows alone would overflow the socket's queue.
+    frames = [flow + b"\x08\x00" + bytes(1400) for flow in (*known * 10, *new)]
+    frames[:0] = b"\xff" * 12 + b"\x08\x00" + bytes(46), b"\2" * 12 + b"\x08\x06" + bytes(46)
+    monkeypatch.setattr(sampling, "_QUIET_S", 1)
+    monkeypatch.setattr(sampling, "_LIMIT_S", 60)
+
+    async def sample(excluded: list[bytes]) -> set[bytes]:
+        task = asyncio.create_task(sampling.find_new_flows("eth0", excluded, None))
+        with packet_socket(host.namespace) as sender:
+            while not task.done():
+                for frame in frames:
+                    sender.send(frame)
+                await asyncio.sleep(0.1)
+        return task.result()
+
+    assert call_in(host.namespace, lambda: asyncio.run(sample(known))) == set(new)
+
+    def refuse(*_: object) -> None:
+        raise OSError(errno.ENOMEM, "no memory for the filter")
+
+    monkeypatch.setattr(sampling, "attach_filter", refuse)
+    assert call_in(host.namespace, lambda: asyncio.run(sample(known[10:]))) == set(known[:10])

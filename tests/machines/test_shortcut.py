@@ -36,8 +36,10 @@ def test_frames_take_the_shortcut_until_a_rule_applies(machine: Machine, peer: L
     assert "bypasses the bridge" in _ask_doctor(machine)
     _assert_drops_link_local_frames(machine, peer)
 
-    # On a slow machine the filters are about to expire. The router replaces them after a change to the port.
-    machine.run("ip link set weave-vxlan alias changed")
+    # On a slow machine the filters are about to expire. The router replaces them after a capture.
+    machine.run("ip link set weave promisc on")
+    until(lambda: machine.run(_COUNT_BUSY_FILTERS) == "0", SETTLE_S, "a capture ends the shortcut")
+    machine.run("ip link set weave promisc off")
     _wait_for_shortcut(machine, ping)
     machine.run(f"iptables -t mangle -A FORWARD -d {far} -j DROP")
     until(lambda: machine.sh(ping).status, SETTLE_S, "the rule applies")

@@ -37,7 +37,7 @@ from weave_cli.net.addresses import Cidr, Cidr6, format_address
 
 # From linux/if_link.h, if_addr.h and if.h.
 _IFLA_ADDRESS, _IFLA_IFNAME, _IFLA_MTU, _IFLA_MASTER, _IFLA_LINKINFO, _IFLA_IFALIAS = 1, 3, 4, 10, 18, 20
-_IFLA_LINK, _IFLA_OPERSTATE, _IFLA_EXT_MASK, _IFLA_LINK_NETNSID = 5, 16, 29, 37
+_IFLA_LINK, _IFLA_OPERSTATE, _IFLA_EXT_MASK, _IFLA_PROMISCUITY, _IFLA_LINK_NETNSID = 5, 16, 29, 30, 37
 _IFLA_INFO_KIND, _IFLA_INFO_SLAVE_DATA = 1, 5
 _IFA_ADDRESS, _IFA_LOCAL, _IFA_TARGET_NETNSID = 1, 2, 10
 _SCOPE_GLOBAL: Final = 0
@@ -64,6 +64,7 @@ class Link:
     is_up: bool
     master: int | None
     has_carrier: bool = False
+    is_promiscuous: bool = False
     alias: str = ""
     """The free-form `ifalias`."""
     namespace: int | None = None
@@ -203,6 +204,7 @@ def parse_link(body: bytes) -> Link:
         is_up=bool(flags & _IFF_UP),
         master=read_number(attributes.get(_IFLA_MASTER)) or None,
         has_carrier=read_number(attributes.get(_IFLA_OPERSTATE)) == _IF_OPER_UP,
+        is_promiscuous=read_number(attributes.get(_IFLA_PROMISCUITY)) > 0,
         alias=read_text(attributes.get(_IFLA_IFALIAS)),
         namespace=read_number(attributes[_IFLA_LINK_NETNSID]) if _IFLA_LINK_NETNSID in attributes else None,
         peer=read_number(attributes.get(_IFLA_LINK)),

@@ -18,14 +18,19 @@ def open_filtered_socket(device: str, program: Sequence[tuple[int, int, int, int
     `program` is classic BPF (the kernel's Documentation/networking/filter.rst). Each instruction has an
     opcode, the jumps if true and if false, and an operand.
     """
-    code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *step) for step in program))
     sock = socket.socket(socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_NONBLOCK, 0)
     try:
-        sock.setsockopt(
-            socket.SOL_SOCKET, _SO_ATTACH_FILTER, struct.pack("HP", len(program), ctypes.addressof(code))
-        )
+        attach_filter(sock, program)
         sock.bind((device, _ETH_P_ALL))
     except OSError:
         sock.close()
         raise
     return sock
+
+
+def attach_filter(sock: socket.socket, program: Sequence[tuple[int, int, int, int]]) -> None:
+    """Replace the socket's classic BPF filter. Frames that are already queued stay. Raises OSError."""
+    code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *step) for step in program))
+    sock.setsockopt(
+        socket.SOL_SOCKET, _SO_ATTACH_FILTER, struct.pack("HP", len(program), ctypes.addressof(code))
+    )

@@ -13,6 +13,8 @@ class ObstacleCode(StrEnum):
     """Another program's rules apply to the network's frames."""
     TRACKED = "tracked"
     """br_netfilter tracks the network's connections, because the host translates addresses."""
+    CAPTURED = "captured"
+    """The bridge is in promiscuous mode, as during a packet capture."""
     UNSUPPORTED = "unsupported"
 
 

@@ -12,6 +12,7 @@ _CODE: Final = "connections.shortcut"
 _REASONS: Final[dict[str, str]] = {
     ObstacleCode.FILTERED: "a shortcut would skip {}",
     ObstacleCode.TRACKED: "br_netfilter tracks its connections for `weave expose` or `weave attach-bridge`",
+    ObstacleCode.CAPTURED: "it is in promiscuous mode, as during a packet capture",
     ObstacleCode.UNSUPPORTED: "the kernel refuses the shortcut's tc filters: {}",
 }
 

@@ -1,7 +1,7 @@
 """The flows that bypass a bridge. A flow is the frames from one MAC address to another.
 
 A flow gets a filter only while the bridge has both addresses, one on a VXLAN device and the other on a
-container's port, and loses it with the first event about either address or port.
+container's port, and loses it when either address, either port or the bridge changes.
 """
 
 from __future__ import annotations
@@ -11,12 +11,13 @@ import socket
 import time
 from collections import defaultdict
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from typing import Final, NamedTuple
 
 from weave_cli.base.names import HOST_LINK_PREFIX
 from weave_cli.host.devices.port_guard import ISOLATED, has_flag, is_guarded
 from weave_cli.host.devices.shortcut import add_flow, choose_handle, clear_port, prepare_port, remove_flow
-from weave_cli.host.netlink.links import Link, parse_link
+from weave_cli.host.netlink.links import parse_link
 from weave_cli.host.netlink.netlink_socket import (
     DELLINK,
     GETLINK,
@@ -40,6 +41,17 @@ _NDA_LLADDR, _NDA_MASTER, _NUD_REACHABLE = 2, 9, 2
 _PORT_STATE, _FORWARDING = 1, b"\3"
 
 
+class _Device(NamedTuple):
+    """The properties of a bridge or port that a shortcut depends on."""
+
+    name: str
+    master: int
+    mtu: int
+    forwards: bool
+    is_isolated: bool
+    is_promiscuous: bool
+
+
 class _Flow(NamedTuple):
     macs: bytes
     """Destination and source address."""
@@ -47,6 +59,8 @@ class _Flow(NamedTuple):
     target: int
     handle: int
     added_at: float
+    devices: dict[int, _Device]
+    """Both ports and the bridge by index, as they were when the flow was added."""
 
 
 class FlowCache:
@@ -64,8 +78,8 @@ class FlowCache:
     def __len__(self) -> int:
         return len(self._flows)
 
-    def add(self, vxlan: int, sampled: Iterable[bytes]) -> bool:
-        """Add the flows that qualify among those seen on a VXLAN device. Returns whether there were any."""
+    def add(self, vxlan: int, sampled: Iterable[bytes]) -> int:
+        """Add the flows that qualify among those seen on a VXLAN device. Returns their number."""
         count = len(self._flows)
         for macs in sampled:
             if (vxlan, macs) not in self._flows:
@@ -75,13 +89,13 @@ class FlowCache:
                     # While other flows work, the cause is this port, and not the kernel.
                     if error.errno != errno.ENODEV and not self._flows:
                         raise
-        return len(self._flows) > count
+        return max(len(self._flows) - count, 0)
 
-    def expire(self, vxlan: int) -> bool:
-        """Remove the old flows of a VXLAN device. Returns whether it has others."""
+    def expire(self, vxlan: int) -> list[bytes]:
+        """Remove the old flows of a VXLAN device, and return its other flows, oldest first."""
         oldest = time.monotonic() - LIFETIME_S
         self._remove(lambda flow: vxlan in (flow.port, flow.target) and flow.added_at <= oldest)
-        return any(device == vxlan for device, _ in self._flows)
+        return [macs for device, macs in self._flows if device == vxlan]
 
     def remove_port(self, port: int) -> None:
         self._remove(lambda flow: port in (flow.port, flow.target))
@@ -90,35 +104,43 @@ class FlowCache:
         self._remove(lambda _: True)
 
     def invalidate(self, datagrams: Iterable[bytes]) -> None:
-        """Remove the flows whose ports or addresses these link and neighbour events mention."""
-        ports, macs = set(), set()
+        """Remove the flows that these link and neighbour events have outdated."""
+        links, macs = set(), set()
         for kind, _, body in (message for datagram in datagrams for message in split_messages(datagram)):
             if kind in (NEWLINK, DELLINK):
-                ports.add(LINK.unpack_from(body)[2])
+                links.add(LINK.unpack_from(body)[2])
             elif _NDA_MASTER in (attributes := read_attributes(body[NEIGHBOUR.size :])):
                 macs.add(attributes.get(_NDA_LLADDR))
+        # Many link events change nothing. A bridge sends one for each port 15 s after it has come up.
+        links &= {index for flow in self._flows.values() for index in flow.devices}
+        current: dict[int, _Device | None] = dict.fromkeys(links)
+        for index in links:
+            with suppress(OSError):  # the device is gone
+                current[index] = _read_device(index)
         self._remove(
             lambda flow: (
-                flow.port in ports or flow.target in ports or flow.macs[:6] in macs or flow.macs[6:] in macs
+                flow.macs[:6] in macs
+                or flow.macs[6:] in macs
+                or any(flow.devices[index] != current[index] for index in links.intersection(flow.devices))
             )
         )
 
     def _add(self, vxlan: int, macs: bytes) -> None:
-        uplink = _read_link(vxlan)
-        bridge = uplink.master or 0
-        port, target = _find_port(bridge, macs[6:]), _find_port(bridge, macs[:6])
+        uplink = _read_device(vxlan)
+        port, target = _find_port(uplink.master, macs[6:]), _find_port(uplink.master, macs[:6])
         if not port or not target or port == target or vxlan not in (port, target):
             return
-        container, mtu = _read_link(target if port == vxlan else port), _read_link(bridge).mtu
-        if not container.name.startswith(_CONTAINER_PORTS) or has_flag(container, ISOLATED):
+        local = target if port == vxlan else port
+        container, bridge = _read_device(local), _read_device(uplink.master)
+        if not container.name.startswith(_CONTAINER_PORTS) or container.is_isolated or bridge.is_promiscuous:
             return
-        if not all(_forwards(link) and link.mtu >= mtu for link in (container, uplink)):
+        if not all(device.forwards and device.mtu >= bridge.mtu for device in (container, uplink)):
             return
         if (handle := choose_handle(macs, self._handles[port])) is None:
             return
         try:
             if not self._handles[port]:
-                prepare_port(port, mtu)
+                prepare_port(port, bridge.mtu)
             add_flow(port, handle, macs, target)
         except OSError:
             # Another program may have removed our filters. Start again with the next sample.
@@ -126,7 +148,8 @@ class FlowCache:
             self._clear(port)
             raise
         self._handles[port].add(handle)
-        self._flows[vxlan, macs] = _Flow(macs, port, target, handle, time.monotonic())
+        devices = {vxlan: uplink, local: container, uplink.master: bridge}
+        self._flows[vxlan, macs] = _Flow(macs, port, target, handle, time.monotonic(), devices)
 
     def _remove(self, is_stale: Callable[[_Flow], bool]) -> None:
         for key, flow in [item for item in self._flows.items() if is_stale(item[1])]:
@@ -142,12 +165,16 @@ class FlowCache:
         self._handles.pop(port, None)
 
 
-def _read_link(index: int) -> Link:
-    return parse_link(request(GETLINK, LINK.pack(0, 0, index, 0, 0)))
-
-
-def _forwards(port: Link) -> bool:
-    return is_guarded(port) and read_attributes(port.port_options).get(_PORT_STATE) == _FORWARDING
+def _read_device(index: int) -> _Device:
+    link = parse_link(request(GETLINK, LINK.pack(0, 0, index, 0, 0)))
+    return _Device(
+        name=link.name,
+        master=link.master or 0,
+        mtu=link.mtu,
+        forwards=is_guarded(link) and read_attributes(link.port_options).get(_PORT_STATE) == _FORWARDING,
+        is_isolated=has_flag(link, ISOLATED),
+        is_promiscuous=link.is_promiscuous,
+    )
 
 
 def _find_port(bridge: int, mac: bytes) -> int | None:

@@ -10,6 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, ExitStack, suppress
 from typing import Final, TypeVar
 
+from weave_cli.base.errors import HostError
 from weave_cli.base.escaping import escape_line
 from weave_cli.base.names import VXLAN_DEVICE
 from weave_cli.daemon.tasks import cancel, supervise, time_to_tick
@@ -20,35 +21,24 @@ from weave_cli.host.devices.fdb import open_fdb_events
 from weave_cli.host.devices.shortcut import clear_all_ports
 from weave_cli.host.firewall.bridge_hooks import BridgeHooks
 from weave_cli.host.firewall.iptables import has_legacy_tables
-from weave_cli.host.netlink.links import Link, list_links
-from weave_cli.host.netlink.packet_sockets import open_filtered_socket
+from weave_cli.host.netlink.links import Link, find_link, list_links
 from weave_cli.net.networks import VXLAN6_PREFIX, VXLAN_PREFIX, Network, find_network
 from weave_cli.router.datapath.shortcut.flows import LIFETIME_S, FlowCache
+from weave_cli.router.datapath.shortcut.sampling import find_new_flows
 from weave_cli.router_api.report.shortcut import ObstacleCode, ShortcutObstacle, ShortcutReport
 
 log = logging.getLogger(__name__)
 
 T = TypeVar("T")
 
-#: A packet socket slows down every frame, so it stays open only this long after the first one.
-_SAMPLE_S: Final = 0.02
-_SAMPLE_SIZE: Final = 64
-#: The pause is short after a sample with new flows, or with so many frames that it may have missed some.
-_BUSY_FRAMES: Final = 8
-_SHORT_PAUSE_S, _LONG_PAUSE_S = 1.0, 4.0
+#: The time between two samples, normally and while an obstacle exists.
+_PAUSE_S, _BLOCKED_PAUSE_S = 0.4, 4.0
+#: Flows that do not qualify are looked up after every sample. This limits that to a few percent of a core.
+_PAUSE_PER_REFUSAL_S: Final = 0.01
+#: The minimum time between two readings of the firewall.
+_FIREWALL_PAUSE_S: Final = 1.0
 #: The polling interval for iptables-legacy and sysctls, which cause no event.
 _POLL_S: Final = 20.0
-_SO_RCVBUFFORCE: Final = 33
-#: Classic BPF that returns the MAC addresses of unicast IP packets.
-_UNICAST_IP: Final = (
-    (0x30, 0, 0, 0),  # load the first byte
-    (0x45, 4, 0, 1),  # reject a group address
-    (0x28, 0, 0, 12),  # load the EtherType
-    (0x15, 1, 0, 0x0800),
-    (0x15, 0, 1, 0x86DD),
-    (0x06, 0, 0, 12),  # accept
-    (0x06, 0, 0, 0),  # reject
-)
 
 
 class Shortcut:
@@ -122,7 +112,7 @@ class Shortcut:
                         for vxlan, network in list(self._networks.items()):
                             await self._check(vxlan, network)
                 if has_changed:
-                    await asyncio.sleep(_SHORT_PAUSE_S)
+                    await asyncio.sleep(_FIREWALL_PAUSE_S)
 
     def _start_samplers(self, links: list[Link]) -> None:
         for link in links:
@@ -140,7 +130,7 @@ class Shortcut:
                 pause_s = await self._add_flows(vxlan, network)
             except OSError as error:
                 log.debug("no shortcut around the bridge %s: %s", network.bridge, error)
-                pause_s = _LONG_PAUSE_S
+                pause_s = _PAUSE_S
             await asyncio.sleep(pause_s)
         del self._samplers[vxlan], self._networks[vxlan]
         self._obstacles.pop(vxlan, None)
@@ -148,33 +138,28 @@ class Shortcut:
     async def _add_flows(self, vxlan: int, network: Network) -> float:
         """Add the flows of one sample, and return the time until the next."""
         # In this order, the bridge sees a frame of each expired flow before that is added again.
-        has_flows = await self._call(self._cache.expire, vxlan)
-        sampled = await _sample(socket.if_indextoname(vxlan), LIFETIME_S if has_flows else None)
+        known = await self._call(self._cache.expire, vxlan)
+        flows = await find_new_flows(socket.if_indextoname(vxlan), known, LIFETIME_S if known else None)
         async with self._checking:
             if not await self._check(vxlan, network):
-                return _LONG_PAUSE_S
+                return _BLOCKED_PAUSE_S
             try:
-                is_new = await self._call(self._cache.add, vxlan, dict.fromkeys(sampled))
+                added = await self._call(self._cache.add, vxlan, flows) if flows else 0
             except OSError as error:
                 self._block(vxlan, network, ObstacleCode.UNSUPPORTED, str(error))
                 return _POLL_S
-        if is_new:
+        if added:
             self._obstacles.pop(vxlan, None)
-        return _SHORT_PAUSE_S if is_new or len(sampled) >= _BUSY_FRAMES else _LONG_PAUSE_S
+        return _PAUSE_S + (len(flows) - added) * _PAUSE_PER_REFUSAL_S
 
     async def _check(self, vxlan: int, network: Network) -> bool:
-        """Return whether the firewall allows a shortcut. If not, remove the device's flows."""
-        hooks = self._hooks
-        if rule := await asyncio.to_thread(hooks.find_filter, network):
-            self._block(vxlan, network, ObstacleCode.FILTERED, rule)
-        elif await asyncio.to_thread(hooks.is_tracked, network):
-            self._block(vxlan, network, ObstacleCode.TRACKED, "")
-        else:
-            if vxlan in self._obstacles and self._obstacles[vxlan]["Code"] != ObstacleCode.UNSUPPORTED:
-                del self._obstacles[vxlan]
-            return True
-        await self._call(self._cache.remove_port, vxlan)
-        return False
+        """Return whether the network may have a shortcut. If not, remove the device's flows."""
+        if obstacle := await asyncio.to_thread(_find_obstacle, self._hooks, network):
+            self._block(vxlan, network, *obstacle)
+            await self._call(self._cache.remove_port, vxlan)
+        elif vxlan in self._obstacles and self._obstacles[vxlan]["Code"] != ObstacleCode.UNSUPPORTED:
+            del self._obstacles[vxlan]
+        return not obstacle
 
     def _block(self, vxlan: int, network: Network, code: ObstacleCode, detail: str) -> None:
         if vxlan in self._networks:
@@ -182,6 +167,19 @@ class Shortcut:
 
     async def _call(self, function: Callable[..., T], *arguments: object) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._thread, function, *arguments)
+
+
+def _find_obstacle(hooks: BridgeHooks, network: Network) -> tuple[ObstacleCode, str] | None:
+    """Return why all frames must pass the network's bridge, and the rule if that is the reason."""
+    if rule := hooks.find_filter(network):
+        return ObstacleCode.FILTERED, rule
+    if hooks.is_tracked(network):
+        return ObstacleCode.TRACKED, ""
+    with suppress(HostError):
+        # Only in promiscuous mode does a bridge show a capture the frames between its ports.
+        if (bridge := find_link(network.bridge)) and bridge.is_promiscuous:
+            return ObstacleCode.CAPTURED, ""
+    return None
 
 
 async def _wait_for_change(events: socket.socket | None) -> bool:
@@ -195,20 +193,3 @@ async def _wait_for_change(events: socket.socket | None) -> bool:
                 receive_pending(events)
                 return True
     return False
-
-
-async def _sample(device: str, timeout_s: float | None) -> list[bytes]:
-    """Wait for traffic on the device, and return the MAC addresses of a few frames."""
-    sampled = []
-    frames = open_filtered_socket(device, _UNICAST_IP)
-    try:
-        with suppress(TimeoutError, BlockingIOError):
-            frames.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, 1 << 20)  # a frame can count as 64 kB
-            async with asyncio.timeout(timeout_s):
-                sampled.append(await asyncio.get_running_loop().sock_recv(frames, 12))
-            await asyncio.sleep(_SAMPLE_S)
-            while len(sampled) < _SAMPLE_SIZE:
-                sampled.append(frames.recv(12))
-    finally:
-        await asyncio.to_thread(frames.close)  # the kernel takes milliseconds
-    return sampled
