@@ -44,7 +44,7 @@ def collect() -> list[Row]:
                 value=f"{statistics.median(values):.1f} us",
                 compared=f"{paired_ratio(values, samples['shortcut']):.3f} x shortcut",
             )
-            for measure, samples in measure_costs(connections).items()
+            for measure, samples in measure_costs(connections, 5).items()
             for name, values in samples.items()
         ]
 

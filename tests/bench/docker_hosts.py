@@ -24,12 +24,12 @@ _WATCH_S: Final = 60.0
 
 
 @contextlib.contextmanager
-def docker_hosts(image_cache: Path | None = None) -> Iterator[Hosts]:
+def docker_hosts(image_cache: Path | None = None, engine: str = engines.DEFAULT) -> Iterator[Hosts]:
     """Yield two hosts that have the weave image but are not launched. Raises BenchError."""
     if reason := needs.unmet():
         raise BenchError(reason)
     try:
-        with Lab(engines.prepare(engines.DEFAULT), image_cache=image_cache) as lab:
+        with Lab(engines.prepare(engine), image_cache=image_cache) as lab:
             one, other = lab.hosts(2)
             for host in (one, other):
                 host.run("weave setup", timeout=120)
@@ -38,9 +38,11 @@ def docker_hosts(image_cache: Path | None = None) -> Iterator[Hosts]:
         raise BenchError(str(error)) from error
 
 
-def on_new_hosts(benchmark: Callable[[Hosts], list[Row]], image_cache: Path | None = None) -> list[Row]:
+def on_new_hosts(
+    benchmark: Callable[[Hosts], list[Row]], image_cache: Path | None = None, engine: str = engines.DEFAULT
+) -> list[Row]:
     """Run one benchmark on new hosts. Raises BenchError."""
-    with docker_hosts(image_cache) as hosts:
+    with docker_hosts(image_cache, engine) as hosts:
         return run_on_hosts(hosts, benchmark)
 
 

@@ -11,19 +11,17 @@ from __future__ import annotations
 
 import itertools
 import os
+import random
 import select
 import socket
 import statistics
 import time
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
-from functools import partial
 from typing import Final
 
-from tests.bench.measure import alternate
 from tests.kernel.namespaces import call_in
 
-SLICES: Final = 300
 _BLOCK: Final = bytes(65536)
 _SO_RCVBUFFORCE: Final = 33
 
@@ -85,14 +83,19 @@ MEASURES: Final = {
 }
 
 
-def measure_costs(connections: Mapping[str, Connection], slices: int = SLICES) -> Samples:
+def measure_costs(connections: Mapping[str, Connection], seconds: float) -> Samples:
+    """Take turns between all measures and paths, so that each has samples from the whole time."""
+    samples: Samples = {name: {path: [] for path in connections} for name in MEASURES}
+    deadline = time.monotonic() + seconds
     cpus = os.sched_getaffinity(0)
     os.sched_setaffinity(0, {min(cpus)})
     try:
-        return {
-            name: alternate(slices, **{key: partial(measure, value) for key, value in connections.items()})
-            for name, measure in MEASURES.items()
-        }
+        while time.monotonic() < deadline:
+            for name, measure in MEASURES.items():
+                # In a fixed order, the first path would always warm the caches for the others.
+                for path in random.sample(list(connections), len(connections)):
+                    samples[name][path].append(measure(connections[path]))
+        return samples
     finally:
         os.sched_setaffinity(0, cpus)
 

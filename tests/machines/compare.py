@@ -37,7 +37,7 @@ _DESCRIBE: Final = (
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.machines.compare", description=__doc__)
     parser.add_argument("--cpu", default="Haswell-v4", help="QEMU's model; Nehalem has no AES-NI or AVX")
-    parser.add_argument("--slices", type=int, default=15, help="how often the paths take turns")
+    parser.add_argument("--seconds", type=int, default=20, help="of traffic, on the machine's clock")
     options = parser.parse_args()
     prepare_process()
     with (
@@ -50,7 +50,7 @@ def main() -> int:
         machine.run(_PREPARE)
         result = machine.sh(
             "cd /opt/checkout && python -m tests.bench.bench_compare --encrypted-only --runs=0"
-            f" --slices={options.slices} --image-cache=/var/cache/images",
+            f" --seconds={options.seconds} --image-cache=/var/cache/images",
             timeout=3600,
         )
         sys.stdout.write(f"{result.stdout}Emulated, on {options.cpu}:\n{machine.run(_DESCRIBE)}\n")
