@@ -19,6 +19,7 @@ from weave_cli.cli.doctor.checks import (
     peers,
 )
 from weave_cli.cli.doctor.checks.firewall import check_firewall
+from weave_cli.cli.doctor.checks.gateway import check_gateway
 from weave_cli.cli.doctor.checks.plugin import check_plugin
 from weave_cli.cli.doctor.checks.resolvers import check_resolvers
 from weave_cli.cli.doctor.context import CheckContext, DockerRequiredError, read_context
@@ -40,7 +41,7 @@ CATEGORIES: Final[Mapping[str, Callable[[CheckContext], Iterable[Finding]]]] = {
     "clocks": lambda context: peers.check_clocks(context.peers, context.report),
     "names": peers.check_names,
     "plugin": check_plugin,
-    "gateway": docker.check_gateway,
+    "gateway": check_gateway,
     "containers": containers.check_containers,
     "dns": check_resolvers,
     "leftovers": leftovers.check_leftovers,

@@ -7,10 +7,9 @@ from collections.abc import Iterator
 
 from weave_cli.base.docker_service import find_docker_service
 from weave_cli.base.errors import DockerError
-from weave_cli.base.names import BRIDGE, DEFAULT_RANGE, DOCKER_GATEWAY_BRIDGE, image_name
+from weave_cli.base.names import BRIDGE, DEFAULT_RANGE, image_name
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, failure, note, ok, warning
-from weave_cli.cli.launch.gateway_bridge import NO_IPV6_CONSEQUENCE, describe_fix, list_obstacles, needs_ipv6
 from weave_cli.deploy import address_pools
 from weave_cli.deploy.builds import SWARM_PLUGIN, is_outdated
 from weave_cli.deploy.image.builder import find_image
@@ -134,17 +133,3 @@ def check_image(context: CheckContext) -> Iterator[Finding]:
             why="commands and daemons of different builds may be incompatible",
             fix="weave relaunch",
         )
-
-
-def check_gateway(context: CheckContext) -> Iterator[Finding]:
-    """Check that containers with IPv6 addresses have external IPv6 connectivity."""
-    if context.client is None or not needs_ipv6(context.client):
-        return
-    obstacles = list(list_obstacles(context.client))
-    reasons = "; ".join(obstacle.reason for obstacle in obstacles)
-    yield warning(
-        "gateway.ipv6",
-        f"{DOCKER_GATEWAY_BRIDGE} has no IPv6" + (f": {reasons}" if reasons else ""),
-        why=NO_IPV6_CONSEQUENCE,
-        fix=describe_fix(obstacles),
-    )

@@ -1,0 +1,101 @@
+"""Checks of Docker's gateway bridge, which connects containers to the outside but not to each other."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from ipaddress import IPv4Interface
+
+from weave_cli.base.docker_service import find_docker_service
+from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE
+from weave_cli.cli.doctor.context import CheckContext
+from weave_cli.cli.doctor.findings import Finding, note, warning
+from weave_cli.cli.launch.gateway_bridge import NO_IPV6_CONSEQUENCE, describe_fix, list_obstacles, needs_ipv6
+from weave_cli.engine import lookup
+from weave_cli.engine.client import Docker
+from weave_cli.engine.facts import Facts
+from weave_cli.host.devices.port_guard import HAIRPIN, ISOLATED, has_flag
+from weave_cli.host.netlink.interfaces import find_interface_address
+from weave_cli.host.netlink.links import find_link, list_links
+from weave_cli.host.netlink.netns import call_in_namespace, read_guest_addresses
+from weave_cli.host.system.remote_addresses import read_remote_addresses
+
+
+def check_gateway(context: CheckContext) -> Iterator[Finding]:
+    if context.client is None:
+        return
+    yield from _check_ipv6(context.client)
+    if bridge := lookup.inspect_network(context.client, DOCKER_GATEWAY_BRIDGE):
+        endpoints = bridge.get("Containers") or {}
+        yield from _check_published_ports(context.client, endpoints)
+        yield from _check_addresses(context.client, endpoints)
+
+
+def _check_ipv6(client: Docker) -> Iterator[Finding]:
+    """Check that containers with IPv6 addresses have external IPv6 connectivity."""
+    if not needs_ipv6(client):
+        return
+    obstacles = list(list_obstacles(client))
+    reasons = "; ".join(obstacle.reason for obstacle in obstacles)
+    yield warning(
+        "gateway.ipv6",
+        f"{DOCKER_GATEWAY_BRIDGE} has no IPv6" + (f": {reasons}" if reasons else ""),
+        why=NO_IPV6_CONSEQUENCE,
+        fix=describe_fix(obstacles),
+    )
+
+
+def _check_published_ports(client: Docker, endpoints: Mapping[str, Facts]) -> Iterator[Finding]:
+    """Name the containers whose published ports their neighbours on the bridge cannot reach.
+
+    This is a note because most containers never connect to a published port.
+    """
+    if not _lacks_userland_proxy():
+        return
+    names = sorted(
+        row["Names"][0].removeprefix("/")
+        for row in lookup.list_container_rows(client)
+        if row["Id"] in endpoints and any(port.get("PublicPort") for port in row.get("Ports") or ())
+    )
+    if names:
+        service = find_docker_service()
+        yield note(
+            "gateway.published",
+            f"local containers on weave networks cannot reach the published ports of {', '.join(names)}",
+            why=f"Docker's userland proxy is off, and {DOCKER_GATEWAY_BRIDGE} isolates its containers",
+            fix="# connect to the container's name and its own port,"
+            f' or set "userland-proxy": true in {service.config_file} and run: {service.restart}',
+        )
+
+
+def _lacks_userland_proxy() -> bool:
+    """Whether our containers' ports are in hairpin mode, which Docker uses in place of its proxy."""
+    bridge = find_link(DOCKER_GATEWAY_BRIDGE)
+    return bridge is not None and any(
+        port.master == bridge.index and has_flag(port, ISOLATED) and has_flag(port, HAIRPIN)
+        for port in list_links()
+    )
+
+
+def _check_addresses(client: Docker, endpoints: Mapping[str, Facts]) -> Iterator[Finding]:
+    """Find containers that connect to addresses on the bridge, typically because a peer advertised one.
+
+    A container's own address counts, because its peer on another host often has the same one. This is a note
+    because a program without peers may also connect to itself there.
+    """
+    gateway = find_interface_address(DOCKER_GATEWAY_BRIDGE)
+    for container in lookup.list_running(client):
+        if not (cidr := endpoints.get(container.id, {}).get("IPv4Address")):
+            continue
+        subnet = IPv4Interface(cidr).network
+        with suppress(ProcessLookupError):
+            remotes = call_in_namespace(container.pid, read_remote_addresses)
+            on_bridge = [address for address in remotes if address in subnet and str(address) != gateway]
+            if on_bridge and read_guest_addresses(container.pid):
+                yield note(
+                    "gateway.advertised",
+                    f"container {container.name} has tried to connect to {min(on_bridge)}"
+                    f" on {DOCKER_GATEWAY_BRIDGE}, where it cannot reach other containers",
+                    why="a clustered program may be advertising the address of eth0 or of its default route",
+                    fix="# make each member advertise its weave address, which 'hostname -i' prints",
+                )
