@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import inspect
 import os
 import re
 import shlex
 import subprocess
 import sys
+from functools import partial
 from pathlib import Path
 
 import click
@@ -14,6 +16,7 @@ import pytest
 
 from tests.surface.reference import render_commands
 from weave_cli.cli.completion import SHELLS, render
+from weave_cli.cli.framework.command import load_action
 from weave_cli.cli.framework.examples import EXAMPLES
 from weave_cli.cli.registry import COMMANDS, HIDDEN
 from weave_cli.cli.root import run, weave
@@ -72,6 +75,15 @@ def test_summaries_match_the_help_texts(command: click.Command) -> None:
     assert command.name is not None
     first_clause, _, _ = (command.help or "").splitlines()[0].rstrip(".").partition(";")
     assert first_clause == COMMANDS[command.name].summary
+
+
+@pytest.mark.parametrize("name", [*COMMANDS, *HIDDEN])
+def test_actions_exist_and_accept_the_parameters_of_their_commands(name: str) -> None:
+    parent = weave.get_command(click.Context(weave), name)
+    for command in (parent, *getattr(parent, "commands", {}).values()):
+        if isinstance(command.callback, partial):
+            parameters = {parameter.name: None for parameter in command.params if parameter.expose_value}
+            inspect.signature(load_action(*command.callback.args)).bind(**parameters)
 
 
 def test_summaries_fit_into_80_columns() -> None:
@@ -163,3 +175,15 @@ def test_help_imports_neither_slow_libraries_nor_linux_code() -> None:
         f"print([name for name in {(*_HEAVY, 'http.client', 'weave_cli.host')!r} if name in sys.modules])\n"
     )
     assert subprocess.check_output([sys.executable, "-c", code], text=True).endswith("[]\n")
+
+
+@pytest.mark.parametrize("line", ["setup", "launch", "invite ls", "forward db:80 0"])
+def test_client_side_of_commands_loads_on_macos(line: str) -> None:
+    process = subprocess.run(
+        [sys.executable, "-m", "tests.lab.macos_client", *line.split()],
+        cwd=_ROOT,
+        env={**os.environ, "DOCKER_HOST": "tcp://127.0.0.1:9", "WEAVE_DEBUG": "1"},
+        capture_output=True,
+        text=True,
+    )
+    assert process.stderr.startswith("cannot reach Docker"), process.stderr

@@ -1,21 +1,19 @@
-"""Calls the router's API, and explains why it is unreachable.
-
-Commands import this module even for their help, so it imports the HTTP client and the rest late.
-"""
+"""Calls the router's API, and explains why it is unreachable."""
 
 from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import Final, TypeVar
 
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import START_HINT, DockerError, RouterError, WeaveError
 from weave_cli.base.settings import Settings
-
-if TYPE_CHECKING:
-    from weave_cli.router_api.sync import RouterClient, RouterUnreachableError
+from weave_cli.deploy.service_units import ROUTER_UNIT
+from weave_cli.deploy.services import are_installed, find_service
+from weave_cli.engine import lookup
+from weave_cli.router_api.sync import RouterClient, RouterUnreachableError
 
 T = TypeVar("T")
 
@@ -35,8 +33,6 @@ def call_router(call: Callable[[RouterClient], T], settings: Settings) -> T:
 
     Waits for a router that is just starting.
     """
-    from weave_cli.router_api.sync import RouterClient, RouterUnreachableError
-
     deadline = time.monotonic() + _START_TIMEOUT_S
     while True:
         try:
@@ -59,9 +55,6 @@ def _is_starting(error: RouterUnreachableError, settings: Settings) -> bool:
 
 def is_router_down(settings: Settings) -> bool:
     """Return whether the router is stopped, as opposed to unresponsive. Call it if its API is unreachable."""
-    from weave_cli.deploy.services import find_service
-    from weave_cli.engine import lookup
-
     router = find_service(settings.router_container)
     if router is None:
         try:
@@ -77,8 +70,6 @@ def is_router_down(settings: Settings) -> bool:
 @contextmanager
 def explaining_unreachable(settings: Settings) -> Iterator[None]:
     """Replace RouterUnreachableError with an error that gives the cause."""
-    from weave_cli.router_api.sync import RouterUnreachableError
-
     try:
         yield
     except RouterUnreachableError as error:
@@ -87,10 +78,6 @@ def explaining_unreachable(settings: Settings) -> Iterator[None]:
 
 def explain_unreachable(error: RouterUnreachableError, settings: Settings) -> WeaveError:
     """Return an error that says whether the router is absent, stopped or restarting."""
-    from weave_cli.deploy.service_units import ROUTER_UNIT
-    from weave_cli.deploy.services import are_installed
-    from weave_cli.engine import lookup
-
     if are_installed():
         return RouterStoppedError(
             f"{ROUTER_UNIT} is not running, or not ready yet.",

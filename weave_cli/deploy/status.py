@@ -1,9 +1,9 @@
-"""Reads the status of this host's daemons. Imports are late, because quick commands need only a part."""
+"""Reads the status of this host's daemons."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from weave_cli import __version__
 from weave_cli.base.error_codes import NoticeCode
@@ -11,11 +11,13 @@ from weave_cli.base.errors import RouterError
 from weave_cli.base.names import image_name
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
+from weave_cli.deploy.builds import SWARM_PLUGIN, find_daemons, is_outdated
+from weave_cli.deploy.plugin_sockets import is_plugin_listening, is_swarm_plugin_listening, read_leaks
+from weave_cli.deploy.proxy_beacon import find_proxy
 from weave_cli.deploy.router_call import call_router
-
-if TYPE_CHECKING:
-    from weave_cli.router_api.report.leaks import Leaks
-    from weave_cli.router_api.report.reports import Report
+from weave_cli.engine import lookup
+from weave_cli.router_api.report.leaks import Leaks
+from weave_cli.router_api.report.reports import Report
 
 
 class DaemonStatus(NamedTuple):
@@ -30,9 +32,6 @@ class DaemonStatus(NamedTuple):
 
 
 def read_daemon_status(settings: Settings) -> DaemonStatus:
-    from weave_cli.deploy.plugin_sockets import is_plugin_listening, is_swarm_plugin_listening, read_leaks
-    from weave_cli.deploy.proxy_beacon import find_proxy
-
     has_plugin = settings.wants_plugin and is_plugin_listening()
     return DaemonStatus(
         has_plugin=has_plugin,
@@ -49,9 +48,6 @@ def read_report(settings: Settings) -> Report:
 
 def list_versions(settings: Settings, reporter: Reporter) -> Iterator[tuple[str, str]]:
     """Yield component and version of each running daemon, or of the image that a launch would use."""
-    from weave_cli.deploy.builds import SWARM_PLUGIN, find_daemons, is_outdated
-    from weave_cli.engine import lookup
-
     daemons = find_daemons(settings)
     for component in ("router", "plugin", "proxy"):
         daemon = daemons.get(component)

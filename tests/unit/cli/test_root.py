@@ -11,9 +11,8 @@ import pytest
 from tests.fakes.router_http import CannedRouterApi
 from weave_cli import __version__
 from weave_cli.base.settings import read_settings, wants_ascii
-from weave_cli.cli import root
+from weave_cli.cli import root, setup_actions
 from weave_cli.cli.registry import ALIASES, COMMANDS, suggest_command
-from weave_cli.deploy import status
 from weave_cli.engine import lookup
 from weave_cli.net.addresses import parse_cidr
 
@@ -66,7 +65,9 @@ def test_short_h_shows_help(arguments: list[str], capsys: Output) -> None:
 
 def test_version_option_shows_versions(monkeypatch: pytest.MonkeyPatch, capsys: Output) -> None:
     monkeypatch.setattr(
-        status, "list_versions", lambda *_: iter([("router", "1.2"), ("plugin", "1.2"), ("proxy", "1.1")])
+        setup_actions,
+        "list_versions",
+        lambda *_: iter([("router", "1.2"), ("plugin", "1.2"), ("proxy", "1.1")]),
     )
     assert root.run(["--version"]) == 0
     assert capsys.readouterr().out == f"weave script {__version__}\nweave 1.2\nweave proxy 1.1\n"
@@ -112,7 +113,7 @@ def test_commands_without_effect_print_a_notice(api: CannedRouterApi, capsys: Ou
 def test_expose_warns_of_a_name_outside_the_domain(
     api: CannedRouterApi, monkeypatch: pytest.MonkeyPatch, capsys: Output
 ) -> None:
-    monkeypatch.setattr("weave_cli.deploy.preflight.check_machine", lambda _: None)
+    monkeypatch.setattr("weave_cli.cli.framework.session.check_machine", lambda _: None)
     monkeypatch.setattr(
         "weave_cli.cli.commands.expose_actions.add_addresses", lambda *_, **__: (parse_cidr("10.2.1.1/24"),)
     )

@@ -18,7 +18,7 @@ from weave_cli.base.interrupts import FINISHED, undone_by, uninterruptible
 from weave_cli.base.names import EXPOSE_OWNER
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
-from weave_cli.cli.commands.dns import warn_if_not_added
+from weave_cli.cli.commands.dns_actions import warn_if_not_added
 from weave_cli.cli.commands.dry_run import plan_hide
 from weave_cli.cli.framework.options import split_addresses_only
 from weave_cli.cli.framework.output_options import emit_addresses, print_dry_run

@@ -6,7 +6,6 @@ import click
 
 from weave_cli.base.error_codes import Code, ExitStatus, NoticeCode
 from weave_cli.base.errors import UsageError
-from weave_cli.base.settings import read_settings
 from weave_cli.cli.commands.bridge_type import find_bridge_type
 from weave_cli.cli.framework.command import WeaveCommand, command
 from weave_cli.cli.framework.location import Needs
@@ -29,39 +28,26 @@ def bridge_type() -> int:
     return ExitStatus.FAILURE if type_name is None else ExitStatus.SUCCESS
 
 
-@command("docker-bridge-ip", needs=Needs.ROUTER, hidden=True)
+@command("docker-bridge-ip", needs=Needs.ROUTER, hidden=True, runs="commands.dns_actions:docker_bridge_ip")
 def docker_bridge_ip() -> None:
     """Print the address of Docker's bridge, without a newline."""
-    from weave_cli.attach.dns import get_dns_address
-
-    address = get_dns_address(read_settings())
-    get_output().emit("BridgeAddress", {"address": address}, text=address)
 
 
-@command("create-bridge", hidden=True)
+@command("create-bridge", hidden=True, runs="commands.bridge_actions:create_bridge")
 @click.option("--force", is_flag=True, hidden=True, expose_value=False, help="Ignored; for Weave Net 1.9")
 def create_bridge() -> None:
     """Create the weave bridge, as 'weave launch' and 'weave attach' do."""
-    from weave_cli.cli.commands import bridge_actions
-
-    bridge_actions.create_bridge()
 
 
-@command("attach-bridge", hidden=True)
+@command("attach-bridge", hidden=True, runs="commands.bridge_actions:attach_bridge")
 @click.argument("bridge", required=False)
-def attach_bridge(*, bridge: str | None) -> None:
+def attach_bridge() -> None:
     """Connect another bridge to the weave bridge (default: Docker's)."""
-    from weave_cli.cli.commands import bridge_actions
-
-    bridge_actions.attach_bridge(bridge=bridge)
 
 
-@command("attach-router", hidden=True)
+@command("attach-router", hidden=True, runs="commands.bridge_actions:attach_router")
 def attach_router() -> None:
     """Register attached containers with the router again, as 'weave launch' does."""
-    from weave_cli.cli.commands import bridge_actions
-
-    bridge_actions.attach_router()
 
 
 @command("setup-cni", needs=Needs.NOTHING, hidden=True)

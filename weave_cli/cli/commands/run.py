@@ -81,26 +81,20 @@ def run(
     )
 
 
-@command("start")
+@command("start", runs="commands.run_actions:start")
 @addresses_and_container(stopped_containers)
-def start(*, arguments: tuple[str, ...]) -> None:
+def start() -> None:
     """Start a stopped container and attach it to the network.
 
     Prints the container's name. ADDRESS is the same as for 'weave attach'. The container is killed if it
     cannot be attached.
     """
-    from weave_cli.cli.commands import run_actions
-
-    run_actions.start(arguments=arguments)
 
 
-@command("restart")
+@command("restart", runs="commands.run_actions:restart")
 @click.argument("container", shell_complete=complete_from(running_containers))
-def restart(*, container: str) -> None:
+def restart() -> None:
     """Restart a container and keep its addresses.
 
     Prints the container's name.
     """
-    from weave_cli.cli.commands import run_actions
-
-    run_actions.restart(container=container)

@@ -2,42 +2,18 @@
 
 from __future__ import annotations
 
-import re
-import sys
-from typing import TYPE_CHECKING, Final, NoReturn
+from typing import Final
 
 import click
 
-from weave_cli.base import interrupts
-from weave_cli.base.errors import UsageError, WeaveError
-from weave_cli.base.host_port import join_host_port, split_host_port
-from weave_cli.base.settings import forwarded_environment, read_settings
 from weave_cli.cli.framework.command import command
 from weave_cli.cli.framework.location import Needs
-from weave_cli.cli.framework.output_options import get_output
 from weave_cli.cli.framework.suggestions import complete_from, known_names, weave_networks
-from weave_cli.cli.output.console import print_error
-from weave_cli.cli.output.progress import Progress
-from weave_cli.net.addresses import (
-    check_assignable,
-    explain_invalid_address,
-    is_address_spec,
-    parse_any_address,
-    split_address_specs,
-)
 
-if TYPE_CHECKING:
-    import socket
-
-    from weave_cli.cli.forward.frames import Destination
-
-_RELAY: Final = ("python", "-m", "weave_cli.cli.forward.relay")
-_NAME: Final = re.compile(r"\w[\w.-]{0,253}", re.ASCII)
-_PORT: Final = re.compile(r"[0-9]{1,5}")
 _MAX_PORT: Final = 65535
 
 
-@command("forward", needs=Needs.NOTHING)
+@command("forward", needs=Needs.NOTHING, runs="forward.actions:forward")
 @click.option(
     "--network",
     metavar="NETWORK",
@@ -51,87 +27,10 @@ _MAX_PORT: Final = 65535
 )
 @click.argument("target", metavar="NAME:PORT", shell_complete=complete_from(known_names))
 @click.argument("local_port", metavar="[LOCAL_PORT]", required=False, type=click.IntRange(0, _MAX_PORT))
-def forward(*, target: str, local_port: int | None, network: str | None, attach: str | None) -> NoReturn:
+def forward() -> None:
     """Forward a local port to a container on any host.
 
     Listens on the loopback address of this machine, also if Docker is elsewhere, until Ctrl-C. The container
     need not publish the port. NAME is a container name, a Compose service, an alias, NAME.NETWORK, a name in
     weaveDNS or an address. LOCAL_PORT defaults to PORT; 0 chooses a free one. Only TCP is forwarded.
     """
-    name, port = parse_target(target)
-    if attach is not None:
-        _check_attach(attach, network)
-    from weave_cli.cli.forward.client import listen_on_loopback, serve
-    from weave_cli.cli.forward.frames import RelayRequest
-    from weave_cli.cli.framework.remote import ensure_helper_image
-    from weave_cli.deploy.helper_container import open_helper
-    from weave_cli.deploy.helper_request import HelperRequest
-
-    settings = read_settings()
-    interrupts.listen()
-    with (
-        listen_on_loopback(port if local_port is None else local_port) as listeners,
-        Progress(get_output().notice) as progress,
-    ):
-
-        def on_ready(destination: Destination) -> None:
-            progress.clear()
-            _announce(listeners, name, port, destination)
-
-        progress.progress(f"connecting to {target}")
-        image = ensure_helper_image(settings, progress)
-        arguments = RelayRequest(name, str(port), network or "", attach or "", image)
-        request = HelperRequest(arguments=arguments, environment=forwarded_environment())
-        try:
-            with open_helper(settings, image, _RELAY, request) as stream:
-                serve(stream, listeners, on_ready=on_ready, on_refused=print_error)
-        except interrupts.Interrupted as interrupt:
-            interrupt.outcome = "forwarding has stopped"
-            raise
-
-
-def parse_target(text: str) -> tuple[str, int]:
-    """Parse NAME:PORT. Raises UsageError."""
-    name, port = split_host_port(text.strip())
-    try:
-        if not _NAME.fullmatch(name):
-            parse_any_address(name)
-        if _PORT.fullmatch(port) and 0 < int(port) <= _MAX_PORT:
-            return name, int(port)
-    except WeaveError:
-        pass
-    raise UsageError(
-        f"invalid target {text!r:.80}",
-        hint=f"Use NAME:PORT with a port from 1 to {_MAX_PORT}, as in db:5432 or [fd00::1]:5432.",
-    )
-
-
-def _check_attach(address: str, network: str | None) -> None:
-    if network:
-        raise click.UsageError("--attach and --network cannot be combined")
-    if not is_address_spec(address.strip()):
-        hint = explain_invalid_address(address) or "Use a form such as 10.2.1.1/24 or net:10.2.1.0/24."
-        raise UsageError(f"invalid address for --attach: {address!r:.80}", hint=hint)
-    check_assignable(split_address_specs([address])[0])
-
-
-def _announce(listeners: list[socket.socket], name: str, port: int, destination: Destination) -> None:
-    """Print the result now, because scripts wait for it while the command keeps running."""
-    local = [join_host_port(*listener.getsockname()[:2]) for listener in listeners]
-    where = f" on network {destination.network}" if destination.network else ""
-    output = get_output()
-    output.emit(
-        "Forwarding",
-        {
-            "listen": local,
-            "localPort": listeners[0].getsockname()[1],
-            "name": name,
-            "port": port,
-            "network": destination.network or None,
-            "addresses": list(destination.addresses),
-        },
-        text=f"Forwarding {local[0]} to {join_host_port(name, port)} ({destination.addresses[0]}{where})\n",
-    )
-    output.finish()
-    output.is_json = False  # stdout has its one document, so later errors go to stderr
-    sys.stdout.flush()

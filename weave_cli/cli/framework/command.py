@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from functools import partial
+from importlib import import_module
 from typing import Any, Final, cast
 
 import click
@@ -127,9 +129,17 @@ def replace_file(arguments: Sequence[str], option: str) -> tuple[str, ...]:
 
 
 def command(
-    name: str, *, kind: type[WeaveCommand] = WeaveCommand, needs: Needs = Needs.HOST, **attributes: Any
+    name: str,
+    *,
+    kind: type[WeaveCommand] = WeaveCommand,
+    needs: Needs = Needs.HOST,
+    runs: str | None = None,
+    **attributes: Any,
 ) -> Callable[[Function], WeaveCommand]:
     """Declare a command, like `click.command`, with the options --output and --help.
+
+    runs: the function that implements the command, as `MODULE:FUNCTION` below `weave_cli.cli`. It is imported
+    only when the command runs on this machine; the decorated function then provides just the help text.
 
     A command that passes its arguments to `docker run` has neither -h nor --output.
     """
@@ -139,6 +149,8 @@ def command(
         with_help = help_option(function, is_short=not is_passthrough)
         declared = click.command(name, cls=kind, add_help_option=False, **attributes)(with_help)
         declared.needs = needs
+        if runs is not None:
+            declared.callback = partial(_run_action, runs)
         for parameter in declared.params:
             if isinstance(parameter.type, click.Choice):
                 parameter.type.case_sensitive = False
@@ -147,14 +159,24 @@ def command(
     return declare
 
 
+def load_action(name: str) -> Function:
+    """Import the function that a command names in `runs`."""
+    module, function = name.split(":")
+    return cast(Function, getattr(import_module(f"weave_cli.cli.{module}"), function))
+
+
+def _run_action(name: str, /, **parameters: Any) -> Any:
+    return load_action(name)(**parameters)
+
+
 class WeaveGroup(WeaveCommand, click.Group):
     """A command with subcommands, whose options may also precede their name."""
 
-    def subcommand(self, name: str) -> Callable[[Function], WeaveCommand]:
+    def subcommand(self, name: str, *, runs: str | None = None) -> Callable[[Function], WeaveCommand]:
         """Declare a subcommand that has the needs of this group."""
 
         def declare(function: Function) -> WeaveCommand:
-            declared = command(name, needs=self.needs)(function)
+            declared = command(name, needs=self.needs, runs=runs)(function)
             declared.group_name = self.name
             self.add_command(declared)
             return declared

@@ -4,23 +4,21 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING
 
 from weave_cli.base import interrupts
+from weave_cli.base.lock import host_lock
 from weave_cli.base.settings import Settings, read_settings
+from weave_cli.cli.framework.docker_retry import wait_for_docker
 from weave_cli.cli.framework.location import Needs, runs_remotely
 from weave_cli.cli.framework.output_options import get_output
 from weave_cli.cli.output.progress import Progress
-
-if TYPE_CHECKING:
-    from weave_cli.engine.client import Docker
+from weave_cli.deploy.preflight import check_machine
+from weave_cli.engine.client import Docker, open_docker
 
 
 @contextmanager
 def root_session() -> Iterator[tuple[Settings, Progress]]:
     """Open a session for a command that needs root on Linux, but not Docker."""
-    from weave_cli.deploy.preflight import check_machine
-
     settings = read_settings()
     interrupts.listen()
     with Progress(get_output().notice) as progress:
@@ -33,21 +31,17 @@ def root_session() -> Iterator[tuple[Settings, Progress]]:
 def docker_session() -> Iterator[tuple[Docker, Settings, Progress]]:
     """Open a session for a command that needs root and Docker, without taking the host lock."""
     with root_session() as (settings, progress):
-        yield _open_docker(settings), settings, progress
+        yield open_docker(settings), settings, progress
 
 
 @contextmanager
 def exclusive_session(*, waits_for_docker: bool = False) -> Iterator[tuple[Docker, Settings, Progress]]:
     """A Docker session that holds the host lock. With waits_for_docker, Docker may be restarting."""
-    from weave_cli.base.lock import host_lock
-
     with root_session() as (settings, progress), host_lock(progress):
         if waits_for_docker:
-            from weave_cli.cli.framework.docker_retry import wait_for_docker
-
             yield wait_for_docker(settings, progress), settings, progress
         else:
-            yield _open_docker(settings), settings, progress
+            yield open_docker(settings), settings, progress
 
 
 @contextmanager
@@ -59,10 +53,4 @@ def any_docker_session() -> Iterator[tuple[Docker, Settings, Progress]]:
             yield session
         return
     with Progress(get_output().notice) as progress:
-        yield _open_docker(settings), settings, progress
-
-
-def _open_docker(settings: Settings) -> Docker:
-    from weave_cli.engine.client import open_docker
-
-    return open_docker(settings)
+        yield open_docker(settings), settings, progress

@@ -46,9 +46,21 @@ def relaunch(*, recreate: tuple[Component, ...], force: bool, dry_run: bool, **v
     _show_summary(settings, ids, invites=options.encrypt)
 
 
+def launch_all(**values: Any) -> None:
+    _run_launch(values)
+
+
+def launch_router(**values: Any) -> None:
+    _run_launch(values, only="router")
+
+
+def launch_proxy(**values: Any) -> None:
+    _run_launch(values, only="proxy")
+
+
 def launch_plugin(*, managed: bool, **values: Any) -> None:
     if not managed:
-        run_launch(values, only="plugin")
+        _run_launch(values, only="plugin")
         return
     options = _read_options(values)
     for option, is_given in (
@@ -65,7 +77,7 @@ def launch_plugin(*, managed: bool, **values: Any) -> None:
     emit_launched(swarm_plugin=plugin_id, text=f"{plugin_id}\n")
 
 
-def run_launch(values: dict[str, Any], only: Component | None = None) -> None:
+def _run_launch(values: dict[str, Any], only: Component | None = None) -> None:
     """Launch all enabled daemons, or `only` one. values: click's parameters."""
     options = _read_options(values)
     with exclusive_session() as (docker, settings, progress):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import Final
 
 import click
 
@@ -19,20 +19,17 @@ from weave_cli.cli.launch.options import (
     wait_option,
 )
 
-if TYPE_CHECKING:
-    from weave_cli.deploy.launch_options import Component
-
 _DAEMONS: Final = ("router", "plugin", "proxy")
 
 
-@command("launch", kind=LaunchCommand)
+@command("launch", kind=LaunchCommand, runs="launch.actions:launch_all")
 @router_options
 @plugin_options
 @launch_proxy_options
 @daemon_options
 @wait_option
 @peers_argument
-def launch(**values: Any) -> None:
+def launch() -> None:
     """Start the router, network plugin and Docker API proxy.
 
     PEER is the address or name of another host, with :PORT if that is not 6783. A plugin or proxy that is
@@ -44,12 +41,9 @@ def launch(**values: Any) -> None:
     The options are stored until 'weave reset'. A later launch keeps them if it has --resume, and always after
     --encrypt or --join. Otherwise it uses only its own options, and warns about those that it drops.
     """
-    from weave_cli.cli.launch import actions
-
-    actions.run_launch(values)
 
 
-@command("relaunch", kind=LaunchCommand)
+@command("relaunch", kind=LaunchCommand, runs="launch.actions:relaunch")
 @click.option(
     "--unset",
     multiple=True,
@@ -68,7 +62,7 @@ def launch(**values: Any) -> None:
 @plugin_options
 @launch_proxy_options
 @daemon_options
-def relaunch(*, recreate: tuple[Component, ...], force: bool, dry_run: bool, **values: Any) -> None:
+def relaunch() -> None:
     """Change options, or upgrade the running daemons.
 
     Changes only the given options and variables; 'weave status config' shows the stored ones. Builds the
@@ -77,31 +71,25 @@ def relaunch(*, recreate: tuple[Component, ...], force: bool, dry_run: bool, **v
 
     To change peers, use 'weave connect' and 'weave forget'.
     """
-    from weave_cli.cli.launch import actions
-
-    actions.relaunch(recreate=recreate, force=force, dry_run=dry_run, **values)
 
 
-@command("launch-router", kind=LaunchCommand)
+@command("launch-router", kind=LaunchCommand, runs="launch.actions:launch_router")
 @router_options
 @daemon_options
 @wait_option
 @peers_argument
-def launch_router(**values: Any) -> None:
+def launch_router() -> None:
     """Start the router only.
 
     Prints the container ID. PEER is the address or name of another host, with :PORT if that is not 6783.
     """
-    from weave_cli.cli.launch import actions
-
-    actions.run_launch(values, only="router")
 
 
-@command("launch-plugin", kind=LaunchCommand)
+@command("launch-plugin", kind=LaunchCommand, runs="launch.actions:launch_plugin")
 @click.option("--managed", is_flag=True, help="Install the managed plugin for Docker swarm instead")
 @plugin_options
 @daemon_options
-def launch_plugin(*, managed: bool, **values: Any) -> None:
+def launch_plugin() -> None:
     """Start the network plugin only.
 
     Prints the container ID. A plugin that is already running is left as it is.
@@ -111,29 +99,23 @@ def launch_plugin(*, managed: bool, **values: Any) -> None:
     containers on a manager: 'docker network create --driver weave:swarm --attachable NAME'. Both plugins
     can run on one host.
     """
-    from weave_cli.cli.launch import actions
-
-    actions.launch_plugin(managed=managed, **values)
 
 
-@command("launch-proxy", kind=LaunchCommand)
+@command("launch-proxy", kind=LaunchCommand, runs="launch.actions:launch_proxy")
 @proxy_options
 @daemon_options
-def launch_proxy(**values: Any) -> None:
+def launch_proxy() -> None:
     """Start the Docker API proxy only.
 
     Containers created through it, as after 'eval $(weave env)', are on the network before their programs
     start. Their variable WEAVE_CIDR sets the addresses; 'none' keeps a container off the network.
     """
-    from weave_cli.cli.launch import actions
-
-    actions.run_launch(values, only="proxy")
 
 
-@command("install-service")
+@command("install-service", runs="launch.actions:install_service")
 @click.option("--uninstall", is_flag=True, help="Remove the units and run containers again")
 @click.option("--dry-run", is_flag=True, help="Print the files instead of writing them")
-def install_service(*, uninstall: bool, dry_run: bool) -> None:
+def install_service() -> None:
     """Run the router and plugin as systemd services.
 
     The network is then up before Docker starts its containers. Writes units to /etc/systemd/system, starts
@@ -141,6 +123,3 @@ def install_service(*, uninstall: bool, dry_run: bool) -> None:
     attached containers stay connected. 'launch', 'relaunch', 'stop' and 'reset' then act on the services. If
     they are installed already, it updates the units and restarts them.
     """
-    from weave_cli.cli.launch import actions
-
-    actions.install_service(uninstall=uninstall, dry_run=dry_run)

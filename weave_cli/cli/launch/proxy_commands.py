@@ -13,6 +13,7 @@ from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli.framework.command import command
 from weave_cli.cli.framework.location import Needs, runs_remotely
 from weave_cli.cli.framework.output_options import get_output
+from weave_cli.net.proxy_listeners import advertise, parse_listen_address
 
 _NO_PROXY: Final = "There is no proxy to point to: 'weave launch-proxy' starts it."
 
@@ -70,8 +71,6 @@ def config() -> None:
 
 def _find_address(settings: Settings) -> str:
     """Return the proxy's first address. Raises RouterError if there is no proxy."""
-    from weave_cli.net.proxy_listeners import advertise, parse_listen_address
-
     if runs_remotely(Needs.ROUTER, settings):
         from weave_cli.cli.framework.remote import run_remotely_as_json
 

@@ -8,9 +8,9 @@ from weave_cli.cli.framework.command import command
 from weave_cli.cli.framework.output_options import dry_run_option
 
 
-@command("stop")
+@command("stop", runs="launch.stop_actions:stop")
 @dry_run_option
-def stop(*, dry_run: bool) -> None:
+def stop() -> None:
     """Stop the router, plugin and proxy.
 
     Containers keep their interfaces and addresses, and those on this host can still reach each other. The
@@ -20,42 +20,30 @@ def stop(*, dry_run: bool) -> None:
     'weave launch --resume' starts them again with the same options, and 'docker start weave' also with the
     same build. After an upgrade, the image for the next launch is built before anything stops.
     """
-    from weave_cli.cli.launch import stop_actions
-
-    stop_actions.stop(dry_run=dry_run)
 
 
-@command("stop-router")
+@command("stop-router", runs="launch.stop_actions:stop_router")
 @dry_run_option
-def stop_router(*, dry_run: bool) -> None:
+def stop_router() -> None:
     """Stop the router only."""
-    from weave_cli.cli.launch import stop_actions
-
-    stop_actions.stop_router(dry_run=dry_run)
 
 
-@command("stop-plugin")
+@command("stop-plugin", runs="launch.stop_actions:stop_plugin")
 @dry_run_option
-def stop_plugin(*, dry_run: bool) -> None:
+def stop_plugin() -> None:
     """Stop the network plugin only.
 
     Removes the Docker network 'weave' first, unless containers are attached to it.
     """
-    from weave_cli.cli.launch import stop_actions
-
-    stop_actions.stop_plugin(dry_run=dry_run)
 
 
-@command("stop-proxy")
+@command("stop-proxy", runs="launch.stop_actions:stop_proxy")
 @dry_run_option
-def stop_proxy(*, dry_run: bool) -> None:
+def stop_proxy() -> None:
     """Stop the Docker API proxy only."""
-    from weave_cli.cli.launch import stop_actions
-
-    stop_actions.stop_proxy(dry_run=dry_run)
 
 
-@command("reset")
+@command("reset", runs="launch.stop_actions:reset")
 @click.option(
     "--force",
     is_flag=True,
@@ -63,7 +51,7 @@ def stop_proxy(*, dry_run: bool) -> None:
 )
 @click.option("--keep-config", is_flag=True, help="Keep options, peers and membership for 'weave relaunch'")
 @dry_run_option
-def reset(*, force: bool, keep_config: bool, dry_run: bool) -> None:
+def reset() -> None:
     """Leave the mesh and remove everything weave created.
 
     Hands this host's addresses over to other hosts, then removes the router, plugin, proxy and their state,
@@ -72,6 +60,3 @@ def reset(*, force: bool, keep_config: bool, dry_run: bool) -> None:
 
     With --keep-config, the host stays in the mesh and hands nothing over, but forgets its addresses.
     """
-    from weave_cli.cli.launch import stop_actions
-
-    stop_actions.reset(force=force, keep_config=keep_config, dry_run=dry_run)

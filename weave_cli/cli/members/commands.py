@@ -3,35 +3,20 @@
 from __future__ import annotations
 
 import math
-import re
-import sys
-import time
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import click
 
 from weave_cli.base.durations import parse_duration
-from weave_cli.base.error_codes import Code, NoticeCode
-from weave_cli.base.errors import RouterError, UsageError
-from weave_cli.base.plan import PlannedAction
-from weave_cli.base.settings import Settings, read_settings
+from weave_cli.base.errors import UsageError
 from weave_cli.cli.framework.command import command, group
 from weave_cli.cli.framework.location import Needs
 from weave_cli.cli.framework.options import parsed_by
-from weave_cli.cli.framework.output_options import dry_run_option, get_output, print_dry_run
+from weave_cli.cli.framework.output_options import dry_run_option
 from weave_cli.cli.framework.suggestions import complete_from, other_members
-from weave_cli.cli.output.console import format_list
-from weave_cli.deploy.router_call import call_router
-from weave_cli.net.addresses import split_target
-
-if TYPE_CHECKING:
-    from weave_cli.router_api.members import RevocationPlan
 
 _HOUR_S: Final = 3600
 _MAX_LIFETIME_S: Final = 365 * 24 * _HOUR_S
-_RECLAIM_S: Final = 15.0
-_POLL_S: Final = 0.2
-_ID: Final = re.compile("[0-9a-f]{12}")
 
 
 def _parse_lifetime(text: str) -> int:
@@ -41,7 +26,13 @@ def _parse_lifetime(text: str) -> int:
     return math.ceil(seconds)
 
 
-@group("invite", needs=Needs.SOCKETS, invoke_without_command=True, subcommand_metavar="[COMMAND]")
+@group(
+    "invite",
+    needs=Needs.SOCKETS,
+    invoke_without_command=True,
+    subcommand_metavar="[COMMAND]",
+    runs="members.actions:invite",
+)
 @click.option("--uses", type=click.IntRange(1, 10_000), metavar="N", help="Admit N hosts (default 1)")
 @click.option("--expires", metavar="TIME", callback=parsed_by(_parse_lifetime), help="Lifetime (default 1h)")
 @click.option(
@@ -51,139 +42,35 @@ def _parse_lifetime(text: str) -> int:
     help="Where new hosts reach this one, such as behind NAT; repeatable (default: its own addresses)",
 )
 @click.option("-q", "--quiet", is_flag=True, help="Print only the token")
-def invite(*, uses: int | None, expires: int | None, address: tuple[str, ...], quiet: bool) -> None:
+def invite() -> None:
     """Print the command with which another host joins.
 
     The network must be encrypted, by --encrypt or a password, and this host must be running when the other
     one joins. Keep the token secret until it is used.
     """
-    if click.get_current_context().invoked_subcommand is None:
-        for text in address:
-            split_target(text)
-        _create(read_settings(), uses or 1, expires or _HOUR_S, address, is_quiet=quiet)
 
 
-@invite.subcommand("rm")
+@invite.subcommand("rm", runs="members.actions:remove_invitations")
 @click.argument("ids", nargs=-1, required=True, metavar="ID...")
-def remove_invitations(*, ids: tuple[str, ...]) -> None:
+def remove_invitations() -> None:
     """Remove invitations of this host."""
-    from weave_cli.router_api import members
-
-    if not all(map(_ID.fullmatch, ids)):  # it is not shown, because it may be a token
-        raise UsageError("not the ID of an invitation", hint="'weave invite ls' lists the IDs.")
-    for call in map(members.remove_invitation, ids):
-        call_router(lambda api: api.send(call), read_settings())  # noqa: B023  (called at once)
 
 
-def _create(
-    settings: Settings, uses: int, lifetime_s: int, addresses: tuple[str, ...], *, is_quiet: bool
-) -> None:
-    from weave_cli.router_api import members
-
-    call = members.invite(uses=uses, lifetime_s=lifetime_s, addresses=addresses)
-    invitation = call_router(lambda api: api.send(call), settings)
-    size, unit = next(
-        pair for pair in ((_HOUR_S, "hour"), (60, "minute"), (1, "second")) if not lifetime_s % pair[0]
-    )
-    remark = f"valid for {_count(uses, 'host')}, for {_count(lifetime_s // size, unit)}"
-    text = invitation["token"] if is_quiet else f"weave launch --join {invitation['token']}  # {remark}"
-    get_output().emit("Invitations", {"invitations": [invitation]}, text=f"{text}\n")
-
-
-def _count(number: int, noun: str) -> str:
-    return f"one {noun}" if number == 1 else f"{number} {noun}s"
-
-
-@invite.subcommand("ls")
+@invite.subcommand("ls", runs="members.actions:list_invitations")
 def list_invitations() -> None:
     """List the open invitations of this host."""
-    from weave_cli.router_api import members
-    from weave_cli.router_api.report.report_states import format_time
-
-    rows = call_router(lambda api: api.send(members.list_invitations()), read_settings())
-    cells = [(row["id"], f"{row['usesLeft']}/{row['uses']}", format_time(row["expires"])) for row in rows]
-    if sys.stdout.isatty():
-        text = format_list(("ID", "USES LEFT", "EXPIRES"), cells)
-    else:
-        text = "".join(f"{' '.join(row)}\n" for row in cells)
-    get_output().emit("Invitations", {"invitations": rows}, text=text)
 
 
-@command("revoke", needs=Needs.SOCKETS)
+@command("revoke", needs=Needs.SOCKETS, runs="members.actions:revoke")
 @click.option(
     "-f", "--force", is_flag=True, help="Also cut off hosts that run Weave Net or an earlier version"
 )
 @dry_run_option
 @click.argument("host", shell_complete=complete_from(other_members))
-def revoke(*, host: str, force: bool, dry_run: bool) -> None:
+def revoke() -> None:
     """Lock a host out of an encrypted network.
 
     HOST is a nickname, peer name or key from 'weave status members'. All hosts close their connections to it
     and change the secret, and its addresses and names are reclaimed. From then on, new hosts need an
     invitation: a password is no longer enough.
     """
-    from weave_cli.router_api import members
-
-    settings, output = read_settings(), get_output()
-    plan = call_router(lambda api: api.send(members.revoke(host, force=force, dry_run=dry_run)), settings)
-    cut_off = ", ".join(plan["cutOff"])
-    if not (dry_run or plan["isDone"]):
-        raise RouterError(
-            f"this would also cut off {cut_off}: Weave Net and earlier versions cannot get the new secret",
-            hint="Upgrade weave there first, or use --force.",
-            code=Code.HOSTS_CUT_OFF,
-        )
-    if plan["invited"]:
-        output.notice(
-            f"Invited by {plan['host']}, and still members: {', '.join(plan['invited'])}.", NoticeCode.NOTE
-        )
-    if unreached := plan.get("unreached"):
-        output.notice(
-            f"Not reachable from here: {', '.join(unreached)}.\n"
-            f"Each keeps trusting {plan['host']} until it connects to a member that knows of the revocation.",
-            NoticeCode.NOTE,
-        )
-    if dry_run:
-        _print_plan(plan)
-        return
-    if locked_out := plan.get("lockedOut"):
-        output.notice(
-            f"Stopped ephemeral hosts that are also locked out: {', '.join(locked_out)}.\n"
-            "To take one back, run 'weave reset' there and invite it again.",
-            NoticeCode.CUT_OFF,
-        )
-    if cut_off:
-        output.notice(f"Cut off until upgraded and invited: {cut_off}.", NoticeCode.CUT_OFF)
-    if not _wait_until_reclaimed(settings, plan):
-        awaited = ", ".join([*plan["awaited"], *plan["cutOff"]]) or "the other hosts"
-        output.notice(
-            f"The addresses of {plan['host']} are reclaimed once {awaited} can be reached.\n"
-            f"If that never happens, run on one host: weave rmpeer {plan['peer']}",
-            NoticeCode.NOTE,
-        )
-
-
-def _print_plan(plan: RevocationPlan) -> None:
-    actions = [PlannedAction("revoke", "host", plan["host"]), PlannedAction("replace", "secret", "network")]
-    if plan["peer"]:
-        actions.append(PlannedAction("reclaim", "addresses", plan["peer"]))
-    actions += (PlannedAction("cut off", "host", name, "(needs --force)") for name in plan["cutOff"])
-    actions += (
-        PlannedAction("revoke", "host", name, "(ephemeral and stopped)") for name in plan.get("lockedOut", ())
-    )
-    print_dry_run(actions)
-
-
-def _wait_until_reclaimed(settings: Settings, plan: RevocationPlan) -> bool:
-    from weave_cli.deploy.status import read_report
-
-    deadline = time.monotonic() + _RECLAIM_S
-    while True:
-        report = read_report(settings)
-        entries = (report["IPAM"]["Entries"] or ()) if "IPAM" in report else ()
-        owners = {entry["Peer"] for entry in entries}
-        if plan["peer"] not in owners:
-            return True
-        if plan["awaited"] or time.monotonic() > deadline:
-            return False
-        time.sleep(_POLL_S)

@@ -1,10 +1,11 @@
-"""The pages of `weave status`. Pipes get the router's own pages, which scripts parse.
+"""The pages of `weave status`, and `weave report`. Pipes get the router's own pages, which scripts parse.
 
-Modules that load rich, the Docker SDK or pyroute2 are imported only by the pages that need them.
+Modules that are slow to load, such as rich, are imported only by the pages that need them.
 """
 
 from __future__ import annotations
 
+import json
 import re
 import shlex
 import sys
@@ -18,8 +19,9 @@ from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import RouterError, WeaveError
 from weave_cli.base.host_port import join_host_port, parse_listener
 from weave_cli.base.names import SWARM_DRIVER
-from weave_cli.base.settings import Settings, has_desktop
+from weave_cli.base.settings import Settings, has_desktop, read_settings
 from weave_cli.cli.framework.location import Needs, runs_remotely
+from weave_cli.cli.framework.output_options import get_output
 from weave_cli.cli.members.table import format_members
 from weave_cli.cli.output.console import paint, print_stderr, print_wrapped, show, show_raw, write_file
 from weave_cli.cli.output.result import Output
@@ -28,6 +30,7 @@ from weave_cli.cli.status.topology import read_topology
 from weave_cli.cli.status.watch import watch_page
 from weave_cli.deploy.router_call import call_router
 from weave_cli.deploy.status import read_daemon_status, read_report
+from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
 from weave_cli.router_api.report.connections import may_be_blocked
 from weave_cli.router_api.responses import NoAllocatorError, NoDnsError
 
@@ -179,3 +182,19 @@ def _warn_about_firewall(settings: Settings, output: Output) -> None:
 
             for finding in find_firewall_problems(settings, report):
                 output.notice(f"WARNING: {finding.message}\nTo fix it: {finding.fix}", NoticeCode.FIREWALL)
+
+
+def report(*, template: str | None) -> None:
+    output = get_output()
+    try:
+        text = call_router(lambda api: api.get_report(template), read_settings())
+    except RequestRefusedError as error:
+        if error.reason is Reason.TEMPLATE_FAILED:
+            error.hint = "Use field names as in 'weave report', such as {{.Router.NickName}}."
+        raise
+    if template is not None:
+        output.emit("RenderedReport", {"text": text}, text=text)
+    elif output.is_json:
+        output.emit("Report", json.loads(text))
+    else:
+        show_raw(text)

@@ -46,15 +46,18 @@ MAX_DATAGRAM_SIZE: Final = 1 << 16
 MAX_DUMPS: Final = 20
 _TIMEOUT_S: Final = 10.0
 
+#: Not taken from `socket`, because clients on macOS also import this module.
+_NETLINK_ROUTE: Final = 0
 
-def open_socket(protocol: int = socket.NETLINK_ROUTE) -> socket.socket:
+
+def open_socket(protocol: int = _NETLINK_ROUTE) -> socket.socket:
     sock = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, protocol)
     sock.settimeout(_TIMEOUT_S)
     return sock
 
 
 @contextmanager
-def open_events(group: int, protocol: int = socket.NETLINK_ROUTE) -> Iterator[socket.socket]:
+def open_events(group: int, protocol: int = _NETLINK_ROUTE) -> Iterator[socket.socket]:
     """Open a non-blocking socket for kernel events. `group` is the group's number, not its bit mask."""
     with open_socket(protocol) as events:
         events.setblocking(False)
@@ -63,7 +66,7 @@ def open_events(group: int, protocol: int = socket.NETLINK_ROUTE) -> Iterator[so
         yield events
 
 
-def request(kind: int, body: bytes, flags: int = 0, protocol: int = socket.NETLINK_ROUTE) -> bytes:
+def request(kind: int, body: bytes, flags: int = 0, protocol: int = _NETLINK_ROUTE) -> bytes:
     """Change or get one object, and return the body of the response."""
     with open_socket(protocol) as kernel:
         kernel.send(encode_request(kind, body, flags | _ACKNOWLEDGE))
@@ -75,7 +78,7 @@ def request(kind: int, body: bytes, flags: int = 0, protocol: int = socket.NETLI
 def list_objects(
     kind: int,
     body: bytes,
-    protocol: int = socket.NETLINK_ROUTE,
+    protocol: int = _NETLINK_ROUTE,
     *,
     is_strict: bool = False,
     must_be_consistent: bool = False,

@@ -7,8 +7,8 @@ import pytest
 from tests.fakes.docker_engine import FakeEngine
 from weave_cli.base.errors import DockerError
 from weave_cli.base.settings import read_settings
-from weave_cli.cli.commands.ps import list_attached_interfaces
-from weave_cli.host.netlink import netns
+from weave_cli.cli.commands import ps_actions
+from weave_cli.cli.commands.ps_actions import list_attached_interfaces
 from weave_cli.host.netlink.interfaces import Interface
 from weave_cli.net.addresses import parse_cidr
 
@@ -40,7 +40,7 @@ def engine(monkeypatch: pytest.MonkeyPatch) -> FakeEngine:
             raise ProcessLookupError
         return interfaces[pid]
 
-    monkeypatch.setattr(netns, "read_interfaces", read_interfaces)
+    monkeypatch.setattr(ps_actions, "read_interfaces", read_interfaces)
     monkeypatch.setattr("weave_cli.engine.client.get_sdk", lambda *_: engine.client)
     return engine
 

@@ -5,8 +5,8 @@ import pytest
 from tests.fakes.router_http import serving
 from weave_cli.base.errors import RouterError, UsageError
 from weave_cli.base.settings import Settings, read_settings
-from weave_cli.cli.commands.dns import look_up_name
-from weave_cli.router_api import dns_client as dns_question
+from weave_cli.cli.commands import dns_actions
+from weave_cli.cli.commands.dns_actions import look_up_name
 
 
 def _settings(address: str) -> Settings:
@@ -20,7 +20,7 @@ def test_lookup_asks_weavedns_at_dockers_bridge(monkeypatch: pytest.MonkeyPatch)
         queries.append((name, server))
         return ["fd00::1"] if ipv6 else ["10.32.0.1", "10.32.0.2"]
 
-    monkeypatch.setattr(dns_question, "resolve_addresses", resolve)
+    monkeypatch.setattr(dns_actions, "resolve_addresses", resolve)
     with serving({"GET /domain": (200, "weave.local.")}) as api:
         assert look_up_name("web", _settings(api.address)) == ["10.32.0.1", "10.32.0.2", "fd00::1"]
     assert queries == [("web", "127.0.0.1")] * 2
@@ -30,7 +30,7 @@ def test_lookup_adds_the_domain_to_names_with_dots(monkeypatch: pytest.MonkeyPat
     """As 'weave status dns' prints them."""
     known = {"printer.2.weave.local.": ["192.0.2.7"], "example.com": ["192.0.2.8"]}
     monkeypatch.setattr(
-        dns_question,
+        dns_actions,
         "resolve_addresses",
         lambda name, *_, ipv6=False, **__: [] if ipv6 else known.get(name, []),
     )
@@ -44,14 +44,14 @@ def test_lookup_fails_if_weavedns_is_disabled() -> None:
         look_up_name("web", _settings(api.address))
 
 
-@pytest.mark.parametrize("failure", [TimeoutError, ConnectionRefusedError, dns_question.InvalidResponseError])
+@pytest.mark.parametrize("failure", [TimeoutError, ConnectionRefusedError, dns_actions.InvalidResponseError])
 def test_lookup_names_the_unresponsive_server(
     monkeypatch: pytest.MonkeyPatch, failure: type[Exception]
 ) -> None:
     def fail(*_: object, **__: object) -> None:
         raise failure()
 
-    monkeypatch.setattr(dns_question, "resolve_addresses", fail)
+    monkeypatch.setattr(dns_actions, "resolve_addresses", fail)
     with serving({"GET /domain": (200, "weave.local.")}) as api:
         with pytest.raises(RouterError, match=r"does not respond at 127\.0\.0\.1"):
             look_up_name("web", _settings(api.address))

@@ -15,7 +15,7 @@ from weave_cli.base.interrupts import FINISHED, NOTHING
 from weave_cli.base.names import SHARED_LABEL
 from weave_cli.base.settings import read_settings
 from weave_cli.cli import root
-from weave_cli.cli.commands import network
+from weave_cli.cli.commands import network_actions
 
 Output = pytest.CaptureFixture[str]
 
@@ -48,9 +48,9 @@ def engine(api: CannedRouterApi, heard_signals: None, monkeypatch: pytest.Monkey
     fake = FakeEngine()
     api.answers = {"GET /network": _LISTED, "PUT /network/shop": (200, ""), "DELETE /network/shop": (200, "")}
     monkeypatch.setattr(
-        network, "docker_session", lambda: nullcontext((fake.client, read_settings(), FakeReporter()))
+        network_actions, "docker_session", lambda: nullcontext((fake.client, read_settings(), FakeReporter()))
     )
-    monkeypatch.setattr(network, "_POLL_S", 0.001)
+    monkeypatch.setattr(network_actions, "_POLL_S", 0.001)
     return fake
 
 
@@ -115,6 +115,6 @@ def test_help_accepts_a_subcommand(capsys: Output) -> None:
     ],
 )
 def test_options_may_precede_the_subcommand(mocker, line):
-    create = mocker.patch("weave_cli.cli.commands.network._create")
+    create = mocker.patch("weave_cli.cli.commands.network_actions._create")
     assert root.run(["--local", "network", *line.split()]) == 0
     create.assert_called_once_with("ls", "10.1.0.0/24", (), is_internal=True)

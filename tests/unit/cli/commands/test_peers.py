@@ -6,9 +6,8 @@ import pytest
 
 from tests.fakes.router_http import CannedRouterApi
 from weave_cli.cli import root
-from weave_cli.cli.commands import peers
-from weave_cli.cli.commands.peers import find_target
-from weave_cli.deploy import status
+from weave_cli.cli.commands import peer_actions
+from weave_cli.cli.commands.peer_actions import find_target
 
 _UNKNOWN = "lookup host2: Temporary failure in name resolution\n"
 
@@ -16,10 +15,10 @@ _UNKNOWN = "lookup host2: Temporary failure in name resolution\n"
 @pytest.fixture
 def hosts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """The host's /etc/hosts, which has host2. The router has accepted only the target 192.0.2.9."""
-    monkeypatch.setattr(status, "read_report", lambda _: {"Router": {"Targets": ["192.0.2.9"]}})
+    monkeypatch.setattr(peer_actions, "read_report", lambda _: {"Router": {"Targets": ["192.0.2.9"]}})
     path = tmp_path / "hosts"
     path.write_text("127.0.0.1 localhost\n192.0.2.2 host2.lan Host2 # not host3\n")
-    monkeypatch.setattr(peers, "on_host", lambda _: path)
+    monkeypatch.setattr(peer_actions, "on_host", lambda _: path)
     return path
 
 

@@ -67,8 +67,7 @@ def engine(monkeypatch: pytest.MonkeyPatch) -> FakeEngine:
     fake = FakeEngine()
     fake.add_container("box", status="running", pid=7)
     session = nullcontext((fake.client, _SETTINGS, FakeReporter()))
-    for name in ("attach", "run_actions"):
-        monkeypatch.setattr(f"weave_cli.cli.commands.{name}.docker_session", lambda: session)
+    monkeypatch.setattr("weave_cli.cli.commands.run_actions.docker_session", lambda: session)
     return fake
 
 
@@ -138,7 +137,6 @@ def test_early_exit_of_a_container_is_reported(
     def attach(*_: object) -> None:
         raise NotRunningError("idle container is not running.", hint="Start it with 'docker start idle'.")
 
-    monkeypatch.setattr("weave_cli.attach.container.attach", attach)
     monkeypatch.setattr("weave_cli.cli.commands.run_actions.attach", attach)
     engine.add_container("idle")
     with pytest.raises(NotRunningError, match=r"^idle container exited") as caught:

@@ -6,7 +6,8 @@ import subprocess
 import click
 import pytest
 
-from weave_cli.cli.doctor.command import doctor, format_findings
+from weave_cli.cli.doctor.actions import format_findings
+from weave_cli.cli.doctor.command import doctor
 from weave_cli.cli.doctor.findings import failure, note, ok
 
 

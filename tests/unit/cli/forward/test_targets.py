@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from weave_cli.base.errors import UsageError
-from weave_cli.cli.forward.command import parse_target
+from weave_cli.cli.forward.actions import parse_target
 from weave_cli.cli.forward.targets import Directory, find_destination
 from weave_cli.router_api.report.reports import DnsContainer, DnsEntry
 

@@ -8,10 +8,9 @@ from contextlib import contextmanager
 
 import pytest
 
-from weave_cli.base import interrupts, lock
+from weave_cli.base import interrupts
 from weave_cli.base.errors import HostError
 from weave_cli.cli.framework import session
-from weave_cli.engine import client
 
 pytestmark = pytest.mark.usefixtures("heard_signals")
 
@@ -30,8 +29,8 @@ def steps(monkeypatch: pytest.MonkeyPatch) -> list[str]:
             steps.append("unlocked")
 
     monkeypatch.setattr(os, "geteuid", lambda: 0)
-    monkeypatch.setattr(lock, "host_lock", host_lock)
-    monkeypatch.setattr(client, "open_docker", lambda _: steps.append("docker"))
+    monkeypatch.setattr(session, "host_lock", host_lock)
+    monkeypatch.setattr(session, "open_docker", lambda _: steps.append("docker"))
     return steps
 
 

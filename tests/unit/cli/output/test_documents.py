@@ -12,16 +12,13 @@ import pytest
 from tests.documents import read_document
 from tests.fakes.router_http import CannedRouterApi
 from tests.vectors.load import load
-from weave_cli.attach import container as attach_module
-from weave_cli.attach import dns
 from weave_cli.base.errors import RouterError
 from weave_cli.base.settings import read_settings
-from weave_cli.cli import root, setup
-from weave_cli.cli.commands import attach
+from weave_cli.cli import root, setup_actions
+from weave_cli.cli.commands import dns_actions, run_actions
 from weave_cli.cli.commands import expose_actions as expose
-from weave_cli.cli.commands.ps import AttachedInterface
+from weave_cli.cli.commands.ps_actions import AttachedInterface
 from weave_cli.cli.launch import actions as launch
-from weave_cli.deploy import status as status_module
 from weave_cli.net.addresses import parse_cidr
 
 Captured = pytest.CaptureFixture[str]
@@ -46,7 +43,7 @@ def report() -> dict[str, Any]:
 @pytest.fixture
 def api(api: CannedRouterApi, monkeypatch: pytest.MonkeyPatch, report: dict[str, Any]) -> CannedRouterApi:
     api.answers["GET /report"] = (200, json.dumps(report))
-    monkeypatch.setattr("weave_cli.deploy.plugin_sockets.is_plugin_listening", lambda: True)
+    monkeypatch.setattr("weave_cli.deploy.status.is_plugin_listening", lambda: True)
     return api
 
 
@@ -63,20 +60,20 @@ def host(monkeypatch: pytest.MonkeyPatch) -> None:
         yield None, None
 
     for module, name in (
-        (attach, "docker_session"),
+        (run_actions, "docker_session"),
         (launch, "exclusive_session"),
     ):
         monkeypatch.setattr(module, name, any_docker_session)
-    monkeypatch.setattr(setup, "any_docker_session", any_docker_session)
+    monkeypatch.setattr(setup_actions, "any_docker_session", any_docker_session)
     monkeypatch.setattr(expose, "root_session", root_session)
     for module, name in (
-        (attach_module, "attach"),
-        (attach_module, "detach"),
+        (run_actions, "attach"),
+        (run_actions, "detach"),
         (expose, "add_addresses"),
         (expose, "remove_addresses"),
     ):
         monkeypatch.setattr(module, name, lambda *_, **__: _CIDRS)
-    monkeypatch.setattr("weave_cli.deploy.image.builder.ensure_image", lambda *_: None)
+    monkeypatch.setattr(setup_actions, "ensure_image", lambda *_: None)
     ids = {None: {"router": "1"}, "plugin": {"plugin": "2"}, "proxy": {"proxy": "3"}}
     monkeypatch.setattr(launch, "launch", lambda *args: ids[args[-1]])
 
@@ -228,8 +225,8 @@ def test_takeovers_are_reported_per_peer(api: CannedRouterApi, capsys: Captured)
 
 
 def test_names_and_arguments(monkeypatch: pytest.MonkeyPatch, capsys: Captured) -> None:
-    monkeypatch.setattr(dns, "make_dns_arguments", lambda *_: "--dns=1.2.3.4 --dns-search=.")
-    monkeypatch.setattr("weave_cli.cli.commands.dns.look_up_name", lambda *_: ["10.32.0.1"])
+    monkeypatch.setattr(dns_actions, "make_dns_arguments", lambda *_: "--dns=1.2.3.4 --dns-search=.")
+    monkeypatch.setattr("weave_cli.cli.commands.dns_actions.look_up_name", lambda *_: ["10.32.0.1"])
     monkeypatch.setenv("DOCKER_BRIDGE", "lo")
     assert _run_json(["dns-args"], capsys)["data"]["arguments"] == ["--dns=1.2.3.4", "--dns-search=."]
     assert _run_json(["dns-lookup", "web"], capsys)["data"] == {"name": "web", "addresses": ["10.32.0.1"]}
@@ -238,7 +235,7 @@ def test_names_and_arguments(monkeypatch: pytest.MonkeyPatch, capsys: Captured) 
 
 def test_interfaces(monkeypatch: pytest.MonkeyPatch, capsys: Captured) -> None:
     interfaces = [AttachedInterface(owner="abc", mac="7a:00:00:00:00:02", addresses=_CIDRS)]
-    monkeypatch.setattr("weave_cli.cli.commands.ps.list_attached_interfaces", lambda *_: interfaces)
+    monkeypatch.setattr("weave_cli.cli.commands.ps_actions.list_attached_interfaces", lambda *_: interfaces)
     assert _run_json(["ps"], capsys)["data"]["interfaces"] == [
         {
             "owner": "abc",
@@ -260,7 +257,7 @@ def test_bridge_type(
 
 
 def test_unknown_versions_are_null(monkeypatch: pytest.MonkeyPatch, capsys: Captured) -> None:
-    monkeypatch.setattr(status_module, "list_versions", lambda *_: iter([("router", "1.0")]))
+    monkeypatch.setattr(setup_actions, "list_versions", lambda *_: iter([("router", "1.0")]))
     data = _run_json(["version"], capsys)["data"]
     assert (data["router"], data["plugin"]) == ("1.0", None) and data["script"]
 

@@ -10,8 +10,8 @@ from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import RouterError
 from weave_cli.base.interrupts import Interrupted
 from weave_cli.cli import root
-from weave_cli.cli.commands import ps
-from weave_cli.cli.commands.ps import AttachedInterface
+from weave_cli.cli.commands import ps_actions
+from weave_cli.cli.commands.ps_actions import AttachedInterface
 from weave_cli.cli.output.result import Output
 
 Captured = pytest.CaptureFixture[str]
@@ -64,7 +64,7 @@ def test_output_option_works_before_and_after_the_command(
     arguments: Sequence[str], monkeypatch: pytest.MonkeyPatch, capsys: Captured
 ) -> None:
     interfaces = [AttachedInterface(owner="weave:expose", mac="7a:00:00:00:00:01", addresses=())]
-    monkeypatch.setattr(ps, "list_attached_interfaces", lambda names, _: interfaces)
+    monkeypatch.setattr(ps_actions, "list_attached_interfaces", lambda names, _: interfaces)
     assert root.run(arguments) == 0
     document = _document(capsys)
     assert document["kind"] == "Interfaces" and document["error"] is None
@@ -90,7 +90,7 @@ def test_interrupts_and_bugs_produce_a_document(
     def fail(*_: Any) -> None:
         raise raised
 
-    monkeypatch.setattr(ps, "list_attached_interfaces", fail)
+    monkeypatch.setattr(ps_actions, "list_attached_interfaces", fail)
     assert root.run(["ps", "-o", "json"]) == status
     assert _document(capsys)["error"]["code"] == code
 
@@ -99,6 +99,8 @@ def test_interrupts_and_bugs_produce_a_document(
 def test_arguments_for_docker_are_not_parsed(
     arguments: Sequence[str], monkeypatch: pytest.MonkeyPatch, capsys: Captured
 ) -> None:
-    monkeypatch.setattr("weave_cli.attach.dns.make_dns_arguments", lambda given, *_: " ".join(given))
+    monkeypatch.setattr(
+        "weave_cli.cli.commands.dns_actions.make_dns_arguments", lambda given, *_: " ".join(given)
+    )
     assert root.run(arguments) == 0
     assert capsys.readouterr() == (" ".join(arguments[1:]), "")

@@ -5,7 +5,7 @@ from typing import get_args
 
 import pytest
 
-from weave_cli.cli.doctor.connectivity.command import format_results
+from weave_cli.cli.doctor.actions import format_results
 from weave_cli.cli.doctor.connectivity.results import (
     Evidence,
     Link,

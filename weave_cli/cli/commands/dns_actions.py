@@ -1,0 +1,185 @@
+"""Adds, removes and looks up names in weaveDNS, and prints the options for using it."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import partial
+from typing import Final
+
+import click
+
+from weave_cli.attach.dns import find_dns_server, get_dns_address, make_dns_arguments
+from weave_cli.base.error_codes import Code, ExitStatus, NoticeCode
+from weave_cli.base.errors import HostError, RouterError, UsageError
+from weave_cli.base.names import DEFAULT_DOMAIN, EXTERN_OWNER
+from weave_cli.base.settings import Settings, read_settings
+from weave_cli.cli.framework.output_options import get_output, report_no_effect
+from weave_cli.cli.output.progress import Progress
+from weave_cli.deploy.router_call import RouterStoppedError, call_router
+from weave_cli.engine import lookup
+from weave_cli.engine.facts import RunningContainer
+from weave_cli.host.netlink.netns import read_guest_addresses
+from weave_cli.net.addresses import Address, format_address, split_addresses
+from weave_cli.router_api.dns_client import (
+    InvalidNameError,
+    InvalidResponseError,
+    encode_query,
+    resolve_addresses,
+)
+from weave_cli.router_api.responses import NoDnsError
+from weave_cli.router_api.sync import RouterClient
+
+_LOOKUP_TIMEOUT_S: Final = 5.0
+
+
+def dns_args(*, arguments: tuple[str, ...]) -> None:
+    output = get_output()
+    with Progress(output.notice) as progress:
+        text = make_dns_arguments(arguments, read_settings(), progress)
+    output.emit("DockerArguments", {"arguments": text.split()}, text=text)
+
+
+def dns_add(*, arguments: tuple[str, ...], fqdn: str | None) -> int:
+    addresses, container = _split_arguments(arguments, fqdn)
+    api, domain = _get_router()
+    running = _find_container(container)
+    fqdn = running.fqdn if fqdn is None and running is not None else fqdn
+    suffix = (domain or DEFAULT_DOMAIN).strip(".")
+    if fqdn is None:
+        return report_no_effect(
+            f"the hostname of {container} has no domain, so no name was added.\nUse -h NAME.{suffix}."
+        )
+    if domain is not None and not _is_in_domain(fqdn, domain):
+        suggested = f"{fqdn.partition('.')[0]}.{suffix}"
+        return report_no_effect(
+            f"{fqdn} is not in the domain {suffix}, so it was not added.\nUse -h {suggested}."
+        )
+    try:
+        encode_query(fqdn, 0)
+    except InvalidNameError as error:
+        get_output().notice(f"WARNING: most programs cannot look up {fqdn}: {error}.")
+    targets = addresses or _list_addresses(running)
+    if not targets:
+        return report_no_effect(f"{container} has no weave address, so the name was not added.")
+    owner, errors = running.id if running else EXTERN_OWNER, []
+    for address in targets:
+        try:
+            api.add_name(owner, address, fqdn, check_alive=running is not None, keep=running is not None)
+        except RouterError as error:
+            errors.append(f"cannot add {fqdn} for {format_address(address)}: {error.message}")
+    if errors and domain is not None:  # a disabled weaveDNS was reported above
+        return report_no_effect("\n".join(errors))
+    return ExitStatus.SUCCESS
+
+
+def dns_remove(*, arguments: tuple[str, ...], fqdn: str | None) -> None:
+    addresses, container = _split_arguments(arguments, fqdn)
+    api, _ = _get_router()
+    running = _find_container(container)
+    for address in addresses or _list_addresses(running):
+        with suppress(RouterError):
+            api.remove_names(running.id if running else EXTERN_OWNER, address, fqdn=fqdn)
+
+
+def dns_lookup(*, name: str) -> None:
+    addresses = look_up_name(name, read_settings())
+    if not addresses:
+        get_output().notice(
+            f"weaveDNS does not know {name}; 'weave status dns' lists all names.", NoticeCode.NOTHING_TO_DO
+        )
+    text = "".join(f"{address}\n" for address in addresses)
+    get_output().emit("Lookup", {"name": name, "addresses": list(addresses)}, text=text)
+
+
+def look_up_name(name: str, settings: Settings) -> Sequence[str]:
+    """Resolve a name. The domain may be omitted, as in `weave status dns`."""
+    domain = call_router(lambda api: api.find_domain(), settings)
+    if domain is None:
+        raise NoDnsError
+    server, port = find_dns_server(settings)
+
+    def query(qname: str) -> list[str]:
+        """Query IPv4 addresses, and IPv6 addresses only for names in weaveDNS."""
+        is_weave_name = "." not in qname.strip(".") or _is_in_domain(qname, domain)
+        resolve = partial(resolve_addresses, qname, server, timeout_s=_LOOKUP_TIMEOUT_S, port=port)
+        return [*resolve(), *(resolve(ipv6=True) if is_weave_name else ())]
+
+    try:
+        addresses = query(name)
+        if not addresses and "." in name.strip(".") and not name.endswith("."):
+            # The router adds the domain only to names without a dot.
+            addresses = query(f"{name}.{domain}")
+        return addresses
+    except InvalidNameError as error:
+        raise UsageError(f"cannot look up {name!r}: {error}") from error
+    except (OSError, InvalidResponseError) as error:
+        reason = f": {getattr(error, 'strerror', None) or error}"
+        raise RouterError(
+            f"weaveDNS does not respond at {server}{'' if isinstance(error, TimeoutError) else reason}",
+            hint="See 'weave status' and 'docker logs weave'.",
+            code=Code.DNS_UNREACHABLE,
+        ) from error
+
+
+def warn_if_not_added(fqdn: str) -> None:
+    """Warn if weaveDNS will not resolve a name that was passed to `weave expose`."""
+    warn = partial(get_output().notice, code=NoticeCode.NOTHING_TO_DO)
+    try:
+        _, domain = _get_router()
+    except RouterError as error:
+        warn(f"{fqdn} was not added to weaveDNS: {error.message}")
+    else:
+        if domain is not None and not _is_in_domain(fqdn, domain):
+            warn(f"{fqdn} is not in the domain {domain}, so weaveDNS ignores it.")
+
+
+def _get_router() -> tuple[RouterClient, str | None]:
+    """Return a router client and the DNS domain (None if disabled); raises RouterError if unreachable."""
+    try:
+        api, domain = call_router(lambda api: (api, api.find_domain()), read_settings())
+    except RouterStoppedError as error:
+        error.exit_status = ExitStatus.NOT_RUNNING
+        raise
+    if domain is None:
+        get_output().notice("WARNING: weaveDNS is disabled, so the name has no effect.", NoticeCode.DNS_OFF)
+    return api, domain
+
+
+def _find_container(name: str | None) -> RunningContainer | None:
+    if name is None:
+        return None
+    return lookup.get_running(read_settings(), name)
+
+
+def _list_addresses(container: RunningContainer | None) -> list[int]:
+    """Return a container's weave addresses, regardless of how it was attached."""
+    if container is None or container.is_on_host:
+        return []
+    try:
+        return [cidr.address for cidr in read_guest_addresses(container.pid)]
+    except ProcessLookupError as error:
+        raise HostError(
+            f"Container {container.name} died",
+            hint=f"See 'docker logs {container.name}'.",
+            code=Code.CONTAINER_DIED,
+        ) from error
+
+
+def _is_in_domain(fqdn: str, domain: str) -> bool:
+    return f".{fqdn.rstrip('.')}".lower().endswith(f".{domain.strip('.')}".lower())
+
+
+def _split_arguments(arguments: tuple[str, ...], fqdn: str | None) -> tuple[tuple[Address, ...], str | None]:
+    """Split into addresses and container; the container may be missing if there are addresses and a name."""
+    addresses, rest = split_addresses(arguments)
+    if len(rest) > 1:
+        raise click.UsageError(f"more than one container: {' '.join(rest)}")
+    if not rest and not (addresses and fqdn):
+        raise click.UsageError("missing container, or addresses and -h FQDN")
+    return addresses, rest[0] if rest else None
+
+
+def docker_bridge_ip() -> None:
+    address = get_dns_address(read_settings())
+    get_output().emit("BridgeAddress", {"address": address}, text=address)

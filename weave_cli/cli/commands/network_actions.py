@@ -1,0 +1,133 @@
+"""Creates, lists and removes the networks that all hosts share."""
+
+from __future__ import annotations
+
+import json
+import sys
+import time
+from collections.abc import Sequence
+from typing import Final
+
+from weave_cli.base.error_codes import NoticeCode
+from weave_cli.base.errors import DockerError, UsageError
+from weave_cli.base.interrupts import FINISHED, uninterruptible
+from weave_cli.base.names import IPV6_OPTION, MESH_NETWORK, PLUGIN_CONTAINER, SHARED_LABEL
+from weave_cli.base.settings import read_settings
+from weave_cli.cli.framework.output_options import get_output
+from weave_cli.cli.framework.session import docker_session
+from weave_cli.cli.output.console import format_list
+from weave_cli.deploy.router_call import call_router
+from weave_cli.engine.attachments import list_driver_networks
+from weave_cli.engine.client import Docker, read_engine_facts
+from weave_cli.net.addresses import is_ipv6, parse_subnet
+from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
+from weave_cli.router_api.responses import MeshWideNetwork
+
+_DOCKER_TIMEOUT_S: Final = 20.0
+_POLL_S: Final = 0.2
+#: How long `rm` retries: other hosts report with a delay that the last container has left a network.
+_REMOVE_RETRY_S: Final = 8.0
+
+
+def create(*, name: str, subnet: tuple[str, ...], ipv6: bool, internal: bool, opt: tuple[str, ...]) -> None:
+    by_family = {6 if is_ipv6(cidr) else 4: cidr for cidr in subnet}  # the last one wins
+    if ipv6 or 6 in by_family:
+        opt = (*opt, f"{IPV6_OPTION}={by_family.get(6, '')}")
+    _create(name, by_family.get(4), opt, is_internal=internal)
+
+
+def list_networks(*, names: tuple[str, ...]) -> None:
+    rows = [net for net in _read_networks() if not names or net.name in names]
+    for name in set(names) - {net.name for net in rows}:
+        get_output().notice(
+            f"network {name} does not exist; 'weave network ls' lists all networks.", NoticeCode.NOTHING_TO_DO
+        )
+    cells = [
+        (net.name, ",".join(filter(None, (net.subnet, net.subnet6))), " ".join(net.hosts)) for net in rows
+    ]
+    if sys.stdout.isatty():
+        text = format_list(("NAME", "SUBNET", "USED ON"), cells)
+    else:
+        text = "".join(" ".join(row).rstrip() + "\n" for row in cells)
+    get_output().emit("Networks", {"networks": [net.as_data() for net in rows]}, text=text)
+
+
+def inspect(*, names: tuple[str, ...]) -> None:
+    known = {net.name: net.as_data() for net in _read_networks()}
+    networks = [known[name] for name in names if name in known]
+    get_output().emit("Networks", {"networks": networks}, text=json.dumps(networks, indent=4) + "\n")
+    if missing := [name for name in names if name not in known]:
+        raise UsageError(
+            f"no such shared network: {', '.join(missing)}",
+            hint="'weave network ls' lists them. For other networks, use 'docker network inspect'.",
+        )
+
+
+def _create(name: str, subnet: str | None, options: Sequence[str], *, is_internal: bool) -> None:
+    """Create the network on all hosts, and wait until the local Docker has it."""
+    with docker_session() as (docker, settings, progress):
+        if read_engine_facts(docker).has_cluster_store:
+            raise UsageError(
+                "this Docker engine has a cluster store and already shares networks between hosts",
+                hint="Use 'docker network create --driver weave'.",
+            )
+        for option in options:
+            if "=" not in option:
+                raise UsageError(f"option has no value: {option}", hint="Use KEY=VALUE.")
+        if any(network.name == name for network in list_driver_networks(docker)):
+            raise UsageError(f"network {name} already exists in Docker on this host")
+        progress.progress(f"waiting for network {name}")
+        with uninterruptible(FINISHED):  # other hosts may create it immediately
+            reason = call_router(
+                lambda api: api.create_network(name, subnet, options, is_internal=is_internal), settings
+            )
+            _wait_for_docker(docker, name, exists=True)
+    created = next(net for net in _read_networks() if net.name == name)
+    default_subnet = call_router(lambda api: api.default_subnet(), settings)
+    if parse_subnet(created.subnet).network.overlaps(default_subnet.network):
+        # Docker saves the network in the container's settings before it rejects the connection, and then
+        # fails to start the container again.
+        get_output().notice(
+            f"WARNING: a container cannot be on networks {name} and {MESH_NETWORK} at the same time, because"
+            f" their subnets {created.subnet} and {default_subnet} overlap.\n"
+            f"{reason or 'Without --subnet, it gets one that does not overlap.'}"
+        )
+    get_output().emit(
+        "Networks",
+        {"networks": [created.as_data()]},
+        text="".join(f"{cidr}\n" for cidr in (created.subnet, created.subnet6) if cidr),
+    )
+
+
+def remove(*, name: str) -> None:
+    with docker_session() as (docker, settings, progress):
+        progress.progress(f"removing network {name}")
+        deadline = time.monotonic() + _REMOVE_RETRY_S
+        while True:
+            try:
+                with uninterruptible(FINISHED):
+                    call_router(lambda api: api.remove_network(name), settings)
+                    _wait_for_docker(docker, name, exists=False)
+                return
+            except RequestRefusedError as error:
+                # A container that was just removed still counts for a moment.
+                if error.reason is not Reason.NETWORK_IN_USE or time.monotonic() > deadline:
+                    raise
+            time.sleep(_POLL_S)
+
+
+def _read_networks() -> list[MeshWideNetwork]:
+    return call_router(lambda api: api.list_networks(), read_settings())
+
+
+def _wait_for_docker(docker: Docker, name: str, *, exists: bool) -> None:
+    deadline = time.monotonic() + _DOCKER_TIMEOUT_S
+    while exists != any(net.labels.get(SHARED_LABEL) == name for net in list_driver_networks(docker)):
+        if time.monotonic() > deadline:
+            raise DockerError(
+                f"network {name} was created in the mesh, but Docker on this host does not have it yet"
+                if exists
+                else f"network {name} was removed from the mesh, but Docker on this host still has it",
+                hint=f"See 'docker logs {PLUGIN_CONTAINER}'.",
+            )
+        time.sleep(_POLL_S)

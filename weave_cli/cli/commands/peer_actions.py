@@ -1,0 +1,119 @@
+"""Changes the router's peers, and takes over the addresses of removed hosts."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import partial
+from typing import Final
+
+from weave_cli.base.error_codes import ExitStatus, NoticeCode
+from weave_cli.base.errors import RouterError, UsageError
+from weave_cli.base.host_files import on_host
+from weave_cli.base.host_port import parse_host_port, split_host_port
+from weave_cli.base.plan import PlannedAction
+from weave_cli.base.settings import read_settings
+from weave_cli.cli.commands.dry_run import plan_takeover
+from weave_cli.cli.framework.output_options import get_output, print_dry_run, report_no_effect
+from weave_cli.cli.output.result import describe_error
+from weave_cli.deploy.router_call import call_router
+from weave_cli.deploy.status import read_report
+from weave_cli.net.addresses import normalize_ip
+from weave_cli.router_api.error_reasons import RequestRefusedError
+from weave_cli.router_api.sync import RouterClient
+
+#: The plugin checks the host's /etc/hosts every 2 s and copies changes for the router.
+_HOSTS_FILE_TIMEOUT_S: Final = 5.0
+_POLL_S: Final = 0.5
+
+
+def connect(*, replace: bool, peers: tuple[str, ...]) -> None:
+    if not peers and not replace:
+        raise UsageError("connect needs at least one peer", hint="Usage: weave connect [--replace] PEER...")
+    deadline = time.monotonic() + _HOSTS_FILE_TIMEOUT_S
+    while True:
+        try:
+            return call_router(lambda api: api.connect(peers, replace=replace), read_settings())
+        except RequestRefusedError:
+            if time.monotonic() > deadline or not _is_waiting_for_hosts_file(peers):
+                raise
+        time.sleep(_POLL_S)
+
+
+def forget(*, peers: tuple[str, ...], dry_run: bool) -> None:
+    settings = read_settings()
+    router = read_report(settings)["Router"]
+    targets = router["Targets"] or ()
+    peers = tuple(dict.fromkeys(find_target(peer, targets, router["Port"]) or peer for peer in peers))
+    for peer in peers:
+        if peer not in targets:
+            _report_unknown_peer(f"{peer} is not a target; 'weave status targets' lists them.")
+    if dry_run:
+        print_dry_run(
+            PlannedAction(act="forget", kind="target", name=peer) for peer in peers if peer in targets
+        )
+    else:
+        call_router(lambda api: api.forget(peers), settings)
+
+
+def rmpeer(*, peers: tuple[str, ...], dry_run: bool) -> int:
+    if dry_run:
+        print_dry_run(plan_takeover(read_settings(), peers, _report_unknown_peer))
+        return ExitStatus.SUCCESS
+
+    settings, output = read_settings(), get_output()
+    takeovers = []
+    statuses = [ExitStatus.SUCCESS]
+    for peer in peers:
+        try:
+            message, count = call_router(partial(RouterClient.take_over, peer=peer), settings)
+        except RouterError as error:
+            output.fail(error)
+            statuses.append(ExitStatus.FAILURE)
+            takeovers.append({"peer": peer, "message": None, "error": describe_error(error)})
+        else:
+            output.show(message)
+            if count == 0:
+                reason = f"no other host named {peer} owns addresses; see 'weave status ipam'."
+                statuses.append(report_no_effect(reason))
+            takeovers.append({"peer": peer, "message": message, "error": None})
+    output.emit("Takeovers", {"takeovers": takeovers})
+    return max(statuses)
+
+
+def prime() -> None:
+    call_router(lambda api: api.wait_for_ring(), read_settings())
+
+
+def _report_unknown_peer(text: str) -> None:
+    get_output().notice(text, NoticeCode.NOTHING_TO_DO)
+
+
+def _is_waiting_for_hosts_file(peers: Sequence[str]) -> bool:
+    """Whether all peers that the router refused are valid, with names from the host's /etc/hosts."""
+    try:
+        refused = set(peers).difference(read_report(read_settings())["Router"]["Targets"] or ())
+        names = {parse_host_port(peer.lower(), default_port=0)[0] for peer in refused}
+        lines = on_host("/etc/hosts").read_text("utf-8", errors="replace").lower().splitlines()
+    except (RouterError, UsageError, OSError):
+        return False
+    known = {name for line in lines for name in line.partition("#")[0].split()[1:]}
+    return bool(names) and names <= known
+
+
+def find_target(peer: str, targets: Sequence[str], port: int) -> str | None:
+    """Find the target that `peer` refers to, perhaps as ADDRESS:PORT from `weave status connections`.
+
+    `port` is the default for targets without one.
+    """
+
+    def split(text: str) -> tuple[str, str]:
+        host, explicit_port = split_host_port(text.lower())
+        with suppress(UsageError):  # a host name
+            host = normalize_ip(host)
+        return host, explicit_port or str(port)
+
+    if peer in targets:
+        return peer
+    return next((target for target in targets if split(target) == split(peer)), None)

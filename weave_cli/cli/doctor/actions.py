@@ -1,0 +1,117 @@
+"""Runs `weave doctor` and `weave connectivity test`, and prints their results."""
+
+from __future__ import annotations
+
+import sys
+import time
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from dataclasses import asdict
+from typing import Any, Final
+
+from weave_cli.base.error_codes import ExitStatus
+from weave_cli.cli.doctor.connectivity.results import TargetResult
+from weave_cli.cli.doctor.connectivity.runner import run_test
+from weave_cli.cli.doctor.findings import Findings, Verdict, find_worst
+from weave_cli.cli.doctor.runner import run_checks
+from weave_cli.cli.framework.output_options import get_output
+from weave_cli.cli.framework.session import docker_session, root_session
+from weave_cli.cli.output.console import paint
+from weave_cli.cli.output.wrapping import wrap, wrap_fix
+
+_POLL_S: Final = 1.0
+_STYLES: Final = {
+    Verdict.OK: "good",
+    Verdict.NOTE: "note",
+    Verdict.WARNING: "warn",
+    Verdict.FAILURE: "failed",
+}
+#: ExitStatus.FAILURE means that the checks could not run.
+_EXIT_STATUSES: Final = {Verdict.WARNING: ExitStatus.WARNINGS, Verdict.FAILURE: ExitStatus.BROKEN}
+
+
+def doctor(*, wait: float | None, verbose: bool) -> int:
+    with root_session() as (settings, progress):
+        progress.progress("running checks")
+        deadline = time.monotonic() + (wait or 0.0)
+        while True:
+            results = run_checks(settings)
+            worst, remaining_s = find_worst(results), deadline - time.monotonic()
+            if worst <= Verdict.NOTE or remaining_s <= 0:
+                break
+            progress.progress("waiting for all checks to pass")
+            time.sleep(min(_POLL_S, remaining_s))
+    rows = [
+        {
+            "category": category,
+            "code": finding.code,
+            "verdict": finding.verdict.label,
+            "seen": finding.message,
+            "why": finding.why,
+            "mend": finding.fix,
+        }
+        for category, findings in results.items()
+        for finding in findings
+    ]
+    lines = format_findings(results, fold=sys.stdout.isatty() and not verbose)
+    text = "".join(f"{line}\n" for line in lines)
+    get_output().emit("Findings", {"verdict": worst.label, "findings": rows}, text=text)
+    return _EXIT_STATUSES.get(worst, ExitStatus.SUCCESS)
+
+
+def format_findings(results: Findings, *, fold: bool = False) -> Iterator[str]:
+    """Yield the lines of each category, then a summary. fold: only count the checks that pass."""
+    width = max(map(len, results), default=0)
+    for category, findings in results.items():
+        listed = [finding for finding in findings if not fold or finding.verdict is not Verdict.OK]
+        if passed := len(findings) - len(listed):
+            yield f"{paint(category.ljust(width), 'strong')}  {paint(f'{passed} ok', 'good')}"
+        else:
+            yield paint(category, "strong")
+        for finding in listed:
+            label = finding.verdict.name if finding.verdict >= Verdict.WARNING else finding.verdict.label
+            yield wrap(f"  {paint(label.ljust(7), _STYLES[finding.verdict])} ", finding.message)
+            if finding.why:
+                yield wrap("          why: ", finding.why)
+            if finding.fix:
+                yield wrap_fix("          fix: ", finding.fix)
+        if not fold:
+            yield ""
+    if fold:
+        yield ""
+    counts = Counter(finding.verdict for findings in results.values() for finding in findings)
+    yield ", ".join(
+        f"{count} {verdict.label}{'s' if count > 1 and verdict is not Verdict.OK else ''}"
+        for verdict, count in sorted(counts.items(), reverse=True)
+    )
+
+
+def connectivity(*, action: str, hosts: tuple[str, ...] | None) -> int:
+    with docker_session() as (docker, settings, progress):
+        results = run_test(docker, settings, progress, requested=hosts)
+    text = "".join(f"{line}\n" for line in format_results(results))
+    get_output().emit("Connectivity", {"targets": list(map(_to_json, results))}, text=text)
+    if any(result.loss for result in results):
+        return ExitStatus.BROKEN
+    return ExitStatus.WARNINGS if any(result.notice for result in results) else ExitStatus.SUCCESS
+
+
+def _to_json(result: TargetResult) -> dict[str, Any]:
+    loss = result.loss and {"leg": result.loss.leg, "reason": result.loss.reason, "mend": result.loss.fix}
+    return {**asdict(result), "loss": loss}
+
+
+def format_results(results: Sequence[TargetResult]) -> Iterator[str]:
+    for result in results:
+        where = f" at {result.address}" if result.address else ""
+        yield paint(f"{result.host or 'this host'}{where}", "strong")
+        for probe in result.probes:
+            verdict = paint("ok    ", "good") if probe.passed else paint("FAILED", "failed")
+            yield wrap(f"  {verdict} {probe.probe:<9} ", probe.detail)
+        if result.loss is not None:
+            yield wrap(f"  lost at {paint(result.loss.leg, 'strong')}: ", result.loss.reason)
+            yield wrap_fix("  check: ", result.loss.fix)
+        if result.notice:
+            yield wrap(f"  {paint('WARNING', 'warn')} ", result.notice)
+    failed = sum(result.loss is not None for result in results)
+    yield f"{failed} of {len(results)} FAILED" if failed else f"all {len(results)} ok"

@@ -1,0 +1,50 @@
+"""Builds the image, and prints the versions of weave and its daemons."""
+
+from __future__ import annotations
+
+import platform
+from contextlib import nullcontext, suppress
+
+from weave_cli import __version__
+from weave_cli.base.errors import WeaveError
+from weave_cli.base.settings import read_settings
+from weave_cli.cli.framework.engine_check import check_engine
+from weave_cli.cli.framework.output_options import get_output
+from weave_cli.cli.framework.remote import ensure_helper_image
+from weave_cli.cli.framework.session import any_docker_session
+from weave_cli.cli.output.progress import Progress
+from weave_cli.deploy.builds import SWARM_PLUGIN, warn_about_outdated
+from weave_cli.deploy.image.builder import ensure_image
+from weave_cli.deploy.status import list_versions
+
+
+def setup() -> None:
+    with any_docker_session() as (docker, settings, progress):
+        check_engine(settings, get_output().notice)
+        if platform.system() == "Linux":
+            ensure_image(docker, progress)
+        else:  # cannot build the image, but the Docker host may have it
+            ensure_helper_image(settings, progress)
+
+
+def show_versions(*, needs_docker: bool = True) -> None:
+    """Print all versions. With needs_docker, fail if Docker is unreachable.
+
+    The router's line has Weave Net 2's format, because programs parse it. Other daemons are printed only if
+    their version differs.
+    """
+    output = get_output()
+    output.show(f"weave script {__version__}")
+    keys = {"router": "router", "plugin": "plugin", "proxy": "proxy", SWARM_PLUGIN: "swarmPlugin"}
+    versions: dict[str, str | None] = dict.fromkeys(keys.values())
+    outdated: list[str] = []
+    with nullcontext() if needs_docker else suppress(WeaveError), Progress(output.notice) as progress:
+        settings = read_settings()
+        for component, number in list_versions(settings, progress):
+            versions[keys[component]] = number
+            if component == "router":
+                output.show(f"weave {number}")
+            elif number != versions["router"]:
+                output.show(f"weave {component} {number}")
+        outdated = [keys[component] for component in warn_about_outdated(settings, progress)]
+    output.emit("Versions", {"script": __version__, **versions, "outdated": outdated})
