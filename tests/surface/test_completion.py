@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import shlex
 import socket
 import subprocess
 import sys
@@ -20,7 +21,6 @@ from weave_cli.cli.registry import COMMANDS
 from weave_cli.router_api.report.reports import DnsEntry, Report
 
 _ROOT = Path(__file__).parents[2]
-_PROGRAMS = Path(sys.executable).parent
 
 #: A busy machine would exceed the time after which completion gives up.
 _WITHOUT_TIMEOUT = (
@@ -88,6 +88,15 @@ def _report() -> Report:
     return report
 
 
+@pytest.fixture(autouse=True)
+def weave_without_timeout(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Provide the `weave` that shells call."""
+    program = tmp_path / "weave"
+    program.write_text(f'#!/bin/sh\nexec {shlex.join((sys.executable, *_WITHOUT_TIMEOUT))} "$@"\n')
+    program.chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
+
+
 @pytest.fixture
 def environment() -> Iterator[dict[str, str]]:
     """An environment with a fake Docker engine and a fake router."""
@@ -99,10 +108,8 @@ def _environment(docker: str, router: str) -> dict[str, str]:
     kept = {
         key: value for key, value in os.environ.items() if not key.startswith(("WEAVE_", "DOCKER_", "COMP_"))
     }
-    path = f"{_PROGRAMS}{os.pathsep}{os.environ['PATH']}"
     return {
         **kept,
-        "PATH": path,
         "DOCKER_HOST": f"tcp://{docker}",
         "WEAVE_HTTP_ADDR": router,
         "TERM": "xterm",
@@ -206,7 +213,7 @@ def test_option_is_included_for_zsh_and_fish(environment: dict[str, str]) -> Non
         "_WEAVE_COMPLETE": "zsh_complete",
     }
     process = subprocess.run(
-        [sys.executable, "-m", "weave_cli"],
+        [sys.executable, *_WITHOUT_TIMEOUT],
         env={**environment, **request},
         capture_output=True,
         text=True,
