@@ -16,6 +16,7 @@ from tests.lab.remote_docker import listening
 
 _PACKAGES: Final = "podman conmon libgpgme11 rootlesskit uidmap ^libsubid[0-9]+$".split()
 _AS_USER: Final = "setpriv --reuid=1500 --regid=1500 --clear-groups"
+_AS_CLIENT: Final = f"{_AS_USER} --inh-caps=+dac_read_search --ambient-caps=+dac_read_search"
 _START_ENGINES: Final = f"""set -e
 export PATH=$PATH:/tmp/engines/usr/bin HOME=/tmp/user
 echo /tmp/engines/usr/lib/*-linux-gnu >/etc/ld.so.conf.d/engines.conf && ldconfig -X -i
@@ -42,12 +43,11 @@ def test_rootless_docker_and_podman_are_refused_in_one_line(changed_host: LabHos
     debian.unpack(_PACKAGES, debian.find_release(), tmp_path / "root", tmp_path / "apt")
     shutil.copytree(tmp_path / "root", host.outside("/tmp/engines"), symlinks=True)
     host.run(_START_ENGINES)
-    user = f"{_AS_USER} --inh-caps=+dac_read_search --ambient-caps=+dac_read_search"
     for name, path in (("rootless Docker", "/run/user/1500/docker.sock"), ("Podman", "/run/podman.sock")):
         variable = f"DOCKER_HOST=unix://{path}"
         until(lambda v=variable: host.sh(f"{v} docker info").status == 0, 90, f"{name} responds")
         host.run(f"chown 1500 {path}")
-        for prefix in ("", user):
+        for prefix in ("", _AS_CLIENT):
             for command in ("launch", "setup", "status", "doctor"):
                 result = host.sh(f"{variable} {prefix} weave {command}")
                 assert (result.status, result.stdout, result.stderr.count("\n")) == (1, "", 1), result
@@ -59,10 +59,21 @@ def test_a_pool_in_the_range_is_refused_and_the_fix_works(changed_host: LabHost)
     host = changed_host
     host.sh("docker network rm docker_gwbridge")  # an earlier test may have left it
     host.stop_engine()
-    host.start_engine("--bip=172.17.0.1/16", "--default-address-pool=base=10.32.0.0/16,size=24")
+    host.start_engine(
+        "--bip=172.17.0.1/16",
+        "--default-address-pool=base=10.32.0.0/16,size=24",
+        "-Hunix:///var/run/docker.sock",
+        "-Htcp://127.0.0.1:2375",
+        "--tls=false",
+    )
+    host.run("docker images -q weave-cli | xargs -r docker rmi -f && docker image prune -f")
+    host.run("chgrp 1500 /var/run/docker.sock")
     refusal = host.sh("weave launch")
     assert refusal.status == 1 and "default-address-pools" in refusal.stderr, refusal
-    assert host.run("docker ps -aq") == ""
+    for client in (_AS_CLIENT, "DOCKER_HOST=tcp://127.0.0.1:2375"):
+        result = host.sh(f"{client} weave launch")
+        assert (result.status, result.stderr) == (1, refusal.stderr)
+    assert host.run("docker ps -aq; docker images -q weave-cli") == ""
     findings = json.loads(host.sh("weave doctor -o json").stdout)["data"]["findings"]
     (fix,) = (finding["mend"] for finding in findings if finding["code"] == "docker.pools")
     assert fix in refusal.stderr

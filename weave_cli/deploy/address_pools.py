@@ -7,6 +7,7 @@ such as 10.0.0.0/8, does no harm until Docker has used it up to that point.
 
 from __future__ import annotations
 
+import platform
 from collections.abc import Iterable, Mapping, Sequence
 from ipaddress import IPv4Network
 from typing import Any, Final, NamedTuple
@@ -18,6 +19,7 @@ from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker, open_docker, read_info
+from weave_cli.engine.support import check_supported
 from weave_cli.host.netlink.routes import list_routes
 
 CONSEQUENCE: Final = "containers cannot start on a weave network that overlaps with it"
@@ -51,13 +53,34 @@ def check_pools(settings: Settings, address_range: str | None, reporter: Reporte
     if conflict is None:
         return
     if address_range is None:
-        raise HostError(
-            conflict.message,
-            hint=f"Choose another range with --ipalloc-range, the same on all hosts, or run: {conflict.fix}",
-            code=Code.RANGE_OVERLAP,
-        )
+        raise _refusal(conflict)
     reporter.notice(
         f"WARNING: {conflict.message}; {CONSEQUENCE}.\nTo fix it: {conflict.fix}", NoticeCode.RANGE_OVERLAP
+    )
+
+
+def check_pools_as_client(client: Docker) -> None:
+    """Raise HostError if the pools conflict with the default range. Needs only Docker's API.
+
+    The routes of a remote host are unknown, except for those to Docker's own networks.
+    """
+    info, networks = read_info(client), lookup.list_network_rows(client)
+    check_supported(info)
+    if any(network["Name"] == DOCKER_GATEWAY_BRIDGE for network in networks):
+        return
+    configs = [config for network in networks for config in (network.get("IPAM") or {}).get("Config") or ()]
+    routes = [subnet for config in configs if (subnet := config.get("Subnet")) and ":" not in subnet]
+    if client.settings.endpoint.is_socket and platform.system() == "Linux":
+        routes += (str(route) for route, _ in list_routes())
+    if conflict := find_conflict(info, DEFAULT_RANGE, routes):
+        raise _refusal(conflict)
+
+
+def _refusal(conflict: Conflict) -> HostError:
+    return HostError(
+        conflict.message,
+        hint=f"Choose another range with --ipalloc-range, the same on all hosts, or run: {conflict.fix}",
+        code=Code.RANGE_OVERLAP,
     )
 
 

@@ -10,8 +10,9 @@ import click
 
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import UsageError
+from weave_cli.base.settings import read_settings
 from weave_cli.cli.framework.arguments import OptionalValue, list_false_flags, list_options
-from weave_cli.cli.framework.command import ARGUMENTS, WeaveCommand, replace_file
+from weave_cli.cli.framework.command import ARGUMENTS, WeaveCommand
 from weave_cli.cli.framework.location import RemoteCommand
 from weave_cli.cli.framework.output_options import get_output
 
@@ -100,20 +101,11 @@ class LaunchCommand(WeaveCommand):
     """A command that reads a local password or token file, and accepts options of Weave Net."""
 
     def make_remote_command(self, ctx: click.Context) -> RemoteCommand:
-        from weave_cli.cli.members.passwords import read_passwords_for_remote
-        from weave_cli.cli.members.tokens import read_token_file
+        from weave_cli.cli.launch import remote_launch  # help and completion must not load the SDK
 
-        arguments: Sequence[str] = ctx.meta[ARGUMENTS]
-        if (path := ctx.params.get("join_file")) is not None:
-            return RemoteCommand(
-                arguments=replace_file(arguments, "--join-file"), stdin=read_token_file(path)
-            )
-        paths = ctx.params.get("password_file")
-        if not paths or ctx.params.get("password") is not None:  # the Docker host rejects the combination
-            return RemoteCommand(arguments=arguments)
-        return RemoteCommand(
-            arguments=replace_file(arguments, "--password-file"), stdin=read_passwords_for_remote(paths)
-        )
+        if self.name in ("launch", "launch-router"):
+            remote_launch.check_first_launch(read_settings(), ctx.params)
+        return remote_launch.inline_files(ctx.meta[ARGUMENTS], ctx.params)
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         warn = get_output(ctx).notice
