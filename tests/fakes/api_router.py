@@ -28,11 +28,13 @@ from weave_cli.net.networks import Network
 from weave_cli.router.datapath.exposures import ExposureManager
 from weave_cli.router.datapath.isolated_networks import IsolatedNetworkManager
 from weave_cli.router.datapath.sleeve.tap_fdb import TapFdb
+from weave_cli.router.discovery.subsystem import DiscoverySubsystem
 from weave_cli.router.dns.records.replication import RecordReplicator
 from weave_cli.router.dns.registry.recovery import RecoveringNames
 from weave_cli.router.dns.registry.registry import NameRegistry
 from weave_cli.router.dns.registry.stored_names import PersistentNames
 from weave_cli.router.dns.service import NameRecordService
+from weave_cli.router.http.discovery_server import DiscoveryServer
 from weave_cli.router.http.server import ApiServer
 from weave_cli.router.ipam.allocator import Allocator
 from weave_cli.router.ipam.journal import SqliteJournal
@@ -193,6 +195,10 @@ class ApiRouter:
             former=RecoveringNames(self.registry, [], self.clock),
             containers=self.records,
         )
+        pump = SimpleNamespace(run=self.pump, run_for_caller=self.pump)
+        context: Any = SimpleNamespace(name=US, node=self.node, store=self.store, pump=pump)
+        self.discovery = DiscoverySubsystem(context, lambda name: DiscoveryServer(name, path.parent / "d"))
+        self.node.open_channel("discovery", self.discovery)
         self.exposed: tuple[Exposure, ...] = ()
         """The addresses that the bridge should have."""
         self.ipv6_subnets = Ipv6Subnets()

@@ -18,6 +18,7 @@ PARSERS: Final = (
     "addresses",
     "names",
     "containers",
+    "discovery",
     "dns",
     "heartbeat",
     "plugin",

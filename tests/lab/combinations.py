@@ -36,6 +36,8 @@ class Configuration(NamedTuple):
     ephemeral: bool = False
     """All hosts but the first are ephemeral."""
     no_shortcut: bool = False
+    discovery: bool = False
+    """The first host serves each network with `weave discovery`."""
 
     @property
     def families(self) -> tuple[int, ...]:
@@ -75,7 +77,7 @@ def _parse(table: str) -> tuple[Configuration, ...]:
 
 #: `make test-all` runs this one.
 QUICK: Final = _parse("""
-20.10 ipv6 password isolated  all     default  plugin ipv6 expose dns_default forward
+20.10 ipv6 password isolated  all     default  plugin ipv6 expose dns_default forward discovery
 """)
 
 #: `make night` runs these.
@@ -84,16 +86,16 @@ ALL: Final = QUICK + _parse("""
 20.10 ipv4 none     automatic all     default  plugin
 20.10 ipv4 password internal  all     underlay attach expose dns_default forward
 20.10 dual password isolated  all     option   proxy  forward
-20.10 ipv6 password internal  address option   plugin ipv6 ephemeral no_shortcut
+20.10 ipv6 password internal  address option   plugin ipv6 ephemeral no_shortcut discovery
 20.10 ipv6 trusted  automatic family  underlay proxy  ipv6 dns_default forward ephemeral
 28.5  dual trusted  internal  all     default  attach ipv6 ephemeral no_shortcut
-28.5  ipv4 trusted  automatic address default  proxy  expose dns_default no_shortcut
-28.5  ipv6 none     automatic family  option   attach dns_default forward no_shortcut
+28.5  ipv4 trusted  automatic address default  proxy  expose dns_default no_shortcut discovery
+28.5  ipv6 none     automatic family  option   attach dns_default forward no_shortcut discovery
 28.5  ipv4 trusted  isolated  family  option   plugin ipv6 expose
 28.5  dual none     isolated  address underlay attach ipv6 forward
-28.5  dual password automatic family  underlay plugin ipv6 expose dns_default ephemeral
+28.5  dual password automatic family  underlay plugin ipv6 expose dns_default ephemeral discovery
 28.5  ipv4 none     automatic all     default  plugin
 20.10 ipv4 invited  isolated  address underlay proxy  ipv6 forward ephemeral no_shortcut
-28.5  ipv6 invited  automatic all     option   plugin ipv6 dns_default
-28.5  dual invited  internal  family  default  attach expose ephemeral
+28.5  ipv6 invited  automatic all     option   plugin ipv6 dns_default discovery
+28.5  dual invited  internal  family  default  attach expose ephemeral discovery
 """)

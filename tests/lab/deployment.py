@@ -106,6 +106,11 @@ class Deployment:
             first.run(f"weave network create {options}{NETWORK}")
             self.isolated = at_once(*(partial(self._run_isolated, host) for host in self.members))
 
+    def enable_discovery(self) -> None:
+        if self.config.discovery:
+            for network in ("weave", NETWORK) if self.isolated else ("weave",):
+                self.members[0].run(f"weave discovery enable {network}")
+
     def run_bystander(self) -> Container:
         """Start another container on the first host's automatic network, with link-local addresses."""
         return self._run(self.members[0], "bystander", f"--net=weave {_LINK_LOCAL}")

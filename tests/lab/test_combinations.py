@@ -19,6 +19,7 @@ from tests.lab import security_checks
 from tests.lab.checks import until, wait_for_ping
 from tests.lab.combinations import ALL, QUICK, Configuration
 from tests.lab.deployment import ALIAS, LOW_MTU, LOW_UNDERLAY_MTU, NETWORK, Address, Container, Deployment
+from tests.lab.discovery_client import list_containers, wait_for_containers
 from tests.lab.host_snapshot import take_snapshot
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.lookups import look_up, wait_for_answer
@@ -34,7 +35,14 @@ _SELECTED: Final = ALL if os.environ.get("WEAVE_LAB_COMBINATIONS") == "all" else
 #: Docker changes these for the first bridge with IPv6, and does not change them back.
 _OF_DOCKER: Final = re.compile(r"sysctl: ipv6/conf/\w+/(force_)?forwarding:|ip6tables: :FORWARD DROP")
 _PAGES: Final = ("", "targets", "connections", "peers", "dns", "ipam", "topology", "config")
-_COMMANDS: Final = (*(f"status {page}" for page in _PAGES), "ps", "network ls", "report", "version")
+_COMMANDS: Final = (
+    *(f"status {page}" for page in _PAGES),
+    "ps",
+    "network ls",
+    "discovery ls",
+    "report",
+    "version",
+)
 
 
 @pytest.fixture
@@ -54,10 +62,12 @@ each_configuration = pytest.mark.parametrize(
 def test_features_work_together(deployment: Deployment) -> None:
     before = [take_snapshot(host) for host in deployment.members]
     deployment.start()
+    deployment.enable_discovery()
     failures = []
     for check in (
         check_traffic,
         check_names,
+        check_discovery,
         check_forward,
         check_doctor,
         check_status,
@@ -87,10 +97,13 @@ def test_configuration_survives_upgrade_relaunch_stop_and_prune(deployment):
         ):
             host.run(command, timeout=180)
             assert read_effective(host) == before, command
+            if host is deployment.members[0] and command == "weave relaunch":
+                deployment.enable_discovery()
         host.run(f"rm -r {DIRECTORY}")
     for host in deployment.members:
         wait_for_connections(host, len(deployment.members) - 1, timeout=60)
     check_traffic(deployment)
+    check_discovery(deployment)
     until(lambda: check_doctor(deployment) is None, 60, "all connections use their best overlay")
     check_status(deployment)
 
@@ -143,6 +156,20 @@ def check_pause(deployment: Deployment, containers: Sequence[Container], name: s
         wait_for(others)
     finally:
         paused.host.run(f"docker unpause {paused.name}")
+
+
+def check_discovery(deployment: Deployment) -> None:
+    """Each socket lists the containers of its network, and no others."""
+    host = deployment.members[0]
+    for network, containers in (("weave", deployment.shared), (NETWORK, deployment.isolated)):
+        if deployment.config.discovery and containers:
+            by_name = {f"{container.name}.{container.host.name}": container for container in containers}
+            wait_for_containers(host, network, *by_name)
+            for name, row in list_containers(host, network).items():
+                endpoint = row["NetworkSettings"]["Networks"][network]
+                for family in deployment.container_families:
+                    key = "IPAddress" if family == 4 else "GlobalIPv6Address"
+                    assert endpoint[key] == by_name[name].weave_address(family).ip
 
 
 def check_forward(deployment: Deployment) -> None:

@@ -25,7 +25,7 @@ _ROOT = Path(__file__).parents[2]
 
 _EXPECTED = """
     launch relaunch stop reset launch-router launch-plugin launch-proxy stop-router stop-plugin stop-proxy
-    run attach detach ps start restart network expose hide forward env config
+    run attach detach ps start restart network expose hide forward discovery env config
     dns-lookup dns-add dns-remove dns-args dns-default
     status doctor connectivity report
     invite revoke connect forget rmpeer rejoin prime

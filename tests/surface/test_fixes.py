@@ -120,7 +120,8 @@ def test_each_finding_whose_fix_is_a_weave_command_has_a_lab_case() -> None:
     """To add a case, call `follow` in tests/lab/test_fixes.py with a phrase that only this finding has."""
     phrases = {
         argument.value
-        for call in ast.walk(parse(ROOT / "tests/lab/test_fixes.py"))
+        for name in ("test_fixes.py", "test_discovery.py")
+        for call in ast.walk(parse(ROOT / "tests/lab" / name))
         if isinstance(call, ast.Call) and ast.unparse(call.func) in ("follow", "find_fix")
         for argument in call.args
         if isinstance(argument, ast.Constant)

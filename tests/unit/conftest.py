@@ -52,6 +52,12 @@ def resolver_root(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Path:
 
 
 @pytest.fixture(autouse=True)
+def discovery_directory(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    path = str(tmp_path / "weave-discovery")
+    monkeypatch.setattr("weave_cli.host.system.discovery_directory.DISCOVERY_DIRECTORY", path)
+
+
+@pytest.fixture(autouse=True)
 def config_directory(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Path:
     """The directory of the stored configuration; initially missing."""
     directory = tmp_path / "weave-config"

@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
+from datetime import datetime
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from weave_cli.base.errors import DockerError, RouterError
@@ -42,6 +43,7 @@ from weave_cli.router_api.container_records import (
     Health,
     format_record,
 )
+from weave_cli.router_api.discovery import MAX_DETAILS_BYTES, ContainerDetails, format_details, is_port
 from weave_cli.router_api.sync import RouterClient
 
 if TYPE_CHECKING:
@@ -49,6 +51,8 @@ if TYPE_CHECKING:
 
 _DRIVERS: Final = (MESH_DRIVER, GLOBAL_DRIVER, SWARM_DRIVER)
 _MAX_RECORD_BYTES: Final = 60_000
+#: A container can expose a range of thousands of ports.
+_MAX_PORTS: Final = 128
 
 
 class NameScope(NamedTuple):
@@ -70,6 +74,13 @@ class NameScope(NamedTuple):
 def list_name_scopes(client: Docker) -> dict[str, NameScope]:
     """Return weave's networks by Docker's network ID. Raises DockerError."""
     return {row["Id"]: _read_scope(row) for row in list_network_rows(client) if row["Driver"] in _DRIVERS}
+
+
+def map_shared_network_ids(client: Docker) -> dict[str, str]:
+    """Return the IDs that records have for the networks that span hosts, by name. Raises DockerError."""
+    scopes = {row["Name"]: _read_scope(row) for row in list_network_rows(client) if row["Driver"] in _DRIVERS}
+    shared = {name: scope.id for name, scope in scopes.items() if not scope.is_host_only}
+    return {MESH_NETWORK: f"name:{MESH_NETWORK}", **shared}  # `weave attach` needs no Docker network
 
 
 def _read_scope(row: Mapping[str, Any]) -> NameScope:
@@ -116,6 +127,20 @@ def make_record(container: RunningContainer, scopes: Mapping[str, NameScope]) ->
         endpoints=tuple(records[:MAX_ENDPOINTS]),
     )
     return _shrink(record)
+
+
+def make_details(container: RunningContainer) -> ContainerDetails | None:
+    """Build a container's details for discovery; None if they are too large. The router selects labels."""
+    ports = sorted(filter(is_port, container.exposed_ports), key=lambda port: int(port.partition("/")[0]))
+    details = ContainerDetails(
+        image=container.image,
+        created=max(0, int(datetime.fromisoformat(container.created).timestamp()))
+        if container.created
+        else 0,
+        ports=tuple(ports[:_MAX_PORTS]),
+        labels=container.labels,
+    )
+    return details if len(json.dumps(format_details(details))) <= MAX_DETAILS_BYTES else None
 
 
 def _shrink(record: ContainerRecord) -> ContainerRecord:
@@ -199,7 +224,7 @@ def publish_record(
         while (record := make_record(container, scopes)) is not None:
             if record.health is not Health.NONE and not _is_health_followed():
                 record = record._replace(health=Health.NONE)
-            api.send(endpoints.put_container(record))
+            api.send(endpoints.put_container(record, make_details(container)))
             if record.health is Health.NONE:
                 return
             # A daemon may have put a newer health just before, or missed it for lack of the interface.

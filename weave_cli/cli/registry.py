@@ -44,6 +44,7 @@ GROUPS: Final[Mapping[str, Mapping[str, Entry]]] = {
         "expose": Entry("commands.expose", "Give this host addresses on the weave network"),
         "hide": Entry("commands.expose", "Remove this host's addresses on the weave network"),
         "forward": Entry("forward.command", "Forward a local port to a container on any host"),
+        "discovery": Entry("commands.discovery", "Let Traefik or Prometheus find containers on all hosts"),
         "env": Entry("launch.proxy_commands", "Print the shell command that points docker at the proxy"),
         "config": Entry("launch.proxy_commands", "Print the option that points docker at the proxy"),
     },

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 from weave_cli.base.control_socket import ROUTER_DIRECTORY, control_socket
 from weave_cli.base.names import (
+    DISCOVERY_DIRECTORY,
     GLOBAL_DRIVER,
     IPTABLES_LOCK,
     MESH_DRIVER,
@@ -50,6 +51,7 @@ _ROUTER_SANDBOX: Final = f"""\
 TemporaryFileSystem=/run
 RuntimeDirectory={ROUTER_DIRECTORY.removeprefix("/run/")}
 RuntimeDirectoryPreserve=yes
+StateDirectory={DISCOVERY_DIRECTORY.removeprefix("/var/lib/")}
 BindPaths={ROUTER_DIRECTORY} -{IPTABLES_LOCK}
 BindReadOnlyPaths={" ".join(f"-/run/{name}" for name in _RESOLVERS)}
 InaccessiblePaths=-{SERVICE_STATE}/{PLUGIN_STATE}

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
 from weave_cli.base.error_codes import Code, ExitStatus
@@ -114,6 +114,11 @@ class RunningContainer:
     stop_signal: str = ""
     """The name or number of the signal that `docker stop` sends; empty for the default."""
     stop_timeout_s: int | None = None
+    image: str = ""
+    created: str = ""
+    """The time of its creation, as in RFC 3339."""
+    exposed_ports: tuple[str, ...] = ()
+    labels: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False)
 
     @property
     def fqdn(self) -> str | None:
@@ -206,6 +211,10 @@ def read_running(details: Facts | None) -> RunningContainer | None:
         health=_read_health(details["State"]),
         stop_signal=config.get("StopSignal") or "",
         stop_timeout_s=config.get("StopTimeout"),
+        image=config.get("Image") or "",
+        created=details.get("Created") or "",
+        exposed_ports=tuple(config.get("ExposedPorts") or ()),
+        labels=labels,
     )
 
 

@@ -23,12 +23,15 @@ from weave_cli.net.ipv6 import Ipv6Subnets
 from weave_cli.router.context import RouterContext
 from weave_cli.router.datapath.subsystem import DataPathSubsystem
 from weave_cli.router.datapath.withdrawals import CHANNEL as WITHDRAWAL_CHANNEL
+from weave_cli.router.discovery.messages import CHANNEL as DISCOVERY_CHANNEL
+from weave_cli.router.discovery.subsystem import DiscoverySubsystem
 from weave_cli.router.dns.records.messages import CHANNEL as RECORD_CHANNEL
 from weave_cli.router.dns.registry.registry import CHANNEL as NAME_CHANNEL
 from weave_cli.router.dns.registry.registry import CHANNEL6 as NAME_CHANNEL6
 from weave_cli.router.dns.server.sockets import SENTINEL
 from weave_cli.router.dns.subsystem import DnsSubsystem
 from weave_cli.router.echo.responder import Responder, responder_label
+from weave_cli.router.http.discovery_server import DiscoveryServer
 from weave_cli.router.http.subsystem import ApiSubsystem
 from weave_cli.router.identity import choose_name, keep_shared_range
 from weave_cli.router.ipam.founding import CHANNEL as FOUNDING_CHANNEL
@@ -126,6 +129,7 @@ class Router:
         self.members = self._make_members()
         self.addresses = self._ipam.service if self._ipam else None
         self.names = self._dns.service if self._dns else None
+        self.discovery = DiscoverySubsystem(context, DiscoveryServer)
         self.exposures = self._datapath.exposures
         self.isolated_networks = datapath.isolated_networks
         self.networks = self._shared_networks.directory
@@ -204,6 +208,7 @@ class Router:
             node.open_channel(NAME_CHANNEL, self._dns.registry)
             node.open_channel(NAME_CHANNEL6, self._dns.registry.ipv6)
             node.open_channel(RECORD_CHANNEL, self._dns.records)
+            node.open_channel(DISCOVERY_CHANNEL, self.discovery)
             pump.add_timer_source(self._dns.registry)
             pump.add_timer_source(self._dns.records)
         node.open_channel(IPV6_CHANNEL, self._datapath.ipv6)
@@ -229,6 +234,8 @@ class Router:
         await self._peers.check_name(stopping)
         if self._ipam:
             await self._ipam.start()
+        if self._dns:  # without weaveDNS, no container records are put
+            await self.discovery.start()
         await self._api.start()
         if self._dns and resumes:  # containers are already sending queries
             await self._dns.start()
@@ -252,6 +259,7 @@ class Router:
 
     async def stop(self) -> None:
         """Stop all subsystems, also after a failed start. Containers stay connected to each other."""
+        await self.discovery.stop()
         if self._dns:
             self._dns.save()
         self._responder.close()
@@ -365,6 +373,7 @@ class Router:
 
     def _on_silence_change(self, silent: frozenset[PeerName]) -> None:
         self._peers.contacts.set_silent(silent)
+        self.discovery.set_silent(silent)
         if self.members:
             self.members.silent = silent
         if self._ipam:

@@ -15,6 +15,7 @@ from weave_cli.base.names import ANONYMOUS_OWNER, PeerName
 from weave_cli.net.addresses import Cidr, format_address
 from weave_cli.router_api import responses
 from weave_cli.router_api.container_records import ContainerRecord, format_record
+from weave_cli.router_api.discovery import ContainerDetails, DiscoveryStatus, format_details
 from weave_cli.router_api.responses import (
     AllocatorStatus,
     MeshWideNetwork,
@@ -314,12 +315,14 @@ def list_names() -> Call[list[NameRecord]]:
     return Call(method="GET", path="/name", form=_flags(ipv6=True), accept=_JSON, read=responses.read_names)
 
 
-def put_container(record: ContainerRecord) -> Call[None]:
+def put_container(record: ContainerRecord, details: ContainerDetails | None = None) -> Call[None]:
     """Add or replace the record of a container on this host. Does nothing if the router keeps no records.
 
     Put all records again when the router's instance changes.
     """
-    form = (("record", json.dumps(format_record(record))),)
+    form: Form = (("record", json.dumps(format_record(record))),)
+    if details is not None:
+        form += (("details", json.dumps(format_details(details))),)
     return Call(method="PUT", path=_path("container", record.id), form=form, read=responses.check_present)
 
 
@@ -331,6 +334,26 @@ def remove_container(container: str) -> Call[None]:
 def list_containers() -> Call[list[ContainerRecord]]:
     """The records that were put on this host; empty if the router keeps none. The report has all hosts'."""
     return Call(method="GET", path="/container", accept=_JSON, read=responses.read_containers)
+
+
+def list_discovery() -> Call[list[DiscoveryStatus] | None]:
+    """The networks that discovery serves on this host; None if the router does not support it."""
+    return Call(
+        method="GET",
+        path="/discovery",
+        read=lambda response: None if response.status == 404 else responses.read_json(response),
+    )
+
+
+def enable_discovery(name: str, network_id: str, prefixes: Iterable[str]) -> Call[None]:
+    """Serve a network on this host. Without label prefixes, the defaults apply."""
+    form = (("id", network_id), *(("prefix", prefix) for prefix in prefixes))
+    return Call(method="PUT", path=_path("discovery", name), form=form, read=responses.check)
+
+
+def disable_discovery(name: str) -> Call[None]:
+    """Stop serving a network on this host. Idempotent."""
+    return Call(method="DELETE", path=_path("discovery", name), read=responses.check)
 
 
 def _path(*parts: str) -> str:

@@ -16,8 +16,11 @@ services:
         mkdir -p /shop/cgi-bin
         cp /api.sh /shop/cgi-bin/index.cgi
         chmod +x /shop/cgi-bin/index.cgi
-        echo ok >/shop/health
-        exec httpd -f -p 8000 -h /shop
+        hostname >/shop/health
+        # httpd cannot drain, so give its requests time to finish.
+        trap 'sleep 5; exit 0' TERM
+        httpd -f -p 8000 -h /shop &
+        wait $$!
     healthcheck:
       test: wget -q -O /dev/null http://127.0.0.1:8000/health
       interval: 2s

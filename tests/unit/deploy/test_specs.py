@@ -115,6 +115,7 @@ def test_router_mounts_only_its_state_and_identity_files() -> None:
     assert {mount.source: mount.is_read_only for mount in mounts} == {
         "weavedb": False,
         "/run/weave/router": False,
+        "/var/lib/weave-discovery": False,
         "/proc/sys/net": False,
         "/etc/machine-id": True,
     }

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Collection
 
-from weave_cli.attach.records import NameScope, list_connected, list_name_scopes, make_record
+from weave_cli.attach.records import NameScope, list_connected, list_name_scopes, make_details, make_record
 from weave_cli.attach.registrar.stop_signals import StopSignals
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.events import Event
@@ -56,7 +56,7 @@ class RecordPublisher:
                 record = record._replace(health=Health.STOPPING)
                 self._refresh_later(container.id, left_s)  # it may survive the signal
             self._published.add(container.id)
-            await self._router.put_container(record)
+            await self._router.put_container(record, make_details(container))
         elif container.id in self._published:
             await self.remove(container.id)
 

@@ -18,6 +18,7 @@ from weave_cli.cli.doctor.checks import (
     leftovers,
     peers,
 )
+from weave_cli.cli.doctor.checks.discovery import check_discovery
 from weave_cli.cli.doctor.checks.firewall import check_firewall
 from weave_cli.cli.doctor.checks.gateway import check_gateway
 from weave_cli.cli.doctor.checks.plugin import check_plugin
@@ -44,6 +45,7 @@ CATEGORIES: Final[Mapping[str, Callable[[CheckContext], Iterable[Finding]]]] = {
     "gateway": check_gateway,
     "containers": containers.check_containers,
     "dns": check_resolvers,
+    "discovery": check_discovery,
     "leftovers": leftovers.check_leftovers,
 }
 

@@ -59,6 +59,12 @@ EXAMPLES: Final[Mapping[str, tuple[tuple[str, str], ...]]] = {
         ("weave forward db:5432", "listen on port 5432 of this machine"),
         ("weave forward --network shop db:5432 15432", "the db of one network, on another port"),
     ),
+    "discovery": (
+        ("weave discovery enable shop", "on the host that runs Traefik or Prometheus"),
+        ("weave discovery enable --label-prefix traefik. shop", "share only Traefik's labels"),
+        ("weave discovery ls", "also names the hosts whose labels are missing"),
+        ("weave discovery disable shop", "remove the socket"),
+    ),
     "env": (("eval $(weave env)", "use the proxy for all docker commands in this shell"),),
     "config": (("docker $(weave config) ps", "use the proxy for one docker command"),),
     "dns-lookup": (("weave dns-lookup db", "look up db.weave.local"),),

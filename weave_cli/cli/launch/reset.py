@@ -37,6 +37,7 @@ from weave_cli.engine import lookup, networks
 from weave_cli.engine.client import Docker
 from weave_cli.engine.facts import OurContainer, RunningContainer
 from weave_cli.host.devices.guest import read_guest
+from weave_cli.host.system.discovery_directory import list_discovery_directory, remove_discovery_directory
 from weave_cli.router_api.report.connections import find_peer
 from weave_cli.router_api.report.report_states import list_owners
 from weave_cli.router_api.sync import RouterClient
@@ -142,6 +143,7 @@ def _plan_reset(
     else:
         yield Step(partial(own_containers.remove_volume, client, state), volumes)
         yield Step(remove_config, removals("file", list_config_files))
+        yield Step(remove_discovery_directory, removals("directory", list_discovery_directory))
         yield Step(
             partial(remove_outdated_images, client), removals("image", partial(list_outdated_images, client))
         )

@@ -14,6 +14,7 @@ from typing import Final
 from weave_cli.base.control_socket import ROUTER_DIRECTORY, RUN_DIRECTORY, control_socket
 from weave_cli.base.host_files import on_host
 from weave_cli.base.names import IPTABLES_LOCK
+from weave_cli.host.system.discovery_directory import prepare_discovery_directory
 from weave_cli.host.system.firewall_lock import share_lock
 from weave_cli.host.system.unix_sockets import has_listener
 
@@ -25,6 +26,7 @@ SAVED_NAMES: Final = f"{RUN_DIRECTORY}/names.json"
 
 def prepare_run_directory(http_address: str) -> None:
     """Create the files before the router starts. Errors are ignored, because weave works without them."""
+    prepare_discovery_directory()
     with suppress(OSError):
         share_lock(on_host("/"))
     with suppress(OSError):

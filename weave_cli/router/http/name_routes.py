@@ -3,19 +3,24 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Mapping
+from typing import Any
 
 from aiohttp import web
 
 from weave_cli.base.errors import UsageError
 from weave_cli.base.names import EXPOSE_OWNER, EXTERN_OWNER
 from weave_cli.net.addresses import format_address, is_address6, parse_any_address, parse_any_cidr
+from weave_cli.router.discovery.subsystem import DiscoverySubsystem
 from weave_cli.router.dns.service import NameRecordService
 from weave_cli.router.http.parameters import accepts_json, read_flag, read_form, text_response, to_json
 from weave_cli.router_api.container_records import format_record, parse_record
+from weave_cli.router_api.discovery import parse_details
 
 
 class NameRoutes:
-    def __init__(self, names: NameRecordService) -> None:
+    def __init__(self, names: NameRecordService, discovery: DiscoverySubsystem) -> None:
+        self._discovery = discovery
         self._names = names
 
     def routes(self) -> list[web.RouteDef]:
@@ -91,18 +96,26 @@ class NameRoutes:
         return text_response(json.dumps([*map(format_record, self._names.list_containers())]) + "\n")
 
     async def put_container(self, request: web.Request) -> web.Response:
-        try:
-            record = parse_record(json.loads((await read_form(request)).get("record", "")))
-        except (TypeError, ValueError, RecursionError):
-            raise UsageError("the parameter record is missing or is not valid JSON") from None
+        form = await read_form(request)
+        record = parse_record(_read_json(form, "record"))
+        details = parse_details(_read_json(form, "details")) if "details" in form else None
         if record.id != request.match_info["container"]:
             raise UsageError("the record's ContainerID differs from the one in the path")
         self._names.put_container(record)
+        self._discovery.put_container(record, details)
         return web.Response(status=204)
 
     async def remove_container(self, request: web.Request) -> web.Response:
         self._names.remove_container(request.match_info["container"])
+        self._discovery.remove_container(request.match_info["container"])
         return web.Response(status=204)
+
+
+def _read_json(form: Mapping[str, Any], name: str) -> object:
+    try:
+        return json.loads(form.get(name, ""))
+    except (TypeError, ValueError, RecursionError):
+        raise UsageError(f"the parameter {name} is missing or is not valid JSON") from None
 
 
 def _absolute(name: str) -> str:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 from weave_cli.net.ipv6 import Ipv6Subnets
 from weave_cli.router.datapath.exposures import ExposureManager
 from weave_cli.router.datapath.isolated_networks import IsolatedNetworkManager
+from weave_cli.router.discovery.subsystem import DiscoverySubsystem
 from weave_cli.router.dns.service import NameRecordService
 from weave_cli.router.ipam.service import AllocatorService
 from weave_cli.router.networks.directory import NetworkDirectory
@@ -29,6 +30,8 @@ class RouterService(Protocol):
     def addresses(self) -> AllocatorService | None: ...
     @property
     def names(self) -> NameRecordService | None: ...
+    @property
+    def discovery(self) -> DiscoverySubsystem: ...
     @property
     def exposures(self) -> ExposureManager: ...
     @property

@@ -33,6 +33,7 @@ from weave_cli.router.http.access import (
 from weave_cli.router.http.address_routes import AddressRoutes
 from weave_cli.router.http.clients import ApiClients, RefusalLog
 from weave_cli.router.http.connections import ConnectionLimit, PendingConnection
+from weave_cli.router.http.discovery_routes import DiscoveryRoutes
 from weave_cli.router.http.member_routes import make_member_routes
 from weave_cli.router.http.name_routes import NameRoutes
 from weave_cli.router.http.network_routes import NetworkRoutes
@@ -76,7 +77,8 @@ def make_application(
     if router.addresses is not None:
         application.add_routes(AddressRoutes(router.addresses).routes())
     if router.names is not None:
-        application.add_routes(NameRoutes(router.names).routes())
+        application.add_routes(NameRoutes(router.names, router.discovery).routes())
+        application.add_routes(DiscoveryRoutes(router.discovery).routes())
 
     async def add_instance_header(_request: web.Request, response: web.StreamResponse) -> None:
         response.headers[INSTANCE_HEADER] = router.instance

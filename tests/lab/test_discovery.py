@@ -1,0 +1,120 @@
+"""Discovery with Docker's client: labels, stop signals, an older router, services and reboots."""
+
+from __future__ import annotations
+
+import json
+from typing import Final
+
+from tests.lab.checks import assert_refused, until
+from tests.lab.discovery_client import directory, list_command, list_containers, wait_for_containers
+from tests.lab.hosts import LabHost
+from tests.lab.lookups import wait_for_answer
+from tests.lab.operations import address, list_problems, start, wait_for_connections
+from tests.lab.other_builds import DIRECTORY, OTHER, install_release
+from tests.lab.systemd import boot_with_systemd
+from tests.lab.test_fixes import find_fix
+
+_DOCKER: Final = f"docker -H unix://{directory('weave')}/docker.sock"
+_POOL: Final = "pool.weave.local"
+_LAST_WITHOUT_DISCOVERY: Final = "509b180b"
+
+
+def list_codes(host: LabHost) -> set[str]:
+    return {problem.partition(":")[0] for problem in list_problems(host, "discovery")}
+
+
+def test_discovery_through_a_router_of_an_older_release(
+    three_hosts: tuple[LabHost, LabHost, LabHost],
+) -> None:
+    near, old, far = three_hosts
+    install_release(old, _LAST_WITHOUT_DISCOVERY)
+    old.run(f"{OTHER} launch && rm -r {DIRECTORY}", timeout=180)
+    for host in (near, far):
+        host.run("weave launch --no-discovery --wait $HOST2", timeout=180)
+    wait_for_connections(old, 2)
+    for host in (near, old):
+        start(host, "api", "--net=weave $(weave dns-args)")
+        host.run(f"weave dns-add api -h {_POOL}")
+    # Without --init, sleep is process 1 and ignores all signals.
+    far.run(
+        f"docker run -d --name api --net=weave -h {_POOL} --expose 80 -e KEY=private -l key=private"
+        " -l traefik.users=hunter2 --stop-signal QUIT --stop-timeout 10 busybox sleep 1d"
+    )
+
+    assert_refused(near.sh("weave discovery enable bridge"), "not a weave network")
+    assert_refused(near.sh("weave discovery enable --label-prefix '*' weave"), "invalid label prefix")
+    assert "no labels from host2" in near.sh("weave discovery enable weave").stderr
+    wait_for_containers(near, "weave", "api.host1", "api.host3")
+    check_docker_client(near)
+    for host in three_hosts:
+        public = host.run(
+            "weave report; curl -s 127.0.0.1:6784/{overview,container,discovery,metrics};"
+            " for name in weave weaveplugin weaveproxy; do docker logs $name 2>&1; done"
+        )
+        assert "hunter2" not in public
+    check_stop_signal(near, old, far)
+
+    start(near, "large", f"--net=weave -l caddy={'x' * 20_000} -v {directory('weave')}/docker.sock:/socket")
+    until(lambda: "leaves out large.host1" in near.sh("weave discovery ls").stderr, 30, "it is reported")
+    assert list_codes(near) == {"discovery.hosts", "discovery.labels", "discovery.mount"}
+
+    old.run("weave relaunch", timeout=180)
+    near.run("weave discovery enable --label-prefix key weave && weave discovery enable weave")
+    wait_for_containers(near, "weave", "api.host1", "api.host2", "api.host3", "large.host1")
+    assert list_containers(near, "weave")["api.host3"]["Labels"] == {
+        "key": "private",
+        "works.weave.host": "host3",
+    }
+
+
+def check_docker_client(host: LabHost) -> None:
+    assert host.run(f"{_DOCKER} ps -f label=traefik.users").split()[-2:] == ["80/tcp", "api.host3"]
+    inspection = host.run(f"{_DOCKER} inspect api.host3")
+    assert "hunter2" in inspection and "private" not in inspection
+    host.run(
+        f"{_DOCKER} version && {_DOCKER} info && {_DOCKER} network ls && {_DOCKER} network inspect weave"
+    )
+    assert "read-only" in host.sh(f"{_DOCKER} stop api.host3").stderr
+    assert host.sh(f"setpriv --reuid 65534 {list_command('weave')}").status == 7  # cannot connect
+
+
+def check_stop_signal(near: LabHost, old: LabHost, far: LabHost) -> None:
+    addresses = [address(host, "api") for host in (near, old, far)]
+    # Events are handled in order, so the new name shows that the signals have been seen.
+    far.run("docker kill -s HUP api && docker kill -s TERM api && docker rename api reloaded")
+    wait_for_answer(near, "api", "reloaded.weave.local", addresses[2])
+    assert "stopping" not in far.run("weave report")
+    far.run("docker rename reloaded api && docker kill -s QUIT api")
+    wait_for_containers(near, "weave", "api.host1")
+    for host in (near, old):
+        wait_for_answer(host, "api", _POOL, *addresses[:2])
+    wait_for_containers(near, "weave", "api.host1", "api.host3")  # it has survived
+    wait_for_answer(near, "api", _POOL, *addresses)
+    assert "malformed" not in old.run("docker logs weave 2>&1")
+
+
+def test_mounted_directory_survives_services_and_a_reboot(host: LabHost) -> None:
+    def is_served() -> bool:
+        mounted = "/proc/$(docker inspect -f '{{.State.Pid}}' proxy)/root/discovery"
+        return len(json.loads(host.run(list_command("weave").replace(directory("weave"), mounted)))) == 1
+
+    boot_with_systemd(host)
+    try:
+        host.run("weave launch && weave discovery enable weave", timeout=180)
+        host.run("rm -r /var/lib/weave-discovery")
+        host.run(find_fix(host, "has no socket in"), timeout=180)
+        host.run("weave network create old && weave discovery enable old && weave network rm old")
+        host.run(find_fix(host, "which was removed or replaced"))
+        mount = f"--mount type=bind,src={directory('weave')},dst=/discovery,readonly"
+        start(host, "proxy", f"--net=weave --restart=always {mount}")
+        host.run("weave discovery disable weave")
+        host.run(find_fix(host, "but discovery is not enabled"))
+        host.run("weave install-service", timeout=180)
+        until(is_served, 60, "the service listens in the mounted directory")
+        host.power_off()
+        host.boot()
+        until(is_served, 120, "discovery is back after the reboot")
+        assert not list_codes(host)
+        host.run("weave reset --force && ! test -e /var/lib/weave-discovery", timeout=180)
+    finally:
+        host.replace()  # removes systemd

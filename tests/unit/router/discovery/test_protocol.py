@@ -1,0 +1,144 @@
+"""A publisher and a subscription exchange encoded messages."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.fakes.records import make_record
+from weave_cli.base.errors import RemoteProtocolError
+from weave_cli.base.names import PeerName
+from weave_cli.router.discovery.catalog import merge_listings
+from weave_cli.router.discovery.messages import Listing, Subscribe, Topic, Unchanged, decode_message
+from weave_cli.router.discovery.publisher import Publisher
+from weave_cli.router.discovery.subscription import RESTART_S, Subscription
+from weave_cli.router_api.container_records import Health
+from weave_cli.router_api.discovery import DEFAULT_PREFIXES, ContainerDetails
+
+US, THEM, OLD = PeerName(1), PeerName(2), PeerName(3)
+TOPIC = Topic("id-shop", DEFAULT_PREFIXES)
+
+
+class Pair:
+    """We subscribe to THEM. OLD never responds. A container's interface has its name."""
+
+    def __init__(self, *names):
+        self.now = 0.0
+        self.uids, self.silent = {THEM: 1, OLD: 1}, set[PeerName]()
+        self.sent: list[bytes] = []
+        self.subscription = Subscription(TOPIC, [THEM], 0)
+        self.restart()
+        for name in names:
+            self.put(name)
+
+    def restart(self, *interfaces):
+        self.interfaces = set(interfaces)
+        self.uids[THEM] += 1
+        self.publisher = Publisher(interfaces, self.interfaces.__contains__, self.now)
+
+    def put(self, name, labels=None, **fields):
+        self.publisher.put(make_record(name, **fields), ContainerDetails(labels=labels or {}), self.now)
+
+    def run(self, seconds=0.5):
+        """Return the names of the listed containers after this time."""
+        for _ in range(int(seconds * 2)):
+            self.now += 0.5
+            for peer, request in self.subscription.take_requests(self.uids, self.now):
+                if peer == THEM:
+                    assert decode_message(request.encode()) == request
+                    self.publisher.subscribe(US, request, self.now)
+            for _, response in self.publisher.take_messages(self.now):
+                self.sent.append(response.encode())
+                message = decode_message(self.sent[-1])
+                assert isinstance(message, Listing | Unchanged)
+                self.subscription.receive(THEM, message, self.now)
+            self.subscription.settle(self.silent, self.now)
+        listing = self.subscription.listings.get(THEM)
+        return listing and [container.record.name for container in listing.containers]
+
+
+def test_only_chosen_labels_of_the_chosen_network_are_sent_and_only_once():
+    pair, shared = Pair(), {"Traefik.enable": "true", "caddy_1": "a", "com.docker.compose.project": "shop"}
+    pair.put("api", {**shared, "token": "secret", "com.docker.compose.project.working_dir": "/secret"})
+    pair.put("other", {"traefik.enable": "secret"}, network="bank")
+    pair.put("leaving", health=Health.STOPPING)
+    assert pair.run(100) == ["api"]
+    assert pair.subscription.listings[THEM].containers[0].details.labels == shared
+    assert b"secret" not in b"".join(pair.sent)
+    assert sum(b"caddy_1" in data for data in pair.sent) == 1
+    assert pair.subscription.list_missing() == {OLD}
+
+
+def test_container_is_listed_with_all_shared_labels_or_not_at_all():
+    pair = Pair()
+    pair.put("fits", {"private": "x" * 20_000})
+    pair.put("large", {"traefik.enable": "true", "traefik.users": "x" * 20_000})
+    pair.publisher.put(make_record("unknown"), None, 0)
+    assert pair.run() == ["fits"]
+    assert pair.subscription.listings[THEM].omitted == ("large", "unknown")
+
+
+def test_restarted_router_sends_no_partial_listing():
+    names = ["vethwl1", "vethwl2", "vethwl3"]
+    pair = Pair(*names)
+    pair.run()
+    pair.restart(*names, "eth0")
+    assert pair.run(20) == names  # the plugin is not back yet
+    pair.put("vethwl1")
+    assert pair.run() == names
+    pair.put("vethwl2")
+    pair.interfaces.remove("vethwl3")
+    assert pair.run() == names[:2]
+
+
+def test_leaked_interface_only_delays_the_listing():
+    pair = Pair()
+    pair.restart("vethwl1", "vethwl2")
+    pair.put("vethwl1")
+    assert pair.run(10) is None and not pair.subscription.is_ready
+    assert pair.run(10) == ["vethwl1"] and pair.subscription.is_ready
+
+
+def test_first_list_waits_for_an_absent_host_that_had_containers():
+    pair = Pair("api")
+    del pair.uids[THEM]
+    assert pair.run(RESTART_S - 1) is None and not pair.subscription.is_ready
+    assert pair.run(1) is None and pair.subscription.is_ready
+
+
+@pytest.mark.parametrize("is_silent", [False, True])
+def test_absent_router_keeps_its_containers_for_a_while_unless_its_host_is_silent(is_silent):
+    pair = Pair("api")
+    pair.run()
+    uid = pair.uids.pop(THEM)
+    pair.silent = {THEM} if is_silent else set()
+    assert pair.run() == (None if is_silent else ["api"])
+    assert pair.run(RESTART_S) is None
+    assert not pair.publisher.has_subscribers
+    pair.uids[THEM], pair.silent = uid, set()
+    assert pair.run() == ["api"]
+
+
+def test_lost_listing_is_sent_again():
+    pair = Pair("api")
+    pair.run(20)
+    pair.put("db")
+    assert list(pair.publisher.take_messages(pair.now))
+    assert pair.run(5) == ["api", "db"]
+
+
+def test_equal_names_ids_and_nicknames_do_not_collide():
+    listings = []
+    for number, host in enumerate(("one", "two", "two"), 1):
+        pair = Pair()
+        pair.put("a" * 64, addresses=f"10.32.0.{number}")
+        pair.run()
+        listings.append((host, pair.subscription.listings[THEM]))
+    assert len({container.name for container in merge_listings(listings).values()}) == 3
+
+
+@pytest.mark.parametrize(
+    "data", [b"[]", b"\xff", b"[" * 9000, Subscribe(Topic("a", ("",)), "").encode()], ids=len
+)
+def test_malformed_message(data):
+    with pytest.raises(RemoteProtocolError):
+        decode_message(data)

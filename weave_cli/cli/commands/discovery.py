@@ -1,0 +1,52 @@
+"""The discovery command."""
+
+from __future__ import annotations
+
+import click
+
+from weave_cli.cli.framework.command import group
+
+
+@group("discovery")
+def discovery() -> None:
+    """Let Traefik or Prometheus find containers on all hosts.
+
+    Serves a read-only subset of Docker's API on a Unix socket on this host. It lists the containers of one
+    network on all hosts, with their addresses, exposed ports, health and selected labels.
+    """
+
+
+@discovery.subcommand("enable")
+@click.option(
+    "--label-prefix",
+    multiple=True,
+    metavar="PREFIX",
+    help="Share the labels that start with this; repeatable (default: the current prefixes, or traefik.,"
+    " caddy and prometheus)",
+)
+@click.argument("network")
+def enable(*, network: str, label_prefix: tuple[str, ...]) -> None:
+    """Serve a network's containers on this host.
+
+    Prints the directory to mount. Compose's project and service labels are always shared.
+    """
+    from weave_cli.cli.commands import discovery_actions
+
+    discovery_actions.enable(network, label_prefix)
+
+
+@discovery.subcommand("disable")
+@click.argument("network")
+def disable(*, network: str) -> None:
+    """Stop serving a network's containers on this host."""
+    from weave_cli.cli.commands import discovery_actions
+
+    discovery_actions.disable(network)
+
+
+@discovery.subcommand("ls")
+def list_networks() -> None:
+    """List the networks that this host serves."""
+    from weave_cli.cli.commands import discovery_actions
+
+    discovery_actions.show()

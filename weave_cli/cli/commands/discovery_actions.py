@@ -1,0 +1,107 @@
+"""What the subcommands of `weave discovery` do."""
+
+from __future__ import annotations
+
+import sys
+import time
+from collections.abc import Sequence
+from typing import Final
+
+from weave_cli.attach.records import map_shared_network_ids
+from weave_cli.base.error_codes import NoticeCode
+from weave_cli.base.errors import RouterError, UsageError
+from weave_cli.base.interrupts import FINISHED, uninterruptible
+from weave_cli.base.names import DISCOVERY_SOCKET
+from weave_cli.base.settings import Settings, read_settings
+from weave_cli.cli.doctor.checks.discovery import list_problems
+from weave_cli.cli.framework.output_options import get_output
+from weave_cli.cli.framework.session import docker_session
+from weave_cli.cli.output.console import format_list
+from weave_cli.deploy.router_call import call_router
+from weave_cli.router_api import endpoints
+from weave_cli.router_api.discovery import DiscoveryStatus, parse_prefixes
+
+_READY_TIMEOUT_S: Final = 5.0
+_POLL_S: Final = 0.1
+_MOUNT_POINT: Final = "/discovery"
+
+
+def enable(network: str, prefixes: Sequence[str]) -> None:
+    prefixes = parse_prefixes(prefixes)
+    with docker_session() as (docker, settings, progress):
+        if (current := _read_networks(settings).get(network)) and not prefixes:
+            prefixes = current["labelPrefixes"]
+        ids = map_shared_network_ids(docker)
+        if network not in ids:
+            raise UsageError(
+                f"{network!r:.80} is not a weave network that spans hosts",
+                hint=f"Use one of {', '.join(sorted(ids))}, or create it with 'weave network create'.",
+            )
+        progress.progress("waiting for the other hosts")
+        with uninterruptible(FINISHED):
+            call_router(
+                lambda api: api.send(endpoints.enable_discovery(network, ids[network], prefixes)), settings
+            )
+            status = _wait_until_ready(network, settings)
+    socket = f"unix://{_MOUNT_POINT}/{DISCOVERY_SOCKET}"
+    _emit(
+        [status],
+        f"Discovery is enabled for network {network} on this host.\n"
+        f"  Mount:      -v {status['directory']}:{_MOUNT_POINT}:ro\n"
+        f"  Traefik:    --providers.docker.endpoint={socket}\n"
+        f'  Prometheus: docker_sd_configs: [{{host: "{socket}"}}]\n'
+        f"  Labels:     {_format_prefixes(status)}\n",
+    )
+
+
+def disable(network: str) -> None:
+    settings = read_settings()
+    if network in _read_networks(settings):
+        call_router(lambda api: api.send(endpoints.disable_discovery(network)), settings)
+    else:
+        get_output().notice(
+            f"Discovery is not enabled for {network!r:.80} on this host.", NoticeCode.NOTHING_TO_DO
+        )
+
+
+def show() -> None:
+    networks = list(_read_networks(read_settings()).values())
+    rows = [
+        (status["network"], str(status["containers"]), status["directory"], _format_prefixes(status))
+        for status in networks
+    ]
+    if sys.stdout.isatty():
+        _emit(networks, format_list(("NETWORK", "CONTAINERS", "DIRECTORY", "LABELS"), rows))
+    else:
+        _emit(networks, "".join(" ".join(row) + "\n" for row in rows))
+
+
+def _format_prefixes(status: DiscoveryStatus) -> str:
+    return " ".join(f"{prefix}*" for prefix in status["labelPrefixes"])
+
+
+def _emit(networks: list[DiscoveryStatus], text: str) -> None:
+    output = get_output()
+    output.emit("Discovery", {"networks": networks}, text=text)
+    for status in networks:
+        for problem in list_problems(status):
+            output.notice(f"WARNING: {problem.message}: {problem.why}. See 'weave doctor'.")
+
+
+def _wait_until_ready(network: str, settings: Settings) -> DiscoveryStatus:
+    deadline = time.monotonic() + _READY_TIMEOUT_S
+    while status := _read_networks(settings).get(network):
+        if status["ready"] or time.monotonic() > deadline:
+            return status
+        time.sleep(_POLL_S)
+    raise RouterError(f"another command has disabled discovery for network {network}")
+
+
+def _read_networks(settings: Settings) -> dict[str, DiscoveryStatus]:
+    networks = call_router(lambda api: api.send(endpoints.list_discovery()), settings)
+    if networks is None:
+        raise RouterError(
+            "the router does not support discovery: it is older than 0.4.0, or runs with --no-dns",
+            hint="Run 'weave relaunch --unset no-dns'.",
+        )
+    return {status["network"]: status for status in networks}

@@ -1,0 +1,84 @@
+"""Checks that discovery serves complete lists, and that containers mount it correctly."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Collection, Iterator
+from pathlib import PurePosixPath
+
+from weave_cli.attach.records import map_shared_network_ids
+from weave_cli.base.names import DISCOVERY_DIRECTORY, DISCOVERY_SOCKET
+from weave_cli.cli.doctor.context import CheckContext
+from weave_cli.cli.doctor.findings import Finding, failure, ok, warning
+from weave_cli.engine.facts import Facts
+from weave_cli.engine.lookup import list_container_rows
+from weave_cli.router_api import endpoints
+from weave_cli.router_api.discovery import MAX_SHARED_BYTES, DiscoveryStatus
+from weave_cli.router_api.sync import RouterClient
+
+
+def check_discovery(context: CheckContext) -> Iterator[Finding]:
+    if not context.router_runs:
+        return
+    networks = RouterClient(context.settings.http_address).send(endpoints.list_discovery()) or []
+    for status in networks:
+        name = status["network"]
+        if context.client and map_shared_network_ids(context.client).get(name) != status["networkId"]:
+            yield warning(
+                "discovery.network",
+                f"discovery is enabled for network {name}, which was removed or replaced",
+                why="its list stays empty",
+                fix=f"weave discovery disable {shlex.quote(name)}",
+            )
+        elif problems := list(list_problems(status)):
+            yield from problems
+        else:
+            yield ok("discovery.hosts", f"network {name} is served (containers: {status['containers']})")
+    for row in list_container_rows(context.client) if context.client else ():
+        yield from check_mounts(row, [status["network"] for status in networks])
+
+
+def list_problems(status: DiscoveryStatus) -> Iterator[Finding]:
+    subject = f"discovery of network {status['network']}"
+    if not status["listening"]:
+        yield failure(
+            "discovery.socket",
+            f"{subject} has no socket in {status['directory']}",
+            why="proxies do not learn of changes",
+            fix="weave relaunch --recreate router  # then restart the containers that mount the directory",
+        )
+    if hosts := ", ".join(status["missingHosts"]):
+        yield warning(
+            "discovery.hosts",
+            f"{subject} has no labels from {hosts}",
+            why="their containers are not listed" if status["ready"] else "the list is not served yet",
+            fix="# on these hosts, run router and plugin of weave 0.4.0 or later, without --no-dns",
+        )
+    if containers := ", ".join(status["omittedContainers"]):
+        yield warning(
+            "discovery.labels",
+            f"{subject} leaves out {containers}",
+            why="their labels are too large, or their host's plugin or proxy is outdated",
+            fix=f"# keep shared labels below {MAX_SHARED_BYTES >> 10} KiB, or run 'weave relaunch' there",
+        )
+
+
+def check_mounts(row: Facts, enabled: Collection[str]) -> Iterator[Finding]:
+    """Check the mounts in a row of `docker ps`."""
+    root = PurePosixPath(DISCOVERY_DIRECTORY)
+    for mount in row.get("Mounts") or ():
+        source, name = PurePosixPath(mount.get("Source") or ""), (row["Names"] or [""])[0].removeprefix("/")
+        if source.parent == root and source.name not in enabled:
+            yield warning(
+                "discovery.disabled",
+                f"container {name} mounts {source}, but discovery is not enabled for that network",
+                why="it finds no containers",
+                fix=f"weave discovery enable {shlex.quote(source.name)}",
+            )
+        elif source.parent.parent == root and source.name == DISCOVERY_SOCKET:
+            yield warning(
+                "discovery.mount",
+                f"container {name} mounts the socket {source} instead of its directory",
+                why="it gets no updates after the router restarts",
+                fix="# recreate the container, and mount the directory",
+            )

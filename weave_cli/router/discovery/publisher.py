@@ -1,0 +1,150 @@
+"""Sends this host's containers to the hosts that subscribe to them. No I/O; `now` is monotonic."""
+
+from __future__ import annotations
+
+import json
+import logging
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass, replace
+from typing import Final
+
+from weave_cli.base.names import HOST_LINK_PREFIX, MESH_NETWORK, PeerName, format_peer_name, host_link
+from weave_cli.router.discovery.messages import (
+    MAX_LISTING_BYTES,
+    ListedContainer,
+    Listing,
+    Message,
+    Subscribe,
+    Topic,
+    Unchanged,
+    make_listing,
+)
+from weave_cli.router_api.container_records import ContainerRecord, EndpointRecord, Health
+from weave_cli.router_api.discovery import COMPOSE_LABELS, MAX_SHARED_BYTES, ContainerDetails
+
+log = logging.getLogger(__name__)
+
+#: The limit for the networks that one host serves.
+MAX_NETWORKS: Final = 32
+_SUBSCRIPTION_S: Final = 15.0
+#: After this time without progress, the remaining interfaces are assumed to get no record.
+_RECOVERY_S: Final = 15.0
+_PLUGIN_PREFIX: Final = host_link("")
+_MAX_OMITTED: Final = 100
+
+
+@dataclass(slots=True)
+class _Subscriber:
+    topic: Topic
+    have: str
+    expires_at: float
+    is_answered: bool = False
+
+
+class Publisher:
+    """Holds this host's containers and their subscribers.
+
+    After a restart, plugin and proxy put the records again one by one. No listing is sent until each
+    container interface in the kernel has its record, so subscribers keep the previous one.
+    """
+
+    def __init__(self, interfaces: Iterable[str], is_present: Callable[[str], bool], now: float) -> None:
+        """Start without containers. `interfaces` are the host's; `is_present` checks if one still exists."""
+        self._is_present = is_present
+        self._unrecorded = {
+            name for name in interfaces if name.startswith((_PLUGIN_PREFIX, HOST_LINK_PREFIX))
+        }
+        self._progress_at = now
+        self._has_plugin = False
+        self._containers: dict[str, tuple[ContainerRecord, ContainerDetails | None]] = {}
+        self._listings: dict[Topic, Listing] = {}
+        #: By peer and network ID.
+        self._subscribers: dict[tuple[PeerName, str], _Subscriber] = {}
+
+    @property
+    def has_subscribers(self) -> bool:
+        return bool(self._subscribers)
+
+    def put(self, record: ContainerRecord, details: ContainerDetails | None, now: float) -> None:
+        """Add or replace a container. Details never change, so known ones are kept if none are given."""
+        _, known = self._containers.get(record.id, (None, None))
+        self._containers[record.id] = record, details or known
+        self._listings.clear()
+        for endpoint in record.endpoints:
+            self._has_plugin |= endpoint.interface.startswith(_PLUGIN_PREFIX)
+            if endpoint.interface in self._unrecorded:
+                self._unrecorded.remove(endpoint.interface)
+                self._progress_at = now
+
+    def remove(self, container_id: str) -> None:
+        if self._containers.pop(container_id, None):
+            self._listings.clear()
+
+    def subscribe(self, peer: PeerName, request: Subscribe, now: float) -> None:
+        key = peer, request.topic.network_id
+        known = self._subscribers.get(key)
+        if known is None and sum(other == peer for other, _ in self._subscribers) >= MAX_NETWORKS:
+            return
+        if known is None or known.topic != request.topic:
+            log.info(
+                "discovery: %s reads network %r with label prefixes %s",
+                format_peer_name(peer),
+                *request.topic,
+            )
+        self._subscribers[key] = _Subscriber(request.topic, request.have, now + _SUBSCRIPTION_S)
+
+    def take_messages(self, now: float) -> Iterator[tuple[PeerName, Message]]:
+        """Yield the responses to requests, and the listings that have changed."""
+        self._subscribers = {key: entry for key, entry in self._subscribers.items() if now < entry.expires_at}
+        self._listings = {
+            topic: self._listings.get(topic) or self._make_listing(topic)
+            for topic in {subscriber.topic for subscriber in self._subscribers.values()}
+            if self._is_complete(topic, now)
+        }
+        for (peer, _), subscriber in self._subscribers.items():
+            listing = self._listings.get(subscriber.topic)
+            if listing and (listing.digest != subscriber.have or not subscriber.is_answered):
+                yield peer, Unchanged(listing.topic) if listing.digest == subscriber.have else listing
+                subscriber.have, subscriber.is_answered = listing.digest, True
+
+    def _is_complete(self, topic: Topic, now: float) -> bool:
+        self._unrecorded = set(filter(self._is_present, self._unrecorded))
+        needs_plugin = any(name.startswith(_PLUGIN_PREFIX) for name in self._unrecorded)
+        if now >= self._progress_at + _RECOVERY_S and (self._has_plugin or not needs_plugin):
+            self._unrecorded.clear()
+            return True
+        # `weave attach` and the proxy connect only to the automatic network.
+        return not (self._unrecorded if topic.network_id == f"name:{MESH_NETWORK}" else needs_plugin)
+
+    def _make_listing(self, topic: Topic) -> Listing:
+        """List each container with all of its shared labels or not at all: one may require a password."""
+        containers, omitted, space = [], [], MAX_LISTING_BYTES
+        for _, (record, details) in sorted(self._containers.items()):
+            endpoints = tuple(
+                EndpointRecord(endpoint.network_id, "", endpoint.addresses)
+                for endpoint in record.endpoints
+                if endpoint.network_id == topic.network_id and endpoint.addresses and not endpoint.is_local
+            )
+            if not endpoints or record.health is Health.STOPPING:
+                continue
+            if details is not None:
+                container = ListedContainer(
+                    record._replace(endpoints=endpoints), _select_labels(details, topic)
+                )
+                if (size := len(json.dumps(container.as_data()))) <= min(MAX_SHARED_BYTES, space):
+                    containers.append(container)
+                    space -= size
+                    continue
+            omitted.append(record.name)
+        return make_listing(topic, tuple(containers), tuple(omitted[:_MAX_OMITTED]))
+
+
+def _select_labels(details: ContainerDetails, topic: Topic) -> ContainerDetails:
+    """Keep the shared labels. Prefixes ignore case, as Traefik does for label names."""
+    prefixes = tuple(prefix.lower() for prefix in topic.prefixes)
+    labels = {
+        name: value
+        for name, value in details.labels.items()
+        if name in COMPOSE_LABELS or name.lower().startswith(prefixes)
+    }
+    return replace(details, labels=labels)

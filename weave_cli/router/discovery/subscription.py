@@ -1,0 +1,72 @@
+"""Collects the listings of all hosts for one network. No I/O; `now` is monotonic."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Set
+from dataclasses import dataclass
+from typing import Final
+
+from weave_cli.base.names import PeerName
+from weave_cli.router.discovery.messages import Listing, Subscribe, Topic, Unchanged
+
+_RENEW_S: Final = 5.0
+#: The first request to a new router can get lost while routes change. The interval doubles up to _RENEW_S.
+_FIRST_RETRY_S: Final = 0.25
+#: How long a host's listing is kept, or waited for, while its router restarts.
+RESTART_S: Final = 30.0
+#: How long the first list waits for hosts that had no containers. Older routers never respond.
+_RESPONSE_S: Final = 2.0
+
+
+@dataclass(slots=True)
+class _Schedule:
+    uid: int
+    due_at: float
+    interval_s: float = _FIRST_RETRY_S
+
+
+class Subscription:
+    """The latest listing of each host, including this one."""
+
+    def __init__(self, topic: Topic, expected: Iterable[PeerName], now: float) -> None:
+        """Start without listings. `expected` are the hosts without which the list would be partial."""
+        self.topic = topic
+        self.expected = frozenset(expected)
+        self.listings: dict[PeerName, Listing] = {}
+        self.is_ready = False
+        """Whether the listings may be served. Once true, it stays so."""
+        self._started_at = now
+        self._confirmed_at: dict[PeerName, float] = {}
+        self._schedules: dict[PeerName, _Schedule] = {}
+
+    def receive(self, peer: PeerName, message: Listing | Unchanged, now: float) -> None:
+        if message.topic == self.topic and peer in self._schedules:
+            if isinstance(message, Listing):
+                self.listings[peer] = message
+            if peer in self.listings:
+                self._confirmed_at[peer] = now
+
+    def take_requests(self, uids: Mapping[PeerName, int], now: float) -> Iterator[tuple[PeerName, Subscribe]]:
+        """Yield the requests that are due. `uids` identifies the running router of each responsive host."""
+        kept = {peer: entry for peer, entry in self._schedules.items() if uids.get(peer) == entry.uid}
+        self._schedules = {peer: kept.get(peer) or _Schedule(uid, now) for peer, uid in uids.items()}
+        for peer, schedule in self._schedules.items():
+            if now >= schedule.due_at:
+                schedule.due_at = now + schedule.interval_s
+                schedule.interval_s = min(2 * schedule.interval_s, _RENEW_S)
+                yield peer, Subscribe(self.topic, self.listings[peer].digest if peer in self.listings else "")
+
+    def settle(self, silent: Set[PeerName], now: float) -> None:
+        """Drop the listings of lost hosts, and update `is_ready`. `silent` hosts have stopped responding."""
+        for peer, confirmed_at in list(self._confirmed_at.items()):
+            if peer in silent or now >= confirmed_at + RESTART_S:
+                del self.listings[peer], self._confirmed_at[peer]
+        age_s = now - self._started_at
+        awaited = self.expected.union(self._schedules if age_s < _RESPONSE_S else ())
+        self.is_ready |= age_s >= RESTART_S or awaited - silent <= self.listings.keys()
+        if self.is_ready:
+            self.expected = frozenset(peer for peer, listing in self.listings.items() if listing.containers)
+
+    def list_missing(self) -> set[PeerName]:
+        """The hosts that should have sent a listing, and have not."""
+        return {*self.expected, *self._schedules} - self.listings.keys()

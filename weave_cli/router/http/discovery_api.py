@@ -1,0 +1,216 @@
+"""The read-only subset of Docker's API that discovery serves for one network (docs/discovery.md)."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import time
+from collections import deque
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import Final
+
+from aiohttp import web
+from aiohttp.typedefs import Handler
+
+from weave_cli import __version__
+from weave_cli.base.errors import UsageError
+from weave_cli.daemon.tasks import wait_for_event
+from weave_cli.router.discovery.catalog import (
+    Container,
+    Document,
+    format_inspection,
+    format_network,
+    format_summary,
+    list_events,
+)
+from weave_cli.router.discovery.filters import (
+    CONTAINER_FILTERS,
+    EVENT_FILTERS,
+    NETWORK_FILTERS,
+    parse_filters,
+)
+
+#: The oldest version that the clients of Docker 29 accept. The documents are the same for all versions.
+_API_VERSION: Final = "1.44"
+#: How long a request waits for the first complete list.
+_READY_TIMEOUT_S: Final = 5.0
+#: Traefik subscribes to events after it has listed the containers, and would miss a change in between.
+_REPLAY_S: Final = 2.0
+_MAX_QUEUED_EVENTS: Final = 1024
+#: At shutdown, a client counts as finished after this time without a request.
+_QUIET_S: Final = 0.5
+_MAX_DRAIN_S: Final = 3.0
+
+
+class DiscoveryApi:
+    """The routes, and the containers that they serve."""
+
+    def __init__(self, network: str) -> None:
+        self._network = network
+        self._containers: Mapping[str, Container] = {}
+        self._ready = asyncio.Event()
+        self._is_draining = False
+        self._read_at = float("-inf")
+        self._recent: deque[tuple[float, Document]] = deque(maxlen=_MAX_QUEUED_EVENTS)
+        #: One queue for each client of /events; None ends the stream.
+        self._streams: set[asyncio.Queue[Document | None]] = set()
+
+    def make_application(self) -> web.Application:
+        application = web.Application(middlewares=[_format_errors])
+        for path, handler in (
+            ("/_ping", self._ping),
+            ("/version", self._version),
+            ("/info", self._info),
+            ("/containers/json", self._list_containers),
+            ("/containers/{name}/json", self._inspect_container),
+            ("/networks", self._list_networks),
+            ("/networks/{name}", self._inspect_network),
+            ("/events", self._events),
+        ):
+            for prefix in ("", r"/v{version:\d+\.\d+}"):
+                application.router.add_get(prefix + path, handler, allow_head=path == "/_ping")
+        return application
+
+    def update(self, containers: Mapping[str, Container]) -> None:
+        """Serve this complete list from now on, and send events for what has changed."""
+        if self._ready.is_set() or self._streams:
+            for event in list_events(self._containers, containers, time.time()):
+                self._recent.append((time.monotonic(), event))
+                for queue in list(self._streams):
+                    queue.put_nowait(event)
+                    if queue.qsize() > _MAX_QUEUED_EVENTS:
+                        self._end_stream(queue)
+        self._containers = containers
+        self._ready.set()
+
+    async def drain(self) -> None:
+        """Refuse new lists, and wait for clients that are still inspecting the containers of the last one.
+
+        Traefik keeps its routes if a list fails, but drops each container that it cannot inspect.
+        """
+        self._is_draining = True
+        for queue in list(self._streams):
+            self._end_stream(queue)
+        deadline = time.monotonic() + _MAX_DRAIN_S
+        while (delay_s := min(self._read_at + _QUIET_S, deadline) - time.monotonic()) > 0:  # noqa: ASYNC110
+            await asyncio.sleep(delay_s)
+
+    def _end_stream(self, queue: asyncio.Queue[Document | None]) -> None:
+        queue.put_nowait(None)
+        self._streams.remove(queue)
+
+    async def _read_containers(self) -> Mapping[str, Container]:
+        if not await wait_for_event(self._ready, _READY_TIMEOUT_S):
+            raise web.HTTPServiceUnavailable(
+                text="weave discovery is waiting for hosts; see 'weave discovery ls'"
+            )
+        self._read_at = time.monotonic()
+        return self._containers
+
+    async def _ping(self, _request: web.Request) -> web.Response:
+        return web.Response(text="OK", headers={"Api-Version": _API_VERSION, "Ostype": "linux"})
+
+    async def _version(self, _request: web.Request) -> web.Response:
+        return web.json_response(
+            {
+                "Platform": {"Name": "weave discovery"},
+                "Version": __version__,
+                "ApiVersion": _API_VERSION,
+                "MinAPIVersion": "1.24",
+                "Os": "linux",
+            }
+        )
+
+    async def _info(self, _request: web.Request) -> web.Response:
+        states = [container.state for container in (await self._read_containers()).values()]
+        return web.json_response(
+            {
+                "Name": self._network,
+                "ServerVersion": __version__,
+                "OSType": "linux",
+                "Containers": len(states),
+                "ContainersRunning": states.count("running"),
+                "ContainersPaused": states.count("paused"),
+                "Swarm": {"LocalNodeState": "inactive"},
+            }
+        )
+
+    async def _list_containers(self, request: web.Request) -> web.Response:
+        _refuse_parameters(request, "limit", "since", "before")
+        matches = parse_filters(request.query.get("filters", ""), CONTAINER_FILTERS)
+        if self._is_draining:
+            raise web.HTTPServiceUnavailable(text="weave discovery is stopping")
+        return web.json_response(
+            [
+                format_summary(container, self._network)
+                for container in (await self._read_containers()).values()
+                if matches(format_inspection(container, self._network))
+            ]
+        )
+
+    async def _inspect_container(self, request: web.Request) -> web.Response:
+        name, containers = request.match_info["name"], await self._read_containers()
+        matches = (
+            [containers[name]]
+            if name in containers
+            else [entry for entry in containers.values() if entry.name == name or entry.id.startswith(name)]
+        )
+        if not matches:
+            raise web.HTTPNotFound(text=f"No such container: {name}")
+        if len(matches) > 1:
+            raise UsageError(f"multiple IDs found with provided prefix: {name}")
+        return web.json_response(format_inspection(matches[0], self._network))
+
+    async def _list_networks(self, request: web.Request) -> web.Response:
+        matches = parse_filters(request.query.get("filters", ""), NETWORK_FILTERS)
+        return web.json_response(list(filter(matches, [format_network(self._network)])))
+
+    async def _inspect_network(self, request: web.Request) -> web.Response:
+        name, network = request.match_info["name"], format_network(self._network)
+        if name != self._network and not network["Id"].startswith(name):
+            raise web.HTTPNotFound(text=f"network {name} not found")
+        return web.json_response(network)
+
+    async def _events(self, request: web.Request) -> web.StreamResponse:
+        _refuse_parameters(request, "since", "until")
+        matches = parse_filters(request.query.get("filters", ""), EVENT_FILTERS)
+        queue: asyncio.Queue[Document | None] = asyncio.Queue()
+        for sent_at, recent in self._recent:
+            if sent_at > time.monotonic() - _REPLAY_S:
+                queue.put_nowait(recent)
+        response = web.StreamResponse(headers={"Content-Type": "application/json"})
+        self._streams.add(queue)
+        try:
+            with suppress(ConnectionError):
+                await response.prepare(request)
+                while (event := await queue.get()) is not None:
+                    if matches(event):
+                        await response.write(f"{json.dumps(event)}\n".encode())
+        finally:
+            self._streams.discard(queue)
+        return response
+
+
+def _refuse_parameters(request: web.Request, *names: str) -> None:
+    """Raise UsageError if one of these parameters is set. Docker's clients send 0 or -1 for no limit."""
+    for name in names:
+        if request.query.get(name, "") not in ("", "0", "-1"):
+            raise UsageError(f"weave discovery does not support the parameter {name}")
+
+
+@web.middleware
+async def _format_errors(request: web.Request, handler: Handler) -> web.StreamResponse:
+    """Refuse unknown routes, and convert errors to Docker's format."""
+    if request.match_info.http_exception:
+        message = (
+            f"weave discovery does not support {request.method} {request.path}:"
+            " it is read-only, and serves only containers, networks and events"
+        )
+        return web.json_response({"message": message}, status=403)
+    try:
+        return await handler(request)
+    except web.HTTPException as error:
+        return web.json_response({"message": error.text}, status=error.status)
+    except UsageError as error:
+        return web.json_response({"message": error.message}, status=400)

@@ -1,0 +1,44 @@
+"""HTTP routes that enable, disable and list discovery. No response contains labels."""
+
+from __future__ import annotations
+
+import asyncio
+
+from aiohttp import web
+
+from weave_cli.base.errors import UsageError
+from weave_cli.router.discovery.messages import Topic
+from weave_cli.router.discovery.subsystem import DiscoverySubsystem
+from weave_cli.router.http.parameters import json_response, list_values, read_form
+from weave_cli.router_api.container_records import MAX_TEXT_LENGTH
+from weave_cli.router_api.discovery import DEFAULT_PREFIXES, parse_prefixes
+
+
+class DiscoveryRoutes:
+    """Changes are shielded, so that a client that disconnects leaves nothing half done."""
+
+    def __init__(self, discovery: DiscoverySubsystem) -> None:
+        self._discovery = discovery
+
+    def routes(self) -> list[web.RouteDef]:
+        return [
+            web.get("/discovery", self.list_networks, allow_head=False),
+            web.put("/discovery/{name}", self.enable),
+            web.delete("/discovery/{name}", self.disable),
+        ]
+
+    async def list_networks(self, _request: web.Request) -> web.Response:
+        return json_response(self._discovery.list_networks())
+
+    async def enable(self, request: web.Request) -> web.Response:
+        form = await read_form(request)
+        network_id = form.get("id")
+        if not isinstance(network_id, str) or not 0 < len(network_id) <= MAX_TEXT_LENGTH:
+            raise UsageError("the parameter id is missing or too long")
+        topic = Topic(network_id, parse_prefixes(list_values(form, "prefix")) or DEFAULT_PREFIXES)
+        await asyncio.shield(self._discovery.enable(request.match_info["name"], topic))
+        return web.Response(status=204)
+
+    async def disable(self, request: web.Request) -> web.Response:
+        await asyncio.shield(self._discovery.disable(request.match_info["name"]))
+        return web.Response(status=204)

@@ -1,0 +1,85 @@
+"""The Unix socket on which discovery serves one network.
+
+Containers mount the socket's directory, so it is never removed or replaced. The socket is open to all users,
+because Prometheus and others do not run as root; on the host, the parent directory admits only root.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from aiohttp import web
+
+from weave_cli.base.errors import HostError
+from weave_cli.base.names import DISCOVERY_DIRECTORY, DISCOVERY_SOCKET
+from weave_cli.daemon.tasks import cancel
+from weave_cli.daemon.unix_sockets import keep_socket
+from weave_cli.host.system.discovery_directory import ensure_directory
+from weave_cli.host.system.unix_sockets import bind_unix_socket
+from weave_cli.router.discovery.catalog import Container
+from weave_cli.router.http.connections import ConnectionLimit, PendingConnection
+from weave_cli.router.http.discovery_api import DiscoveryApi
+
+_SHUTDOWN_TIMEOUT_S: Final = 0.5
+
+
+class DiscoveryServer:
+    """Serves a DiscoveryApi, and recreates its socket if the file is removed."""
+
+    def __init__(self, network: str, root: Path = Path(DISCOVERY_DIRECTORY)) -> None:
+        self._path = root / network / DISCOVERY_SOCKET
+        self._api = DiscoveryApi(network)
+        self._runner = web.AppRunner(
+            self._api.make_application(),
+            access_log=None,
+            handler_cancellation=True,
+            shutdown_timeout=_SHUTDOWN_TIMEOUT_S,
+        )
+        self._connections = ConnectionLimit()
+        self._listener: asyncio.Server | None = None
+        self._keeper: asyncio.Task[None] | None = None
+
+    @property
+    def is_listening(self) -> bool:
+        return self._listener is not None and self._path.is_socket()
+
+    def update(self, containers: Mapping[str, Container]) -> None:
+        self._api.update(containers)
+
+    async def start(self) -> None:
+        """Start listening. Raises HostError, and then keeps trying until `stop` is called."""
+        await self._runner.setup()
+        self._keeper = asyncio.create_task(keep_socket(str(self._path), self._listen))
+        await self._listen()
+
+    async def _listen(self) -> None:
+        try:
+            ensure_directory(self._path.parent.parent, 0o700)
+            ensure_directory(self._path.parent, 0o755)
+            sock = bind_unix_socket(self._path, mode=0o666)
+        except OSError as error:
+            raise HostError(
+                f"cannot listen on {self._path} for discovery: {error.strerror or error}"
+            ) from error
+        if self._listener:
+            self._listener.close()
+        self._listener = await asyncio.get_running_loop().create_unix_server(self._make_protocol, sock=sock)
+
+    def _make_protocol(self) -> asyncio.Protocol:
+        assert self._runner.server is not None
+        return PendingConnection(self._runner.server, self._connections)
+
+    async def stop(self) -> None:
+        if self._keeper:
+            await cancel(self._keeper)
+        await self._api.drain()
+        if self._listener:
+            self._listener.close()
+            with suppress(OSError):
+                self._path.unlink()
+        await self._runner.cleanup()
+        self._connections.close_all()

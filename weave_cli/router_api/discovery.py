@@ -1,0 +1,87 @@
+"""The values of discovery in the router's API: container details, label prefixes and status. No I/O."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, Final, TypedDict
+
+from weave_cli.base.errors import UsageError
+
+DEFAULT_PREFIXES: Final = ("traefik.", "caddy", "prometheus")
+#: Always shared. As prefixes, they would also match the paths in com.docker.compose.project.working_dir.
+COMPOSE_LABELS: Final = ("com.docker.compose.project", "com.docker.compose.service")
+_MAX_PREFIXES: Final = 32
+
+#: Limits for the JSON of a container's details: with all labels, and with the shared ones.
+MAX_DETAILS_BYTES: Final = 128 << 10
+MAX_SHARED_BYTES: Final = 16 << 10
+
+_PORT: Final = re.compile(r"[0-9]{1,5}/(tcp|udp|sctp)")
+_PREFIX: Final = re.compile(r"[\w./-]{1,128}", re.ASCII)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ContainerDetails:
+    """What discovery adds to a container's record. Records are public, while labels may hold secrets."""
+
+    image: str = ""
+    created: int = 0
+    """Unix seconds."""
+    ports: tuple[str, ...] = ()
+    """The exposed ports, such as `80/tcp`."""
+    labels: Mapping[str, str] = field(default_factory=dict, repr=False)
+
+
+class DiscoveryStatus(TypedDict):
+    """The state of discovery for one network; see docs/output-v1/Discovery.json."""
+
+    network: str
+    networkId: str
+    directory: str
+    labelPrefixes: list[str]
+    listening: bool
+    ready: bool
+    containers: int
+    missingHosts: list[str]
+    omittedContainers: list[str]
+
+
+def format_details(details: ContainerDetails) -> dict[str, Any]:
+    return {
+        "Image": details.image,
+        "Created": details.created,
+        "Ports": list(details.ports),
+        "Labels": dict(details.labels),
+    }
+
+
+def parse_details(data: object) -> ContainerDetails:
+    """Validate decoded JSON. Raises UsageError, whose message never quotes the data."""
+    match data:
+        case {"Image": str(image), "Created": int(created), "Ports": list(ports), "Labels": dict(labels)} if (
+            0 <= created < 1 << 36
+            and all(isinstance(text, str) for text in (*ports, *labels.values()))
+            and all(map(is_port, ports))
+        ):
+            return ContainerDetails(image=image, created=int(created), ports=tuple(ports), labels=labels)
+    raise UsageError("invalid container details")
+
+
+def is_port(text: str) -> bool:
+    """Whether the text is a single port in Docker's notation, such as `80/tcp`."""
+    return bool(_PORT.fullmatch(text)) and 0 < int(text.partition("/")[0]) < 1 << 16
+
+
+def parse_prefixes(prefixes: Sequence[Any]) -> tuple[str, ...]:
+    """Validate label prefixes, and drop duplicates. Raises UsageError."""
+    if len(prefixes) > _MAX_PREFIXES:
+        raise UsageError(f"more than {_MAX_PREFIXES} label prefixes", hint="Use shorter prefixes.")
+    for prefix in prefixes:
+        if not isinstance(prefix, str) or not _PREFIX.fullmatch(prefix):
+            raise UsageError(
+                f"invalid label prefix {prefix!r:.80}",
+                hint="Give the start of a label's name, without wildcards, such as 'traefik.'.",
+            )
+    return tuple(dict.fromkeys(prefixes))
