@@ -16,7 +16,7 @@ from typing import Final
 from weave_cli.host.netlink.packet_sockets import attach_filter, open_filtered_socket
 
 #: A packet socket slows down every frame. A sample ends after this long without a new flow, or at the limit.
-_QUIET_S, _LIMIT_S = 0.1, 0.2
+_QUIET_S, _LIMIT_S = 0.05, 0.2
 #: Frames are read in batches, because the kernel compiles each new filter.
 _BATCH_S, _BATCH_FRAMES = 0.005, 4096
 #: Two filters for this many flows fit into `net.core.optmem_max`, which is 20 kB on older kernels.
