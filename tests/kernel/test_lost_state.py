@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import shutil
 from collections.abc import Callable
@@ -10,13 +11,15 @@ from pathlib import Path
 
 import pytest
 
+from tests.fakes.docker_engine import FakeDocker, FakeEngine
 from tests.kernel.namespaces import call_in
 from tests.kernel.programs import eventually
 from tests.kernel.routers import Router
+from weave_cli.host.devices.bridge_addresses import list_addresses_or_warn
 from weave_cli.host.devices.veth import create_endpoint_veth
 from weave_cli.net.addresses import parse_cidr
+from weave_cli.plugin.ipam.local_endpoints import LocalEndpoints
 from weave_cli.plugin.journal import Journal
-from weave_cli.plugin.recovery.reconciler import UnrecordedEndpoints
 from weave_cli.router_api.report.address_use import RECOVERED_OWNER
 
 Make = Callable[..., Router]
@@ -101,21 +104,19 @@ def test_release_by_the_owner_in_an_old_backup_does_not_free_an_address_in_use(r
     assert allocate(host1, "new") != cidr
 
 
-def test_plugin_with_an_old_journal_does_not_release_an_address_in_use(router: Make, tmp_path: Path) -> None:
+def test_plugin_finds_an_address_in_use_that_its_journal_lacks(router: Make, tmp_path: Path) -> None:
     host1 = router()
     host1.start()
     address = parse_cidr(attach(host1, "current")).address
 
-    def start_plugin() -> UnrecordedEndpoints:
+    async def probe_twice() -> tuple[bool, bool]:
         with closing(Journal(str(tmp_path / "plugin.db"))) as journal:
-            journal.mark_address_releasing(address)
-            endpoints = UnrecordedEndpoints(journal)
-            assert journal.find_releasing() is None and endpoints.has_address(address)
-            return endpoints
+            endpoints = LocalEndpoints(FakeDocker(FakeEngine()), journal, list_addresses_or_warn())
+            before = await endpoints.is_in_use(address, "")
+            host1.host.run("ip link del vethwlcurrent")
+            return before, await endpoints.is_in_use(address, "")
 
-    endpoints = call_in(host1.host.namespace, start_plugin)
-    host1.host.run("ip link del vethwlcurrent")
-    assert not call_in(host1.host.namespace, lambda: endpoints.has_address(address))
+    assert call_in(host1.host.namespace, lambda: asyncio.run(probe_twice())) == (True, False)
 
 
 @pytest.mark.parametrize("damage", [truncate_log, delete_all])

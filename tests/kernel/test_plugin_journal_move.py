@@ -13,7 +13,9 @@ from pathlib import Path
 
 import pytest
 
+from weave_cli.attach.addresses.table import State
 from weave_cli.base.errors import StoreError
+from weave_cli.net.addresses import Cidr
 from weave_cli.plugin.journal import Journal
 
 _ADDRESSES = list(range(1, 50))
@@ -36,7 +38,7 @@ def _fill(disk: Path) -> None:
 
 def _read(path: Path) -> list[int]:
     with closing(Journal(str(path))) as journal:
-        return [held.address for held in journal.list_held()]
+        return [cidr.address for cidr, _ in journal.list_addresses()]
 
 
 @pytest.mark.parametrize("has_directory", [False, True])
@@ -44,7 +46,7 @@ def _read(path: Path) -> list[int]:
 def test_move_on_a_full_disk(disk: Path, tmp_path: Path, was_killed: bool, has_directory: bool) -> None:
     with closing(Journal(str((tmp_path if was_killed else disk) / "plugin.db"))) as earlier:
         for address in _ADDRESSES:
-            earlier.save_address(address, 12)
+            earlier.save_address(Cidr(address, 12), State.GRANTED)
         for file in tmp_path.glob("plugin.db*"):  # of a killed plugin: the records are only in the log
             shutil.copy(file, disk)
     moved = disk / "plugin/plugin.db"

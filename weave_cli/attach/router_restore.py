@@ -7,7 +7,8 @@ if the weavedb volume was lost, neither router nor plugin knows them, and they w
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+import math
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 
 from weave_cli.attach.address_use import (
@@ -16,6 +17,9 @@ from weave_cli.attach.address_use import (
     list_exposed,
     warn_about_conflicts,
 )
+from weave_cli.attach.addresses.comparison import UsageComparison
+from weave_cli.attach.addresses.messages import Read, Usage
+from weave_cli.attach.addresses.table import AddressTable, Key, State
 from weave_cli.attach.dns import add_container_names
 from weave_cli.attach.name_transfer import restore_names
 from weave_cli.attach.records import publish_record
@@ -24,7 +28,7 @@ from weave_cli.base.errors import RouterError
 from weave_cli.base.reporter import Reporter
 from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker
-from weave_cli.engine.facts import CONTAINER_ID
+from weave_cli.net.addresses import Cidr
 from weave_cli.router_api.allocation_pause import pause_allocation
 from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
 from weave_cli.router_api.report.address_use import AddressSource, UsedAddress
@@ -54,35 +58,45 @@ def restore_router_state(client: Docker, api: RouterClient, reporter: Reporter) 
     """
     reporter.progress("registering containers with the router")
     # List owners before containers, so that a new container's addresses are not released.
-    owners = api.list_owned()
-    _release_removed_containers(client, api, owners)
-    used = [*list_assigned_by_docker(client), *list_exposed()]
-    for address in used:
-        if address.assigned_by is not AddressSource.DOCKER or address.owner not in owners:
-            _claim(api, address, reporter)
-    for container in lookup.list_running(client):
-        attached = list(list_attached(container))
-        for address in attached:
-            _claim(api, address, reporter)
-        if attached:
+    owned = api.list_owned()
+    attached = [(container, list(list_attached(container))) for container in lookup.list_running(client)]
+    used = [*list_assigned_by_docker(client), *list_exposed(), *(use for _, uses in attached for use in uses)]
+    _compare_addresses(client, api, owned, used, reporter)
+    for container, uses in attached:
+        if uses:
             publish_record(client, api, container)
         if container.has_own_network:
-            add_container_names(api, container, [address.cidr for address in attached])
-        used += attached
+            add_container_names(api, container, [use.cidr for use in uses])
     return used
 
 
-def _release_removed_containers(client: Docker, api: RouterClient, owners: Collection[str]) -> None:
-    """Release addresses of containers that were removed while no router was running.
-
-    AddressReaper handles stopped containers, which may be started again.
-    """
-    containers = [owner for owner in owners if CONTAINER_ID.fullmatch(owner)]
-    if containers:
-        known = lookup.list_ids(client)
-        for owner in containers:
-            if owner not in known:
-                api.release_all(owner)
+def _compare_addresses(
+    client: Docker,
+    api: RouterClient,
+    owned: Mapping[str, Sequence[Cidr]],
+    used: Sequence[UsedAddress],
+    reporter: Reporter,
+) -> None:
+    """Make the comparison of the address core once, because no daemon may be running yet."""
+    by_key: dict[Key, UsedAddress] = {}
+    for use in used:
+        if use.assigned_by is AddressSource.EXPOSE:
+            _claim(api, use, reporter)
+        else:
+            by_key[Key(use.cidr.address, use.owner if use.assigned_by is AddressSource.ATTACH else "")] = use
+    usage = Usage(
+        owned=owned,
+        existing=lookup.list_ids(client) if owned else (),
+        on_interfaces={key: use.cidr for key, use in by_key.items()},
+    )
+    table = AddressTable()
+    read = Read(began=0, is_full=True, is_resync=True)
+    UsageComparison(table, read, usage, now=0, max_grace_s=math.inf).apply(includes_docker=True)
+    for container in {entry.container for entry in table if entry.state is State.RELEASING}:
+        api.release_all(container)
+    for key, use in by_key.items():
+        if (entry := table.get(key)) and entry.state is State.IN_USE and not entry.is_synced:
+            _claim(api, use, reporter)
 
 
 def _claim(api: RouterClient, used: UsedAddress, reporter: Reporter) -> None:

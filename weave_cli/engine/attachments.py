@@ -11,7 +11,8 @@ from weave_cli.engine.lookup import list_container_rows, list_network_rows
 from weave_cli.engine.networks import inspect_network
 from weave_cli.net.addresses import is_ipv6
 
-_RUNNING: Final = frozenset({"running", "paused", "restarting"})
+#: States of a container that runs, or that Docker is about to restart.
+RUNNING_STATES: Final = frozenset({"running", "paused", "restarting"})
 
 
 class DockerNetwork(NamedTuple):
@@ -24,6 +25,7 @@ class DockerNetwork(NamedTuple):
     subnet: str
     """The first IPv4 subnet in CIDR notation; empty if there is none."""
     subnet6: str = ""
+    scope: str = ""
 
 
 class ResourcesInUse(NamedTuple):
@@ -47,6 +49,7 @@ def list_driver_networks(client: Docker) -> Sequence[DockerNetwork]:
             labels=row.get("Labels") or {},
             subnet=next((subnet for subnet in list_subnets(row) if not is_ipv6(subnet)), ""),
             subnet6=next(filter(is_ipv6, list_subnets(row)), ""),
+            scope=row.get("Scope") or "",
         )
         for row in list_network_rows(client)
     )
@@ -83,7 +86,7 @@ def read_resources_in_use(client: Docker, networks: Sequence[DockerNetwork]) -> 
     Also includes addresses of containers on other networks, because any network can use weave's IPAM driver.
     """
     rows = list_container_rows(client, all=True)
-    running = frozenset(row["Id"] for row in rows if row.get("State") in _RUNNING)
+    running = frozenset(row["Id"] for row in rows if row.get("State") in RUNNING_STATES)
     container_endpoints = [endpoint for row in rows for endpoint in read_endpoints(row)]
     endpoints = {endpoint.id for endpoint in container_endpoints}
     addresses = {endpoint.address for endpoint in container_endpoints}

@@ -231,6 +231,14 @@ def read_networks(details: Facts) -> Mapping[str, Facts]:
     return (details.get("NetworkSettings") or {}).get("Networks") or {}
 
 
+def read_row_name(row: Facts) -> str:
+    """Return a container's own name from its row in Docker's list.
+
+    A linked container also has names of the form `/PARENT/ALIAS`.
+    """
+    return next((name[1:] for name in row.get("Names") or () if name.count("/") == 1), "")
+
+
 def read_endpoints(details: Facts) -> tuple[NetworkEndpoint, ...]:
     return tuple(
         NetworkEndpoint(

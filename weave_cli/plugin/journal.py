@@ -15,10 +15,11 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
+from weave_cli.attach.addresses.table import ContainerAddress, State
 from weave_cli.base.errors import StoreError
 from weave_cli.base.names import PLUGIN_STATE
 from weave_cli.daemon.sqlite_wal import reserve_log
-from weave_cli.net.addresses import format_address, is_address6, parse_address6
+from weave_cli.net.addresses import Cidr, format_address, is_address6, parse_address6
 from weave_cli.plugin.network_config import NetworkConfig
 
 log = logging.getLogger(__name__)
@@ -49,27 +50,6 @@ CREATE TABLE IF NOT EXISTS facts (name TEXT PRIMARY KEY, value TEXT NOT NULL);
 _COLUMNS: Final = "driver, multicast, realm, mtu, is_guess"
 
 
-class HeldAddress(NamedTuple):
-    """An address that Docker holds. `serial` is new for each allocation."""
-
-    serial: int
-    address: int
-    prefix_len: int
-
-
-class ContainerAddress(NamedTuple):
-    """The address that a container has or last had on a network.
-
-    is_configured: Docker requests it at each start, as after `docker run --ip`.
-    """
-
-    container: str
-    network: str
-    address: int
-    prefix_len: int
-    is_configured: bool
-
-
 class Endpoint(NamedTuple):
     """The journal's record of an endpoint. All fields are empty for an endpoint that is not recorded."""
 
@@ -86,7 +66,7 @@ class Journal:
     """The plugin's database of endpoints, addresses and names. Every method may raise StoreError."""
 
     def __init__(self, path: str) -> None:
-        """Open or create the database. A corrupt one is renamed; the reconciler rebuilds it from Docker."""
+        """Open or create the database. A corrupt one is renamed, and later rebuilt from Docker."""
         self._path = path
         with _translated_errors(f"open {path}"):
             Path(path).parent.mkdir(parents=True, exist_ok=True)
@@ -176,28 +156,25 @@ class Journal:
         rows = self._rows("SELECT id, address FROM endpoints WHERE NOT is_gone")
         return [(endpoint_id, cidr.partition("/")[0]) for endpoint_id, cidr in rows]
 
-    def save_address(self, address: int, prefix_len: int) -> None:
-        """Record that Docker holds the address; cancels a pending release."""
-        query = "INSERT OR REPLACE INTO addresses (address, prefix_len) VALUES (?, ?)"
-        self._write(query, (address, prefix_len), is_durable=True)
+    def save_address(self, cidr: Cidr, state: State) -> None:
+        """Record the state of an address. A release that is lost in a power failure is found again later."""
+        query = "REPLACE INTO addresses (address, prefix_len, is_releasing, is_kept) VALUES (?, ?, ?, ?)"
+        values = (cidr.address, cidr.prefix_len, state is State.RELEASING, state is State.KEPT)
+        self._write(query, values, is_durable=state is not State.RELEASING)
 
-    def mark_address_releasing(self, address: int) -> None:
-        """Record that the address must be released once the router responds."""
-        self._write(
-            "INSERT INTO addresses (address, prefix_len, is_releasing) VALUES (?, 32, 1)"
-            " ON CONFLICT (address) DO UPDATE SET is_releasing = 1",
-            (address,),
-            is_durable=True,
-        )
+    def remove_address(self, address: int) -> None:
+        self._write("DELETE FROM addresses WHERE address = ?", (address,))
 
-    def keep_address(self, address: int, prefix_len: int) -> None:
-        """Record that the router holds the address for a stopped container."""
-        query = "INSERT OR REPLACE INTO addresses (address, prefix_len, is_kept) VALUES (?, ?, 1)"
-        self._write(query, (address, prefix_len), is_durable=True)
-
-    def list_kept(self) -> list[HeldAddress]:
-        """Addresses that the router holds for stopped containers, in the order in which they stopped."""
-        return self._list_addresses("is_kept")
+    def list_addresses(self) -> list[tuple[Cidr, State]]:
+        """Return the addresses, oldest record first. Only an observation shows which are still in use."""
+        rows = self._rows("SELECT address, prefix_len, is_releasing, is_kept FROM addresses ORDER BY serial")
+        return [
+            (
+                Cidr(address, prefix_len),
+                State.RELEASING if is_releasing else State.KEPT if is_kept else State.GRANTED,
+            )
+            for address, prefix_len, is_releasing, is_kept in rows
+        ]
 
     def save_container(self, container: str, entries: Collection[ContainerAddress], name: str = "") -> None:
         """Replace the addresses and the Docker name of a container; without addresses, it is forgotten."""
@@ -216,28 +193,6 @@ class Journal:
     def list_container_addresses(self) -> list[ContainerAddress]:
         query = "SELECT container, network, address, prefix_len, is_configured FROM container_addresses"
         return [ContainerAddress._make((*row, bool(flag))) for *row, flag in self._rows(query)]
-
-    def remove_address(self, address: int) -> None:
-        self._write("DELETE FROM addresses WHERE address = ?", (address,))
-
-    def find_serial(self, address: int) -> int | None:
-        """Identifies the current allocation of the address; None if Docker does not hold it."""
-        return next(iter(self._column("SELECT serial FROM addresses WHERE address = ?", address)), None)
-
-    def find_releasing(self) -> int | None:
-        """The oldest address that waits for its release."""
-        query = "SELECT address FROM addresses WHERE is_releasing ORDER BY serial LIMIT 1"
-        return next(iter(self._column(query)), None)
-
-    def is_releasing(self, address: int) -> bool:
-        return bool(self._rows("SELECT 1 FROM addresses WHERE is_releasing AND address = ?", address))
-
-    def list_held(self) -> list[HeldAddress]:
-        return self._list_addresses("NOT is_kept")
-
-    def _list_addresses(self, condition: str) -> list[HeldAddress]:
-        query = f"SELECT serial, address, prefix_len FROM addresses WHERE NOT is_releasing AND {condition}"
-        return [HeldAddress(*row) for row in self._rows(f"{query} ORDER BY serial")]
 
     def save_names(self, container: str, names: Iterable[tuple[int, str]]) -> None:
         """Replace the registered names of a container; names: pairs of address and FQDN."""

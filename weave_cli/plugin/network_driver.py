@@ -10,18 +10,22 @@ import hashlib
 import logging
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
+from time import monotonic
 from typing import Any, Final
 
+from weave_cli.attach.addresses.grants import AddressInUseError
+from weave_cli.attach.addresses.messages import Request
+from weave_cli.attach.addresses.runner import AddressRunner
 from weave_cli.base.errors import StoreError, UsageError, WeaveError
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.net.networks import AUTOMATIC, derive_isolated_network
 from weave_cli.plugin import protocol
 from weave_cli.plugin.hosts_files import HostsFiles
-from weave_cli.plugin.ipam.conflicts import ConflictDetector
+from weave_cli.plugin.ipam.local_endpoints import LocalEndpoints
 from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.network_config import NetworkConfig, default_config, parse_config, unknown_options
 from weave_cli.plugin.protocol import CreateEndpointRequest, Reply
-from weave_cli.plugin.server import CallHandler, always
+from weave_cli.plugin.server import DEADLINE_S, CallHandler, always
 from weave_cli.plugin.veth_pairs import VethPairs
 
 log = logging.getLogger(__name__)
@@ -38,7 +42,8 @@ class NetworkDriver:
         name: str,
         links: VethPairs,
         journal: Journal,
-        conflicts: ConflictDetector,
+        addresses: AddressRunner,
+        endpoints: LocalEndpoints,
         hosts_files: HostsFiles,
         *,
         is_global: bool,
@@ -60,7 +65,8 @@ class NetworkDriver:
         self._name = name
         self._links = links
         self._journal = journal
-        self._conflicts = conflicts
+        self._addresses = addresses
+        self._endpoints = endpoints
         self._hosts_files = hosts_files
         self._is_global = is_global
 
@@ -110,39 +116,44 @@ class NetworkDriver:
 
     async def create_endpoint(self, body: Mapping[str, Any]) -> Reply:
         request = protocol.parse_create_endpoint(body)
-        if request.address6 is None:
-            return await self._create_endpoint(request)
-        # Two containers with the same `--ip6` may start at once.
-        await self._conflicts.grant(request.address6, excluding=request.endpoint_id)
-        try:
-            return await self._create_endpoint(request)
-        finally:
-            self._conflicts.end_grant(request.address6)
-
-    async def _create_endpoint(self, request: CreateEndpointRequest) -> Reply:
         if self._journal.find_network(request.network_id) is None:
             # Created on another host. Use the defaults unless Docker provides the options quickly.
             self._journal.save_network(request.network_id, default_config(self._name, request.network_id))
             await self._on_unknown_network()
-        if request.address is not None and self._journal.find_serial(request.address) is not None:
-            # Last chance to detect a conflict: this is the first call that identifies the endpoint.
-            await self._conflicts.check(request.address, excluding=request.endpoint_id)
+        is_ours = (
+            self._addresses.table.is_allocated(request.address, request.network_id)
+            if request.address
+            else False
+        )
+        if is_ours:
+            # This is the first call that identifies the endpoint, so it decides who gets the address.
+            cidr, deadline = parse_cidr(request.cidr), monotonic() + DEADLINE_S
+            await self._addresses.request(
+                Request(deadline=deadline, required=cidr, endpoint=request.endpoint_id)
+            )
         else:
             await self._check_unallocated(request)
+        try:
+            with self._endpoints.creating(request.endpoint_id):
+                mac = await self._create_endpoint(request, is_ours=is_ours)
+        except BaseException:  # includes cancellation: Docker forgets a failed endpoint
+            self._forget(request.endpoint_id, request.address)
+            raise
+        log.debug("endpoint %s: %s %s", request.endpoint_id, request.cidr, mac)
+        return protocol.endpoint_reply(request, mac)
+
+    async def _create_endpoint(self, request: CreateEndpointRequest, *, is_ours: bool) -> str:
+        """Record the endpoint and create its interface. Returns the MAC address."""
         self._journal.save_endpoint(
             request.endpoint_id, request.network_id, request.cidr, request.interface_name, request.address6
         )
-        if request.address is not None:
-            self._conflicts.end_grant(request.address)
-        try:
-            addresses = filter(None, (request.address, request.address6))
-            mac = await self._links.create(request.endpoint_id, self._choose_mac(request), *addresses)
-        except BaseException:  # includes cancellation: Docker forgets a failed endpoint
-            self._forget(request.endpoint_id)
-            raise
-        self._conflicts.count_endpoint()
-        log.debug("endpoint %s: %s %s", request.endpoint_id, request.cidr, mac)
-        return protocol.endpoint_reply(request, mac)
+        # After saving, because two containers with the same `--ip6` may start at once.
+        if request.address6 and await self._endpoints.is_in_use(request.address6, request.endpoint_id):
+            raise AddressInUseError(request.address6)
+        mac = self._choose_mac(request, is_ours=is_ours)
+        return await self._links.create(
+            request.endpoint_id, mac, *filter(None, (request.address, request.address6))
+        )
 
     async def _check_unallocated(self, request: CreateEndpointRequest) -> None:
         """Refuse addresses that did not come from the router's allocator if another host uses them."""
@@ -155,22 +166,20 @@ class NetworkDriver:
         addresses = [address for address in (request.address, request.address6) if address is not None]
         await self._check_other_hosts(network.bridge, addresses)
 
-    def _choose_mac(self, request: CreateEndpointRequest) -> str | None:
+    def _choose_mac(self, request: CreateEndpointRequest, *, is_ours: bool) -> str | None:
         """The MAC address to use; None for a random one. The user may have set `--mac-address`."""
         given = request.mac or request.option_mac
         if given is not None or request.address is None:
             return given
         config = self._journal.find_network(request.network_id)
-        is_ours = self._journal.find_serial(request.address) is not None
         return endpoint_mac(request.address, request.network_id, config, is_ours=is_ours)
 
     async def delete_endpoint(self, body: Mapping[str, Any]) -> Reply:
         endpoint_id = protocol.read_endpoint_id(body)
+        address = None
         with suppress(UsageError, StoreError):
             address = parse_cidr(self._journal.read_endpoint(endpoint_id).cidr).address
-            if self._journal.find_serial(address) is not None:  # otherwise no ReleaseAddress follows
-                self._conflicts.reserve(address)
-        self._forget(endpoint_id)
+        self._forget(endpoint_id, address)
         return {}
 
     async def join(self, body: Mapping[str, Any]) -> Reply:
@@ -212,7 +221,7 @@ class NetworkDriver:
             endpoint_id = protocol.read_endpoint_id(body)
             await update(endpoint_id, self._journal.read_endpoint(endpoint_id).cidr.partition("/")[0])
 
-    def _forget(self, endpoint_id: str) -> None:
+    def _forget(self, endpoint_id: str, address: int | None) -> None:
         config = None
         try:
             config = self._journal.find_network(self._journal.read_endpoint(endpoint_id).network)
@@ -220,6 +229,8 @@ class NetworkDriver:
         except WeaveError as error:
             log.error("endpoint %s: %s", endpoint_id, error)
         self._links.delete_later(endpoint_id)
+        if address is not None:
+            self._addresses.delete_endpoint(address, endpoint_id)
         if config is not None and config.isolated_network:
             self._on_unused(config.isolated_network)
 

@@ -83,8 +83,6 @@ class AddressRequest(NamedTuple):
     """The pool to allocate from; None for the default subnet, in networks that weave 1.4 created."""
     address: int | None
     is_gateway: bool
-    is_optional: bool = False
-    """Docker requested any address, and the plugin chose this one."""
     container_name: str = ""
     """The container's name, which Docker 29.0 and later send."""
 

@@ -10,6 +10,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
+from weave_cli.attach.addresses.controller import Timing
+from weave_cli.attach.addresses.runner import AddressRunner, Ipam
 from weave_cli.attach.registrar.router_monitor import RouterMonitor, StartupGrace
 from weave_cli.base.errors import DockerError, RouterError, UsageError, describe_error
 from weave_cli.base.host_files import HOST_FILES
@@ -18,27 +20,25 @@ from weave_cli.base.settings import Settings
 from weave_cli.daemon.plugin_options import PluginOptions
 from weave_cli.daemon.tasks import cancel, supervise
 from weave_cli.engine.async_client import AsyncDockerClient
-from weave_cli.engine.attachments import has_endpoint
 from weave_cli.engine.client import read_engine_facts
 from weave_cli.engine.events import Event
 from weave_cli.engine.recovery import WAS_RESTARTED
+from weave_cli.host.devices.bridge_addresses import list_addresses_or_warn
 from weave_cli.host.system.firewall_lock import keep_lock_shared
 from weave_cli.host.system.host_names import keep_copies_current
 from weave_cli.host.system.run_directory import keep_router_linked
 from weave_cli.plugin.docker_networks import DefaultNetwork, MeshWideNetworks
 from weave_cli.plugin.hosts_files import HostsFiles
-from weave_cli.plugin.ipam.address_keeper import AddressKeeper
-from weave_cli.plugin.ipam.allocations import ReleaseQueue
-from weave_cli.plugin.ipam.conflicts import ConflictDetector, RemoteConflicts
 from weave_cli.plugin.ipam.ipam_driver import IpamDriver
-from weave_cli.plugin.ipam.start_detection import StartDetector
+from weave_cli.plugin.ipam.last_address import StartGuesser
+from weave_cli.plugin.ipam.local_endpoints import LocalEndpoints
+from weave_cli.plugin.ipam.remote_conflicts import RemoteConflicts
 from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.listener import DriverSocket
 from weave_cli.plugin.network_driver import NetworkDriver
 from weave_cli.plugin.protocol import has_body
+from weave_cli.plugin.recovery.cleanup import Cleaner
 from weave_cli.plugin.recovery.container_restarter import ContainerRestarter
-from weave_cli.plugin.recovery.orphans import LeakCounter
-from weave_cli.plugin.recovery.reconciler import RECONCILE_INTERVAL_S, Reconciler, UnrecordedEndpoints
 from weave_cli.plugin.registrar import PluginRegistrar
 from weave_cli.plugin.server import CallHandler, DriverServer, always
 from weave_cli.plugin.shutdown import drain_endpoints, is_docker_ending
@@ -47,6 +47,7 @@ from weave_cli.router_api.aio import AsyncRouterClient, keep_daemon_registered
 
 log = logging.getLogger(__name__)
 
+RECONCILE_INTERVAL_S: Final = Timing().interval_s
 #: Journal key for whether the engine shares networks between hosts.
 _SHARING_KEY: Final = "engine shares networks"
 _ENGINE_LIMIT_S: Final = 1.0
@@ -70,24 +71,25 @@ class Plugin:
         journal = self._journal = Journal(options.journal)
         docker = self._docker = AsyncDockerClient(settings)
         router = self._router = AsyncRouterClient(options.http_address)
-        startup = StartupGrace()
-        links = self._links = VethPairs(journal, startup, router)
-        releases = self._releases = ReleaseQueue(router, journal)
-        unrecorded = UnrecordedEndpoints(journal)
-        conflicts = self._conflicts = ConflictDetector(
-            journal, lambda *ids: docker.call(has_endpoint, *ids), is_unrecorded_in_use=unrecorded.has_address
+        links = self._links = VethPairs(journal, StartupGrace(), router)
+        self._monitor = RouterMonitor(router)
+        self._registrar = PluginRegistrar(docker, router, self._monitor, journal, drivers)
+        self._endpoints = LocalEndpoints(docker, journal, list_addresses_or_warn())
+        addresses = self._addresses = AddressRunner(
+            docker,
+            router,
+            Timing(interval_s=RECONCILE_INTERVAL_S),
+            on_owner_restored=self._registrar.resync,
+            ipam=None if options.managed else Ipam(drivers, journal, self._endpoints.is_in_use),
         )
-        keeper = self._keeper = AddressKeeper(docker, journal, releases, drivers=drivers)
         # A systemd service gets its sockets from systemd.
         is_container = not options.managed and all(
             listener.inode is not None for listener in sockets.values()
         )
-        self._starts = StartDetector(
-            settings, docker, journal, conflicts, drivers=drivers, defers_starts=is_container
+        self._starts = StartGuesser(
+            settings, docker, journal, addresses.table, drivers=drivers, defers_starts=is_container
         )
-        self._addresses = IpamDriver(router, journal, releases, startup, conflicts, keeper, self._starts)
-        self._monitor = RouterMonitor(router)
-        self._registrar = PluginRegistrar(docker, router, self._monitor, journal, drivers)
+        self._ipam = IpamDriver(router, journal, addresses, self._starts)
         self._mesh_wide = MeshWideNetworks(docker, router)
         self._default = DefaultNetwork(
             docker, router, options.mesh_network_name, wants_multicast_route=options.wants_multicast_route
@@ -100,20 +102,9 @@ class Plugin:
             on_started=self._starts.verify,
         )
         self._remote_conflicts = RemoteConflicts(router)
-        self._leaks = LeakCounter()
-        self._reconciler = Reconciler(
-            docker,
-            router,
-            journal,
-            releases,
-            keeper,
-            links,
-            self._leaks,
-            drivers=drivers,
-            unrecorded=unrecorded,
-            interval_s=RECONCILE_INTERVAL_S,
+        self._cleaner = Cleaner(
+            docker, router, journal, addresses.table, links, drivers=drivers, interval_s=RECONCILE_INTERVAL_S
         )
-        self._monitor.add_listener(releases.wake)
         self._monitor.add_listener(self._resync)
 
     async def serve(self, stop: asyncio.Event) -> None:
@@ -150,19 +141,20 @@ class Plugin:
             name,
             self._links,
             self._journal,
-            self._conflicts,
+            self._addresses,
+            self._endpoints,
             HostsFiles(self._options.containers_directory),
             is_global=is_global,
-            on_unknown_network=self._reconciler.refresh_options,
+            on_unknown_network=self._cleaner.refresh_options,
             on_unused=self._drop_isolated_network_later,
             check_other_hosts=self._remote_conflicts.check,
         ).calls()
         if name != SWARM_DRIVER:
-            calls |= self._addresses.calls()
+            calls |= self._ipam.calls()
         interfaces = dict.fromkeys(method.partition(".")[0] for method in calls)
         calls["Plugin.Activate"] = always({"Implements": list(interfaces)})
         calls = {method: _require_body(call) if has_body(method) else call for method, call in calls.items()}
-        calls[LEAKS_CALL] = self._leaks.handle_call
+        calls[LEAKS_CALL] = self._cleaner.count_leaks
         server = DriverServer(path, calls, listener=self._sockets.pop(path, None))
         await server.start()
         self._servers.append(server)
@@ -175,7 +167,6 @@ class Plugin:
             await server.stop()
         await self._links.close()
         await self._addresses.close()
-        await self._releases.close()
         await self._router.close()
         self._journal.close()
 
@@ -183,12 +174,10 @@ class Plugin:
         options = self._options
         tasks: dict[str, Callable[[], Awaitable[None]]] = {
             "veth pairs": self._links.run,
-            "releases": self._releases.run,
             "router monitor": self._monitor.run,
             "events": partial(self._docker.follow_events, self._on_subscribed, self._on_event),
             "DNS names": self._registrar.run,
-            "reconciler": self._reconciler.run,
-            "kept addresses": self._keeper.run,
+            "cleanup": self._cleaner.run,
             "restarts": self._restarter.run,
             "engine check": self._check_engine,
         }
@@ -209,8 +198,8 @@ class Plugin:
 
         Events or the router's data may have been lost in the meantime.
         """
-        self._reconciler.wake()
-        self._keeper.resync()
+        self._cleaner.wake()
+        self._addresses.resync()
         self._mesh_wide.check_again()
         self._restarter.wake()
 
@@ -222,17 +211,15 @@ class Plugin:
 
     def _on_event(self, event: Event) -> None:
         self._registrar.on_event(event)
-        self._keeper.on_event(event)
+        self._addresses.on_event(event)
         if event.action == "prune":
             self._mesh_wide.check_again()
             self._default.check_again()
 
     async def _wait_until_connected(self, container_id: str, waiting: int) -> None:
-        known = [
-            entry for entry in self._journal.list_container_addresses() if entry.container == container_id
-        ]
+        known = self._addresses.table.containers.get(container_id, ())
         with self._starts.expect(container_id, waiting):
-            await self._conflicts.wait_for_endpoints(max(1, len(known)))
+            await self._endpoints.wait_for_new(max(1, len(known)))
 
     def _drop_isolated_network_later(self, key: str) -> None:
         """Remove the network's devices once they are unused. If that fails, the router removes them later."""

@@ -199,10 +199,17 @@ def release_all(ident: str) -> Call[bool]:
 def release_anonymous(address: int) -> Call[bool]:
     """Release an address that Docker requested; False if it was not allocated.
 
-    The router reuses it last, because its container may start again.
+    The router reuses it last, because its container may start again. There is no timeout: an abandoned
+    release could take effect after the next claim.
     """
     path = _path("ip", format_address(address))
-    return Call(method="DELETE", path=path, form=(("reuse-last", "true"),), read=responses.read_released)
+    return Call(
+        method="DELETE",
+        path=path,
+        form=(("reuse-last", "true"),),
+        is_blocking=True,
+        read=responses.read_released,
+    )
 
 
 def inquire(want: str, about: Iterable[str] = ()) -> Call[list[dict[str, Any]]]:

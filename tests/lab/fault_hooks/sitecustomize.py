@@ -3,7 +3,7 @@
 Python imports it at startup. It patches `weave_cli.plugin.wiring` only when the plugin imports that module,
 so the plugin still listens before its slow imports.
 
-LAB_RECONCILE_INTERVAL_S: seconds between two runs of the reconciler.
+LAB_RECONCILE_INTERVAL_S: seconds between two comparisons with Docker.
 
 LAB_FAULT_FILE: a test writes `NetworkDriver.Join after` into this file. At the next such call the plugin
 exits as if killed: `before` the call has any effect, or `after` it took effect but before Docker gets the

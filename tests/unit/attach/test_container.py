@@ -380,7 +380,10 @@ def test_restore_claims_addresses_on_docker_networks_that_the_router_lost(
     engine.add_container("lost", status="running", member_of=ours.id, address="10.32.0.2")
     engine.add_container("ended", status="exited", member_of=ours.id, address="10.32.0.3")
     engine.add_container("apart", status="running", member_of=other.id, address="172.17.0.2")
-    api.answers["GET /ip"] = (200, json.dumps({"owned": [{"containerid": "10.32.0.1", "addrs": []}]}))
+    api.answers["GET /ip"] = (
+        200,
+        json.dumps({"owned": [{"containerid": "10.32.0.1", "addrs": ["10.32.0.1/12"]}]}),
+    )
     router_restore.restore_router_state(engine.client, RouterClient(api.address), FakeReporter())
     claims = [request for request, _ in api.asked if request.startswith("PUT /ip")]
     assert claims == ["PUT /ip/10.32.0.2/10.32.0.2/12"]

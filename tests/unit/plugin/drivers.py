@@ -4,23 +4,23 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from contextlib import closing, suppress
+from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 from tests.fakes.docker_engine import FakeDocker, FakeEngine
 from tests.fakes.router_api import FakeRouterApi, running_router
 from tests.fakes.veth_pairs import FakeVethPairs
-from weave_cli.attach.registrar.router_monitor import StartupGrace
-from weave_cli.base.errors import UsageError
-from weave_cli.net.addresses import Cidr, parse_address
+from weave_cli.attach.addresses.controller import Timing
+from weave_cli.attach.addresses.runner import AddressRunner, Ipam
+from weave_cli.attach.addresses.table import State
+from weave_cli.net.addresses import Cidr, format_address
 from weave_cli.plugin.hosts_files import HostsFiles
-from weave_cli.plugin.ipam.address_keeper import AddressKeeper
-from weave_cli.plugin.ipam.allocations import ReleaseQueue
-from weave_cli.plugin.ipam.conflicts import ConflictDetector
+from weave_cli.plugin.ipam import local_endpoints
 from weave_cli.plugin.ipam.ipam_driver import IpamDriver
-from weave_cli.plugin.ipam.start_detection import StartDetector
+from weave_cli.plugin.ipam.last_address import StartGuesser
 from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.network_driver import NetworkDriver
 from weave_cli.plugin.protocol import Pool
@@ -36,7 +36,7 @@ class Host:
     router: FakeRouterApi
     journal: Journal
     links: FakeVethPairs
-    releases: ReleaseQueue
+    runner: AddressRunner
     network: NetworkDriver
     addresses: IpamDriver
     unused: list[str]
@@ -44,6 +44,10 @@ class Host:
     docker_endpoints: set[str]
     """Endpoints that Docker reports when the interfaces are inconclusive."""
     starts: FakeStarts
+
+    def saved(self) -> dict[str, State]:
+        """Return the state of each address in the journal."""
+        return {format_address(cidr.address): state for cidr, state in self.journal.list_addresses()}
 
     async def call(self, name: str, **body: Any) -> dict[str, Any]:
         table = {**self.network.calls(), **self.addresses.calls()}
@@ -56,8 +60,7 @@ class Host:
     async def release(self, address: str, pool: str = POOL) -> dict[str, Any]:
         """Release the address and return the reply once the router has been called."""
         reply = await self.call("IpamDriver.ReleaseAddress", PoolID=pool, Address=address)
-        with suppress(UsageError):
-            await self.releases.wait_until_released(parse_address(address))
+        await self.runner.flush()
         return reply
 
     async def connect(self, network: str, endpoint: str, sandbox: str) -> list[Any]:
@@ -72,7 +75,7 @@ class Host:
         return list(reply["StaticRoutes"])
 
 
-class FakeStarts(StartDetector):
+class FakeStarts(StartGuesser):
     """Returns `last` as the starting container's last address."""
 
     def __init__(self) -> None:
@@ -87,66 +90,49 @@ def with_host(
     scenario: Callable[[Host], Awaitable[None]],
     *,
     grace_s: float = 0,
-    limit_s: float = 0.5,
+    limit_s: float = 10,
 ) -> None:
     """Run a scenario. limit_s: the allocation timeout. grace_s: the plugin's startup grace period."""
 
-    async def run() -> None:
-        with closing(Journal(str(tmp_path / "plugin.db"))) as journal:
-            async with running_router() as router, AsyncRouterClient(router.address) as client:
-                links = FakeVethPairs()
-                unused: list[str] = []
-                releases = ReleaseQueue(client, journal)
-                endpoints: set[str] = set()
+    links, docker, starts = FakeVethPairs(), FakeDocker(FakeEngine()), FakeStarts()
+    unused: list[str] = []
+    listed: set[str] = set()
 
-                async def has_endpoint(_network: str, endpoint: str) -> bool:
-                    return endpoint in endpoints
+    async def run(journal: Journal) -> None:
+        async with running_router() as router, AsyncRouterClient(router.address) as client:
+            endpoints = local_endpoints.LocalEndpoints(docker, journal, ())
+            runner = AddressRunner(
+                docker,
+                client,
+                Timing(busy_s=0.2, startup_s=grace_s),
+                on_owner_restored=lambda: None,
+                ipam=Ipam(("weavemesh",), journal, endpoints.is_in_use),
+            )
+            network = NetworkDriver(
+                "weavemesh",
+                links,
+                journal,
+                runner,
+                endpoints,
+                HostsFiles(""),
+                is_global=False,
+                on_unused=unused.append,
+                on_unknown_network=lambda: asyncio.sleep(0),
+                check_other_hosts=lambda bridge, addresses: asyncio.sleep(0),
+            )
+            addresses = IpamDriver(client, journal, runner, starts, limit_s=limit_s)
+            try:
+                async with asyncio.timeout(20):
+                    await scenario(
+                        Host(router, journal, links, runner, network, addresses, unused, listed, starts)
+                    )
+            finally:
+                await runner.close()
 
-                conflicts = ConflictDetector(
-                    journal,
-                    has_endpoint,
-                    is_unrecorded_in_use=lambda address: False,
-                    is_link_present=links.is_present,
-                    grant_s=0.2,
-                )
-                network = NetworkDriver(
-                    "weavemesh",
-                    links,
-                    journal,
-                    conflicts,
-                    HostsFiles(""),
-                    is_global=False,
-                    on_unused=unused.append,
-                    on_unknown_network=lambda: asyncio.sleep(0),
-                    check_other_hosts=lambda bridge, addresses: asyncio.sleep(0),
-                )
-                docker, starts = FakeDocker(FakeEngine()), FakeStarts()
-                addresses = IpamDriver(
-                    client,
-                    journal,
-                    releases,
-                    StartupGrace(grace_s=grace_s),
-                    conflicts,
-                    AddressKeeper(docker, journal, releases, drivers=("weavemesh",)),
-                    starts,
-                    limit_s=limit_s,
-                )
-                try:
-                    async with asyncio.timeout(20):
-                        await scenario(
-                            Host(
-                                router,
-                                journal,
-                                links,
-                                releases,
-                                network,
-                                addresses,
-                                unused,
-                                endpoints,
-                                starts,
-                            )
-                        )
-                finally:
-                    await addresses.close()
-
-    asyncio.run(run())
+    with (
+        closing(Journal(str(tmp_path / "plugin.db"))) as journal,
+        patch.object(local_endpoints, "is_link_present", links.is_present),
+        patch.object(local_endpoints, "has_endpoint", lambda _client, _network, endpoint: endpoint in listed),
+        patch("weave_cli.attach.addresses.observation.list_addresses_or_warn", list),
+    ):
+        asyncio.run(run(journal))

@@ -4,17 +4,22 @@ from __future__ import annotations
 
 import shutil
 import sqlite3
+import subprocess
+import sys
 from contextlib import closing
 from pathlib import Path
 
 import pytest
 
+from tests.releases import RELEASES, read_git
+from weave_cli.attach.addresses.table import AddressTable, ContainerAddress, State
 from weave_cli.base.errors import StoreError
-from weave_cli.net.addresses import parse_address
-from weave_cli.plugin.journal import ContainerAddress, Journal
+from weave_cli.net.addresses import Cidr, parse_address
+from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.network_config import NetworkConfig
 
 ADDRESS = parse_address("10.32.0.1")
+CIDR = Cidr(ADDRESS, 12)
 CONFIG = NetworkConfig(driver="weave", has_multicast=True, isolated_network="shop", mtu=1300)
 
 
@@ -28,7 +33,7 @@ def test_records_survive_a_crash(path: str) -> None:
     journal.save_network("n1", CONFIG)
     journal.save_endpoint("e1", "n1", "10.32.0.1/12", "eth0")
     journal.save_join("e1", "/var/run/docker/netns/s1", has_route=True)
-    journal.save_address(ADDRESS, 12)
+    journal.save_address(CIDR, State.GRANTED)
     journal.save_fact("engine shares networks", "no")
     for address in (ADDRESS + 1, ADDRESS):
         journal.save_names("c1", [(address, "a.weave.local."), (address, "b.weave.local.")])
@@ -41,7 +46,7 @@ def test_records_survive_a_crash(path: str) -> None:
     assert again.list_endpoints(is_gone=False) == ["e1"]
     assert (again.read_endpoint("e1").interface, again.read_endpoint("e2").interface) == ("eth0", "")
     assert again.has_route("/var/run/docker/netns/s1", excluding="e2")
-    assert [(held.address, held.prefix_len) for held in again.list_held()] == [(ADDRESS, 12)]
+    assert again.list_addresses() == [(CIDR, State.GRANTED)]
     assert again.find_fact("engine shares networks") == "no"
     assert again.list_names() == [("c1", ADDRESS, "a.weave.local."), ("c1", ADDRESS, "b.weave.local.")]
     again.close()
@@ -70,25 +75,21 @@ def test_unknown_endpoints_can_be_marked_gone(path: str) -> None:
     journal.close()
 
 
-def test_reassigning_an_address_cancels_its_release(path: str) -> None:
-    journal = Journal(path)
-    journal.save_address(ADDRESS, 12)
-    (before,) = journal.list_held()
-    journal.mark_address_releasing(ADDRESS)
-    assert journal.find_releasing() == ADDRESS
-    assert journal.list_held() == []
-    journal.save_address(ADDRESS, 12)
-    assert journal.find_releasing() is None
-    (after,) = journal.list_held()
-    assert after.serial > before.serial
-    journal.close()
+def test_addresses_are_listed_in_the_order_of_their_last_change(path: str) -> None:
+    other = Cidr(ADDRESS + 1, 12)
+    with closing(Journal(path)) as journal:
+        journal.save_address(CIDR, State.RELEASING)
+        journal.save_address(other, State.KEPT)
+        assert journal.list_addresses() == [(CIDR, State.RELEASING), (other, State.KEPT)]
+        journal.save_address(CIDR, State.IN_USE)
+        assert journal.list_addresses() == [(other, State.KEPT), (CIDR, State.GRANTED)]
 
 
 def test_corrupt_file_is_renamed(path: str) -> None:
     Path(path).parent.mkdir()
     Path(path).write_bytes(b"this is no database at all " * 100)
     journal = Journal(path)
-    assert journal.list_held() == []
+    assert journal.list_addresses() == []
     assert Path(f"{path}.broken").read_bytes().startswith(b"this is no database")
     journal.close()
 
@@ -124,11 +125,9 @@ def test_addresses_of_earlier_versions_are_held(path: str) -> None:
         old.execute("INSERT INTO addresses (address, prefix_len) VALUES (?, 12)", (ADDRESS,))
     old.close()
     journal = Journal(path)
-    assert [held.address for held in journal.list_held()] == [ADDRESS]
-    journal.keep_address(ADDRESS, 12)
-    assert journal.list_held() == [] and [kept.address for kept in journal.list_kept()] == [ADDRESS]
-    journal.save_address(ADDRESS, 12)
-    assert journal.list_kept() == []
+    assert journal.list_addresses() == [(CIDR, State.GRANTED)]
+    journal.save_address(CIDR, State.KEPT)
+    assert journal.list_addresses() == [(CIDR, State.KEPT)]
     journal.close()
 
 
@@ -150,6 +149,37 @@ def test_containers_of_earlier_versions_get_names(path: str) -> None:
         assert journal.read_container_ids() == {"old": "c1", "web": "c2"}
         journal.save_container("c2", [])
         assert journal.read_container_ids() == {"old": "c1"}
+
+
+_WRITE_JOURNAL = f"""
+import sys
+sys.path.insert(0, sys.argv[1])
+from weave_cli.plugin import journal
+old = journal.Journal(sys.argv[2])
+old.save_address({ADDRESS}, 12)
+old.save_address({ADDRESS + 1}, 12)
+old.mark_address_releasing({ADDRESS + 1})
+if hasattr(old, "keep_address"):
+    old.keep_address({ADDRESS + 2}, 12)
+    old.save_container("c1", [journal.ContainerAddress("c1", "net", {ADDRESS + 2}, 12, False)])
+"""
+
+
+@pytest.mark.parametrize("release", RELEASES)
+def test_table_is_loaded_from_a_journal_that_a_release_wrote(tmp_path: Path, path: str, release: str) -> None:
+    source = tmp_path / "release.zip"
+    source.write_bytes(read_git("archive", "--format=zip", "-0", release, "weave_cli"))
+    subprocess.run([sys.executable, "-c", _WRITE_JOURNAL, source, path], check=True)
+    table = AddressTable()
+    with closing(Journal(path)) as journal:
+        table.load(journal)
+    kept = [Cidr(ADDRESS + 2, 12)] if RELEASES.index(release) >= 2 else []
+    assert [last.cidr for last in table.list_container_addresses()] == kept
+    assert {entry.cidr: entry.state for entry in table} == {
+        CIDR: State.GRANTED,
+        Cidr(ADDRESS + 1, 12): State.RELEASING,
+        **dict.fromkeys(kept, State.KEPT),
+    }
 
 
 def test_finds_the_network_of_an_endpoint(path: str) -> None:

@@ -102,13 +102,12 @@ async def test_names_are_restored_if_restart_events_arrive_after_attach() -> Non
         await host.wait_for_names(WEB)
 
 
-async def test_removed_container_loses_names_and_addresses() -> None:
+async def test_removed_container_loses_its_names() -> None:
     async with running() as host:
         await host.attach()
-        host.router.owned[host.web.id] = [parse_cidr("10.32.0.9/12")]
         host.event("die")
         host.event("destroy")
-        await until(lambda: not host.router.names and not host.router.owned)
+        await until(lambda: not host.router.names)
 
 
 @pytest.mark.parametrize("wants_dns", [True, False])

@@ -1,4 +1,4 @@
-"""Keeps the router's DNS names, container records and addresses in sync with this host's containers.
+"""Keeps the router's DNS names and container records in sync with this host's containers.
 
 The router does not track containers. Plugin and proxy each run a Registrar, because either may run without
 the other. They differ in which containers they name and where they read the addresses.
@@ -22,13 +22,10 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
-from weave_cli.attach.registrar.address_reaper import AddressReaper
-from weave_cli.attach.registrar.attached_addresses import claim_attached
 from weave_cli.attach.registrar.dns_names import DnsName, read_registered
 from weave_cli.attach.registrar.record_publisher import RecordPublisher
 from weave_cli.attach.registrar.router_monitor import RouterMonitor
 from weave_cli.base.errors import DockerError, RouterError
-from weave_cli.daemon.tasks import cancel, supervise
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.attachments import list_running_networks
 from weave_cli.engine.events import HEALTH_ACTIONS, ContainerEvent, Event
@@ -48,7 +45,7 @@ _RETRY_S: Final = 5.0
 
 
 class Registrar(ABC):
-    """Keeps the DNS names, records and addresses of containers in sync with Docker.
+    """Keeps the DNS names and records of containers in sync with Docker.
 
     Run `run` as a task, pass Docker's events to `on_event`, and call `resync` on each subscription.
     """
@@ -57,10 +54,9 @@ class Registrar(ABC):
         self._docker = docker
         self._router = router
         self._monitor = monitor
-        self._reaper = AddressReaper(docker, router)
         self._records = RecordPublisher(docker, router, self._refresh_record_later)
         self._queue: asyncio.Queue[Callable[[], Awaitable[None]]] = asyncio.Queue()
-        self._has_retry = False
+        self._has_retry = self._has_resync = False
         #: Containers to inspect once they run.
         self._starting: set[str] = set()
         self._died: set[str] = set()
@@ -98,7 +94,6 @@ class Registrar(ABC):
         self._names[container_id] = names
 
     def on_event(self, event: Event) -> None:
-        self._reaper.on_event(event)
         self._records.on_event(event)
         if self._is_ours(event.container_id):
             self._queue.put_nowait(partial(self._handle, event))
@@ -106,21 +101,18 @@ class Registrar(ABC):
 
     def resync(self) -> None:
         """Reconcile everything: events or the router's data may have been lost."""
-        self._reaper.resync()
-        self._queue.put_nowait(self._compare_all)
+        if not self._has_resync:
+            self._has_resync = True
+            self._queue.put_nowait(self._compare_all)
 
     async def run(self) -> None:
-        reaping = supervise("addresses of stopped containers", self._reaper.run)
-        try:
-            while True:
-                work = await self._queue.get()
-                try:
-                    await work()
-                except DockerError as error:
-                    log.warning("%s", error)
-                    self._compare_later()  # the comparison finds whatever was missed
-        finally:
-            await cancel(reaping)
+        while True:
+            work = await self._queue.get()
+            try:
+                await work()
+            except DockerError as error:
+                log.warning("%s", error)
+                self._compare_later()  # the comparison finds whatever was missed
 
     @property
     def _domain(self) -> str | None:
@@ -228,11 +220,7 @@ class Registrar(ABC):
 
         The router is queried first; otherwise a container that starts in between would look dead.
         """
-        self._has_retry = False
-        if self._monitor.contact is not None:
-            with self._logging_failure("register the addresses of attached containers"):
-                if not await claim_attached(self._docker, self._router):
-                    self._compare_later()
+        self._has_retry = self._has_resync = False
         if (domain := self._domain) is None:
             return
         unreported, self._unreported = self._unreported, set()

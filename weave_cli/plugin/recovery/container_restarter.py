@@ -1,6 +1,6 @@
 """Restarts containers that Docker could not start because the plugin or the router was not up yet.
 
-They get their last addresses, because only one at a time requests an address (see ipam/start_detection.py).
+They get their last addresses, because only one at a time requests an address (see ipam/last_address.py).
 Containers that a user stopped stay stopped. The check runs whenever Docker or the router returns, and several
 times after that, because Docker keeps failing to start containers for a while.
 """

@@ -12,16 +12,18 @@ from __future__ import annotations
 import json
 import logging
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Final
 
-from weave_cli.base.errors import DockerError
+from weave_cli.attach.addresses.table import AddressTable
+from weave_cli.base.errors import DockerError, UsageError
 from weave_cli.base.names import host_link
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.client import Docker
 from weave_cli.engine.lookup import list_running
 from weave_cli.engine.recovery import DisconnectedContainer, finish_reconnect, prepare_reconnect, reconnect
 from weave_cli.host.devices.veth import is_link_present
-from weave_cli.net.addresses import format_address
+from weave_cli.net.addresses import parse_address
 from weave_cli.plugin.journal import Journal
 from weave_cli.router_api.aio import AsyncRouterClient
 from weave_cli.router_api.responses import AllocatorState
@@ -32,14 +34,16 @@ log = logging.getLogger(__name__)
 _PREFIX: Final = "reconnect/"
 
 
-async def restore_interfaces(docker: AsyncDockerClient, router: AsyncRouterClient, journal: Journal) -> None:
+async def restore_interfaces(
+    docker: AsyncDockerClient, router: AsyncRouterClient, journal: Journal, table: AddressTable
+) -> None:
     """Reconnect running containers that have lost their interface.
 
     Skips containers with a fixed address. Raises DockerError, RouterError or StoreError.
     """
     for key, value in journal.list_facts(_PREFIX):
         await _run_pending(docker, journal, finish_reconnect, key, value)
-    if not (suspects := _find_lost(journal)):
+    if not (suspects := _find_lost(journal, table)):
         return
     for container in await docker.call(lambda client: list(list_running(client))):
         for endpoint in container.endpoints:
@@ -47,7 +51,7 @@ async def restore_interfaces(docker: AsyncDockerClient, router: AsyncRouterClien
                 continue
             if (await router.get_allocator_status()).state is AllocatorState.UNAVAILABLE:
                 return
-            if endpoint.id not in _find_lost(journal):  # it was starting, or has stopped
+            if endpoint.id not in _find_lost(journal, table):  # it was starting, or has stopped
                 continue
             log.warning("container %s has lost %s: connecting it again", container.name, endpoint.address)
             if settings := await docker.call(prepare_reconnect, container.id, endpoint.network_name):
@@ -77,11 +81,12 @@ async def _run_pending(
         journal.remove_fact(key)
 
 
-def _find_lost(journal: Journal) -> set[str]:
+def _find_lost(journal: Journal, table: AddressTable) -> set[str]:
     """Return the IDs of the endpoints that have an address from the router, but no interface."""
-    held = {format_address(entry.address) for entry in journal.list_held()}
-    return {
-        endpoint_id
-        for endpoint_id, address in journal.list_endpoint_addresses()
-        if address in held and not is_link_present(host_link(endpoint_id))
-    }
+    lost = set()
+    for endpoint_id, address in journal.list_endpoint_addresses():
+        if not is_link_present(host_link(endpoint_id)):
+            with suppress(UsageError):  # it has no IPv4 address
+                if table.is_allocated(parse_address(address), journal.read_endpoint(endpoint_id).network):
+                    lost.add(endpoint_id)
+    return lost

@@ -7,6 +7,8 @@ import logging
 import re
 from typing import Final
 
+from weave_cli.attach.addresses.controller import Timing
+from weave_cli.attach.addresses.runner import AddressRunner
 from weave_cli.attach.registrar.router_monitor import RouterMonitor
 from weave_cli.base.errors import WeaveError
 from weave_cli.base.settings import Settings
@@ -43,6 +45,8 @@ class ContainerRewriter(Rewriter):
         self._queries = Queries(settings)
         self._monitor = RouterMonitor(router)
         self._registrar = ProxyRegistrar(docker, router, self._monitor, wants_dns=options.wants_dns)
+        self._addresses = AddressRunner(docker, router, Timing(), on_owner_restored=self._registrar.resync)
+        self._monitor.add_listener(self._addresses.resync)
         self._attacher = Attacher(docker, router, settings, options, self._registrar)
         self._monitor.add_listener(self._attacher.retry_now)
         self._scan_task: asyncio.Task[None] | None = None
@@ -75,10 +79,12 @@ class ContainerRewriter(Rewriter):
         if self._scan_task is not None:
             self._scan_task.cancel()
         await self._attacher.close()
+        await self._addresses.close()
         await self._router.close()
 
     def on_subscribed(self) -> None:
         """Scan for containers that started before the subscription; there are no events for them."""
+        self._addresses.resync()
         self._registrar.resync()
         if self._scan_task is not None:
             self._scan_task.cancel()
@@ -96,6 +102,7 @@ class ContainerRewriter(Rewriter):
             await asyncio.sleep(_SCAN_RETRY_S)
 
     def on_event(self, event: Event) -> None:
+        self._addresses.on_event(event)
         self._registrar.on_event(event)
         if not isinstance(event, ContainerEvent):
             return

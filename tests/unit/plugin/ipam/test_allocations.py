@@ -10,8 +10,9 @@ import pytest
 
 from tests.fakes.until import until
 from tests.unit.plugin.drivers import Host, with_host
+from weave_cli.attach.addresses.table import State
 from weave_cli.base.errors import RouterError
-from weave_cli.net.addresses import Cidr, parse_address
+from weave_cli.net.addresses import Cidr
 from weave_cli.router_api.aio import AsyncRouterClient
 
 
@@ -23,14 +24,13 @@ def test_address_is_requested_again_if_it_was_being_released(
 
         async def respond_late(client: AsyncRouterClient, *arguments: Any) -> Cidr:
             cidr = await allocate(client, *arguments)
-            host.releases.release_in_background(cidr.address)
-            await host.releases.wait_until_released(cidr.address)
+            await host.release("10.32.0.1")
             return cidr
 
         monkeypatch.setattr(AsyncRouterClient, "allocate", respond_late)
         assert await host.request() == "10.32.0.1/12"
         assert list(host.router.owned) == ["10.32.0.1"]
-        assert [held.address for held in host.journal.list_held()] == [parse_address("10.32.0.1")]
+        assert host.saved() == {"10.32.0.1": State.GRANTED}
 
     with_host(tmp_path, scenario)
 
@@ -43,17 +43,15 @@ async def time_out(host: Host, **body: Any) -> None:
 @pytest.mark.parametrize("body", [{}, {"Address": "10.32.0.1"}])
 def test_late_allocation_is_released(tmp_path: Path, body: dict[str, Any]) -> None:
     async def scenario(host: Host) -> None:
-        retrying = asyncio.create_task(host.releases.run())
         host.router.ring.clear()
         await time_out(host, **body)
         host.router.ring.set()
         # The address may be released before the test sees it, so check for the release request.
         await until(lambda: any(request.startswith("DELETE ") for request in host.router.requests))
-        await until(lambda: not host.router.owned and host.journal.find_releasing() is None)
-        assert host.journal.list_held() == []
-        retrying.cancel()
+        await until(lambda: not host.router.owned and not host.saved())
+        assert host.saved() == {}
 
-    with_host(tmp_path, scenario)
+    with_host(tmp_path, scenario, limit_s=0.5)
 
 
 @pytest.mark.parametrize("body", [{}, {"Address": "10.32.0.1"}])
@@ -67,22 +65,9 @@ def test_repeated_request_takes_over_pending_allocation(tmp_path: Path, body: di
         host.router.ring.set()
         assert await again == "10.32.0.1/12"
         assert list(host.router.owned) == ["10.32.0.1"]
-        assert [held.address for held in host.journal.list_held()] == [parse_address("10.32.0.1")]
+        assert host.saved() == {"10.32.0.1": State.GRANTED}
 
-    with_host(tmp_path, scenario)
-
-
-def test_late_claim_does_not_release_a_reassigned_address(tmp_path: Path) -> None:
-    async def scenario(host: Host) -> None:
-        host.router.ring.clear()
-        await time_out(host, Address="10.32.0.1")
-        host.journal.save_address(parse_address("10.32.0.1"), 12)
-        host.router.ring.set()
-        await until(lambda: "10.32.0.1" in host.router.owned)
-        await until(lambda: not host.addresses._pending._pending)
-        assert host.journal.find_releasing() is None
-
-    with_host(tmp_path, scenario)
+    with_host(tmp_path, scenario, limit_s=0.5)
 
 
 @pytest.mark.parametrize("address", ["10.32.0.77", "", "nonsense", "10.32.0.0"])
@@ -97,15 +82,13 @@ def test_releasing_an_unknown_address_succeeds(tmp_path: Path, address: str) -> 
 def test_release_is_retried_when_the_router_returns(tmp_path: Path) -> None:
     async def scenario(host: Host) -> None:
         await host.request()
-        retrying = asyncio.create_task(host.releases.run())
         await host.router.stop()
         assert await host.release("10.32.0.1") == {}
-        assert host.journal.find_releasing() == parse_address("10.32.0.1")
+        assert host.saved() == {"10.32.0.1": State.RELEASING}
         await host.router.start()
-        host.releases.wake()
-        await until(lambda: host.journal.find_releasing() is None)
+        host.runner.resync()
+        await until(lambda: not host.saved())
         assert host.router.owned == {}
-        retrying.cancel()
 
     with_host(tmp_path, scenario)
 
@@ -126,7 +109,7 @@ def test_late_release_response_keeps_the_next_holders_record(tmp_path: Path) -> 
             patch.setattr(AsyncRouterClient, "release", release)
             await host.release("10.32.0.1")
             assert await requests[0] == "10.32.0.1/12"
-        assert [held.address for held in host.journal.list_held()] == [parse_address("10.32.0.1")]
+        assert host.saved() == {"10.32.0.1": State.GRANTED}
 
     with_host(tmp_path, scenario)
 
@@ -138,11 +121,9 @@ def test_retried_release_skips_a_reassigned_address(tmp_path: Path) -> None:
         await host.release("10.32.0.1")
         await host.router.start()
         assert await host.request(Address="10.32.0.1") == "10.32.0.1/12"
-        retrying = asyncio.create_task(host.releases.run())
-        host.releases.wake()
+        host.runner.resync()
         await host.request()  # lets pending retries run
         assert sorted(host.router.owned) == ["10.32.0.1", "10.32.0.2"]
-        retrying.cancel()
 
     with_host(tmp_path, scenario)
 

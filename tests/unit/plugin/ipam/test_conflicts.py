@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from tests.unit.plugin.drivers import Host, with_host
+from weave_cli.attach.addresses.table import State
 from weave_cli.base.errors import UsageError
 from weave_cli.base.names import guest_link
-from weave_cli.net.addresses import parse_address
 
 
 @pytest.mark.parametrize("address", ["10.32.0.0", "10.47.255.255"])
@@ -93,7 +93,7 @@ def test_address_belongs_to_its_container_until_docker_releases_it(tmp_path: Pat
         await host.release("10.32.0.1")
         assert await second == "10.32.0.1/12"
         assert list(host.router.owned) == ["10.32.0.1"]
-        assert [held.address for held in host.journal.list_held()] == [parse_address("10.32.0.1")]
+        assert host.saved() == {"10.32.0.1": State.GRANTED}
 
     with_host(tmp_path, scenario)
 

@@ -9,6 +9,7 @@ import pytest
 
 from tests.fakes.until import until
 from tests.unit.plugin.drivers import POOL, Host, with_host
+from weave_cli.attach.addresses.table import Entry, State
 from weave_cli.base.errors import RouterError, UsageError
 from weave_cli.net.addresses import parse_address, parse_cidr
 from weave_cli.router_api.aio import ROUTER_NOT_RUNNING
@@ -25,7 +26,7 @@ def test_address_request_waits_for_the_router_at_boot(tmp_path: Path) -> None:
         await host.router.start()
         assert await requesting == "10.32.0.1/12"
 
-    with_host(tmp_path, scenario, grace_s=20, limit_s=10)
+    with_host(tmp_path, scenario, grace_s=20)
 
 
 def test_missing_router_at_boot_is_reported_before_the_deadline(tmp_path: Path) -> None:
@@ -34,7 +35,7 @@ def test_missing_router_at_boot_is_reported_before_the_deadline(tmp_path: Path) 
         with pytest.raises(RouterError, match=r"within .* the weave router is not running"):
             await host.request()
 
-    with_host(tmp_path, scenario, grace_s=20)
+    with_host(tmp_path, scenario, grace_s=20, limit_s=0.5)
 
 
 def test_stopped_router_is_reported_immediately(tmp_path: Path) -> None:
@@ -43,7 +44,7 @@ def test_stopped_router_is_reported_immediately(tmp_path: Path) -> None:
         with pytest.raises(RouterError, match=r"^the weave router is not running"):
             await host.request()
 
-    with_host(tmp_path, scenario, limit_s=10)
+    with_host(tmp_path, scenario)
 
 
 def test_pool_defaults_to_the_routers_subnet(tmp_path: Path) -> None:
@@ -116,7 +117,7 @@ def test_hosts_share_the_gateway_of_a_network_that_each_of_them_creates(tmp_path
         gateway = {"RequestAddressType": "com.docker.network.gateway"}
         pool = "weave-10.40.0.0/24-10.40.0.0/24"
         assert await host.request(PoolID=pool, Address="10.40.0.1", Options=gateway) == "10.40.0.1/24"
-        assert host.journal.list_held() == []
+        assert host.saved() == {}
         with pytest.raises(RouterError, match="belongs to host2"):
             await host.request(PoolID=pool, Address="10.40.0.1")
 
@@ -128,7 +129,7 @@ def test_address_of_another_host_is_refused_with_the_routers_message(tmp_path: P
         host.router.foreign[parse_address("10.32.0.9")] = "host2"
         with pytest.raises(RouterError, match="belongs to host2"):
             await host.request(Address="10.32.0.9")
-        assert host.journal.list_held() == []
+        assert host.saved() == {}
 
     with_host(tmp_path, scenario)
 
@@ -185,7 +186,7 @@ def test_no_new_address_is_requested_after_the_claim_of_the_last_one_times_out(t
         host.router.ring.set()
         assert await host.request() == "10.32.0.7/12"
 
-    with_host(tmp_path, scenario)
+    with_host(tmp_path, scenario, limit_s=0.5)
 
 
 def test_ipv6_address_is_derived_from_the_ipv4_address_of_the_same_endpoint(tmp_path: Path) -> None:
@@ -215,12 +216,11 @@ def test_subnet_outside_the_allocation_range_is_explained(tmp_path: Path) -> Non
 def test_kept_addresses_are_released_when_no_others_are_free(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("weave_cli.plugin.ipam.ipam_driver._PEER_RESPONSE_S", 0.05)
+    monkeypatch.setattr("weave_cli.attach.addresses.grants._PEER_RESPONSE_S", 0.05)
 
     async def scenario(host: Host) -> None:
-        address = parse_address("10.32.0.7")
         host.router.owned["10.32.0.7"] = [parse_cidr("10.32.0.7/12")]
-        host.journal.keep_address(address, 12)
+        host.runner.table.put(Entry(parse_cidr("10.32.0.7/12"), State.KEPT, is_synced=True))
         host.router.ring.clear()
         host.router.ipam_status = "waiting for IP(s) to become available"  # must be ignored
         requesting = asyncio.create_task(host.request())
@@ -231,9 +231,9 @@ def test_kept_addresses_are_released_when_no_others_are_free(
         await until(lambda: "10.32.0.7" not in host.router.owned)
         host.router.ring.set()
         assert await requesting == "10.32.0.1/12"
-        assert host.journal.list_kept() == []
+        assert State.KEPT not in host.saved().values()
 
-    with_host(tmp_path, scenario, limit_s=10)
+    with_host(tmp_path, scenario)
 
 
 def test_allocation_timeout_reports_allocator_status(tmp_path: Path) -> None:
@@ -244,7 +244,7 @@ def test_allocation_timeout_reports_allocator_status(tmp_path: Path) -> None:
         with pytest.raises(RouterError, match=r"awaiting consensus \(quorum: 2, known: 1\)"):
             await host.request()
 
-    with_host(tmp_path, scenario)
+    with_host(tmp_path, scenario, limit_s=0.5)
 
 
 def test_missing_router_is_reported_like_the_original_plugin(tmp_path: Path) -> None:

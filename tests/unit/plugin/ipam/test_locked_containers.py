@@ -11,7 +11,7 @@ import pytest
 from tests.fakes.docker_engine import FakeEngine
 from weave_cli.base.errors import DockerError
 from weave_cli.base.settings import Settings, read_settings
-from weave_cli.plugin.ipam.start_detection import find_locked
+from weave_cli.plugin.ipam.last_address import find_locked
 
 
 def test_finds_containers_whose_inspect_blocks(served_engine: FakeEngine) -> None:

@@ -1,4 +1,6 @@
-"""Finds out which stopped container Docker is starting, so that it gets its last address again.
+"""Guesses which stopped container Docker is starting, so that it gets its last address again.
+
+The result of `find_last_address` is only a preference: a wrong guess cannot cause a duplicate address.
 
 From version 29 on, Docker's request for an address names the container. Older engines need a heuristic: while
 Docker connects a container to a network, that container is locked and `docker inspect` blocks, whereas it
@@ -16,20 +18,25 @@ import asyncio
 import logging
 import selectors
 import time
-from collections.abc import Collection, Iterator, Set
+from collections.abc import Collection, Iterator, Mapping, Set
 from contextlib import ExitStack, contextmanager
-from typing import Final
+from typing import Any, Final
 
+from weave_cli.attach.addresses.observation import is_connected, read_containers
+from weave_cli.attach.addresses.table import AddressTable, ContainerAddress
 from weave_cli.base.errors import DockerError, UsageError, describe_error
 from weave_cli.base.settings import Settings
 from weave_cli.daemon.tasks import in_thread
 from weave_cli.engine.async_client import AsyncDockerClient
+from weave_cli.engine.attachments import list_driver_networks
+from weave_cli.engine.client import Docker
+from weave_cli.engine.facts import read_networks, read_row_name, uses_other_namespace
+from weave_cli.engine.lookup import list_container_rows
+from weave_cli.engine.networks import inspect_network
 from weave_cli.engine.recovery import STARTS_LATER
 from weave_cli.engine.streams import start_request
 from weave_cli.net.addresses import Cidr, format_address
-from weave_cli.plugin.ipam.assigned_addresses import find_container_id, list_assigned, list_unconnected
-from weave_cli.plugin.ipam.conflicts import ConflictDetector
-from weave_cli.plugin.journal import ContainerAddress, Journal
+from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.protocol import Pool
 from weave_cli.plugin.shutdown import is_docker_reachable
 
@@ -54,18 +61,18 @@ _MAX_CANDIDATES: Final = 64
 _BULK_START_THRESHOLD: Final = 32
 
 
-class StartDetector:
+class StartGuesser:
     def __init__(
         self,
         settings: Settings,
         docker: AsyncDockerClient,
         journal: Journal,
-        conflicts: ConflictDetector,
+        table: AddressTable,
         *,
         drivers: Collection[str],
         defers_starts: bool,
     ) -> None:
-        """Create a detector that expects no start yet.
+        """Create a guesser that expects no start yet.
 
         defers_starts: the plugin runs in a container, and may fail starts at boot to repeat them later.
         """
@@ -74,12 +81,12 @@ class StartDetector:
         self._settings = settings
         self._docker = docker
         self._journal = journal
-        self._conflicts = conflicts
+        self._table = table
         self._drivers = frozenset(drivers)
         self._expected = ""
         self._waiting = 0
         #: Addresses that were chosen without probing, by the container that they were meant for.
-        self._assumed: dict[str, set[str]] = {}
+        self._assumed: dict[str, set[int]] = {}
         self._may_assume = True
 
     @contextmanager
@@ -94,8 +101,10 @@ class StartDetector:
     async def verify(self, container_id: str) -> None:
         """Check that a container that the plugin started got the assumed address. Raises DockerError."""
         if assumed := self._assumed.pop(container_id, None):
-            assigned = await self._docker.call(list_assigned, self._drivers, [container_id])
-            actual = {entry.address for entry in assigned.get(container_id, ()) if entry.address}
+            seen = (await self._docker.call(read_containers, self._drivers, [container_id])).by_id.values()
+            actual = {
+                entry.cidr.address for container in seen for entry in container.assignments if entry.cidr
+            }
             if actual and not assumed <= actual:  # without addresses, it has already exited
                 log.info("another client is also starting containers: probing Docker for each request")
                 self._may_assume = False
@@ -113,7 +122,7 @@ class StartDetector:
             candidates = self._list_recent_candidates(pool)
             container = await self._guess(pool, candidates) if candidates else None
         entries = [entry for entry in candidates if entry.container == container]
-        return Cidr(entries[0].address, entries[0].prefix_len) if len(entries) == 1 else None
+        return entries[0].cidr if len(entries) == 1 else None
 
     async def _find_by_name(self, name: str) -> str | None:
         """Return the ID of the container with this name, if there is one.
@@ -123,7 +132,7 @@ class StartDetector:
         if not await self._is_docker_starting(_RESPONSE_S):
             try:
                 async with asyncio.timeout(_LIMIT_S):
-                    return await self._docker.call(find_container_id, name)
+                    return await self._docker.call(_find_container_id, name)
             except (DockerError, TimeoutError) as error:
                 log.info("cannot look up container %s: %s", name, describe_error(error))
         return self._journal.read_container_ids().get(name)
@@ -148,7 +157,7 @@ class StartDetector:
                 log.info("cannot determine which container is starting: %s", describe_error(error))
         if not may_assume:
             return None
-        self._assumed.setdefault(expected[0].container, set()).add(format_address(expected[0].address))
+        self._assumed.setdefault(expected[0].container, set()).add(expected[0].address)
         return expected[0].container
 
     async def _is_docker_starting(self, wait_s: float) -> bool:
@@ -167,12 +176,13 @@ class StartDetector:
 
     def _list_candidates(self, pool: Pool) -> list[ContainerAddress]:
         """The last addresses of stopped containers that have no configured address."""
-        used = self._conflicts.list_connected()
-        known = self._journal.list_container_addresses()
-        configured = {entry.address for entry in known if entry.is_configured}  # by this or another container
+        used = {
+            address for endpoint, address in self._journal.list_endpoint_addresses() if is_connected(endpoint)
+        }
+        configured = self._table.list_configured()  # by this or another container
         return [
             entry
-            for entry in known
+            for entry in self._table.list_container_addresses()
             if entry.address not in configured
             and entry.address in pool.ip_range.network
             and entry.prefix_len == pool.subnet.prefix_len
@@ -181,7 +191,7 @@ class StartDetector:
 
     def _list_recent_candidates(self, pool: Pool) -> list[ContainerAddress]:
         """The candidates of the container that the plugin starts, and of the most recently stopped ones."""
-        kept = {entry.address: entry.serial for entry in self._journal.list_kept()}
+        kept = {entry.cidr.address: position for position, entry in enumerate(self._table.list_spare(), 1)}
         candidates = self._list_candidates(pool)
         candidates.sort(key=lambda entry: (entry.container == self._expected, kept.get(entry.address, 0)))
         return candidates[-_MAX_CANDIDATES:]
@@ -189,7 +199,7 @@ class StartDetector:
     async def _find_starting(
         self, pool: Pool, stopped: Set[str], attempts: int = _MAX_ATTEMPTS
     ) -> str | None:
-        unconnected = await self._docker.call(list_unconnected, str(pool.subnet), self._drivers)
+        unconnected = await self._docker.call(_list_unconnected, str(pool.subnet), self._drivers)
         starting: Set[str] = unconnected.keys() & {self._expected} & stopped
         limit_s = _RESPONSE_AT_BOOT_S if starting else _RESPONSE_S
         if not starting:
@@ -254,3 +264,52 @@ def find_locked(settings: Settings, containers: Collection[str], limit_s: float)
     if not has_responded:
         raise DockerError(f"Docker did not respond within {limit_s:g} s")
     return frozenset(pending)
+
+
+def _find_container_id(client: Docker, name: str) -> str | None:
+    """The ID of the container with this name. Unlike `inspect`, this does not block while it starts."""
+    rows = list_container_rows(client, all=True, filters={"name": [name]})  # also matches parts of names
+    return next((row["Id"] for row in rows if read_row_name(row) == name), None)
+
+
+def _list_unconnected(client: Docker, subnet: str, address_drivers: Collection[str]) -> dict[str, str]:
+    """Containers that Docker may be connecting to a network with this subnet with a dynamic address.
+
+    Returns states by container ID; one that has never run is `created`. Excluded are containers with an
+    endpoint on each such network, those without their own network namespace, and stopped ones that join no
+    such network or have a configured address.
+    """
+    members = []
+    networks = list_driver_networks(client)
+    others = {key for network in networks for key in (network.id, network.name)}
+    for network in networks:
+        if network.address_driver in address_drivers and network.subnet == subnet:
+            others -= {network.id, network.name}
+            endpoints = ((inspect_network(client, network.id) or {}).get("Containers") or {}).items()
+            # While a container starts, its endpoint has its name, but not its ID.
+            members.append(
+                {key for key, _ in endpoints} | {f"/{entry.get('Name')}" for _, entry in endpoints}
+            )
+    return {
+        row["Id"]: row["State"]
+        for row in list_container_rows(client, all=True)
+        if not all(names.intersection((row["Id"], *(row.get("Names") or ()))) for names in members)
+        and not uses_other_namespace((row.get("HostConfig") or {}).get("NetworkMode") or "")
+        and not _joins_only(row, others)
+    }
+
+
+def _joins_only(row: Mapping[str, Any], networks: Collection[str]) -> bool:
+    """Whether a stopped container joins only these networks at its start, or others with a fixed address.
+
+    A running one may be joining any. Without networks, Docker chooses one at the start.
+    """
+    entries = read_networks(row)
+    return (
+        row.get("State") in ("created", "exited")
+        and bool(entries)
+        and all(
+            (entry.get("NetworkID") or name) in networks or (entry.get("IPAMConfig") or {}).get("IPv4Address")
+            for name, entry in entries.items()
+        )
+    )

@@ -9,13 +9,13 @@ from pathlib import Path
 import pytest
 
 from tests.fakes.docker_engine import FakeContainer, FakeDocker, FakeEngine
+from weave_cli.attach.addresses.table import AddressTable, ContainerAddress, State
 from weave_cli.base.errors import DockerError, UsageError
 from weave_cli.base.settings import read_settings
 from weave_cli.engine.recovery import failed_without_plugin
 from weave_cli.net.addresses import Cidr, parse_address, parse_cidr
-from weave_cli.plugin.ipam.conflicts import ConflictDetector
-from weave_cli.plugin.ipam.start_detection import StartDetector
-from weave_cli.plugin.journal import ContainerAddress, Journal
+from weave_cli.plugin.ipam.last_address import StartGuesser
+from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.protocol import Pool
 
 POOL = Pool(subnet=parse_cidr("10.32.0.0/12"), ip_range=parse_cidr("10.32.0.0/12"))
@@ -24,10 +24,10 @@ WEB = parse_cidr("10.32.0.1/12")
 
 @pytest.fixture(autouse=True)
 def fast_retries(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("weave_cli.plugin.ipam.start_detection._RETRY_S", 0.0)
+    monkeypatch.setattr("weave_cli.plugin.ipam.last_address._RETRY_S", 0.0)
 
 
-class Detector(StartDetector):
+class Guesser(StartGuesser):
     """`locked`: names of locked containers. `slow`: Docker responds late for these once."""
 
     locked: frozenset[str] = frozenset()
@@ -98,7 +98,7 @@ def find(
         old = [f"old{number}" for number in range(stopped_before)]
         containers |= {key: engine.add(key, is_running=False, addresses={"net": ""}) for key in old}
         for number, key in reversed([*enumerate(("web", "db", *old), 1)]):
-            journal.keep_address(parse_address(f"10.32.0.{number}"), 12)
+            journal.save_address(parse_cidr(f"10.32.0.{number}/12"), State.KEPT)
             journal.save_container(
                 containers[key].id,
                 [
@@ -115,37 +115,30 @@ def find(
         for key, new_name in (renamed or {}).items():
             containers[key].name = new_name
 
-        async def has_endpoint(_network: str, _endpoint: str) -> bool:
-            return False
-
-        conflicts = ConflictDetector(
-            journal,
-            has_endpoint,
-            is_unrecorded_in_use=lambda address: False,
-            is_link_present=lambda name: False,
-        )
+        table = AddressTable()
+        table.load(journal)
         docker = Docker(engine)
         docker.is_starting = is_docker_starting
-        detector = Detector(
+        guesser = Guesser(
             read_settings({"DOCKER_HOST": f"unix://{tmp_path}/none.sock"}),
             docker,
             journal,
-            conflicts,
+            table,
             drivers=("weavemesh",),
             defers_starts=True,
         )
-        detector.names = {container.id: key for key, container in containers.items()}
-        detector.stopping = containers["restarting"]
-        detector.locked, detector.slow, detector.is_busy = frozenset(locked), frozenset(slow), is_busy
-        detector.probed = set() if probed is None else probed
+        guesser.names = {container.id: key for key, container in containers.items()}
+        guesser.stopping = containers["restarting"]
+        guesser.locked, guesser.slow, guesser.is_busy = frozenset(locked), frozenset(slow), is_busy
+        guesser.probed = set() if probed is None else probed
         try:
             if db_address:
-                with detector.expect(containers["db"].id, waiting):
-                    await detector.find_last_address(POOL)
+                with guesser.expect(containers["db"].id, waiting):
+                    await guesser.find_last_address(POOL)
                 containers["db"].is_running, containers["db"].addresses = True, {"net": db_address}
-                await detector.verify(containers["db"].id)
-            with detector.expect(containers[expected].id if expected else "", waiting):
-                return await detector.find_last_address(POOL, name)
+                await guesser.verify(containers["db"].id)
+            with guesser.expect(containers[expected].id if expected else "", waiting):
+                return await guesser.find_last_address(POOL, name)
         finally:
             journal.close()
 

@@ -1,0 +1,169 @@
+"""Updates the table from observations of Docker, kernel and router. No I/O.
+
+This repairs whatever lost calls, missed events, crashes and lost databases leave behind.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterator, Set
+from typing import Final
+
+from weave_cli.attach.addresses.messages import Container, Containers, Read, Usage
+from weave_cli.attach.addresses.table import AddressTable, ContainerAddress, Entry, Key, State
+from weave_cli.engine.facts import CONTAINER_ID
+from weave_cli.net.addresses import Cidr, format_address
+from weave_cli.router_api.report.address_use import RECOVERED_OWNER
+
+log = logging.getLogger(__name__)
+
+#: Docker shows an address within this time of requesting it: its calls take at most ten seconds each, and
+#: after a restart of the plugin it repeats them within eight.
+DOCKER_GRACE_S: Final = 20.0
+#: An attached container that restarts within this time keeps its addresses.
+RESTART_GRACE_S: Final = 30.0
+
+
+def compare_containers(table: AddressTable, read: Read, seen: Containers) -> None:
+    """Record the containers' addresses, reserve configured ones, and release those of removed containers."""
+    table.networks = seen.networks
+    for container_id in {*read.changed, *(table.containers if read.is_full else ())} - seen.by_id.keys():
+        table.set_container(container_id, (), "")
+    for container_id, container in seen.by_id.items():
+        before = table.containers.get(container_id, frozenset())
+        addresses = list(_merge(container_id, container, before))
+        table.set_container(container_id, addresses, container.name)
+        for last in addresses:
+            entry = table.get(Key(last.address))
+            if last.is_configured and not container.is_running and not (entry and entry.is_held):
+                # Not periodically: if stopped containers of two hosts have the same `--ip`, each claim takes
+                # it from the other.
+                may_retry = read.is_resync or container_id in read.changed
+                if last not in before or (may_retry and not (entry and entry.state is State.KEPT)):
+                    table.put(Entry(last.cidr, State.KEPT))
+    _forget_former_users(table, seen)
+    wanted = {last.address for last in table.list_container_addresses()}
+    for entry in table:
+        if entry.state is State.KEPT and not entry.container:
+            if entry.cidr.address not in wanted:
+                table.put(Entry(entry.cidr, State.RELEASING))
+            elif read.is_resync:
+                table.invalidate(entry)
+
+
+def _merge(
+    container_id: str, container: Container, before: Set[ContainerAddress]
+) -> Iterator[ContainerAddress]:
+    """Yield the addresses to record. Docker forgets those of a stopped container, so they carry over."""
+    for network, cidr, is_configured in container.assignments:
+        if cidr is not None:
+            yield ContainerAddress(container_id, network, cidr.address, cidr.prefix_len, is_configured)
+        else:
+            yield from (last._replace(is_configured=False) for last in before if last.network == network)
+
+
+def _forget_former_users(table: AddressTable, seen: Containers) -> None:
+    """Keep containers that once had an address from taking it back when its current user stops."""
+    users = {
+        assignment.cidr.address: container_id
+        for container_id, container in seen.by_id.items()
+        for assignment in container.assignments
+        if container.is_running and assignment.cidr
+    }
+    for last in table.list_container_addresses():
+        if users.get(last.address, last.container) != last.container and not last.is_configured:
+            remaining = table.containers[last.container] - {last}
+            table.set_container(last.container, remaining, table.names.get(last.container, ""))
+
+
+class UsageComparison:
+    """Compares the table with one observation of what the router has recorded and what is in use."""
+
+    def __init__(
+        self, table: AddressTable, read: Read, usage: Usage, *, now: float, max_grace_s: float
+    ) -> None:
+        self._table = table
+        self._read = read
+        self._usage = usage
+        self._now = now
+        self._max_grace_s = max_grace_s
+        self._recorded: dict[Key, Cidr] = {}
+        self._owners: dict[int, str] = {}
+        for owner, cidrs in usage.owned.items():
+            for cidr in cidrs:
+                key = Key(cidr.address, owner if CONTAINER_ID.fullmatch(owner) else "")
+                if key.owner == owner:  # others belong to the host or to scripts
+                    self._recorded[key] = cidr
+                if owner != RECOVERED_OWNER:
+                    self._owners[cidr.address] = owner
+        self.deadlines: list[float] = []
+        """When the addresses that were found unused may be given up."""
+        self.restored: list[str] = []
+        """Attached containers whose pending claims the router has completed."""
+
+    def apply(self, *, includes_docker: bool, outdated: Set[Key] = frozenset()) -> None:
+        """Update all entries in the scope of the observation, except for the `outdated` ones."""
+        keys = {*self._recorded, *self._usage.on_interfaces, *(entry.key for entry in self._table)}
+        for key in sorted(keys - outdated):
+            if not (self._read.is_full or key.container in self._read.changed):
+                continue
+            if key.container:
+                self._compare_attached(key, self._table.get(key))
+            elif includes_docker:
+                self._compare_docker(key, self._table.get(key))
+
+    def _compare_docker(self, key: Key, entry: Entry | None) -> None:
+        table, usage = self._table, self._usage
+        is_recorded = key.address in self._owners
+        if key in usage.on_interfaces and not (entry and entry.is_held):
+            # If it was kept, the router has it, but would give it to another host.
+            table.put(Entry(usage.on_interfaces[key], State.IN_USE, is_synced=is_recorded and not entry))
+            return
+        # A swarm's leader also allocates addresses for the containers of other hosts.
+        if entry is None and not usage.is_in_swarm:
+            entry = table.put(Entry(self._recorded[key], State.GRANTED))
+        if entry is None or not entry.is_held:
+            return
+        if key in usage.on_interfaces or key.address in usage.known_to_docker:
+            entry.unused_since = None
+            if entry.state is State.GRANTED:
+                table.put(Entry(entry.cidr, State.IN_USE, is_synced=is_recorded, busy_until=entry.busy_until))
+            elif not is_recorded:
+                table.invalidate(entry)
+        elif self._has_expired(entry, DOCKER_GRACE_S):
+            table.removed_leaks += 1
+            if table.retire(entry.cidr).state is State.RELEASING:
+                log.warning("releasing %s, which Docker no longer uses", format_address(key.address))
+
+    def _compare_attached(self, key: Key, entry: Entry | None) -> None:
+        table, usage, container = self._table, self._usage, key.container
+        cidr = self._recorded.get(key)
+        if cidr is None:
+            # An unknown address was added by the container itself, unless the router may have missed it.
+            if key in usage.on_interfaces and (entry or self._read.is_resync):
+                owner = self._owners.get(key.address, "")
+                table.put(Entry(usage.on_interfaces[key], State.IN_USE, container, former_owner=owner))
+            elif entry and self._read.is_full:
+                table.remove(key)
+        elif container in usage.running:
+            if entry and entry.state is State.IN_USE and not entry.is_synced:
+                self.restored.append(container)
+            table.put(Entry(cidr, State.IN_USE, container, is_synced=True))
+        elif container not in usage.existing and (container in self._read.changed or self._read.is_resync):
+            table.put(Entry(cidr, State.RELEASING, container))
+        else:
+            state = State.KEPT if container in usage.existing else State.GRANTED
+            if entry is None or entry.state is not state:
+                entry = table.put(Entry(cidr, state, container, is_synced=True))
+            if self._has_expired(entry, RESTART_GRACE_S):
+                table.removed_leaks += entry.is_held
+                table.put(Entry(cidr, State.RELEASING, container))
+
+    def _has_expired(self, entry: Entry, grace_s: float) -> bool:
+        """Note that an address is unused, and return whether it has been for its whole grace period."""
+        if entry.unused_since is None:
+            entry.unused_since = self._now
+        deadline = entry.unused_since + min(grace_s, self._max_grace_s)
+        if self._read.began < deadline:
+            self.deadlines.append(deadline)
+        return self._read.began >= deadline

@@ -1,0 +1,148 @@
+"""Reads from Docker and the kernel what the core compares its table with. These functions block."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import replace
+from typing import Any
+
+from weave_cli.attach.addresses.messages import Assignment, Container, Containers, Read, Usage
+from weave_cli.attach.addresses.table import Key
+from weave_cli.base.errors import UsageError
+from weave_cli.base.names import BRIDGE, HOST_LINK_PREFIX, guest_link, host_link
+from weave_cli.engine.attachments import (
+    RUNNING_STATES,
+    DockerNetwork,
+    list_networks_using,
+    read_resources_in_use,
+)
+from weave_cli.engine.client import Docker, read_engine_facts
+from weave_cli.engine.facts import CONTAINER_ID, read_networks, read_row_name
+from weave_cli.engine.lookup import list_container_rows, list_running
+from weave_cli.host.devices.bridge_addresses import list_addresses_or_warn
+from weave_cli.host.devices.veth import is_link_present
+from weave_cli.net.addresses import Cidr, format_address, is_address6, is_ipv6, parse_address, parse_cidr
+
+Row = Mapping[str, Any]
+
+
+def is_connected(endpoint_id: str) -> bool:
+    """Whether the interface of one of the plugin's endpoints is in a container."""
+    return is_link_present(host_link(endpoint_id)) and not is_link_present(guest_link(endpoint_id))
+
+
+def read_containers(client: Docker, drivers: Collection[str], ids: Collection[str] = ()) -> Containers:
+    """Read the addresses that these IPAM drivers have assigned to the given containers, or to all.
+
+    Unlike `inspect`, this does not block while a container starts.
+    """
+    networks = _map_networks(list_networks_using(client, drivers), drivers)
+    by_id = {
+        row["Id"]: Container(
+            read_row_name(row),
+            _is_running(row),
+            [_read_assignment(row, entry, network) for network, entry in _list_entries(row, networks)],
+        )
+        for row in _list_rows(client, ids)
+    }
+    return Containers(by_id, {network.id for network in networks.values()})
+
+
+def read_usage(
+    client: Docker, owned: Mapping[str, Sequence[Cidr]], drivers: Collection[str], read: Read
+) -> Usage:
+    """Complete the router's records with the state of changed containers, or with all that is in use."""
+    rows = _list_rows(client, () if read.is_full else read.changed)
+    usage = Usage(
+        owned=owned,
+        existing={row["Id"] for row in rows},
+        running={row["Id"] for row in rows if row.get("State") in RUNNING_STATES},
+    )
+    if not read.is_full:
+        return usage
+    on_interfaces = _read_attached(client, trusted={} if read.is_resync else owned)
+    if not drivers:
+        return replace(usage, on_interfaces=on_interfaces)
+    networks = list_networks_using(client, drivers)
+    allocated = _map_networks(networks, drivers)
+    for row in filter(_is_running, rows):
+        for network, entry in _list_entries(row, allocated):
+            # Docker lists an endpoint for a moment after it has released the address.
+            is_present = network.driver not in drivers or is_connected(entry.get("EndpointID") or "")
+            if is_present and entry.get("IPAddress") and (cidr := _read_assignment(row, entry, network).cidr):
+                on_interfaces[Key(cidr.address)] = cidr
+    known = read_resources_in_use(client, networks).addresses
+    requested = {format_address(cidr.address) for cidrs in owned.values() for cidr in cidrs} & owned.keys()
+    return replace(
+        usage,
+        on_interfaces=on_interfaces,
+        known_to_docker={parse_address(text) for text in known if text and not is_ipv6(text)},
+        is_in_swarm=bool(requested - known) and read_engine_facts(client).is_in_swarm,
+    )
+
+
+def _read_attached(client: Docker, trusted: Mapping[str, Sequence[Cidr]]) -> dict[Key, Cidr]:
+    """Return the addresses of attached containers, unless the trusted records account for all of them.
+
+    The kernel knows only their processes, and finding the containers takes a call to Docker for each.
+    """
+    in_use = [
+        entry
+        for entry in list_addresses_or_warn()
+        if entry.bridge == BRIDGE and not is_address6(entry.cidr.address)
+    ]
+    users = Counter(entry.cidr.address for entry in in_use)
+    # A shared address is a conflict, which `weave doctor` reports.
+    attached = [
+        entry
+        for entry in in_use
+        if entry.port.startswith(HOST_LINK_PREFIX) and users[entry.cidr.address] == 1
+    ]
+    recorded = {
+        cidr.address for owner, cidrs in trusted.items() if CONTAINER_ID.fullmatch(owner) for cidr in cidrs
+    }
+    if all(entry.cidr.address in recorded for entry in attached):
+        return {}
+    ports = {f"{HOST_LINK_PREFIX}{container.pid}": container.id for container in list_running(client)}
+    return {
+        Key(entry.cidr.address, ports[entry.port]): entry.cidr
+        for entry in attached
+        if entry.port in ports and entry.is_on_container()
+    }
+
+
+def _list_rows(client: Docker, ids: Collection[str]) -> Sequence[Row]:
+    return list_container_rows(client, all=True, filters={"id": sorted(ids)} if ids else None)
+
+
+def _is_running(row: Row) -> bool:
+    """Whether a container's addresses are final. A starting one may still fail on its next network."""
+    return row.get("State") in ("running", "paused")
+
+
+def _map_networks(networks: Collection[DockerNetwork], drivers: Collection[str]) -> dict[str, DockerNetwork]:
+    """Return the networks whose IPv4 addresses come from this host's router, by ID and by name."""
+    return {
+        key: network
+        for network in networks
+        if network.address_driver in drivers and network.subnet and network.scope != "swarm"
+        for key in (network.id, network.name)
+    }
+
+
+def _list_entries(row: Row, networks: Mapping[str, DockerNetwork]) -> Iterator[tuple[DockerNetwork, Row]]:
+    for name, entry in read_networks(row).items():
+        # Before the first start there is no ID, only the name that the user gave.
+        if network := networks.get(entry.get("NetworkID") or name):
+            yield network, entry
+
+
+def _read_assignment(row: Row, entry: Row, network: DockerNetwork) -> Assignment:
+    configured = (entry.get("IPAMConfig") or {}).get("IPv4Address")
+    text = configured or (_is_running(row) and entry.get("IPAddress"))
+    try:
+        cidr = Cidr(parse_address(text or ""), parse_cidr(network.subnet).prefix_len)
+    except UsageError:  # none, or an invalid `--ip`, which Docker rejects only at the start
+        return Assignment(network.id, None, is_configured=False)
+    return Assignment(network.id, cidr, bool(configured))

@@ -1,0 +1,236 @@
+"""Runs the address core in plugin and proxy: makes its calls, saves its table, and wakes it.
+
+Either daemon may run alone, so both follow attached containers. Their calls for those are idempotent.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Collection, Coroutine
+from contextlib import suppress
+from time import monotonic
+from typing import Final, NamedTuple
+
+from weave_cli.attach.addresses.controller import AddressController, Timing
+from weave_cli.attach.addresses.messages import (
+    Allocate,
+    Call,
+    CheckExhausted,
+    Claim,
+    OwnerRestored,
+    Probe,
+    ReadContainers,
+    ReadUsage,
+    Release,
+    Reply,
+    Request,
+    Usage,
+)
+from weave_cli.attach.addresses.observation import read_containers, read_usage
+from weave_cli.attach.addresses.table import AddressTable, Key, Store
+from weave_cli.base.errors import DockerError, RouterError, StoreError, WeaveError, describe_error
+from weave_cli.daemon.tasks import cancel
+from weave_cli.engine.async_client import AsyncDockerClient
+from weave_cli.engine.events import Event
+from weave_cli.engine.lookup import inspect_container
+from weave_cli.net.addresses import Cidr
+from weave_cli.router_api import endpoints
+from weave_cli.router_api.aio import AsyncRouterClient
+from weave_cli.router_api.responses import AllocatorState
+
+log = logging.getLogger(__name__)
+
+_CLOSE_LIMIT_S: Final = 1.0
+
+
+class Ipam(NamedTuple):
+    """What the runner needs to serve Docker's requests."""
+
+    drivers: Collection[str]
+    store: Store
+    is_in_use: Callable[[int, str], Awaitable[bool]]
+    """Performs a Probe."""
+
+
+class AddressRunner:
+    """Pass Docker's events to `on_event`, and call `resync` whenever Docker or the router returns."""
+
+    def __init__(
+        self,
+        docker: AsyncDockerClient,
+        router: AsyncRouterClient,
+        timing: Timing,
+        *,
+        on_owner_restored: Callable[[], None],
+        ipam: Ipam | None = None,
+    ) -> None:
+        """Load the table. Raises StoreError."""
+        self._docker = docker
+        self._router = router
+        self._on_owner_restored = on_owner_restored
+        self._ipam = ipam
+        self.table = AddressTable()
+        """For reading only."""
+        if ipam:
+            self.table.load(ipam.store)
+        self._core = AddressController(self.table, timing, serves_docker=ipam is not None, now=monotonic())
+        self._replies: dict[Request, asyncio.Future[Cidr]] = {}
+        self._tasks: dict[asyncio.Task[None], Call | None] = {}
+        self._timer: asyncio.TimerHandle | None = None
+        self._is_closed = False
+        self._store_error: StoreError | None = None
+
+    async def request(self, request: Request) -> Cidr:
+        """Return the granted address. Raises WeaveError, or TimeoutError at the request's deadline."""
+        reply = self._replies[request] = asyncio.Future[Cidr]()
+        self._core.request(request, monotonic())
+        self._pump()
+        return await reply
+
+    def delete_endpoint(self, address: int, endpoint: str) -> None:
+        self._core.delete_endpoint(address, endpoint, monotonic())
+        self._pump()
+
+    def release(self, cidr: Cidr) -> None:
+        self._core.release(cidr, monotonic())
+        self._pump()
+
+    def on_event(self, event: Event) -> None:
+        if event.action == "connect" and self._ipam:
+            self._start(self._report_when_connected(event))
+        else:
+            self._report(event)
+
+    def resync(self) -> None:
+        self._core.resync(monotonic())
+        self._pump()
+
+    async def flush(self) -> None:
+        """Wait until no claim or release is in progress."""
+        while tasks := [
+            task for task, call in self._tasks.items() if isinstance(call, Probe | Claim | Release)
+        ]:
+            await asyncio.wait(tasks)
+
+    async def close(self) -> None:
+        with suppress(TimeoutError):
+            await asyncio.wait_for(self.flush(), _CLOSE_LIMIT_S)
+        self._is_closed = True
+        await cancel(*self._tasks)
+
+    async def _report_when_connected(self, event: Event) -> None:
+        """Delay a `connect` event until Docker's list shows its effect, which `inspect` waits for."""
+        with suppress(DockerError):
+            await self._docker.call(inspect_container, event.container_id)
+        self._report(event)
+
+    def _report(self, event: Event) -> None:
+        if event.container_id:
+            self._core.on_event(event.action, event.container_id, monotonic())
+            self._pump()
+
+    def _wake(self) -> None:
+        self._core.on_wake(monotonic())
+        self._pump()
+
+    def _pump(self) -> None:
+        if self._is_closed:
+            return
+        self._save()
+        while (action := self._core.next_event()) is not None:
+            if isinstance(action, Reply):
+                self._reply(action)
+            elif isinstance(action, OwnerRestored):
+                self._on_owner_restored()
+            else:
+                self._start(self._run(action), action)
+        if self._timer:
+            self._timer.cancel()
+        if (wake_at := self._core.next_wake()) is not None:
+            self._timer = asyncio.get_running_loop().call_later(wake_at - monotonic(), self._wake)
+
+    def _save(self) -> None:
+        try:
+            if self._ipam:
+                self.table.save(self._ipam.store)
+            self._store_error = None
+        except StoreError as error:
+            if self._store_error is None:
+                log.error("%s", error)
+            self._store_error = error
+
+    def _reply(self, reply: Reply) -> None:
+        future, result = self._replies.pop(reply.request), reply.result
+        if isinstance(result, Cidr) and (self._store_error or future.cancelled()):
+            # Docker does not learn of the grant, so undo it as Docker would.
+            if reply.request.endpoint:
+                self._core.delete_endpoint(result.address, reply.request.endpoint, monotonic())
+            else:
+                self._core.release(result, monotonic())
+            result = self._store_error or result
+        if future.cancelled():
+            return
+        if isinstance(result, Cidr):
+            future.set_result(result)
+        else:
+            future.set_exception(result)
+
+    def _start(self, work: Coroutine[object, object, None], call: Call | None = None) -> None:
+        task = asyncio.create_task(work)
+        self._tasks[task] = call
+        task.add_done_callback(self._tasks.pop)
+
+    async def _run(self, call: Call) -> None:
+        try:
+            result = await self._perform(call)
+        except WeaveError as error:
+            result = error
+        except Exception as error:  # without a result, the core would wait forever
+            log.exception("%s failed", call)
+            result = WeaveError(describe_error(error))
+        self._core.on_result(call, result, monotonic())
+        self._pump()
+
+    async def _perform(self, call: Call) -> object:
+        drivers = self._ipam.drivers if self._ipam else ()
+        match call:
+            case Probe():
+                assert self._ipam
+                return await self._ipam.is_in_use(call.address, call.excluding)
+            case Allocate():
+                return await self._router.allocate(call.ip_range)
+            case CheckExhausted():
+                return (await self._router.get_allocator_status()).state is AllocatorState.EXHAUSTED
+            case ReadContainers():
+                return await self._docker.call(read_containers, drivers, () if call.is_full else call.changed)
+            case ReadUsage():
+                owned = await self._router.list_owned()
+                if call.is_full or not call.changed.isdisjoint(owned):
+                    return await self._docker.call(read_usage, owned, drivers, call)
+                return Usage(owned={})
+            case Claim():
+                await self._claim(call)
+            case Release():
+                await self._release(call.key)
+        return None
+
+    async def _claim(self, claim: Claim) -> None:
+        if claim.former_owner:
+            with suppress(RouterError):  # the other daemon may have been faster
+                await self._router.send(endpoints.release(claim.former_owner, claim.cidr.address))
+        await self._router.claim(
+            claim.cidr,
+            ident=claim.owner,
+            no_error_on_unknown=claim.is_in_use,
+            check_alive=claim.is_container,
+            local_only=claim.is_local_only,
+        )
+
+    async def _release(self, key: Key) -> None:
+        if not key.container:
+            await self._router.release(key.address)
+        elif await self._router.release_all(key.container):
+            log.info("released the addresses of %s", key.container[:12])
+            await self._router.remove_names(key.container)  # in case this was missed when it exited
+            await self._router.remove_container(key.container)

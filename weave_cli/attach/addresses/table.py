@@ -1,0 +1,217 @@
+"""The table of this host's container addresses. No I/O."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Collection, Iterable, Iterator
+from dataclasses import dataclass, replace
+from enum import Enum, auto
+from typing import Final, NamedTuple, Protocol
+
+from weave_cli.net.addresses import Cidr, format_address
+
+#: At most 1/16 of a subnet, and at most _MAX_SPARE addresses, are kept for containers without `--ip`.
+_SPARE_DIVISOR: Final = 16
+_MAX_SPARE: Final = 256
+
+
+class State(Enum):
+    GRANTED = auto()
+    """Allocated, but not known to be on an interface."""
+    IN_USE = auto()
+    KEPT = auto()
+    """Reserved for a stopped container."""
+    RELEASING = auto()
+
+
+class Key(NamedTuple):
+    """Identifies an entry, and the router's record for it."""
+
+    address: int
+    container: str = ""
+    """The ID of a container from `weave attach` or the proxy. Empty for an address that Docker requested."""
+
+    @property
+    def owner(self) -> str:
+        """The owner in the router's record. Docker's calls name no container, so the address stands in."""
+        return self.container or format_address(self.address)
+
+
+@dataclass(slots=True, eq=False)
+class Entry:
+    """An address in one state. Each transition creates a new entry, so a late result can be recognized."""
+
+    cidr: Cidr
+    state: State
+    container: str = ""
+    """See `Key.container`."""
+    is_synced: bool = False
+    """The router has confirmed this state."""
+    retry_at: float = -math.inf
+    busy_until: float = -math.inf
+    """Until then Docker may be between two calls, so a missing interface does not mean that it is free."""
+    unused_since: float | None = None
+    """Since when every observation has found the address unused."""
+    endpoint: str = ""
+    grantee: str = ""
+    """The name of the container that it was granted to, which Docker 29 and later send."""
+    former_owner: str = ""
+    """The owner in an outdated record of the router."""
+    last_error: str = ""
+
+    @property
+    def key(self) -> Key:
+        return Key(self.cidr.address, self.container)
+
+    @property
+    def is_held(self) -> bool:
+        """Whether a container has the address, or is about to."""
+        return self.state in (State.GRANTED, State.IN_USE)
+
+
+class ContainerAddress(NamedTuple):
+    """The address that a container has or last had on a Docker network."""
+
+    container: str
+    network: str
+    address: int
+    prefix_len: int
+    is_configured: bool
+    """Docker requests it at each start, as after `docker run --ip`."""
+
+    @property
+    def cidr(self) -> Cidr:
+        return Cidr(self.address, self.prefix_len)
+
+
+class Store(Protocol):
+    """Persists the addresses that Docker requested; see plugin/journal.py. Methods raise StoreError."""
+
+    def list_addresses(self) -> Iterable[tuple[Cidr, State]]: ...
+    def save_address(self, cidr: Cidr, state: State) -> None: ...
+    def remove_address(self, address: int) -> None: ...
+    def list_container_addresses(self) -> Iterable[ContainerAddress]: ...
+    def read_container_ids(self) -> dict[str, str]: ...
+    def save_container(self, container: str, entries: Collection[ContainerAddress], name: str) -> None: ...
+
+
+class AddressTable:
+    """The entries in the order of their last transitions, and the containers that they are kept for."""
+
+    def __init__(self) -> None:
+        self._entries: dict[Key, Entry] = {}
+        self.containers: dict[str, frozenset[ContainerAddress]] = {}
+        self.names: dict[str, str] = {}
+        """Docker's names of `containers`, by ID."""
+        self.networks: Collection[str] = ()
+        """The IDs of the Docker networks that are known to get their addresses from this host's router."""
+        self.removed_leaks = 0
+        self.trackers: dict[object, set[Key]] = {}
+        """Each set collects the keys that change while it is listed here."""
+        self._unsaved_addresses: list[int] = []
+        self._unsaved_containers: set[str] = set()
+
+    def load(self, store: Store) -> None:
+        for cidr, state in store.list_addresses():
+            # Kept addresses are claimed again once Docker has confirmed that their containers exist.
+            self._entries[Key(cidr.address)] = Entry(cidr, state, is_synced=state is State.KEPT)
+        for last in store.list_container_addresses():
+            self.containers[last.container] = self.containers.get(last.container, frozenset()) | {last}
+        self.names = {container: name for name, container in store.read_container_ids().items()}
+
+    def save(self, store: Store) -> None:
+        """Write the changes. After a StoreError, the next call writes the rest."""
+        for address in list(self._unsaved_addresses):
+            if entry := self.get(Key(address)):
+                store.save_address(entry.cidr, entry.state)
+            else:
+                store.remove_address(address)
+            self._unsaved_addresses.remove(address)
+        for container in sorted(self._unsaved_containers):
+            store.save_container(container, self.containers.get(container, ()), self.names.get(container, ""))
+            self._unsaved_containers.remove(container)
+
+    # Queries
+
+    def __iter__(self) -> Iterator[Entry]:
+        """Iterate over a snapshot of the entries."""
+        return iter(list(self._entries.values()))
+
+    def get(self, key: Key) -> Entry | None:
+        return self._entries.get(key)
+
+    def is_allocated(self, address: int, network: str) -> bool:
+        """Whether an endpoint's address comes from the router, rather than from another IPAM driver."""
+        return Key(address) in self._entries or network in self.networks
+
+    def find_grant(self, container_name: str) -> int | None:
+        """Return the address of the endpoint that Docker is about to create for the container."""
+        grants = [entry.cidr.address for entry in self if container_name and entry.grantee == container_name]
+        return grants[-1] if grants else None
+
+    def list_container_addresses(self) -> list[ContainerAddress]:
+        return [last for addresses in self.containers.values() for last in addresses]
+
+    def list_configured(self) -> set[int]:
+        return {last.address for last in self.list_container_addresses() if last.is_configured}
+
+    def list_spare(self) -> list[Entry]:
+        """Return the entries that are kept for Docker's containers without `--ip`, oldest first."""
+        configured = self.list_configured()
+        return [
+            entry
+            for entry in self
+            if entry.state is State.KEPT and not entry.container and entry.cidr.address not in configured
+        ]
+
+    def count_suspected_leaks(self) -> int:
+        return sum(entry.is_held and entry.unused_since is not None for entry in self)
+
+    # Changes
+
+    def put(self, entry: Entry) -> Entry:
+        before = self._entries.pop(entry.key, None)
+        self._entries[entry.key] = entry
+        self.touch(entry.key)
+        if not (before and before.is_held and entry.is_held and before.cidr == entry.cidr):
+            self._mark_unsaved(entry.key)
+        return entry
+
+    def remove(self, key: Key) -> None:
+        del self._entries[key]
+        self.touch(key)
+        self._mark_unsaved(key)
+
+    def touch(self, key: Key) -> None:
+        """Note that what is being read about this key may be outdated when it arrives."""
+        for changed in self.trackers.values():
+            changed.add(key)
+
+    def invalidate(self, entry: Entry) -> None:
+        """Note that the router's record may differ from the entry."""
+        self._entries[entry.key] = replace(entry, is_synced=False, retry_at=-math.inf)
+
+    def retire(self, cidr: Cidr) -> Entry:
+        """Keep an address that Docker no longer uses if its container exists; otherwise release it."""
+        last = next((last for last in self.list_container_addresses() if last.address == cidr.address), None)
+        if last is None:
+            return self.put(Entry(cidr, State.RELEASING))
+        kept = self.put(Entry(last.cidr, State.KEPT))
+        subnet = last.cidr.subnet
+        spare = [entry for entry in self.list_spare() if entry.cidr.subnet == subnet]
+        quota = min(_MAX_SPARE, subnet.network.size // _SPARE_DIVISOR)
+        for entry in spare[: max(0, len(spare) - quota)]:
+            self.put(Entry(entry.cidr, State.RELEASING))
+        return kept
+
+    def set_container(self, container: str, addresses: Iterable[ContainerAddress], name: str) -> None:
+        """Replace a container's addresses and name. Without addresses, it is forgotten."""
+        before = self.containers.pop(container, None), self.names.pop(container, None)
+        if addresses := frozenset(addresses):
+            self.containers[container], self.names[container] = addresses, name
+        if before != (self.containers.get(container), self.names.get(container)):
+            self._unsaved_containers.add(container)
+
+    def _mark_unsaved(self, key: Key) -> None:
+        if not key.container and key.address not in self._unsaved_addresses:
+            self._unsaved_addresses.append(key.address)
