@@ -87,6 +87,7 @@ def test_container_that_publishes_port_53(host: LabHost) -> None:
     start(host, "pihole", "-p 53:53/udp -p 53:53/tcp")
     assert "-p ADDRESS:53:53" in host.sh("weave launch", timeout=300).stderr
     assert _diagnose(host) == ["dns.port warning"]
+    assert "publish the container's port on another" in host.sh("weave doctor").stdout
 
     host.run("docker kill pihole && weave launch-router", timeout=300)
     assert "address already in use" in host.sh("docker start pihole").stderr

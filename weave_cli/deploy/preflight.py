@@ -38,7 +38,7 @@ Protocol = Literal["tcp", "udp"]
 _DNS_ON_BOTH: Final = "--dns-listen-address '[::]:53'"
 _PROTOCOLS: Final[tuple[Protocol, ...]] = ("tcp", "udp")
 #: The processes that hold published ports, with and without Docker's userland proxy.
-_PORT_PUBLISHERS: Final = ("docker-proxy ", "dockerd ")
+PORT_PUBLISHERS: Final = ("docker-proxy ", "dockerd ")
 _OTHER_PORT: Final = "choose another port with WEAVE_PORT, the same on all hosts"
 
 
@@ -189,7 +189,7 @@ def check_port(needed: NeededPort) -> None:
             f"port {port}/{protocol}" if address is None else f"{join_host_port(address, port)}/{protocol}"
         )
         hint = f"Stop that program, or {needed.remedy}."
-        if needed.purpose == "weaveDNS" and owner.startswith(_PORT_PUBLISHERS):
+        if needed.purpose == "weaveDNS" and owner.startswith(PORT_PUBLISHERS):
             hint = (
                 f"A container publishes port {port}; 'weave doctor' names it. Publish the port on one other"
                 f" address of this host (-p ADDRESS:{port}:53/{protocol}), or {needed.remedy}."

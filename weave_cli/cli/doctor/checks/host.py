@@ -16,7 +16,7 @@ from weave_cli.base.settings import MIN_KERNEL_VERSION, is_older
 from weave_cli.cli.doctor.context import CheckContext, DockerRequiredError
 from weave_cli.cli.doctor.daemon_commands import format_log, format_restart
 from weave_cli.cli.doctor.findings import Finding, as_comment, failure, note, ok, warning
-from weave_cli.deploy.preflight import list_needed_ports
+from weave_cli.deploy.preflight import PORT_PUBLISHERS, list_needed_ports
 from weave_cli.host.devices.bridge_ports import ISOLATED_PORTS_ADVICE, NO_ISOLATED_PORTS
 from weave_cli.host.netlink.interfaces import find_dns_address
 from weave_cli.host.netlink.routes import list_routes
@@ -108,6 +108,8 @@ def check_ports(context: CheckContext) -> Iterator[Finding]:
         else:
             then = f" && {restart}" if context.router_runs else ""
             stop = f"kill {process.pid}{then}  #" if process else f"# stop that program{then},"
+            if str(owner).startswith(PORT_PUBLISHERS):  # killing dockerd would stop all containers
+                stop = f"# publish the container's port on another address or port{then},"
             yield failure(code, f"{label} is taken by {owner}", why=why, fix=f"{stop} or {needed.remedy}")
 
 
