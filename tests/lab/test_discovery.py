@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 from typing import Final
 
+import pytest
+
 from tests.lab.checks import assert_refused, until
 from tests.lab.discovery_client import directory, list_command, list_containers, wait_for_containers
 from tests.lab.hosts import LabHost
@@ -93,6 +95,7 @@ def check_stop_signal(near: LabHost, old: LabHost, far: LabHost) -> None:
     assert "malformed" not in old.run("docker logs weave 2>&1")
 
 
+@pytest.mark.night
 def test_mounted_directory_survives_services_and_a_reboot(host: LabHost) -> None:
     def is_served() -> bool:
         mounted = "/proc/$(docker inspect -f '{{.State.Pid}}' proxy)/root/discovery"
