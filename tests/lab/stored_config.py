@@ -2,7 +2,7 @@
 
 import json
 
-from weave_cli.base.names import CONFIG_DIRECTORY
+from weave_cli.base.names import CONFIG_DIRECTORY, DISCOVERY_DIRECTORY
 
 CONFIG = CONFIG_DIRECTORY
 STATE = "$(docker volume inspect -f '{{.Mountpoint}}' weavedb)"
@@ -25,10 +25,12 @@ def read_effective(host):
     effective = {"password": host.sh("docker cp weave:/weave/password - | tar -xO").stdout}
     for container in containers:
         config, host_config = container["Config"], container["HostConfig"]
+        # Releases before 0.4.0 lack this mount.
+        binds = [bind for bind in host_config["Binds"] if not bind.startswith(DISCOVERY_DIRECTORY)]
         effective[container["Name"]] = {
             "options": sorted({text for text in config["Cmd"] if text.startswith("-")} - {"--resume"}),
             "variables": sorted(text for text in config["Env"] if not text.startswith("PYTHON")),
             "labels": {key: text for key, text in config["Labels"].items() if "works.weave" not in key},
-            "host": {**host_config, "Binds": sorted(host_config["Binds"])},
+            "host": {**host_config, "Binds": sorted(binds)},
         }
     return effective

@@ -54,8 +54,10 @@ PROXY_CONTAINER: Final = "weaveproxy"
 STATE_DIRECTORY: Final = "/weavedb"
 #: On the host; see deploy/host_config.py.
 CONFIG_DIRECTORY: Final = "/var/lib/weave-config"
-#: On the host and in the router's container. It has a directory with a socket for each network.
+#: On the host. It has a directory with a socket for each network.
 DISCOVERY_DIRECTORY: Final = "/var/lib/weave-discovery"
+#: Where the router's container mounts it.
+DISCOVERY_MOUNT: Final = "/weave/discovery"
 DISCOVERY_SOCKET: Final = "docker.sock"
 #: Subdirectory of the state directory for the plugin's databases. It is hidden from the router.
 PLUGIN_STATE: Final = "plugin"

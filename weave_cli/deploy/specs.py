@@ -14,6 +14,7 @@ from weave_cli.base.control_socket import ROUTER_DIRECTORY, control_socket
 from weave_cli.base.host_files import HOST_FILES
 from weave_cli.base.names import (
     DISCOVERY_DIRECTORY,
+    DISCOVERY_MOUNT,
     DOCKER_DIRECTORY,
     HOST_PROC_MOUNT,
     PASSWORD_FILE,
@@ -161,7 +162,7 @@ def make_router_spec(router: Daemon, settings: Settings, identity_files: Sequenc
         mounts=(
             Mount(source=settings.state_volume, target=STATE_DIRECTORY),
             Mount(source=ROUTER_DIRECTORY, target=ROUTER_DIRECTORY),
-            Mount(source=DISCOVERY_DIRECTORY, target=DISCOVERY_DIRECTORY),
+            Mount(source=DISCOVERY_DIRECTORY, target=DISCOVERY_MOUNT),
             Mount(source="/proc/sys/net", target=SYSCTL_NET_MOUNT),
             *(Mount(source=path, target=f"{HOST_FILES}{path}", is_read_only=True) for path in identity_files),
         ),

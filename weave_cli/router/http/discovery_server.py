@@ -15,7 +15,7 @@ from typing import Final
 from aiohttp import web
 
 from weave_cli.base.errors import HostError
-from weave_cli.base.names import DISCOVERY_DIRECTORY, DISCOVERY_SOCKET
+from weave_cli.base.names import DISCOVERY_DIRECTORY, DISCOVERY_MOUNT, DISCOVERY_SOCKET
 from weave_cli.daemon.tasks import cancel
 from weave_cli.daemon.unix_sockets import keep_socket
 from weave_cli.host.system.discovery_directory import ensure_directory
@@ -27,11 +27,17 @@ from weave_cli.router.http.discovery_api import DiscoveryApi
 _SHUTDOWN_TIMEOUT_S: Final = 0.5
 
 
+def _find_root() -> Path:
+    """Return the directory's mount point in the router's container, or its path on the host for a service."""
+    mounted = Path(DISCOVERY_MOUNT)
+    return mounted if mounted.is_dir() else Path(DISCOVERY_DIRECTORY)
+
+
 class DiscoveryServer:
     """Serves a DiscoveryApi, and recreates its socket if the file is removed."""
 
-    def __init__(self, network: str, root: Path = Path(DISCOVERY_DIRECTORY)) -> None:
-        self._path = root / network / DISCOVERY_SOCKET
+    def __init__(self, network: str, root: Path | None = None) -> None:
+        self._path = (root or _find_root()) / network / DISCOVERY_SOCKET
         self._api = DiscoveryApi(network)
         self._runner = web.AppRunner(
             self._api.make_application(),
@@ -62,9 +68,8 @@ class DiscoveryServer:
             ensure_directory(self._path.parent, 0o755)
             sock = bind_unix_socket(self._path, mode=0o666)
         except OSError as error:
-            raise HostError(
-                f"cannot listen on {self._path} for discovery: {error.strerror or error}"
-            ) from error
+            path = str(self._path).replace(DISCOVERY_MOUNT, DISCOVERY_DIRECTORY)
+            raise HostError(f"cannot listen on {path} for discovery: {error.strerror or error}") from error
         if self._listener:
             self._listener.close()
         self._listener = await asyncio.get_running_loop().create_unix_server(self._make_protocol, sock=sock)
