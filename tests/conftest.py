@@ -10,6 +10,7 @@ import asyncio
 import gc
 import inspect
 import os
+import resource
 import shutil
 import signal
 from collections.abc import Iterator
@@ -56,6 +57,9 @@ def pytest_configure(config: pytest.Config) -> None:
     """Isolate the run. Parallel workers inherit that."""
     if not hasattr(config, "workerinput"):
         isolate_run()
+    # A login session allows 1,024 open files. The proxy raises that limit, so its tests need more.
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(hard, 16384)), hard))
 
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
