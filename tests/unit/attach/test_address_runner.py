@@ -15,7 +15,7 @@ from weave_cli.attach.addresses import observation, runner
 from weave_cli.attach.addresses.controller import Timing
 from weave_cli.attach.addresses.messages import Request
 from weave_cli.attach.addresses.runner import AddressRunner, Ipam
-from weave_cli.attach.addresses.table import State
+from weave_cli.attach.addresses.table import Entry, State
 from weave_cli.base.errors import StoreError
 from weave_cli.engine.events import ContainerEvent, NetworkEvent
 from weave_cli.host.devices.bridge_addresses import BridgeAddress
@@ -153,3 +153,16 @@ async def test_address_that_cannot_be_saved_is_not_granted(running, monkeypatch)
         await until(lambda: not host.router.owned)
         granted = await host.runner.request(Request(deadline=monotonic() + 20))
         assert host.journal.list_addresses() == [(granted, State.GRANTED)]
+
+
+async def test_address_is_claimed_back_for_a_container_that_started_during_its_release(running):
+    async with running(interval_s=60, is_plugin=False) as host:
+        web = host.engine.add("web", pid=7)
+        host.in_kernel.append(BridgeAddress(cidr(1), "weave", "vethwepl7"))
+        host.router.owned[web.id] = [cidr(1)]
+        host.runner.table.put(Entry(cidr(1), State.RELEASING, web.id))
+        host.runner.on_event(ContainerEvent("die", web.id))
+        await host.runner.flush()
+        assert not host.router.owned
+        host.runner.on_event(ContainerEvent("start", web.id))
+        await until(lambda: host.router.owned == {web.id: [cidr(1)]})

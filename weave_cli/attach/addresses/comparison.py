@@ -97,7 +97,7 @@ class UsageComparison:
                 if owner != RECOVERED_OWNER:
                     self._owners[cidr.address] = owner
         self.deadlines: list[float] = []
-        """When the addresses that were found unused may be given up."""
+        """When full observations are needed, such as at the end of a grace period."""
         self.restored: list[str] = []
         """Attached containers whose pending claims the router has completed."""
 
@@ -145,6 +145,8 @@ class UsageComparison:
                 table.put(Entry(usage.on_interfaces[key], State.IN_USE, container, former_owner=owner))
             elif entry and self._read.is_full:
                 table.remove(key)
+            elif entry and container in usage.running:  # it may have started during the release
+                self.deadlines.append(self._now)
         elif container in usage.running:
             if entry and entry.state is State.IN_USE and not entry.is_synced:
                 self.restored.append(container)

@@ -225,9 +225,9 @@ class AddressController:
             self._table.remove(entry.key)
         elif entry.container:
             # Commands change these records without our knowledge, so only an observation may cause a retry.
-            # It also shows whether a claim is still pending, or the container started during a release.
             entry.retry_at = math.inf
-            self._usage.read_all_by(outcome.now + _RETRY_S)
+            if error is not None or entry.state is State.IN_USE:  # a claim may still wait for another host
+                self._usage.read_all_by(outcome.now + _RETRY_S)
             if error is None and entry.state is State.IN_USE:
                 self._calls.actions.append(OwnerRestored(entry.container))
         elif error is not None and not is_refused:

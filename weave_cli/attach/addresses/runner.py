@@ -206,7 +206,8 @@ class AddressRunner:
                 return await self._docker.call(read_containers, drivers, () if call.is_full else call.changed)
             case ReadUsage():
                 owned = await self._router.list_owned()
-                if call.is_full or not call.changed.isdisjoint(owned):
+                attached = {*owned, *(entry.container for entry in self.table)}
+                if call.is_full or call.changed & attached:
                     return await self._docker.call(read_usage, owned, drivers, call)
                 return Usage(owned={})
             case Claim():
