@@ -9,6 +9,7 @@ directions. Twice a second, another port and a firewall rule are added or remove
 
 from __future__ import annotations
 
+import json
 import random
 import socket
 import subprocess
@@ -80,7 +81,7 @@ def _add_pair(hosts: Sequence[Host], number: int, stack: ExitStack) -> list[sock
 
 
 def _count_flows(router: Node) -> int:
-    return int(router.request(endpoints.get_report("{{.Router.Shortcut.Flows}}")))
+    return int(json.loads(router.request(endpoints.get_report()))["Router"]["Shortcut"]["Flows"])
 
 
 def _send(ends: Sequence[socket.socket]) -> None:
