@@ -40,6 +40,7 @@ def make_fake_host(engine: FakeEngine) -> Host:
         list_network_setup=lambda: [removal("device", "weave")],
         prepare_control_socket=lambda _: None,
         restoring_addresses=lambda *_: nullcontext(),
+        serve_handover=nullcontext,
         discard_saved_names=lambda: None,
         uninstall_services=lambda: engine.calls.append("uninstall services"),
         plan_dns_reset=lambda _: (),

@@ -272,10 +272,10 @@ class Router:
         await self._api.stop()
         # Before the connections: closing them would remove forwarding entries that containers still use.
         await self._datapath.stop()
+        if self._dns:  # it would also remove the other hosts' names
+            await self._dns.stop()
         await self._peers.stop()
         self._context.pump.stop()
-        if self._dns:
-            await self._dns.stop()
         self._context.store.close()
 
     # RouterService

@@ -23,6 +23,7 @@ from weave_cli.engine.client import Docker
 from weave_cli.host.devices.bridge import read_bridge
 from weave_cli.host.network import list_our_devices
 from weave_cli.host.system.run_directory import prepare_run_directory
+from weave_cli.host.system.socket_handover import serve_handover
 from weave_cli.net.addresses import Cidr
 from weave_cli.router_api.sync import RouterClient
 
@@ -46,6 +47,7 @@ class Host:
 
     prepare_control_socket: Callable[[str], None]
     restoring_addresses: Callable[[Docker, RouterClient, Reporter], AbstractContextManager[None]]
+    serve_handover: Callable[[], AbstractContextManager[None]]
     discard_saved_names: Callable[[], None]
     uninstall_services: Callable[[], None]
     plan_dns_reset: Callable[[Reporter], Iterable[Step]]
@@ -79,6 +81,7 @@ LOCAL_HOST: Final = Host(
     list_network_setup=list_bridge_removals,
     prepare_control_socket=prepare_run_directory,
     restoring_addresses=registering_addresses,
+    serve_handover=serve_handover,
     discard_saved_names=discard_names,
     uninstall_services=services.uninstall,
     plan_dns_reset=dns_default.plan_reset,

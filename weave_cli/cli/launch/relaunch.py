@@ -7,7 +7,7 @@ configuration describes what runs even if the command is killed, and repeating t
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, nullcontext
 from dataclasses import replace
 from functools import cached_property
 from typing import Final
@@ -215,11 +215,12 @@ class Relaunch:
                     if name == "plugin" and self._changes_network():
                         release_network(client, host, self._old.network_name, reporter)
                 supervisor.prepare([daemon])
-                supervisor.vacate(name)
                 config = config.with_values(name, self._new.values(name))
-                started |= start_daemons(
-                    stack, host, reporter, self._supervisors, {name: daemon}, config, self._enrolment
-                )
+                with host.serve_handover() if name == "router" else nullcontext():
+                    supervisor.vacate(name)
+                    started |= start_daemons(
+                        stack, host, reporter, self._supervisors, {name: daemon}, config, self._enrolment
+                    )
             if self._updates_managed:
                 install_managed_plugin(client, settings, self._new.values("swarm-plugin"), reporter)
         return started

@@ -12,6 +12,7 @@ import random
 import socket
 import threading
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -20,6 +21,7 @@ from weave_cli.base.host_port import WILDCARDS, join_host_port
 from weave_cli.daemon.tasks import Tasks
 from weave_cli.host.system.host_names import read_resolv_conf
 from weave_cli.host.system.own_addresses import is_own_address
+from weave_cli.host.system.socket_handover import is_handover_served, leave_socket
 from weave_cli.router.dns.server.clients import ClientFinder
 from weave_cli.router.dns.server.datagrams import DatagramLoop, VersionedNames
 from weave_cli.router.dns.server.resolv_conf import ResolvConf, parse_nameservers
@@ -31,6 +33,7 @@ from weave_cli.router.dns.server.upstream import RESPONSE_TIMEOUT_S, Upstream, r
 log = logging.getLogger(__name__)
 
 _DNS_PORT: Final = 53
+_WAKE_LIMIT_S: Final = 3.0
 
 
 class DnsServer:
@@ -154,11 +157,21 @@ class _RunningServer:
 
     def stop(self) -> None:
         self._udp_loop.stop()
-        wake_reader(self._udp)
-        self._udp_thread.join()
+        if is_handover_served() and self._stop_reader_with_packet():
+            leave_socket(self._udp)
+        else:
+            wake_reader(self._udp)
+            self._udp_thread.join()
         self._event_loop.call_soon_threadsafe(self._stopping.set)
         self._async_thread.join()
         self._udp.close()
+
+    def _stop_reader_with_packet(self) -> bool:
+        """End the UDP thread without making the socket unusable; False if a firewall drops the packet."""
+        with suppress(OSError):
+            self._udp.sendto(b"", self._udp.getsockname())
+            self._udp_thread.join(_WAKE_LIMIT_S)
+        return not self._udp_thread.is_alive()
 
     def _run_event_loop(self) -> None:
         asyncio.run(self._serve_async())

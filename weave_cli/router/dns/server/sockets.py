@@ -20,6 +20,7 @@ from weave_cli.base.names import DOCKER_BRIDGE
 from weave_cli.host.netlink.interfaces import find_dns_address
 from weave_cli.host.netlink.ip_sockets import family_of, has_ipv6, make_socket_address
 from weave_cli.host.system.listeners import find_listener
+from weave_cli.host.system.socket_handover import collect_socket
 
 #: Large enough that a burst of queries is not lost while another thread runs.
 _RECEIVE_BUFFER: Final = 1 << 20
@@ -109,6 +110,11 @@ def _bind_sockets(address: str, port: int, *, freebind: bool) -> Sockets:
         tcp.bind(make_socket_address(address, port))
         tcp.listen(_BACKLOG)
         protocol, port = "udp", tcp.getsockname()[1]
+        if inherited := collect_socket():
+            if inherited.getsockname() == tcp.getsockname():
+                udp.close()
+                return inherited, tcp
+            inherited.close()
         udp.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, _RECEIVE_BUFFER)
         udp.bind(make_socket_address(address, port))
     except OSError as error:
