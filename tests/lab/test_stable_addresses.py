@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 from functools import partial
 
+import pytest
+
 from tests.lab.checks import until, wait_for_ping
 from tests.lab.hosts import LabHost
 from tests.lab.operations import address, at_once, launch_joined, report, start
@@ -114,3 +116,14 @@ def test_attached_containers_keep_their_mac_addresses(two_hosts: tuple[LabHost, 
     assert read_interface("next")[0] != read_interface("attached")[0]
     wait_for_ping(host2, "client", "10.32.9.1")
     wait_for_ping(host2, "client", "10.32.9.2")
+
+
+@pytest.mark.night
+def test_address_from_before_a_power_failure_is_kept_but_not_in_use(host: LabHost) -> None:
+    host.run("weave launch", timeout=120)
+    last = start(host, "web")
+    host.power_off()
+    host.boot()
+    until(lambda: host.run("weave status"), 90, "the router is ready")
+    host.run("docker run -d --init --name other busybox sleep 1d")
+    until(lambda: host.run(f"weave attach {last}/12 other"), 90, "another container may ask for the address")

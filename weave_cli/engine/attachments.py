@@ -87,9 +87,9 @@ def read_resources_in_use(client: Docker, networks: Sequence[DockerNetwork]) -> 
     """
     rows = list_container_rows(client, all=True)
     running = frozenset(row["Id"] for row in rows if row.get("State") in RUNNING_STATES)
-    container_endpoints = [endpoint for row in rows for endpoint in read_endpoints(row)]
-    endpoints = {endpoint.id for endpoint in container_endpoints}
-    addresses = {endpoint.address for endpoint in container_endpoints}
+    endpoints = {endpoint.id for row in rows for endpoint in read_endpoints(row)}
+    # A container that a power failure stopped still shows its address. The networks list starting ones.
+    addresses = {endpoint.address for row in rows if row["Id"] in running for endpoint in read_endpoints(row)}
     for network in networks:
         details = inspect_network(client, network.id) or {}
         for entry in (details.get("Containers") or {}).values():

@@ -166,3 +166,13 @@ async def test_address_is_claimed_back_for_a_container_that_started_during_its_r
         assert not host.router.owned
         host.runner.on_event(ContainerEvent("start", web.id))
         await until(lambda: host.router.owned == {web.id: [cidr(1)]})
+
+
+async def test_address_that_a_stopped_container_still_shows_is_not_in_use(running):
+    """Docker shows it after a power failure. Claiming it as used would take it from another host."""
+    async with running() as host:
+        web = host.engine.add("web", addresses={"net": "10.32.0.1"})
+        host.runner.resync()
+        await until(lambda: host.router.owned and host.runner.table.containers)
+        web.is_running, web.is_being_started = False, True
+        await until(lambda: host.journal.list_addresses() == [(cidr(1), State.KEPT)])
