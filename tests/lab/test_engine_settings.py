@@ -1,4 +1,4 @@
-"""Weave works on engines with user namespace remapping or SELinux enabled."""
+"""Weave works on engines with user namespace remapping, SELinux, or a socket that root does not own."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from tests.lab.checks import wait_for_ping
 from tests.lab.hosts import LabHost
 from tests.lab.matrix import on_engines
 from tests.lab.operations import address
+from tests.lab.systemd import boot_with_systemd
 
 
 @pytest.fixture
@@ -58,3 +59,15 @@ def test_daemons_start_on_an_engine_with_selinux_enabled(host: LabHost) -> None:
     assert host.run("docker $(weave config) run --rm busybox hostname -i").startswith("10.32.")
     host.run("docker run --rm --net=weave busybox true")
     host.restart_engine()
+
+
+def test_daemons_reach_a_docker_socket_that_a_user_owns(host: LabHost) -> None:
+    """`chown $USER` is common advice for "permission denied" from the docker command."""
+    boot_with_systemd(host)
+    host.run("chown 1000 /var/run/docker.sock")
+    for command in ("weave launch", "weave install-service"):
+        host.run(command, timeout=200)
+        assert host.run("docker run --rm --net=weave busybox hostname -i").startswith("10.32.")
+        assert host.run("docker $(weave config) run --rm busybox hostname -i").startswith("10.32.")
+        host.run("weave doctor")
+    host.replace()  # removes systemd

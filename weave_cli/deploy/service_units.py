@@ -165,8 +165,8 @@ def _format_plugin_unit(plugin: Daemon, docker_socket: str, containers_directory
         *([f"{CONTAINERS_OPTION}={containers_directory}"] if containers_directory else ()),
         description="Docker network plugin of weave",
         dependencies=f"Requires={SOCKET_UNIT}\nAfter={SOCKET_UNIT}",
-        # With userns-remap, another user owns the /etc/hosts of containers.
-        capabilities=f"CAP_NET_ADMIN CAP_NET_RAW{' CAP_DAC_OVERRIDE' if containers_directory else ''}",
+        # Another user may own Docker's socket and, with userns-remap, the /etc/hosts of containers.
+        capabilities="CAP_NET_ADMIN CAP_NET_RAW CAP_DAC_OVERRIDE",
         extra=f"Environment={_quote(f'DOCKER_HOST=unix://{docker_socket}')}",
     )
 

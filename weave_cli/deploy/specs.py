@@ -47,6 +47,7 @@ _ROUTER_CAPABILITIES: Final = (
 _PLUGIN_CAPABILITIES: Final = (
     "NET_ADMIN",  # veth pairs
     "NET_RAW",  # gratuitous ARP
+    "DAC_OVERRIDE",  # Docker's socket, if a user owns it
 )
 _PROXY_CAPABILITIES: Final = (
     "NET_ADMIN",  # veth pairs
