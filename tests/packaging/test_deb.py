@@ -62,6 +62,16 @@ def test_a_purge_without_docker_removes_the_services(lab: Lab, package: Path) ->
     assert host.run(_ROUTER_PID) == "0"
 
 
+def test_a_purge_without_docker_reports_the_stored_password(lab: Lab, package: Path) -> None:
+    host = prepare_host(lab, 1)
+    host.run(f"dpkg -i {package} && weave launch --encrypt", timeout=SLOW_S)
+    host.stop_engine()
+    purge = host.sh(_PURGE, timeout=SLOW_S)
+    assert purge.status == 0 and "any password" in purge.stderr, purge
+    host.run(purge.stderr.partition("run: ")[2].splitlines()[0])
+    assert host.sh("test -e /var/lib/weave-config").status != 0
+
+
 def test_services_follow_an_upgrade_and_a_purge(lab: Lab, package: Path) -> None:
     host = prepare_host(lab, 1)
     boot_with_systemd(host)
