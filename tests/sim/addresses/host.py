@@ -14,6 +14,7 @@ from tests.sim.addresses.daemon import Daemon, MemoryJournal
 from tests.sim.addresses.docker import Docker
 from tests.sim.addresses.router import Router
 from weave_cli.net.addresses import format_address, parse_address, parse_cidr
+from weave_cli.router_api.report.address_use import RECOVERED_OWNER
 
 #: Enough for the longest delay, two full observations and a grace period.
 _SETTLE_S = 200
@@ -31,6 +32,8 @@ class Host:
         """The address that each container must get at its next start."""
         self._contested = set()
         """Addresses that a user has asked for with `--ip`, on any host."""
+        self._lost = set()
+        """Addresses that the router has lost with its data, and has not recorded since."""
         self._disturbed_at = -math.inf
         self.plugin.start()
         self.proxy.start()
@@ -140,8 +143,8 @@ class Host:
     def lose_router_data(self):
         """Restart the router without its database. It recovers only addresses that are on an interface."""
         if not self._has_operations():
-            # Attached containers ask the router directly, perhaps before the plugin has made its claims.
-            self._disturb(lambda _: any(c.is_attached for c in self.docker.containers.values()))
+            self._disturb(lambda container: container.is_attached)
+            self._lost |= self.router.records.keys()
             self.router.lose_data()
             self.restart("router")
 
@@ -219,6 +222,7 @@ class Host:
 
     def _check_unique(self):
         """No two containers have an address, and the router would give none of them to another host."""
+        self._lost -= {key for key, (owner, _) in self.router.records.items() if owner != RECOVERED_OWNER}
         seen = set(self.router.used_elsewhere)
         for cidr in self._list_interfaces():
             assert cidr.address not in seen, f"two containers have {cidr}"
@@ -227,6 +231,11 @@ class Host:
             seen.add(cidr.address)
 
     def _check_start(self, container):
+        if container.is_attached and container.interface.address in self._lost:
+            # It asks the router directly, and was faster than the plugin's claim for a stopped container.
+            self._promised = {
+                key: cidr for key, cidr in self._promised.items() if cidr != container.interface
+            }
         promised = self._find_promise(container)
         assert promised in (None, container.interface), f"{container.name} lost {promised}"
         if promised is None:

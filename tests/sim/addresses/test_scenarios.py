@@ -139,6 +139,14 @@ def test_kept_address_is_not_allocated_by_a_router_that_lost_it(host):
     assert host.do("run web; stop web; wait 1; lose-router-data; run db").address("db") == SECOND
 
 
+@pytest.mark.parametrize(("delay_s", "addresses"), [(0, (FIRST, SECOND)), (25, (SECOND, FIRST))])
+def test_attached_container_can_take_a_lost_address_until_it_is_claimed_again(host, delay_s, addresses):
+    """After a crash of Docker, the plugin reserves the address only when its grace period has ended."""
+    host.do(f"run web; restart docker; lose-router-data; wait {delay_s}; run db 10.0.0.0/27 attached")
+    host.do("start web; wait 5")
+    assert (host.address("db"), host.address("web")) == addresses
+
+
 @pytest.mark.parametrize("then", ["", f"free-elsewhere {FIRST}"])
 def test_container_that_lost_its_interface_can_be_reconnected(host, then):
     host.do(f"run web; expire {FIRST}; wait 5; {then}; wait 100")
