@@ -27,6 +27,8 @@ def read_effective(host):
         config, host_config = container["Config"], container["HostConfig"]
         # Releases before 0.4.0 lack this mount.
         binds = [bind for bind in host_config["Binds"] if not bind.startswith(DISCOVERY_DIRECTORY)]
+        if container["Name"] == "/weaveplugin":  # releases before 0.4.0 lack this capability
+            host_config["CapAdd"] = sorted({*host_config["CapAdd"], "DAC_OVERRIDE"})
         effective[container["Name"]] = {
             "options": sorted({text for text in config["Cmd"] if text.startswith("-")} - {"--resume"}),
             "variables": sorted(text for text in config["Env"] if not text.startswith("PYTHON")),
