@@ -10,8 +10,8 @@ from tests.lab.hosts import LabHost
 from tests.lab.operations import names, report
 
 _API: Final = "curl -sf --unix-socket /run/weave/router.sock http://localhost"
-#: The ID of a container that does not exist.
-_UNKNOWN_CONTAINER: Final = "d" * 64
+#: IDs of containers that do not exist. They differ, as releasing an address also removes its owner's names.
+_ADDRESS_OWNER, _NAME_OWNER = "d" * 64, "c" * 64
 
 _COMMANDS: Final = {
     "devices": "ls /sys/class/net | grep -E '^vethw' || true",
@@ -54,8 +54,8 @@ def inject_leaks(host: LabHost) -> dict[str, int]:
     _call_plugin(host, "NetworkDriver.CreateEndpoint", request)
     # Bypass the plugin, as if it had died before recording these.
     host.run(f"{_API}/ip/_ -X POST")
-    host.run(f"{_API}/ip/{_UNKNOWN_CONTAINER} -X POST")
-    host.run(f"{_API}/name/{_UNKNOWN_CONTAINER}/10.32.7.7 -X PUT -d fqdn=nobody.weave.local")
+    host.run(f"{_API}/ip/{_ADDRESS_OWNER} -X POST")
+    host.run(f"{_API}/name/{_NAME_OWNER}/10.32.7.7 -X PUT -d fqdn=nobody.weave.local")
     host.run("ip link add vethwl123456789 type veth peer name vethwg123456789")
     host.run("ip link add vethwepl99999 type veth peer name vethwepg99999")
     host.run("iptables -A WEAVE-FORWARD -s 10.99.99.99/32 -j ACCEPT")
