@@ -2,7 +2,7 @@
 
 import json
 
-from weave_cli.base.names import CONFIG_DIRECTORY, DISCOVERY_DIRECTORY
+from weave_cli.base.names import CONFIG_DIRECTORY, DISCOVERY_DIRECTORY, LABEL
 
 CONFIG = CONFIG_DIRECTORY
 STATE = "$(docker volume inspect -f '{{.Mountpoint}}' weavedb)"
@@ -27,7 +27,8 @@ def read_effective(host):
         config, host_config = container["Config"], container["HostConfig"]
         # Releases before 0.4.0 lack this mount.
         binds = [bind for bind in host_config["Binds"] if not bind.startswith(DISCOVERY_DIRECTORY)]
-        if container["Name"] == "/weaveplugin":  # releases before 0.4.0 lack this capability
+        if container["Name"] == "/weaveplugin" and config["Labels"][LABEL] == "0.3.0":
+            # An upgrade adds this capability.
             host_config["CapAdd"] = sorted({*host_config["CapAdd"], "DAC_OVERRIDE"})
         effective[container["Name"]] = {
             "options": sorted({text for text in config["Cmd"] if text.startswith("-")} - {"--resume"}),
