@@ -52,7 +52,8 @@ def test_without_fast_datapath_all_frames_go_by_sleeve(two_hosts: tuple[LabHost,
     start(host2, "bar")
     wait_for_ping(host2, "bar", address)
     # Larger than any frame, so the packets have to be cut to what the path carries.
-    host1.run("docker exec -d foo sh -c 'nc -l -p 5555 </dev/null >/tmp/heard'")
+    # Without an open stdin, the listener could end the connection before the client has sent anything.
+    host1.run("docker exec -d foo sh -c 'sleep 1d | nc -l -p 5555 >/tmp/heard'")
     until(lambda: ":5555" in host1.run("docker exec foo netstat -ltn"), 20, "the server listens")
     host2.run(f"docker exec bar sh -c 'head -c 10240 /dev/zero | nc {address} 5555'", timeout=60)
     until(lambda: host1.run("docker exec foo stat -c %s /tmp/heard") == "10240", 20, "10 kB have arrived")
