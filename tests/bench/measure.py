@@ -19,7 +19,7 @@ from types import FrameType
 from typing import Final
 
 NOISE: Final = (
-    "Other work may share this machine: timings are noisy. Ranges read: median (lowest-highest).\n"
+    "Other work may share this machine: timings are noisy. A value with a range is a median (min-max).\n"
     "Baselines alternate with the measurements. Repeat a benchmark that narrowly misses its target."
 )
 
