@@ -187,7 +187,7 @@ wrapper: ## build the proxy's entrypoint wrapper for both architectures; needs D
 	        -o $(WRAPPER_DIRECTORY)/wrapper.$$machine weave_cli/proxy/wrapper/wrapper.c; done
 
 .PHONY: reference
-reference: venv ## regenerate docs/commands.md and docs/output.md
+reference: venv ## regenerate docs/reference/commands.md and docs/reference/output.md
 	$(RUN) -m tests.surface.reference
 
 .PHONY: clean

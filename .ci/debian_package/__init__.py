@@ -1,1 +1,1 @@
-"""Builds the Debian package: `make deb`. docs/install.md describes the result."""
+"""Builds the Debian package: `make deb`. docs/guides/install.md describes the result."""

@@ -37,7 +37,7 @@ def main(arguments: list[str]) -> None:
     parser.add_argument("--maintainer", required=True)
     options = parser.parse_args(arguments)
     if missing := [program for program in _PROGRAMS if shutil.which(program) is None]:
-        sys.exit(f"make deb: install {', '.join(missing)} first; see docs/install.md")
+        sys.exit(f"make deb: install {', '.join(missing)} first; see docs/guides/install.md")
     try:
         package = build(options.directory, f"{__version__}-{options.revision}", options.maintainer)
     except subprocess.CalledProcessError as error:

@@ -1,4 +1,4 @@
-"""A Compose file on the network of docs/networks.md, also on an engine with live-restore."""
+"""A Compose file on the network of docs/guides/networks.md, also on an engine with live-restore."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from tests.lab.hosts import LabHost
 from tests.lab.leftovers import owned
 from tests.lab.operations import address
 
-PAGE = Path(__file__).parents[2] / "docs/networks.md"
+PAGE = Path(__file__).parents[2] / "docs/guides/networks.md"
 LIVE = "mkdir -p /etc/docker && cat >/etc/docker/daemon.json && kill -HUP $(cat /run/docker.pid)"
 
 SITE = """

@@ -1,4 +1,4 @@
-"""The section "Placement" of docs/compose.md, with its commands and docs/examples/placement."""
+"""The section "Placement" of docs/guides/compose.md, with its commands and docs/examples/placement."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def wait_for_service(host: LabHost, client: str, service: str) -> None:
 @on_engines("28.5", night=("26.1",))
 def test_profiles_keep_services_on_their_hosts(hosts: tuple[LabHost, LabHost]) -> None:
     one, two = hosts
-    section = (_DOCS / "compose.md").read_text().partition("\n## Placement\n")[2].partition("\n## ")[0]
+    section = (_DOCS / "guides/compose.md").read_text().partition("\n## Placement\n")[2].partition("\n## ")[0]
     for number, command in re.findall(r"^host(\d)\$ (.*)$", section, re.MULTILINE):
         hosts[int(number) - 1].run(f"cd /tmp/placement && {command}")
     until(lambda: {"front", "back"} <= networks(two), 30, "both hosts have the networks")

@@ -1,4 +1,4 @@
-"""The shop of docs/compose.md on three hosts, with that page's commands and docs/examples/shop.
+"""The shop of docs/guides/compose.md on three hosts, with that page's commands and docs/examples/shop.
 
 `-s` shows how long each failover took.
 """
@@ -23,7 +23,7 @@ from tests.lab.hosts import Lab, LabHost
 from tests.lab.operations import address, at_once, launch_joined, networks
 
 DOCS: Final = Path(__file__).parents[2] / "docs"
-PAGE: Final = (DOCS / "compose.md").read_text()
+PAGE: Final = (DOCS / "guides/compose.md").read_text()
 FULL_NAME: Final = "api.shop.weave.local"
 COMMANDS: Final = {"5": "docker compose", "1.29": "docker-compose"}
 IMAGES: Final = (("busybox:1.37", "nginx", "redis:7"), ("busybox:1.37", "postgres:15"), ("busybox:1.37",))

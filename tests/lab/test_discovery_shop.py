@@ -1,4 +1,4 @@
-"""The shop behind one real Traefik on three hosts, with the commands of docs/discovery.md.
+"""The shop behind one real Traefik on three hosts, with the commands of docs/guides/discovery.md.
 
 `-s` shows the measurements.
 """
@@ -78,7 +78,7 @@ def test_one_traefik_serves_the_replicas_of_three_hosts(lab: Lab, hosts: Hosts) 
     front.run("weave network create shop")
     until(lambda: all("shop" in networks(host) for host in hosts), 30, "all hosts have the network")
     front.run("weave discovery enable shop")
-    page = (DOCS / "discovery.md").read_text()
+    page = (DOCS / "guides/discovery.md").read_text()
     for number, arguments in re.findall(r"^host(\d)\$ docker compose (up .*)$", page, re.MULTILINE):
         hosts[int(number) - 1].run(f"{_COMPOSE} {arguments}", timeout=180)
     wait_for_spread(front, [find_container(host, "api") for host in hosts])
@@ -108,7 +108,7 @@ def check_prometheus(hosts: Hosts) -> None:
     """Prometheus, which does not run as root, finds each replica with its port and its host."""
     front, program = hosts[0], conda_forge.prepare("prometheus", CACHE / "prometheus/prometheus")
     (config,) = re.findall(
-        r"```yaml\n(scrape_configs:.*?)```", (DOCS / "discovery.md").read_text(), re.DOTALL
+        r"```yaml\n(scrape_configs:.*?)```", (DOCS / "guides/discovery.md").read_text(), re.DOTALL
     )
     front.outside("/tmp/prometheus.yml").write_text(config)
     front.run(

@@ -1,4 +1,4 @@
-"""The table of hosts and clients in docs/install.md, as far as the lab can run them."""
+"""The table of hosts and clients in docs/guides/install.md, as far as the lab can run them."""
 
 from __future__ import annotations
 

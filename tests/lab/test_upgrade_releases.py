@@ -197,7 +197,7 @@ def test_services_are_upgraded_in_place(upgraded: LabHost, reboots: bool) -> Non
         until(
             lambda: host.sh("docker exec kept true && docker exec between true").status == 0, 60, "they run"
         )
-        # Docker before 29 does not say which of them asks for an address; see docs/reboots.md.
+        # Docker before 29 does not say which of them asks for an address; see docs/guides/reboots.md.
         addresses |= {name: address(host, name) for name in ("kept", "between")}
     else:
         restarted = host.sh(f"{weave} install-service", timeout=_BUILD_S)

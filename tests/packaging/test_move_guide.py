@@ -1,4 +1,4 @@
-"""The migration and rollback steps of docs/compat.md. Our program stands in for Weave Net's script."""
+"""The migration and rollback steps of docs/guides/compat.md. Our program stands in for Weave Net's script."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.lab.hosts import Lab
 
 def test_a_host_migrates_with_running_containers(lab: Lab) -> None:
     one, two = lab.hosts(2)
-    page = (Path(__file__).parents[2] / "docs/compat.md").read_text()
+    page = (Path(__file__).parents[2] / "docs/guides/compat.md").read_text()
     page = page.replace("weave-net", "weave").replace("192.0.2.1", one.ip)
     _rename, move, check, back = re.findall(r"^```\n(.*?)^```", page, re.MULTILINE | re.DOTALL)
     one.run("weave launch")

@@ -1,4 +1,4 @@
-"""Writes the pages docs/commands.md and docs/output.md: `make reference`. Tests keep them up to date."""
+"""Writes commands.md and output.md in docs/reference: `make reference`. Tests keep them up to date."""
 
 from __future__ import annotations
 
@@ -141,7 +141,7 @@ for missing values. Text described as *human-readable* may change in any release
 
 
 def render_output() -> str:
-    """docs/output.md, from the JSON schemas and the tables of codes."""
+    """docs/reference/output.md, from the JSON schemas and the tables of codes."""
     schemas = {path.stem: json.loads(path.read_text()) for path in sorted(SCHEMAS.glob("*.json"))}
     envelope = schemas.pop(_ENVELOPE)
     kinds = "".join(_kind(schema) for schema in schemas.values())
@@ -213,5 +213,5 @@ def _type(schema: dict[str, Any]) -> str:
 
 
 if __name__ == "__main__":
-    (_DOCS / "commands.md").write_text(render_commands())
-    (_DOCS / "output.md").write_text(render_output())
+    (_DOCS / "reference/commands.md").write_text(render_commands())
+    (_DOCS / "reference/output.md").write_text(render_output())

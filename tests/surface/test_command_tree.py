@@ -123,7 +123,7 @@ def test_help_ends_with_the_examples(command: click.Command) -> None:
 
 
 def test_reference_is_current() -> None:
-    written = (_ROOT / "docs" / "commands.md").read_text()
+    written = (_ROOT / "docs" / "reference/commands.md").read_text()
     assert written == render_commands(), "run: make reference"
 
 

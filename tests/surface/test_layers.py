@@ -1,4 +1,4 @@
-"""Which package may import which, by the layers of docs/architecture.md, and who may use which library.
+"""Which package may import which (docs/internals/architecture.md), and which may use each library.
 
 A new dependency is a visible line here. Imports inside functions and below TYPE_CHECKING count too.
 """

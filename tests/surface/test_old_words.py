@@ -1,4 +1,4 @@
-"""Every option of the original script is listed once in docs/compat-reference.md, with its effect.
+"""Every option of the original script is listed once in docs/reference/compat-reference.md, with its effect.
 
 old-words.txt has the command lines that the script accepted. Each is run, and must be listed in the section
 that describes what happens.
@@ -22,7 +22,7 @@ from weave_cli.cli.framework.location import Needs
 from weave_cli.cli.root import weave
 
 _TABLE: Final = Path(__file__).with_name("old-words.txt")
-_PAGE: Final = Path(__file__).parents[2] / "docs" / "compat-reference.md"
+_PAGE: Final = Path(__file__).parents[2] / "docs" / "reference/compat-reference.md"
 _SAME, _RENAMED, _INEFFECTIVE, _REFUSED = "Same effect", "Other name", "No effect", "Refused"
 #: Lists options that are accepted silently, like those in the first section.
 _DIFFERENT: Final = "Different effect"

@@ -40,7 +40,7 @@ def test_schema_promises_every_key_that_it_names(path: Path) -> None:
 
 
 def test_page_is_current() -> None:
-    assert (_ROOT / "docs" / "output.md").read_text() == render_output(), "run: make reference"
+    assert (_ROOT / "docs" / "reference/output.md").read_text() == render_output(), "run: make reference"
 
 
 def test_promises_are_kept() -> None:

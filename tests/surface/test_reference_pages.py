@@ -16,7 +16,7 @@ def _read(pattern: str) -> str:
 
 def test_every_route_is_documented() -> None:
     source = _read("weave_cli/router/http/*.py")
-    page = _read("docs/http-api.md")
+    page = _read("docs/reference/http-api.md")
     routes = {
         f"{method.upper()} {path}"
         for method, path in re.findall(r'web\.(get|put|post|delete)\("(.+?)"', source)
@@ -29,6 +29,6 @@ def test_every_route_is_documented() -> None:
 
 def test_every_variable_is_documented() -> None:
     names = set(re.findall(r'"((?:WEAVE|DOCKER_|ORIG_|PROXY_)[A-Z_]+)"', _read("weave_cli/base/*.py")))
-    pages = _read("docs/environment.md") + _read("docs/compat-reference.md")
+    pages = _read("docs/reference/environment.md") + _read("docs/reference/compat-reference.md")
     assert len(names) > 20
     assert {name for name in names - _INTERNAL_VARIABLES if f"`{name}`" not in pages} == set()

@@ -69,7 +69,7 @@ def test_links_lead_to_headings(page: Path) -> None:
 
 def test_modules_of_the_architecture_exist() -> None:
     # They are written without the package's name.
-    text = (ROOT / "docs" / "architecture.md").read_text()
+    text = (ROOT / "docs" / "internals/architecture.md").read_text()
     named = set(re.findall(r"`((?:\w+/)*\w+(?:/|\.py))`", text))
     assert len(named) > 30
     assert {

@@ -1,7 +1,7 @@
 """Exit statuses, and the error and notice codes of `-o json`.
 
 These are a stable interface: each keeps its meaning as long as the output format is `weave/v1`, though new
-ones may be added. docs/output.md is generated from the descriptions.
+ones may be added. docs/reference/output.md is generated from the descriptions.
 """
 
 from __future__ import annotations

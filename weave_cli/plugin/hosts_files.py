@@ -2,7 +2,7 @@
 
 Docker writes the line after Join, then calls EndpointOperInfo, and only then starts the container's program.
 Meanwhile it holds the container's lock and cannot be asked for the file, so the file is found by its content.
-See docs/design/docker.md.
+See docs/internals/docker.md.
 """
 
 from __future__ import annotations

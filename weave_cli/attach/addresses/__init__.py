@@ -1,1 +1,1 @@
-"""The state machine of this host's container addresses. See docs/design/docker.md."""
+"""The state machine of this host's container addresses. See docs/internals/docker.md."""

@@ -1,4 +1,4 @@
-"""Examples for `weave help COMMAND` and docs/commands.md, imported only for help. A test parses each line."""
+"""Examples for `weave help COMMAND` and the reference, imported only for help. A test parses each line."""
 
 from __future__ import annotations
 

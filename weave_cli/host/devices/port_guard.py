@@ -2,7 +2,7 @@
 
 A bridge delivers frames for link-local MAC addresses (01:80:c2:00:00:0x) to the IP stack of the ingress port,
 which bypasses the bridge's firewall rules and sysctls. With `group_fwd_mask` set on the port, it treats them
-as ordinary multicast. The mask also marks a port as guarded. See docs/design/data-path.md.
+as ordinary multicast. The mask also marks a port as guarded. See docs/internals/data-path.md.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Raw netlink, for events and the requests that pyroute2 lacks or is too slow for: see docs/architecture.md.
+"""Raw netlink, for events and what pyroute2 lacks or is too slow for (docs/internals/architecture.md).
 
 All functions work in the calling thread's network namespace, and raise OSError. Messages are laid out as in
 linux/netlink.h, rtnetlink.h, if_addr.h and neighbour.h, in native byte order:

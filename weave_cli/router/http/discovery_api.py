@@ -1,4 +1,4 @@
-"""The read-only subset of Docker's API that discovery serves for one network (docs/discovery.md)."""
+"""The read-only subset of Docker's API that discovery serves for one network (docs/guides/discovery.md)."""
 
 from __future__ import annotations
 

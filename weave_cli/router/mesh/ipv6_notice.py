@@ -2,7 +2,7 @@
 
 IPv6 headers are 20 bytes longer, and all hosts need the same MTU because a bridge silently drops frames that
 are too large for a container. See
-docs/design/data-path.md#one-connection-by-ipv6-lowers-the-mtu-of-all-hosts.
+docs/internals/data-path.md#one-connection-by-ipv6-lowers-the-mtu-of-all-hosts.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Answers DNS queries in frames from an `--internal` network, whose containers cannot reach the host. No I/O.
 
 The server's address is the first one of the subnet, which no container gets. It speaks only ARP and UDP,
-knows only the addresses on this network, and never asks another server. See docs/design/data-path.md.
+knows only the addresses on this network, and never asks another server. See docs/internals/data-path.md.
 """
 
 from __future__ import annotations

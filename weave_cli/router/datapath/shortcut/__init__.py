@@ -1,1 +1,1 @@
-"""The shortcut around the bridge: a cache of the bridge's decisions. See docs/design/data-path.md."""
+"""The shortcut around the bridge: a cache of the bridge's decisions. See docs/internals/data-path.md."""
