@@ -29,10 +29,10 @@ def isolated() -> Iterator[None]:
 def iptables_for_the_image(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
     """The image's content ID covers iptables. On a machine without it, another program takes its place."""
     with pytest.MonkeyPatch.context() as monkeypatch:
-        if not shutil.which("iptables", path=installation._PROGRAM_PATH):
+        if not shutil.which("iptables", path=installation.SYSTEM_PATH):
             directory = tmp_path_factory.mktemp("programs")
             shutil.copy(str(shutil.which("true")), directory / "iptables")
-            monkeypatch.setattr(installation, "_PROGRAM_PATH", str(directory))
+            monkeypatch.setattr(installation, "SYSTEM_PATH", str(directory))
         yield
 
 

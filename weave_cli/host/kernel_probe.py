@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable
-from contextlib import suppress
 from functools import partial
 from typing import Final
 
@@ -23,7 +22,7 @@ _MAC: Final = "02:00:00:00:00:01"
 _MTU: Final = 1400
 
 
-def probe_kernel() -> dict[str, str | None]:
+def probe_kernel() -> dict[str, HostError | None]:
     """Map bridge, veth, vxlan, tap and rules to the reason why each cannot be created, or None if it can."""
     probes: dict[str, Callable[[], object]] = {
         "bridge": lambda: ensure_bridge(_MAC, _MTU),
@@ -31,16 +30,18 @@ def probe_kernel() -> dict[str, str | None]:
         "vxlan": lambda: ensure_vxlan(_MAC, _MTU, MESH_PORT + 1),
         "tap": lambda: os.close(open_tap(name="probe-tap", control=str(on_host(TUN_CONTROL)))),
     }
-    with suppress(HostError):
+    errors: dict[str, HostError | None] = {}
+    try:
         probes["rules"] = partial(apply_rules, find_backend(), FirewallFacts())
+    except HostError as error:
+        errors["rules"] = error
     results = call_in_new_namespace(lambda: {name: _run_probe(probe) for name, probe in probes.items()})
-    results.setdefault("rules", "iptables is not installed")
-    return results
+    return results | errors
 
 
-def _run_probe(probe: Callable[[], object]) -> str | None:
+def _run_probe(probe: Callable[[], object]) -> HostError | None:
     try:
         probe()
     except HostError as error:
-        return error.message
+        return error
     return None

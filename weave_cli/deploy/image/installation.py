@@ -19,6 +19,7 @@ from typing import Final
 
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
+from weave_cli.host.system.binaries import SYSTEM_PATH
 
 Distribution = metadata.Distribution
 
@@ -50,7 +51,6 @@ _IPTABLES: Final = (
 )  # fmt: skip
 #: `weave doctor` uses it to copy the host's tables for probing. A host without nftables may lack it.
 _NFT: Final = "nft"
-_PROGRAM_PATH: Final = "/usr/sbin:/sbin:/usr/local/sbin:/usr/bin:/bin"
 
 
 def find_interpreter() -> Path:
@@ -184,7 +184,7 @@ def python_path(distributions: list[Distribution]) -> list[Path]:
 def find_host_programs() -> list[Path]:
     """Return all variants of the host's iptables, and nft if installed. Raises HostError without iptables."""
     names = (*_IPTABLES, _NFT)
-    programs = [Path(path) for name in names if (path := shutil.which(name, path=_PROGRAM_PATH))]
+    programs = [Path(path) for name in names if (path := shutil.which(name, path=SYSTEM_PATH))]
     if not programs or programs[0].name == _NFT:
         raise HostError(
             "cannot build the image: iptables is not installed",

@@ -12,6 +12,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import Final
 
+from weave_cli.base.errors import HostError
 from weave_cli.host.firewall.iptables import LEGACY, NFT, for_ipv6, list_rules
 from weave_cli.host.firewall.nftables import FORWARD, PREROUTING, BaseChain, list_base_chains
 from weave_cli.host.firewall.probe_results import is_iptables_table
@@ -43,7 +44,10 @@ class BridgeHooks:
 
     def find_filter(self, network: Network) -> str:
         """Name something that filters or changes frames in the network's bridge; empty if nothing does."""
-        return next(self._list_filters(network.bridge), "")
+        try:
+            return next(self._list_filters(network.bridge), "")
+        except HostError as error:
+            return f"unknown rules ({error.message})"
 
     def is_tracked(self, network: Network) -> bool:
         """Whether the host tracks connections in the bridge, to translate addresses. See rules.py."""

@@ -20,7 +20,8 @@ from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_files import on_host
 from weave_cli.base.names import BRIDGE, BRIDGE_VETH_PREFIX, find_network_id
-from weave_cli.host.firewall.nftables import has_docker_table, list_docker_bridges
+from weave_cli.host.firewall.kernel_modules import MissingModulesError, find_missing_modules
+from weave_cli.host.firewall.nftables import has_docker_table, list_chain_names, list_docker_bridges
 from weave_cli.host.firewall.rules import (
     FILTER,
     NAT,
@@ -34,7 +35,7 @@ from weave_cli.host.firewall.rules import (
     with_router_facts,
 )
 from weave_cli.host.netlink.links import NEEDS_ROOT, find_link, list_addresses
-from weave_cli.host.system.binaries import run_program
+from weave_cli.host.system.binaries import find_program, run_program
 from weave_cli.host.system.firewall_lock import share_lock
 from weave_cli.host.system.own_addresses import list_ipv6_addresses
 from weave_cli.net.ipv6 import list_derived_addresses
@@ -148,7 +149,7 @@ def apply_rules(backend: str, facts: FirewallFacts) -> bool:
 
 
 def remove_rules() -> None:
-    """Remove all our rules from every backend. Does nothing without iptables."""
+    """Remove all our rules from every backend. Raises HostError if some may be left."""
     chains = removable_chains()
     for backend, table in itertools.product(_PROGRAMS, _TABLES):
         _restore(backend, plan_removal(list_rules(backend, table), chains, table))
@@ -166,13 +167,28 @@ def list_our_chains() -> list[str]:
 
 
 def list_rules(backend: str, table: str = FILTER) -> list[str]:
-    """Return a table as `iptables -S` prints it; empty if the backend does not have it."""
+    """Return a table as `iptables -S` prints it; empty if the backend does not have it. Raises HostError."""
     if backend in _LEGACY_TABLES and not _legacy_has(backend, table):
         return []
     try:
         return _list(backend, table)
-    except HostError:
+    except HostError as error:
+        if _may_have_rules(backend, table, error):
+            raise
         return []
+
+
+def _may_have_rules(program: str, table: str, error: HostError) -> bool:
+    """Ask the kernel whether a table that the program has failed to list may have iptables rules."""
+    is_installed = find_program(program) is not None
+    if program in _LEGACY_TABLES:
+        # Some distributions have no legacy programs, but a container may have created the tables.
+        return is_installed or find_program(DEFAULT) is None
+    chains = list_chain_names("ip6" if program.startswith("ip6") else "ip", table)
+    if not is_installed or "incompatible" in error.message:  # a table that was created with nft
+        return any(name.startswith("WEAVE") for name in chains)
+    legacy = f"{program}-legacy"  # may be the default program's backend
+    return bool(chains) or (legacy in _LEGACY_TABLES and _legacy_has(legacy, table))
 
 
 def plan_repair(listing: Sequence[str], chains: Iterable[Chain], table: str = FILTER) -> list[str]:
@@ -298,5 +314,7 @@ def _run(verb: str, command: Sequence[str], stdin: str = "") -> str:
     if result.returncode != 0:
         reason = result.stderr.strip()
         hint = NEEDS_ROOT if "ermission denied" in reason or "not permitted" in reason else None
+        if hint is None and (modules := find_missing_modules(reason)):
+            raise MissingModulesError(modules)
         raise HostError(f"cannot {verb} the firewall rules: {reason}", hint=hint, code=Code.FIREWALL)
     return result.stdout

@@ -5,13 +5,17 @@ See `nf_tables_trace.c` in the kernel, and "meta nftrace" in nft(8).
 
 from __future__ import annotations
 
+import errno
 import socket
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Any, Final, NamedTuple
 
+from weave_cli.base.error_codes import Code
+from weave_cli.base.errors import HostError, describe_error
 from weave_cli.host.firewall.probe_results import DroppingChain, is_iptables_table
 from weave_cli.host.netlink.ip_sockets import family_of, pack_ip
+from weave_cli.host.netlink.links import NEEDS_ROOT
 from weave_cli.host.netlink.netlink_socket import (
     MAX_DATAGRAM_SIZE,
     list_objects,
@@ -37,6 +41,7 @@ NETLINK_NETFILTER, NFNLGRP_NFTABLES, _NFNLGRP_NFTRACE = 12, 7, 9
 _GET_CHAINS: Final = 10 << 8 | 4  # NFNL_SUBSYS_NFTABLES, NFT_MSG_GETCHAIN
 # From `enum nft_chain_attributes` and `enum nft_hook_attributes`.
 _CHAIN_TABLE, _CHAIN_NAME, _CHAIN_HOOK, _CHAIN_TYPE, _HOOK_NUMBER = 1, 3, 4, 7, 1
+_NO_NFTABLES: Final = (errno.EPROTONOSUPPORT, errno.EINVAL, errno.EOPNOTSUPP)
 _NO_HOOK: Final = -1
 _OWN_TABLE: Final = "weave-trace"
 _TRACE_PRIORITY: Final = -450  # before everything, including defragmentation at -400
@@ -77,12 +82,23 @@ def list_docker_bridges() -> list[str]:
     ]
 
 
+def list_chain_names(family: str, table: str) -> list[str]:
+    """Return the names of a table's chains; empty if there is no such table."""
+    return [chain.name for chain in _read_chains() if (chain.family, chain.table) == (family, table)]
+
+
 def _read_chains() -> Iterator[BaseChain]:
-    """Yield all chains, including those without a hook."""
+    """Yield all chains, including those without a hook. Raises HostError."""
     try:
         bodies = list_objects(_GET_CHAINS, bytes(4), NETLINK_NETFILTER)
-    except OSError:
-        return
+    except OSError as error:
+        if error.errno in _NO_NFTABLES:
+            return
+        raise HostError(
+            f"cannot read the firewall rules: {describe_error(error)}",
+            hint=NEEDS_ROOT if isinstance(error, PermissionError) else None,
+            code=Code.FIREWALL,
+        ) from error
     for body in bodies:
         attributes = read_attributes(body[4:])  # after struct nfgenmsg
         hook = read_attributes(attributes.get(_CHAIN_HOOK, b"")).get(_HOOK_NUMBER)

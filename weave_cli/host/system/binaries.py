@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 import subprocess
 from collections.abc import Sequence
 from typing import Final
@@ -10,6 +11,12 @@ from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
 
 _TIMEOUT_S: Final = 30
+SYSTEM_PATH: Final = "/usr/sbin:/sbin:/usr/local/sbin:/usr/bin:/bin"
+
+
+def find_program(name: str) -> str | None:
+    """Search the PATH, then the system directories, which the PATH of `su` and cron lacks."""
+    return shutil.which(name) or shutil.which(name, path=SYSTEM_PATH)
 
 
 def run_program(arguments: Sequence[str], *, stdin: str = "") -> subprocess.CompletedProcess[str]:
@@ -17,6 +24,7 @@ def run_program(arguments: Sequence[str], *, stdin: str = "") -> subprocess.Comp
     try:
         return subprocess.run(
             arguments,
+            executable=find_program(arguments[0]),
             input=stdin,
             capture_output=True,
             text=True,

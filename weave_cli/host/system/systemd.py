@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
 import time
 from collections.abc import Mapping
 from pathlib import Path
@@ -11,7 +10,7 @@ from typing import Final
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_files import on_host
-from weave_cli.host.system.binaries import run_program
+from weave_cli.host.system.binaries import find_program, run_program
 
 UNITS: Final = Path("/etc/systemd/system")
 #: Exists if systemd is the init system; see sd_booted(3).
@@ -21,7 +20,7 @@ _PROGRAM: Final = "systemctl"
 
 def check_systemd() -> None:
     """Raise HostError unless systemd is the init system."""
-    if not _BOOTED.is_dir() or shutil.which(_PROGRAM) is None:
+    if not _BOOTED.is_dir() or find_program(_PROGRAM) is None:
         raise HostError(
             "this host is not running systemd",
             hint="Use 'weave launch', whose containers Docker starts at boot. Or have the host's init system"

@@ -147,14 +147,14 @@ def test_our_own_package_comes_first_on_the_path() -> None:
 
 
 def test_missing_iptables_is_reported_with_a_hint(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(installation, "_PROGRAM_PATH", "/nowhere")
+    monkeypatch.setattr(installation, "SYSTEM_PATH", "/nowhere")
     with pytest.raises(HostError) as caught:
         find_host_programs()
     assert "apt-get install iptables" in str(caught.value.hint)
 
 
 def test_nft_is_included_if_installed(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    monkeypatch.setattr(installation, "_PROGRAM_PATH", str(tmp_path))
+    monkeypatch.setattr(installation, "SYSTEM_PATH", str(tmp_path))
     for name in ("iptables", "nft"):
         (tmp_path / name).touch(0o755)
     assert [path.name for path in find_host_programs()] == ["iptables", "nft"]

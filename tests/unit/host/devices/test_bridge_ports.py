@@ -19,5 +19,5 @@ def test_kernel_without_isolated_ports_is_refused_with_the_reason(mocker: Mocker
     with pytest.raises(HostError, match="this kernel has no isolated bridge ports") as caught:
         isolate_port(_PORT)
     assert caught.value.hint == "Use Linux 4.19 or newer."
-    finding = [*check_kernel("4.15.0-20-generic", {"vxlan": caught.value.message})][-1]
+    finding = [*check_kernel("4.15.0-20-generic", {"vxlan": caught.value})][-1]
     assert (finding.code, finding.fix) == ("kernel.vxlan", f"# {caught.value.hint}")

@@ -8,7 +8,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Final
 
-from weave_cli.base.errors import UsageError
+from weave_cli.base.error_codes import Code
+from weave_cli.base.errors import HostError, UsageError
 from weave_cli.base.escaping import quote_word
 from weave_cli.base.host_port import host_of
 from weave_cli.base.names import DEFAULT_RANGE, find_network_id
@@ -18,6 +19,7 @@ from weave_cli.cli.doctor.daemon_commands import format_log, format_restart
 from weave_cli.cli.doctor.findings import Finding, as_comment, failure, note, ok, warning
 from weave_cli.deploy.preflight import PORT_PUBLISHERS, list_needed_ports
 from weave_cli.host.devices.bridge_ports import ISOLATED_PORTS_ADVICE, NO_ISOLATED_PORTS
+from weave_cli.host.firewall.kernel_modules import MissingModulesError
 from weave_cli.host.netlink.interfaces import find_dns_address
 from weave_cli.host.netlink.routes import list_routes
 from weave_cli.host.system.listeners import find_listener, find_owner
@@ -35,7 +37,7 @@ _OTHER_RANGES: Final = (
 _MODULES: Final = {"bridge": "bridge", "veth": "veth", "vxlan": "vxlan", "tap": "tun", "rules": "xt_addrtype"}
 
 
-def check_kernel(release: str, errors: Mapping[str, str | None]) -> Iterator[Finding]:
+def check_kernel(release: str, errors: Mapping[str, HostError | None]) -> Iterator[Finding]:
     """Check that the kernel has the features that weave needs.
 
     `errors` maps bridge, veth, vxlan, tap and rules to why the kernel cannot create it, or to None.
@@ -56,12 +58,20 @@ def check_kernel(release: str, errors: Mapping[str, str | None]) -> Iterator[Fin
         else:
             yield failure(
                 f"kernel.{feature}",
-                f"{label} is not supported: {error}",
+                f"{label} is not supported: {error.message}",
                 why="the router cannot start without it",
-                fix=as_comment(ISOLATED_PORTS_ADVICE)
-                if NO_ISOLATED_PORTS in error
-                else f"modprobe {_MODULES[feature]}",
+                fix=_advise_on_feature(feature, error),
             )
+
+
+def _advise_on_feature(feature: str, error: HostError) -> str:
+    if isinstance(error, MissingModulesError):
+        return error.command
+    if NO_ISOLATED_PORTS in error.message:
+        return as_comment(ISOLATED_PORTS_ADVICE)
+    if error.code == Code.PROGRAM_MISSING and error.hint:
+        return as_comment(error.hint)
+    return f"modprobe {_MODULES[feature]}"
 
 
 def check_ports(context: CheckContext) -> Iterator[Finding]:

@@ -8,6 +8,7 @@ from pytest_mock import MockerFixture
 from tests.fakes.mesh_reports import mesh_report
 from tests.fakes.router_http import CannedRouterApi
 from tests.unit.cli.doctor.checks.support import list_problems, make_context, stub
+from weave_cli.base.errors import HostError
 from weave_cli.cli.doctor.checks import host
 from weave_cli.cli.doctor.checks.host import check_kernel, check_ports, check_ranges
 from weave_cli.cli.doctor.peer_facts import PeerFacts
@@ -23,10 +24,10 @@ _KERNEL = dict.fromkeys(("bridge", "veth", "vxlan", "tap", "rules"))
         ("6.1.0", _KERNEL, []),
         ("4.2.8-generic", _KERNEL, ["kernel.version warning"]),
         ("unheard-of", _KERNEL, []),
-        ("6.1.0", {"bridge": None, "vxlan": "Operation not supported"}, ["kernel.vxlan failure"]),
+        ("6.1.0", {"bridge": None, "vxlan": HostError("Operation not supported")}, ["kernel.vxlan failure"]),
     ],
 )
-def test_kernel(release: str, errors: dict[str, str | None], expected: list[str]) -> None:
+def test_kernel(release: str, errors: dict[str, HostError | None], expected: list[str]) -> None:
     assert list_problems(check_kernel(release, errors)) == expected
 
 

@@ -1,0 +1,42 @@
+"""Explain an iptables error that a missing kernel module has caused."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Sequence
+from typing import Final
+
+from weave_cli.base.error_codes import Code
+from weave_cli.base.errors import HostError
+
+_EXTENSION: Final = re.compile(
+    r"Extension (\w+) (?:revision \d+|is) not supported|Couldn't load (?:match|target) `(\w+)'"
+)
+#: The modules that are not named `xt_EXTENSION`.
+_MODULES: Final = {"tcp": "xt_tcpudp", "udp": "xt_tcpudp", "DNAT": "xt_nat", "SNAT": "xt_nat"}
+
+
+class MissingModulesError(HostError):
+    """The kernel cannot load matches or targets. `command` is the remedy."""
+
+    code = Code.FIREWALL
+
+    def __init__(self, modules: Sequence[str]) -> None:
+        self.command = f"modprobe -a {' '.join(modules)}"
+        hint = (
+            f"Run: {self.command}\n"
+            "If that fails, install all modules of the running kernel, or reboot if it was upgraded."
+        )
+        if re.search(r"\.el\d+[._]", release := os.uname().release):
+            self.command = f"dnf install kernel-modules-extra-{release} && {self.command}"
+            hint = f"Run: {self.command}"
+        noun = "module" if len(modules) == 1 else "modules"
+        super().__init__(f"the firewall rules need the kernel {noun} {', '.join(modules)}", hint=hint)
+
+
+def find_missing_modules(stderr: str) -> list[str]:
+    """Return the modules of the matches and targets that iptables has reported as unavailable."""
+    extensions = (match[1] or match[2] for match in _EXTENSION.finditer(stderr))
+    # iptables takes a missing chain for a target.
+    return sorted({_MODULES.get(name, f"xt_{name}") for name in extensions if name != "WEAVE"})
