@@ -8,6 +8,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
+from weave_cli.host.system.avahi import resolve_with_avahi
 from weave_cli.net.addresses import is_ipv6
 
 #: Missing if the kernel was built without IPv6, or started with `ipv6.disable=1`.
@@ -86,9 +87,11 @@ def resolve_host(host: str) -> list[str]:
         ipv4 = lookup(socket.AF_INET)
     except OSError:
         ipv6_thread.join()
-        if not ipv6:
-            raise
-        return ipv6
+        if ipv6:
+            return ipv6
+        if address := resolve_with_avahi(host):
+            return [address]
+        raise
     ipv6_thread.join(_RESOLUTION_DELAY_S)
     return [*ipv4, *ipv6]
 
