@@ -14,6 +14,7 @@ from weave_cli.cli.framework.remote import ensure_helper_image
 from weave_cli.cli.framework.session import any_docker_session
 from weave_cli.cli.output.progress import Progress
 from weave_cli.deploy.builds import SWARM_PLUGIN, warn_about_outdated
+from weave_cli.deploy.image.architecture import find_foreign_architecture
 from weave_cli.deploy.image.builder import ensure_image
 from weave_cli.deploy.status import list_versions
 
@@ -21,7 +22,7 @@ from weave_cli.deploy.status import list_versions
 def setup() -> None:
     with any_docker_session() as (docker, settings, progress):
         check_engine(settings, get_output().notice)
-        if platform.system() == "Linux":
+        if platform.system() == "Linux" and not find_foreign_architecture(settings):
             ensure_image(docker, progress)
         else:  # cannot build the image, but the Docker host may have it
             ensure_helper_image(settings, progress)

@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import json
-import platform
 import shutil
 import sys
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from typing import Any, Final
+from typing import Any
 
 from weave_cli.base.error_codes import Code, ExitStatus, NoticeCode
 from weave_cli.base.errors import DockerError, HostError, WeaveError
@@ -22,17 +21,13 @@ from weave_cli.cli.output.progress import Progress
 from weave_cli.deploy.extra_options import resolve_variables
 from weave_cli.deploy.helper_container import STDOUT, OnOutput, run_in_container, run_in_helper
 from weave_cli.deploy.helper_request import HelperRequest
+from weave_cli.deploy.image.architecture import find_foreign_architecture
 from weave_cli.deploy.image.builder import build_image
 from weave_cli.deploy.image.recipe import find_content_id
 from weave_cli.engine.client import open_docker, read_info
 from weave_cli.engine.errors import QueryError
 from weave_cli.engine.lookup import inspect_container, list_image_ids
 from weave_cli.engine.support import check_supported
-
-#: Kernel machine names -> Docker architecture names.
-_ARCHITECTURES: Final = {
-    "x86_64": "amd64", "aarch64": "arm64", "i686": "386", "armv7l": "arm", "armv6l": "arm",
-}  # fmt: skip
 
 
 class RemoteCommandError(DockerError):
@@ -147,7 +142,19 @@ def ensure_helper_image(settings: Settings, reporter: Reporter) -> str:
 
 def _ensure_image(settings: Settings, content: str | None, reporter: Reporter) -> str:
     check_supported(read_info(settings))
-    return _find_image(settings, content) or _build_image(settings, content, reporter)
+    if image := _find_image(settings, content):
+        return image
+    architecture = None if content is None else find_foreign_architecture(settings)
+    if content is not None and architecture is None:
+        return _build_image(settings, reporter)
+    if architecture and (image := _find_image(settings, None)):
+        return image
+    raise HostError(
+        f"Docker at {settings.docker_url} lacks image {image_name()}, which this machine cannot build"
+        + (f" for {architecture}" if architecture else ""),
+        hint="Run 'weave setup' on that host, with the same version of weave.",
+        code=Code.IMAGE,
+    )
 
 
 def _plugin_has_content(settings: Settings, content: str) -> bool:
@@ -170,29 +177,10 @@ def _find_image(settings: Settings, content: str | None) -> str | None:
     return next(iter(list_image_ids(settings, filters)), None)
 
 
-def _build_image(settings: Settings, content: str | None, reporter: Reporter) -> str:
+def _build_image(settings: Settings, reporter: Reporter) -> str:
     """Build the image here and import it into Docker, over the network if necessary."""
-    if content is None:
-        raise HostError(
-            f"Docker at {settings.docker_url} lacks image {image_name()}, which this machine cannot build",
-            hint="Run 'weave setup' on that host, with the same version of weave.",
-            code=Code.IMAGE,
-        )
-    client = open_docker(settings)
-    check_architecture(str(client.version().get("Arch") or ""), platform.machine())
     reporter.notice(
         f"Building image {image_name()} in Docker at {settings.docker_url}, once for this installation.",
         NoticeCode.IMAGE_BUILT,
     )
-    return build_image(client, reporter.progress)
-
-
-def check_architecture(engine: str, machine: str) -> None:
-    """Raise HostError if the Docker host cannot run programs of this machine."""
-    local = _ARCHITECTURES.get(machine, machine)
-    if engine and engine != local:
-        raise HostError(
-            f"this machine can only build an image for {local}, but Docker runs on {engine}",
-            hint="Run 'weave setup' on that host, with the same version of weave.",
-            code=Code.IMAGE,
-        )
+    return build_image(open_docker(settings), reporter.progress)

@@ -74,10 +74,3 @@ def test_image_of_the_same_version_is_used_if_none_can_be_built(
     with pytest.raises(HostError, match="lacks image weave-cli") as caught:
         send(needs_host=True)
     assert "weave setup" in (caught.value.hint or "")
-
-
-def test_other_architecture_is_refused() -> None:
-    remote.check_architecture("amd64", "x86_64")
-    remote.check_architecture("", "x86_64")
-    with pytest.raises(HostError, match="for amd64, but Docker runs on arm64"):
-        remote.check_architecture("arm64", "x86_64")
