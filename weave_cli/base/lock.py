@@ -23,6 +23,8 @@ from weave_cli.base.reporter import Reporter
 _PATH: Final = Path("/run/weave.lock")
 
 _FLOCK: Final = struct.Struct("@hhqqi4x")  # struct flock: type, whence, start, length, process
+# From asm-generic/fcntl.h. A Python that was built with old headers does not have them.
+_F_OFD_SETLK, _F_OFD_SETLKW = 37, 38
 _OWNER_BYTES: Final = 6
 
 #: After this long, the wait is also reported as a notice, which is shown without a terminal.
@@ -72,7 +74,7 @@ def _acquire(descriptor: int, offset: int | None, *, blocking: bool) -> None:
         fcntl.flock(descriptor, fcntl.LOCK_EX | (0 if blocking else fcntl.LOCK_NB))
     else:
         request = _FLOCK.pack(fcntl.F_WRLCK, os.SEEK_SET, offset, 1, 0)
-        fcntl.fcntl(descriptor, fcntl.F_OFD_SETLKW if blocking else fcntl.F_OFD_SETLK, request)
+        fcntl.fcntl(descriptor, _F_OFD_SETLKW if blocking else _F_OFD_SETLK, request)
 
 
 def _acquire_or_wait(path: Path, descriptor: int, offset: int | None, reporter: Reporter) -> bool:

@@ -14,7 +14,7 @@ from typing import Final
 
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
-from weave_cli.deploy.image import installation
+from weave_cli.deploy.image import fips, installation
 from weave_cli.deploy.image.libraries import find_libraries, system_directories
 
 #: First in PATH, so that `python` is our interpreter whatever its name on the host.
@@ -34,6 +34,8 @@ class FileTree:
     """Generated files, by their paths in the image."""
     libraries: set[Path] = field(default_factory=set)
     """The files that are shared system libraries."""
+    verbatim: set[Path] = field(default_factory=set)
+    """The files that verify their own checksums, and so must keep their debug data."""
     _resolved: dict[Path, Path] = field(default_factory=dict)
 
     def add(self, path: Path) -> Path:
@@ -91,7 +93,17 @@ def collect_tree() -> FileTree:
         "PYTHONNOUSERSITE": "1",
         "PYTHONSAFEPATH": "1",
     }
+    if fips.is_fips_mode():
+        _add_fips_files(tree, interpreter)
     return tree
+
+
+def _add_fips_files(tree: FileTree, interpreter: Path) -> None:
+    for path in fips.list_configuration_files():
+        tree.add(path)
+    tree.verbatim = {tree.add(path) for path in fips.find_modules(tree.libraries)}
+    tree.libraries |= tree.verbatim
+    _add_libraries(tree, interpreter, [], sorted(tree.verbatim))
 
 
 def _iptables_extensions() -> Iterator[Path]:
@@ -113,6 +125,6 @@ def _add_libraries(tree: FileTree, interpreter: Path, programs: list[Path], exte
                 hint="If it is in a non-standard directory, add that to /etc/ld.so.conf and run ldconfig.",
                 code=Code.IMAGE,
             )
-    tree.libraries = {tree.add(path) for path in sorted(libraries.paths)}
+    tree.libraries |= {tree.add(path) for path in sorted(libraries.paths)}
     if _LOADER_CACHE.exists():
         tree.add(_LOADER_CACHE)

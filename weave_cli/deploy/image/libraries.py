@@ -81,6 +81,7 @@ class _Search:
     def find(self, name: str, needed_by: Elf, origin: Path) -> Path | None:
         """Return where the loader finds `name` for a file in the directory `origin`."""
         if "/" in name:
+            name = _expand_origin(name, origin)
             return Path(name) if os.path.exists(name) else None
         own = expand_search_path(needed_by, origin)
         # Extension modules can use the libraries that the interpreter has loaded, wherever they are.
@@ -108,10 +109,12 @@ class _Search:
 
 def expand_search_path(elf: Elf, origin: Path) -> list[Path]:
     """Return the directories in the RPATH or RUNPATH of a file in the directory `origin`."""
-    texts = (
-        text.replace("${ORIGIN}", str(origin)).replace("$ORIGIN", str(origin)) for text in elf.search_path
-    )
+    texts = (_expand_origin(text, origin) for text in elf.search_path)
     return [Path(os.path.normpath(text)) for text in texts if text.startswith("/")]
+
+
+def _expand_origin(text: str, origin: Path) -> str:
+    return text.replace("${ORIGIN}", str(origin)).replace("$ORIGIN", str(origin))
 
 
 def _read_configuration(path: Path) -> Iterator[str]:

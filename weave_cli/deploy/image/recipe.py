@@ -16,6 +16,7 @@ from typing import Final
 from weave_cli import __version__
 from weave_cli.base.errors import HostError
 from weave_cli.deploy.image import installation
+from weave_cli.deploy.image.fips import is_fips_mode
 
 #: Image label that lists the shared system libraries in the image.
 LIBRARIES_LABEL: Final = "works.weave.libraries"
@@ -43,6 +44,7 @@ def _digest_installation() -> str:
     facts += [_describe(distribution) for distribution in installation.find_distributions()]
     facts += [_fingerprint(path) for path in installation.find_sources()]
     facts += [_fingerprint(path) for path in installation.find_host_programs()]
+    facts += ["fips"] if is_fips_mode() else []
     return hashlib.sha256("\0".join(facts).encode()).hexdigest()
 
 

@@ -50,7 +50,7 @@ def tar_chunks(tree: FileTree, on_progress: Callable[[int, int], None]) -> Itera
         for link, target in sorted({**_LINKS, **tree.links}.items()):
             _add(tar, str(link), tarfile.SYMTYPE, 0o777, target=target)
         for number, path in enumerate(sorted(tree.files), 1):
-            _add_file(tar, path)
+            _add_file(tar, path, is_verbatim=path in tree.verbatim)
             on_progress(number, len(tree.files))
             if buffer.tell() >= _CHUNK_SIZE:
                 yield _drain(buffer)
@@ -64,7 +64,7 @@ def _drain(buffer: io.BytesIO) -> bytes:
     return chunk
 
 
-def _add_file(tar: tarfile.TarFile, path: Path) -> None:
+def _add_file(tar: tarfile.TarFile, path: Path, *, is_verbatim: bool) -> None:
     try:
         data = path.read_bytes()
         status = path.stat()
@@ -74,7 +74,8 @@ def _add_file(tar: tarfile.TarFile, path: Path) -> None:
             hint="The installation may have changed during the build. Run 'weave setup' again.",
             code=Code.IMAGE,
         ) from error
-    _add(tar, str(path), tarfile.REGTYPE, 0o755 if status.st_mode & 0o111 else 0o644, trim_elf(data))
+    content = data if is_verbatim else trim_elf(data)
+    _add(tar, str(path), tarfile.REGTYPE, 0o755 if status.st_mode & 0o111 else 0o644, content)
     if path.suffix == ".py":
         code = find_cached_code(path, status) or _compile(path, data)
         if code:

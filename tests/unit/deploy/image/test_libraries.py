@@ -45,6 +45,12 @@ def test_own_search_path_comes_first(system: Path, tmp_path: Path) -> None:
     assert find_libraries([module], python).paths == {own}
 
 
+def test_origin_in_a_library_name_is_expanded(system: Path, tmp_path: Path) -> None:
+    python = _write(tmp_path / "bin" / "python", make_elf(needed=["$ORIGIN/../lib/libpython3.so"]))
+    library = _write(tmp_path / "lib" / "libpython3.so", make_elf())
+    assert {path.resolve() for path in find_libraries([], python).paths} == {library}
+
+
 def test_libraries_of_another_architecture_are_ignored(system: Path, tmp_path: Path) -> None:
     python = _write(tmp_path / "bin" / "python", make_elf(needed=["libone.so"]))
     _write(system / "libone.so", make_elf(machine=3, is_64_bit=False))

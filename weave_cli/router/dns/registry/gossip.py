@@ -199,7 +199,7 @@ class KnownStates:
 
 
 def _digest(state: bytes) -> bytes:
-    return hashlib.blake2b(state).digest()
+    return hashlib.sha256(state).digest()  # FIPS mode refuses BLAKE2
 
 
 #: How long to hold the names of unknown peers, and those of peers that left.
