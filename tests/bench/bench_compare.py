@@ -5,7 +5,8 @@
 Measures CPU cost (see path_cost.py), iperf3 throughput, `docker run` and memory. Docker's networks and weave
 share two hosts; the bridge connects two containers of one host. Manual VXLAN connects namespaces on hosts
 without Docker or firewall rules. On a kernel with WireGuard and ESP, the encrypted networks follow;
-`python -m tests.machines.compare` runs those in an emulated machine.
+`python -m tests.machines.compare` runs those in an emulated machine. Their reference is WireGuard with routes
+instead of VXLAN and a bridge, which is the least that a network on WireGuard can cost.
 
 The CPU cost is the mean over all turns, from a flow's start until after its shortcut has expired and been
 replaced. br_netfilter starts out turned off, and the engine decides whether to turn it on.
@@ -35,6 +36,7 @@ from weave_cli.router.datapath.shortcut.flows import LIFETIME_S
 
 _OVERLAY, _MANUAL, _BRIDGE = "Docker's overlay", "manual VXLAN, no Docker", "Docker bridge, one host"
 _ISOLATED, _BRIDGED = "weave, isolated network", "weave, no shortcut"
+_ROUTED: Final = "routed WireGuard, no Docker"
 _NETWORKS: Final = {_OVERLAY: "overlay", "weave": "weave", _ISOLATED: "isolated"}
 #: The highest cost of weave, as a multiple of the overlay's.
 _TARGETS: Final = {"round trip": 0.90, "64 kB": 0.95, "new connection": 0.90}
@@ -99,7 +101,9 @@ def _compare(hosts: Hosts, stack: ExitStack, options: Options, *, is_encrypted: 
             "docker network create -d weave --ipam-driver weave --subnet 10.33.1.0/24"
             " -o works.weave.network=bench isolated"
         )
-    references = {} if is_encrypted else _make_references(hosts, stack)
+    references = (
+        {_ROUTED: _make_routed_wireguard(one, stack)} if is_encrypted else _make_references(hosts, stack)
+    )
     for host in hosts:
         wait_for_weave_rules(host)
         # The overlay's bridge is in a namespace of its own, and follows the host's setting here.
@@ -159,12 +163,38 @@ def _check_encryption(host: LabHost) -> None:
         raise BenchError(f"weave does not use WireGuard: {connections}")
 
 
-def _make_references(hosts: Hosts, stack: ExitStack) -> dict[str, Path]:
-    one = hosts[0]
-    plain = one.neighbor(8), one.neighbor(9)
+def _start_plain_hosts(neighbor: LabHost, stack: ExitStack) -> Hosts:
+    plain = neighbor.neighbor(8), neighbor.neighbor(9)
     for host in plain:
         stack.callback(host.power_off)
         host.run(f"sysctl -qw {_BR_NETFILTER}=0")
+    return plain
+
+
+def _make_routed_wireguard(neighbor: LabHost, stack: ExitStack) -> Path:
+    plain = _start_plain_hosts(neighbor, stack)
+    keys = [host.run("umask 077; wg genkey | tee /run/key | wg pubkey") for host in plain]
+    pids = [host.run("unshare --net sleep 1d & echo $!") for host in plain]
+    for near, far in ((0, 1), (1, 0)):
+        for command in (
+            "sysctl -qw net.ipv4.ip_forward=1",
+            "ip link add wg0 up mtu 1420 type wireguard",
+            f"wg set wg0 listen-port 51820 private-key /run/key peer {keys[far]}"
+            f" endpoint {plain[far].ip}:51820 allowed-ips 10.98.{far}.0/24",
+            f"ip route add 10.98.{far}.0/24 dev wg0",
+            f"ip link add port0 up mtu 1420 type veth peer name end0 mtu 1420 netns {pids[near]}",
+            f"ip address add 10.98.{near}.1/24 dev port0",
+            f"nsenter -t {pids[near]} -n ip address add 10.98.{near}.2/24 dev end0",
+            f"nsenter -t {pids[near]} -n ip link set end0 up",
+            f"nsenter -t {pids[near]} -n ip route add default via 10.98.{near}.1",
+        ):
+            plain[near].run(command)
+    return Path(plain, (pids[0], pids[1]), "10.98.1.2")
+
+
+def _make_references(hosts: Hosts, stack: ExitStack) -> dict[str, Path]:
+    one = hosts[0]
+    plain = _start_plain_hosts(one, stack)
     one.run("docker network create local")
     bridged, local = _start_pair(hosts, "weave"), _start_pair((one, one), "local")
     for host, pid in zip(hosts, bridged.pids, strict=True):

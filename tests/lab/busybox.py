@@ -23,10 +23,13 @@ _FILES: Final = {
 }
 
 
-def image_tar() -> Path:
-    """The root file system as a tar for `docker import`, built once per version of busybox."""
+def image_tar(program: Path | None = None) -> Path:
+    """The root file system as a tar for `docker import`, built once per version of busybox.
+
+    `program`: a busybox for another processor.
+    """
     CACHE.mkdir(parents=True, exist_ok=True)
-    program = find_busybox()
+    program = program or find_busybox()
     assert program, "no statically linked busybox: run `make needs`"
     stamp = program.stat()
     path = CACHE / f"busybox-{stamp.st_size}-{int(stamp.st_mtime)}.tar"
@@ -40,7 +43,7 @@ def image_tar() -> Path:
 
 
 def _write(path: Path, program: Path) -> None:
-    applets = subprocess.run([program, "--list"], check=True, capture_output=True, text=True).stdout.split()
+    applets = subprocess.check_output([str(find_busybox()), "--list"], text=True).split()
     with tarfile.open(path, "w") as tar:
         for name in _DIRECTORIES:
             entry = tarfile.TarInfo(name)

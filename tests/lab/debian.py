@@ -15,12 +15,13 @@ class PackageDownloadError(Exception):
     """The packages cannot be downloaded."""
 
 
-def unpack(packages: Sequence[str], release: str, root: Path, work: Path) -> None:
+def unpack(packages: Sequence[str], release: str, root: Path, work: Path, *, architecture: str = "") -> None:
     """Unpack the packages into `root`, using `work` for downloads. Raises PackageDownloadError.
 
-    Both directories must be new. Packages are apt names or patterns.
+    Both directories must be new. Packages are apt names or patterns. The default architecture is this
+    machine's.
     """
-    files = _download(packages, release, work)
+    files = _download(packages, release, work, architecture)
     root.mkdir()
     for file in files:
         subprocess.run(["dpkg", "-x", file, root], check=True)
@@ -32,7 +33,7 @@ def find_release() -> str:
     return match[1] if match else ""
 
 
-def _download(packages: Sequence[str], release: str, work: Path) -> list[Path]:
+def _download(packages: Sequence[str], release: str, work: Path, architecture: str) -> list[Path]:
     """Download with separate package lists, so that the machine's apt state is unchanged."""
     (work / "lists/partial").mkdir(parents=True)
     (work / "archives/partial").mkdir(parents=True)
@@ -49,6 +50,8 @@ def _download(packages: Sequence[str], release: str, work: Path) -> list[Path]:
         "Acquire::Languages": "none",
         "APT::Sandbox::User": "root",
     }
+    if architecture:
+        options |= {"APT::Architecture": architecture, "APT::Architectures": architecture}
     apt = ["apt-get", "-q", *(f"-o{name}={value}" for name, value in options.items())]
     for command in (["update"], ["download", *packages]):
         result = subprocess.run(

@@ -48,7 +48,15 @@ _TESTS: Final = (
     "systemd",  # runs on lab hosts in boot tests; need not be the machine's init
     "zsh",
 )
-_MACHINES_AND_BENCHMARKS: Final = ("cpio", "dnsperf", "iperf3", "mmdebstrap", "qemu-system-x86")
+_MACHINES_AND_BENCHMARKS: Final = (
+    "cpio",
+    "dnsperf",
+    "iperf3",
+    "mmdebstrap",
+    "qemu-system-arm",
+    "qemu-system-x86",
+    "wireguard-tools",
+)
 _PACKAGING: Final = (
     "man-db",
     "mmdebstrap",

@@ -1,7 +1,7 @@
 """Compare weave's WireGuard with Docker's encrypted overlay, if this machine's kernel lacks WireGuard or ESP.
 
-Runs the encrypted part of tests/bench/bench_compare.py in an emulated machine with Linux 6.1. Its clock
-counts a nanosecond for each instruction, whatever that instruction would cost on a real CPU.
+Runs the encrypted part of tests/bench/bench_compare.py in an emulated machine. Its clock counts a nanosecond
+for each instruction, whatever that instruction would cost on a real CPU.
 """
 
 from __future__ import annotations
@@ -15,9 +15,8 @@ from tests.bench.measure import prepare_process
 from tests.lab import engines
 from tests.lab.hosts import Lab
 from tests.machines.machine import WITHOUT_DOCKER, Machine
-from tests.machines.matrix import DEBIAN_12, Row
+from tests.machines.matrix import DEBIAN_12, LINUX, Row
 
-_ROW: Final = Row(userland=DEBIAN_12, kernel="bookworm", firewall="none")
 _TESTS: Final = Path(__file__).parents[1]
 _FILES: Final = ("bench/*.py", "lab/*.py", "lab/boot.sh", "lab/bin/*", "kernel/namespaces.py")
 #: The lab hosts in the machine take their images from its disk, which saves minutes.
@@ -38,12 +37,14 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.machines.compare", description=__doc__)
     parser.add_argument("--cpu", default="Haswell-v4", help="QEMU's model; Nehalem has no AES-NI or AVX")
     parser.add_argument("--seconds", type=int, default=20, help="of traffic, on the machine's clock")
+    parser.add_argument("--kernel", choices=LINUX, default="bookworm", help="its Debian release")
     options = parser.parse_args()
+    row = Row(userland=DEBIAN_12, kernel=options.kernel, firewall="none")
     prepare_process()
     with (
         Lab(engines.prepare(engines.DEFAULT)) as lab,
         Machine(
-            _ROW, lab, is_isolated=True, boot_options=WITHOUT_DOCKER, cpu=options.cpu, instruction_ns=1
+            row, lab, is_isolated=True, boot_options=WITHOUT_DOCKER, cpu=options.cpu, instruction_ns=1
         ) as machine,
     ):
         machine.copy_in((file for pattern in _FILES for file in _TESTS.glob(pattern)), "/opt/checkout")

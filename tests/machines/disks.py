@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Final
 
 from tests.lab import busybox, debian
+from tests.machines import architectures
 from tests.machines.cache import MACHINES, locked
 from tests.machines.matrix import Userland
 
@@ -43,6 +44,7 @@ _PACKAGES: Final = (
     "ufw",
     "wireguard-tools",
 )
+_WHEEL_PLATFORMS: Final = ("manylinux_2_34", "manylinux_2_28", "manylinux2014")
 _UNUSED_FOR_S: Final = 24 * 3600.0
 
 
@@ -76,9 +78,12 @@ def _prepare_release(userland: Userland) -> Path:
             work.parent.mkdir(exist_ok=True)
             settings = MACHINES / f"apt-{name}.conf"
             _copy_apt_settings(settings)
-            _run("mmdebstrap", "--quiet", "--variant=essential", "--dpkgopt=force-unsafe-io",
-                 f"--aptopt={settings}", f"--include={','.join(packages)}",
-                 suite, work, debian.archive())  # fmt: skip
+            architectures.run(
+                userland.architecture,
+                *("mmdebstrap", "--quiet", "--variant=essential", "--dpkgopt=force-unsafe-io"),
+                *(f"--architectures={userland.architecture.name}", "--skip=check/qemu,chroot/mount/sys"),
+                *(f"--aptopt={settings}", f"--include={','.join(packages)}", suite, work, debian.archive()),
+            )
             _run(sys.executable, _HERE / "whole_seconds.py", work)
             os.rename(work, root)
     return root
@@ -94,24 +99,30 @@ def _make_disk(release: Path, userland: Userland, disk: Path) -> None:
     work = disk.with_suffix(".work")
     shutil.rmtree(work, ignore_errors=True)
     (work / "packages").mkdir(parents=True)
-    _collect_packages(userland.python, work / "packages")
-    shutil.copy(busybox.image_tar(), work / "packages/busybox.tar")
+    architecture = userland.architecture
+    _collect_packages(userland, work / "packages")
+    shutil.copy(busybox.image_tar(architectures.find_busybox(architecture)), work / "packages/busybox.tar")
     shutil.copy(_HERE / "whole_seconds.py", work / "packages")
     shutil.copytree(_GUEST, work / "packages/guest")
     written = disk.with_suffix(".new")
     written.unlink(missing_ok=True)
-    _run("unshare", "--mount", "--net", "--pid", "--fork", "--kill-child", "bash", _HERE / "install.sh",
-         release, work, written)  # fmt: skip
+    architectures.run(
+        architecture,
+        *("unshare", "--mount", "--net", "--pid", "--fork", "--kill-child", "bash", _HERE / "install.sh"),
+        *(release, work, written, "native" if architecture.is_native else "foreign"),
+    )
     os.rename(written, disk)
     shutil.rmtree(work)
 
 
-def _collect_packages(python: str, target: Path) -> None:
+def _collect_packages(userland: Userland, target: Path) -> None:
     """Collect wheels of weave and its dependencies for that Python, using this machine's pip settings."""
     pip = (sys.executable, "-m", "pip", "--quiet", "--disable-pip-version-check")
     _run(*pip, "wheel", "--no-deps", "--wheel-dir", target, _REPOSITORY)
     (product,) = target.glob("*.whl")
-    _run(*pip, "download", "--only-binary=:all:", f"--python-version={python}", "--dest", target, product)
+    platforms = (f"--platform={tag}_{userland.architecture.machine}" for tag in _WHEEL_PLATFORMS)
+    selection = ("--only-binary=:all:", f"--python-version={userland.python}", *platforms)
+    _run(*pip, "download", *selection, "--dest", target, product)
 
 
 def _sources() -> list[Path]:

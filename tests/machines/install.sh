@@ -1,10 +1,10 @@
-# Installs the product on a Debian release and writes the disk: install.sh RELEASE WORK DISK
+# Installs the product on a Debian release and writes the disk: install.sh RELEASE WORK DISK native|foreign
 #
 # Runs in new mount, network and PID namespaces. WORK/packages has the wheels, busybox.tar and guest/. Changes
 # go to an overlay, so the release is not modified. Docker runs here so that the slow machine does not have to
-# build the images.
+# build the images. It cannot run under user-mode emulation, so a foreign disk has only /var/cache/busybox.tar.
 set -euo pipefail
-release=$1 work=$2 disk=$3
+release=$1 work=$2 disk=$3 processor=$4
 root=$work/root
 
 mount --make-rprivate /
@@ -40,6 +40,7 @@ python3 -m venv /opt/weave
 pip install --quiet --disable-pip-version-check --no-index --find-links /run/packages weave-cli
 python3 /run/packages/whole_seconds.py /opt /usr
 
+[ "$2" = native ] || exec cp /run/packages/busybox.tar /var/cache/
 dockerd --bridge=none --iptables=false --storage-driver=overlay2 >/run/dockerd.log 2>&1 &
 answers() { docker version >/dev/null 2>&1; }
 for attempt in {1..300}; do answers && break || sleep 0.1; done
@@ -49,9 +50,9 @@ weave setup
 kill $(cat /run/docker.pid)
 wait
 rm -f /etc/docker/key.json /var/lib/docker/engine-id
-' - "$root"
+' - "$root" "$processor"
 
-for directory in proc dev sys run tmp; do umount --recursive "$root/$directory"; done
+for directory in proc dev sys run tmp; do umount --lazy "$root/$directory"; done
 policy=/etc/selinux/default
 if [ -e "$root$policy" ]; then
     echo '{"selinux-enabled": true}' >"$root/etc/docker/daemon.json"

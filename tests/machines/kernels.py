@@ -10,12 +10,13 @@ from pathlib import Path
 from typing import Final
 
 from tests.lab import debian
-from tests.lab.needs import find_busybox
+from tests.machines import architectures
+from tests.machines.architectures import AMD64, Architecture
 from tests.machines.cache import MACHINES, locked
 
 _INIT: Final = Path(__file__).with_name("guest") / "init"
 _WHOLE_XSTATE: Final = Path(__file__).with_name("whole_xstate.c")
-_IMAGE: Final = "?reverse-depends(?exact-name(linux-image-amd64))"
+_IMAGE: Final = "?reverse-depends(?exact-name(linux-image-{architecture}))"
 #: Since Debian 14 the image is a package without files, which depends on those that have them.
 _NEWEST: Final = f'?or({_IMAGE}, ?and(?reverse-depends({_IMAGE}), ?name("^linux-(base|binary|modules)-")))'
 #: Modules needed to mount the disks; all others are on the second disk.
@@ -33,19 +34,19 @@ class Kernel:
     modules: Path
 
 
-def prepare(suite: str) -> Kernel:
+def prepare(suite: str, architecture: Architecture) -> Kernel:
     """Prepare the newest kernel of this Debian release. Raises PackagesMissing."""
-    root = MACHINES / "kernels" / suite
-    with locked(f"kernel-{suite}"):
+    root = MACHINES / "kernels" / (suite if architecture == AMD64 else f"{suite}-{architecture.name}")
+    with locked(f"kernel-{root.name}"):
         if not root.exists():
             work = root.with_suffix(".new")
             shutil.rmtree(work, ignore_errors=True)
             work.mkdir(parents=True)
-            _fetch(suite, work)
+            _fetch(suite, architecture, work)
             os.rename(work, root)
         initrd = root / f"initrd-{int(_INIT.stat().st_mtime)}"
         if not initrd.exists():
-            _make_initrd(root / "first-modules", initrd)
+            _make_initrd(root / "first-modules", initrd, architecture)
     return Kernel(image=root / "vmlinuz", initrd=initrd, modules=root / "modules.img")
 
 
@@ -75,7 +76,7 @@ def prepare_user_mode(suite: str) -> UserModeKernel:
             os.rename(work, root)
         initrd = root / f"initrd-{int(_INIT.stat().st_mtime)}"
         if not initrd.exists():
-            _make_initrd(root / "no-modules", initrd)
+            _make_initrd(root / "no-modules", initrd, AMD64)
         preload = root / f"whole_xstate-{int(_WHOLE_XSTATE.stat().st_mtime)}.so"
         if not preload.exists():
             subprocess.run(["gcc", "-O2", "-shared", "-fPIC", "-o", preload, _WHOLE_XSTATE], check=True)
@@ -84,9 +85,10 @@ def prepare_user_mode(suite: str) -> UserModeKernel:
     )
 
 
-def _fetch(suite: str, work: Path) -> None:
+def _fetch(suite: str, architecture: Architecture, work: Path) -> None:
     tree = work / "tree"
-    debian.unpack((_NEWEST,), suite, tree, work / "apt")
+    pattern = _NEWEST.format(architecture=architecture.name)
+    debian.unpack((pattern,), suite, tree, work / "apt", architecture=architecture.name)
     if not (tree / "lib").exists():  # since trixie modules are in /usr/lib, where depmod does not look
         (tree / "lib").symlink_to("usr/lib")
     (modules,) = (tree / "lib/modules").iterdir()
@@ -121,13 +123,13 @@ def _copy_boot_modules(tree: Path, version: str, target: Path) -> None:
         shutil.copy(file, target / f"{number:02}-{Path(file).name}")
 
 
-def _make_initrd(modules: Path, initrd: Path) -> None:
+def _make_initrd(modules: Path, initrd: Path, architecture: Architecture) -> None:
     root = initrd.with_suffix(".root")
     shutil.rmtree(root, ignore_errors=True)
     for directory in ("bin", "proc", "sys", "dev", "new"):
         (root / directory).mkdir(parents=True)
     shutil.copytree(modules, root / "modules")
-    shutil.copy(str(find_busybox()), root / "bin/busybox")
+    shutil.copy(architectures.find_busybox(architecture), root / "bin/busybox")
     shutil.copy(_INIT, root / "init")
     (root / "init").chmod(0o755)
     written = initrd.with_suffix(".new")

@@ -27,7 +27,6 @@ _BOOT_S: Final = 900.0
 _MEMORY: Final = "2G"
 _REPOSITORY: Final = Path(__file__).parents[2]
 
-DEFAULT_CPU: Final = "Nehalem,+rdrand"
 #: Boot options that save the time for Docker's start.
 WITHOUT_DOCKER: Final = tuple(
     f"systemd.mask={unit}" for unit in ("docker.service", "docker.socket", "containerd.service")
@@ -52,12 +51,14 @@ class Machine:
         *,
         is_isolated: bool = False,
         boot_options: tuple[str, ...] = (),
-        cpu: str = DEFAULT_CPU,
+        cpu: str = "",
+        cpus: int = 1,
         instruction_ns: int = 4,
     ) -> None:
         """`is_isolated`: the machine has no external peers, so its clock may skip idle time.
 
         `cpu`: QEMU's model. `instruction_ns`: what an instruction takes on the clock, a power of two.
+        With several `cpus`, which run in parallel, the clock shows real time instead.
         """
         self.row = row
         self.name = f"host{number}"
@@ -67,7 +68,8 @@ class Machine:
         self._lab = lab
         self._is_isolated = is_isolated
         self._boot_options = boot_options
-        self._cpu = cpu
+        self._cpu = cpu or row.userland.architecture.cpu
+        self._cpus = cpus
         self._clock_shift = instruction_ns.bit_length() - 1
         self._environment = lab.environment() | {"PATH": "/opt/weave/bin:/usr/sbin:/usr/bin:/sbin:/bin"}
         self._socket = lab.slot.directory / f"{self.name}.agent"
@@ -166,20 +168,20 @@ class Machine:
 
     def _power_on(self, disk: Path) -> None:
         """Start QEMU and connect to the agent."""
-        kernel = kernels.prepare(self.row.kernel)
+        architecture = self.row.userland.architecture
+        kernel = kernels.prepare(self.row.kernel, architecture)
         card = self._lab.switch.attach_tap(self.number)
         settings = self._settings(
-            "console=ttyS0", "panic=-1", "mitigations=off",
+            f"console={architecture.console}", "panic=-1", "mitigations=off",
             "DISK=/dev/vda", "MODULES=/dev/vdb", "AGENT=/dev/virtio-ports/agent",
         )  # fmt: skip
         command = [
             *("ip", "netns", "exec", self._lab.switch.namespace),
             *("setpriv", "--pdeathsig", "KILL"),
-            *("qemu-system-x86_64", "-nodefaults", "-display", "none", "-no-user-config"),
-            # The clock counts instructions, so that load on the test machine cannot cause timeouts.
-            *("-accel", "tcg,thread=single"),
-            *("-icount", f"shift={self._clock_shift},sleep={'off' if self._is_isolated else 'on'}"),
-            *("-cpu", self._cpu, "-smp", "1", "-m", _MEMORY),
+            *(f"qemu-system-{architecture.machine}", "-machine", architecture.board),
+            *("-nodefaults", "-display", "none", "-no-user-config"),
+            *self._clock_options(),
+            *("-cpu", self._cpu, "-smp", str(self._cpus), "-m", _MEMORY),
             *("-uuid", str(uuid.uuid4())),
             *("-kernel", str(kernel.image), "-initrd", str(kernel.initrd), "-append", " ".join(settings)),
             *("-drive", f"file={disk},if=virtio,format=raw,snapshot=on,cache=unsafe,file.locking=off"),
@@ -206,6 +208,13 @@ class Machine:
             )
         self._lab.slot.remember(self._process.pid)
         self._connect()
+
+    def _clock_options(self) -> tuple[str, ...]:
+        """Count instructions if possible, so that load on the test machine cannot cause timeouts."""
+        if self._cpus > 1:
+            return ("-accel", "tcg,thread=multi")
+        sleep = "off" if self._is_isolated else "on"
+        return ("-accel", "tcg,thread=single", "-icount", f"shift={self._clock_shift},sleep={sleep}")
 
     def _settings(self, *more: str) -> list[str]:
         """The kernel's command line."""

@@ -6,6 +6,8 @@ from dataclasses import dataclass, replace
 from itertools import product
 from typing import Final, Literal
 
+from tests.machines.architectures import AMD64, ARM64, Architecture
+
 Firewall = Literal["none", "legacy", "firewalld", "ufw", "nftables"]
 """legacy: no firewall, with iptables-legacy. These machines run as user-mode Linux, which is faster."""
 
@@ -21,10 +23,12 @@ class Userland:
     """Installed in addition to the common packages."""
     selinux: bool = False
     """Files and containers are labelled. The mode is permissive: the kernel logs what it would deny."""
+    architecture: Architecture = AMD64
 
     @property
     def name(self) -> str:
-        return f"{self.suite}+selinux" if self.selinux else self.suite
+        name = self.suite if self.architecture == AMD64 else f"{self.suite}+{self.architecture.name}"
+        return f"{name}+selinux" if self.selinux else name
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -65,5 +69,10 @@ ROWS: Final = (
     Row(userland=DEBIAN_UNSTABLE, kernel="sid", firewall="none"),
 )
 
-#: Has a test of its own.
+#: These have tests of their own.
+ARM: Final = Row(
+    userland=replace(DEBIAN_12, architecture=ARM64, packages=("avahi-daemon", "libnss-mdns")),
+    kernel="bookworm",
+    firewall="none",
+)
 SELINUX: Final = Row(userland=DEBIAN_13_SELINUX, kernel="bookworm", firewall="legacy")
