@@ -39,7 +39,7 @@ ROUTER_LAYERS = (
     ("peers",),
     ("networks",),
     ("ipam",),
-    ("discovery", "echo", "members"),
+    ("discovery", "echo", "expose", "members"),
     ("reporting",),
     ("http",),
     ("weave_cli.router",),
