@@ -21,8 +21,8 @@ from tests.bench.path_cost import Connection, measure_costs
 from tests.kernel.namespaces import Host, Underlay, call_in
 from tests.lab.checks import until
 from weave_cli.base.names import VXLAN_DEVICE
-from weave_cli.host.devices.port_filter import add_qdisc
 from weave_cli.host.devices.port_guard import guard_port
+from weave_cli.host.devices.tc_bpf import add_qdisc
 from weave_cli.host.netlink.links import get_link, list_links, pack_mac
 from weave_cli.router.datapath.shortcut.flows import FlowCache
 

@@ -48,6 +48,7 @@ from weave_cli.net.ipv6 import MIN_IPV6_MTU, derive_address6, find_ipv4
 from weave_cli.net.networks import (
     AUTOMATIC,
     BRIDGE_PREFIX,
+    EXPOSURE_PREFIX,
     TAP_PREFIX,
     VXLAN6_PREFIX,
     VXLAN_PREFIX,
@@ -69,7 +70,7 @@ _OUR_DEVICES: Final = (
     (TUNNEL_DEVICE, "wireguard"),
 )
 
-_ISOLATED_PREFIXES: Final = (BRIDGE_PREFIX, VXLAN_PREFIX, VXLAN6_PREFIX, TAP_PREFIX)
+_ISOLATED_PREFIXES: Final = (BRIDGE_PREFIX, VXLAN_PREFIX, VXLAN6_PREFIX, TAP_PREFIX, EXPOSURE_PREFIX)
 
 _LINK_LOCAL: Final = Cidr6(0xFE80 << 112, 64)
 _BRIDGE_DISABLE_IPV6: Final = f"ipv6/conf/{BRIDGE}/disable_ipv6"

@@ -32,6 +32,12 @@ BRIDGE_PREFIX: Final = "weavebr-"
 VXLAN_PREFIX: Final = "weavevx-"
 VXLAN6_PREFIX: Final = "weavevx6-"
 TAP_PREFIX: Final = "weavetp-"
+#: The host's own interface on an isolated network, and the bridge port at its other end.
+EXPOSURE_PREFIX: Final = "weaveex-"
+EXPOSURE_PORT_PREFIX: Final = "weavexp-"
+
+#: The firewall mark of packets that `--allow-from` admits. It avoids the bits of Tailscale and Kubernetes.
+ADMITTED_MARK: Final = 0x77000076
 
 _KEY = re.compile(r"[\x21-\x7e]{1,128}", re.ASCII)
 _BRIDGE = re.compile(BRIDGE_PREFIX + "([0-9a-f]{6})")
@@ -48,7 +54,7 @@ class Network(NamedTuple):
 
     @property
     def is_automatic(self) -> bool:
-        """Whether this is the network that every host has, and on which a host may have an address."""
+        """Whether this is the network that every host has."""
         return self.vni == SHARED_VNI
 
     @property
@@ -80,6 +86,14 @@ class Network(NamedTuple):
     @property
     def tap(self) -> str:
         return TAP_DEVICE if self.is_automatic else f"{TAP_PREFIX}{self.vni:06x}"
+
+    @property
+    def exposure(self) -> str:
+        return f"{EXPOSURE_PREFIX}{self.vni:06x}"
+
+    @property
+    def exposure_port(self) -> str:
+        return f"{EXPOSURE_PORT_PREFIX}{self.vni:06x}"
 
 
 AUTOMATIC: Final = Network(SHARED_VNI)

@@ -19,7 +19,7 @@ from weave_cli.base.names import VXLAN_DEVICE
 from weave_cli.host.devices.bridge import get_bridge
 from weave_cli.host.devices.bridge_ports import isolate_port
 from weave_cli.host.devices.fdb import block_link_local
-from weave_cli.host.devices.port_filter import add_qdisc
+from weave_cli.host.devices.tc_bpf import add_qdisc
 from weave_cli.host.devices.wireguard import TunnelSettings
 from weave_cli.host.netlink.iproute import call_iproute
 from weave_cli.host.netlink.links import (

@@ -3,7 +3,7 @@
 RULES is written as `iptables-save` prints it, so that comparing lines detects changes, with these extensions:
 
     {name}          the line appears once per value, and not at all without one; consecutive lines with the
-                    same names repeat together
+                    same names repeat together. {name.field} is a field of the value
     ...  if name    the line appears only if the condition holds; rules and jumps depend on their chain
     -I              the jump must be the first rule, ahead of Docker's; with -A it may be anywhere
 
@@ -29,6 +29,7 @@ from weave_cli.base.names import (
     TUNNEL_DEVICE,
 )
 from weave_cli.net.addresses import Cidr, Cidr6, is_ipv6, parse_any_cidr
+from weave_cli.net.networks import ADMITTED_MARK
 from weave_cli.net.overlays import choose_ports, list_closed_ports
 
 DNS_PORT: Final = 53
@@ -43,11 +44,13 @@ RULES: Final = """
 -I FORWARD -j WEAVE-FORWARD
 # First, because with br_netfilter all frames between bridge ports pass here, and Docker's policy is DROP.
 -A WEAVE-FORWARD -i weave -o weave -j ACCEPT
-# The host has no route into an isolated network, so traffic between such bridges stays within one network.
+# No route leads to the bridge of an isolated network, so traffic between such bridges stays in one network.
 -A WEAVE-FORWARD -i weavebr-+ -o weavebr-+ -j ACCEPT
 -A WEAVE-FORWARD -i weavebr-+ -j DROP
 -A WEAVE-FORWARD -o weavebr-+ -j DROP
 -A WEAVE-FORWARD -i weave-wg -j DROP  if tunnel
+-A WEAVE-FORWARD -i weaveex-+ -j WEAVE-EXPOSED  if own
+-A WEAVE-FORWARD -o weaveex-+ -j WEAVE-EXPOSED  if own
 # An exposed host routes into the network, but not for containers of isolated networks via the gateway bridge.
 -A WEAVE-FORWARD -i {outer_bridge} -o weave -j DROP
 # Docker does not isolate containers on the gateway bridge in IPv6 unless it manages ip6tables.
@@ -59,6 +62,15 @@ RULES: Final = """
 -A WEAVE-FORWARD -i weave ! -o weave -j ACCEPT  if exposed
 -A WEAVE-FORWARD -o weave -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT  if exposed
 
+# The tc filters of the host's interface on an isolated network drop routed packets without the mark.
+:WEAVE-EXPOSED  if own
+-A WEAVE-EXPOSED -i weaveex-+ -m conntrack --ctstate RELATED,ESTABLISHED --ctdir REPLY -j ACCEPT
+# Local containers are never admitted, whatever their source address.
+-A WEAVE-EXPOSED -i {container_side} -j DROP
+-A WEAVE-EXPOSED {admitted.match}-o {admitted.device} -j MARK --set-xmark {mark}/0xffffffff
+-A WEAVE-EXPOSED {admitted.match}-o {admitted.device} -j ACCEPT
+-A WEAVE-EXPOSED -j DROP
+
 # All frames from other hosts pass through this chain, so it is short, and the most common match is first.
 :WEAVE-INPUT
 -I INPUT -j WEAVE-INPUT
@@ -66,6 +78,7 @@ RULES: Final = """
 # With route_localnet on, another machine on the link can send packets to 127.0.0.1.
 -A WEAVE-INPUT -d {api_loopback}/32 -p tcp -m tcp --dport {api_port} -m addrtype ! --src-type LOCAL \
 -m conntrack ! --ctstate RELATED,ESTABLISHED -m comment --comment "weave: no outside control" -j DROP
+-A WEAVE-INPUT -d {own.host} ! -i {own.device} -j WEAVE-TO-EXPOSED
 -A WEAVE-INPUT -i {bridge_pattern} -j WEAVE-FROM-CONTAINERS
 # Frames for link-local MAC addresses enter through the port of Docker's bridge, unless it is guarded.
 -A WEAVE-INPUT -i veth+ -m pkttype --pkt-type multicast -j WEAVE-MESH-PORTS
@@ -80,7 +93,16 @@ RULES: Final = """
 -A WEAVE-INPUT -s {trusted} -p udp -m udp --dport {vxlan} -j RETURN  if some_untrusted
 -A WEAVE-INPUT -p udp -m udp --dport {vxlan} -j DROP  if some_untrusted
 
+# Linux accepts packets for the host's address on an isolated network on any interface.
+:WEAVE-TO-EXPOSED  if own
+-A WEAVE-TO-EXPOSED -i lo -j RETURN
+-A WEAVE-TO-EXPOSED -i {container_side} -j DROP
+-A WEAVE-TO-EXPOSED {admitted.match}-d {admitted.host} -p {protocol} -m {protocol} --dport 53 -j ACCEPT
+-A WEAVE-TO-EXPOSED {admitted.match}-d {admitted.host} -j RETURN
+-A WEAVE-TO-EXPOSED -j DROP
+
 :WEAVE-FROM-CONTAINERS
+-A WEAVE-FROM-CONTAINERS -i weaveex-+ -j WEAVE-MESH-PORTS  if own
 -A WEAVE-FROM-CONTAINERS -i {bridge} -j WEAVE-MESH-PORTS
 # Hosts in the tunnel reach only the VXLAN device. Isolated networks reach nothing on the host.
 -A WEAVE-FROM-CONTAINERS -i weave-wg -j DROP
@@ -116,6 +138,8 @@ RULES: Final = """
 :WEAVE  if translates
 -A POSTROUTING -j WEAVE
 -A WEAVE -o weave -j ACCEPT  if joined
+# Containers have no route back to admitted machines.
+-A WEAVE -o weaveex-+ -m mark --mark {mark} -j MASQUERADE  if admitted
 # Bridged traffic is not translated. On a bridge without an address, MASQUERADE would even drop it.
 -A WEAVE -m physdev --physdev-is-bridged -j RETURN  if masqueraded and br_netfilter
 -A WEAVE -s {masqueraded} -d {multicast} -j RETURN
@@ -169,6 +193,25 @@ class Exposure(NamedTuple):
         return self.cidr.subnet
 
 
+class IsolatedExposure(NamedTuple):
+    """An address of the host on an isolated network, and the subnets that it routes into that network."""
+
+    device: str
+    cidr: Cidr
+    allow_from: tuple[Cidr, ...]
+
+    @property
+    def host(self) -> Cidr:
+        return type(self.cidr)(self.cidr.address, self.cidr.BITS)
+
+
+class _Admission(NamedTuple):
+    match: str
+    """The option that matches the source. iptables omits it for any source."""
+    device: str
+    host: Cidr
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FirewallFacts:
     """The inputs of the ruleset. `control_address` is the HTTP API's `address:port`."""
@@ -179,6 +222,7 @@ class FirewallFacts:
     docker_bridge: str = DOCKER_BRIDGE
     control_address: str = HTTP_ADDRESS
     exposures: tuple[Exposure, ...] = ()
+    isolated_exposures: tuple[IsolatedExposure, ...] = ()
     is_joined: bool = False
     """Whether another bridge is attached (`weave attach-bridge`).
 
@@ -226,7 +270,18 @@ def _values(facts: FirewallFacts, *, ipv6: bool) -> dict[str, Any]:
     exposures = [exposure for exposure in facts.exposures if isinstance(exposure.cidr, Cidr6) == ipv6]
     vxlan = choose_ports(facts.mesh_port, facts.clear_sources).vxlan
     own = (facts.mesh_address or "::").partition("%")[0]
+    isolated = [each for each in facts.isolated_exposures if isinstance(each.cidr, Cidr6) == ipv6]
+    admitted = [
+        _Admission(f"-s {source} " if source.prefix_len else "", exposure.device, exposure.host)
+        for exposure in isolated
+        for source in exposure.allow_from
+        if isinstance(source, Cidr6) == ipv6
+    ]
     return {
+        "own": isolated,
+        "admitted": admitted,
+        "mark": [hex(ADMITTED_MARK)],
+        "container_side": ("weave+", "veth+", *(name for name in bridges if name != BRIDGE)),
         "bridge": bridges,
         "bridge_pattern": [_pattern(name) for name in bridges],
         "default_bridge": default_bridges,
@@ -253,7 +308,7 @@ def _values(facts: FirewallFacts, *, ipv6: bool) -> dict[str, Any]:
         "ipv6": ipv6,
         "password": has_password,
         "multicast": ["ff00::/8" if ipv6 else "224.0.0.0/4"],
-        "translates": not ipv6 or exposures,
+        "translates": not ipv6 or exposures or admitted,
         "tunnel": has_password and not ipv6,  # the tunnel carries only IPv4
         "some_untrusted": has_password and all(subnet.prefix_len for subnet in trusted),
         "joined": facts.is_joined,
@@ -272,7 +327,7 @@ def _expand(values: Mapping[str, Any]) -> Iterator[str]:
     """Yield the lines of RULES for these values."""
     written = (line.partition("  if ") for line in RULES.splitlines() if line and line[0] != "#")
     lines = (line for line, _, needs in written if not needs or all(values[n] for n in needs.split(" and ")))
-    for names, group in itertools.groupby(lines, lambda line: dict.fromkeys(re.findall(r"{(\w+)}", line))):
+    for names, group in itertools.groupby(lines, lambda line: dict.fromkeys(re.findall(r"{(\w+)", line))):
         for *chosen, line in itertools.product(*(dict.fromkeys(values[name]) for name in names), group):
             yield line.format_map(dict(zip(names, chosen, strict=True)))
 
@@ -297,7 +352,10 @@ def wanted_chains(facts: FirewallFacts, *, ipv6: bool = False) -> tuple[Chain, .
 
 def removable_chains() -> tuple[Chain, ...]:
     """Return every chain that we may have created. Their rules are irrelevant."""
-    facts = FirewallFacts(dns_address="any", dns_listen_address="any", clear_sources=())
+    exposures = (IsolatedExposure("any", Cidr(0, 0), ()),)
+    facts = FirewallFacts(
+        dns_address="any", dns_listen_address="any", clear_sources=(), isolated_exposures=exposures
+    )
     both = (*wanted_chains(facts), *wanted_chains(facts, ipv6=True))
     return tuple({chain.name: chain for chain in both}.values())
 
@@ -319,6 +377,7 @@ def with_router_facts(
         facts = replace(facts, mesh_address=address)
     for address in find(r"WEAVE-DNS-GUARD ! -d (\S+)/32 -j RETURN"):
         facts = replace(facts, dns_listen_address=address)
+    facts = replace(facts, isolated_exposures=_read_isolated_exposures((*listing, *listing6)))
     if not find(rf"WEAVE-INPUT -i ({TUNNEL_DEVICE}) .* -j ACCEPT"):  # no password
         return facts
     trusted: list[Cidr] = []
@@ -328,6 +387,17 @@ def with_router_facts(
         if trusts_some and not find(r"WEAVE-INPUT -p udp -m udp --dport (\d+) -j DROP", lines):
             trusted.append(any_source)
     return replace(facts, clear_sources=tuple(trusted))
+
+
+def _read_isolated_exposures(listing: Sequence[str]) -> tuple[IsolatedExposure, ...]:
+    """Recover the exposures on isolated networks from the output of `iptables -S`."""
+    text, exposures = "\n".join(listing), []
+    for host, device in re.findall(r"-A WEAVE-INPUT -d (\S+) ! -i (\S+) -j WEAVE-TO-EXPOSED", text):
+        cidr = parse_any_cidr(host)
+        sources = re.findall(rf"-A WEAVE-TO-EXPOSED (?:-s (\S+) )?-d {re.escape(host)} -j RETURN", text)
+        allow_from = tuple(parse_any_cidr(source) if source else type(cidr)(0, 0) for source in sources)
+        exposures.append(IsolatedExposure(device, cidr, allow_from))
+    return tuple(exposures)
 
 
 def is_masqueraded(subnet: Cidr, nat_listing: Sequence[str]) -> bool:

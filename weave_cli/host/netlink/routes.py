@@ -20,6 +20,7 @@ from weave_cli.host.netlink.iproute import dump_iproute
 from weave_cli.host.netlink.links import kernel_errors, list_links
 from weave_cli.host.netlink.netlink_socket import GETRULE, ROUTE, list_objects
 from weave_cli.net.addresses import Cidr
+from weave_cli.net.networks import BRIDGE_PREFIX, EXPOSURE_PREFIX
 
 _ROUTES: Final = Path("/proc/net/route")
 
@@ -42,13 +43,17 @@ _CONTAINER_DEVICES: Final = (
     DOCKER_BRIDGE,
     DOCKER_GATEWAY_BRIDGE,
 )
-_CONTAINER_PREFIXES: Final = ("br-", "veth", "docker")
+_CONTAINER_PREFIXES: Final = ("br-", "veth", "docker", BRIDGE_PREFIX, EXPOSURE_PREFIX)
 
 
 def list_routes() -> list[tuple[Cidr, str]]:
-    """Return (destination, device) for the IPv4 routes, except default routes and the weave bridge's."""
+    """Return (destination, device) for the IPv4 routes, except default routes and weave's own."""
     parsed = _parse_routes(_ROUTES.read_text().splitlines()[1:])
-    return [(route, device) for route, device in parsed if device != BRIDGE and route.prefix_len > 0]
+    return [
+        (route, device)
+        for route, device in parsed
+        if device != BRIDGE and not device.startswith(EXPOSURE_PREFIX) and route.prefix_len > 0
+    ]
 
 
 def _parse_routes(lines: Iterable[str]) -> Iterator[tuple[Cidr, str]]:

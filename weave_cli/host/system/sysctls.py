@@ -39,6 +39,23 @@ def ensure_sysctls(network: Network = AUTOMATIC, *, root: Path | None = None) ->
     return set_sysctls(wanted, root=root)
 
 
+def ensure_exposure_sysctls(network: Network, hop_limit: int, *, ipv6: bool) -> list[str]:
+    """Set the sysctls of the host's interface on an isolated network; returns those that could not be set."""
+    name = network.exposure
+    return set_sysctls(
+        {
+            **_for_addresses(name),
+            f"ipv6/conf/{network.exposure_port}/disable_ipv6": "1",
+            # Reveal none of the host's other addresses.
+            f"ipv4/conf/{name}/arp_ignore": "2",
+            f"ipv4/conf/{name}/arp_announce": "2",
+            f"ipv6/conf/{name}/hop_limit": str(hop_limit),
+            f"ipv6/conf/{name}/addr_gen_mode": "1",
+            f"ipv6/conf/{name}/disable_ipv6": "0" if ipv6 else "1",
+        }
+    )
+
+
 def set_sysctls(wanted: Mapping[str, str], *, root: Path | None = None) -> list[str]:
     """Set sysctls, given as paths under /proc/sys/net, and return those that could not be set."""
     base = root or (_MOUNT if _MOUNT.is_dir() else _PROC_SYS_NET)

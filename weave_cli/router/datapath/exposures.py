@@ -24,8 +24,9 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-#: The key in the store.
+#: Keys in the store.
 _KEY: Final = "exposures"
+_DNS_KEY: Final = "exposure dns"
 _MASQUERADED: Final = "masquerade"
 _PLAIN: Final = "plain"
 
@@ -50,13 +51,21 @@ class ExposureManager:
         self._pump = pump
         self._boot_id = read_boot_id()
         self._exposures: dict[Cidr, Exposure] = {}
+        #: Whether the host resolves names on this network. It ends with the last address.
+        self.wants_dns = False
+        #: Awaited after the addresses or `wants_dns` have changed.
+        self.on_change: Callable[[], Awaitable[None]] | None = None
         self._changing = asyncio.Lock()
         #: Changes wait for this, or they would overwrite the stored addresses of the previous run.
         self._is_recalled = asyncio.Event()
 
     def addresses(self) -> frozenset[int]:
         """The host's own addresses on the network."""
-        return frozenset(exposure.cidr.address for exposure in self._with_ipv6(self._exposures.values()))
+        return frozenset(cidr.address for cidr in self.cidrs())
+
+    def cidrs(self) -> tuple[Cidr, ...]:
+        """The host's own addresses, each IPv4 address before its IPv6 counterpart."""
+        return tuple(exposure.cidr for exposure in self._with_ipv6(self._exposures.values()))
 
     async def recall(self) -> None:
         """Restore the stored addresses. Call it before the host's network is set up.
@@ -68,6 +77,7 @@ class ExposureManager:
         self._exposures = merge_exposures(
             saved, present, is_same_boot=boot_id == self._boot_id and present is not None
         )
+        self.wants_dns = bool(self._store.find_text(_DNS_KEY))
         if self._exposures:
             log.info("exposed: %s", ", ".join(map(str, self._exposures)))
         with suppress(StoreError):  # the disk is full: the router must still start, and saves later
@@ -88,6 +98,7 @@ class ExposureManager:
                 raise
             self._exposures = wanted
             self._save()
+            await self._notify()
 
     async def hide(self, cidr: Cidr) -> None:
         """Remove an address. It is not an error if the host does not have it."""
@@ -98,6 +109,18 @@ class ExposureManager:
             self._exposures = wanted
             self._save()
             await asyncio.to_thread(remove_exposed, cidr)
+            await self._notify()
+
+    async def set_dns(self, *, wants_dns: bool) -> None:
+        await self._is_recalled.wait()
+        async with self._changing:
+            self.wants_dns = wants_dns
+            self._save()
+            await self._notify()
+
+    async def _notify(self) -> None:
+        if self.on_change:
+            await self.on_change()
 
     async def _apply(self, exposures: Iterable[Exposure]) -> None:
         await self._apply_all(tuple(self._with_ipv6(exposures)))
@@ -109,6 +132,8 @@ class ExposureManager:
                 yield exposure._replace(cidr=derive_address6(subnet6, exposure.cidr.address))
 
     def _save(self) -> None:
+        self.wants_dns = self.wants_dns and bool(self._exposures)
+        self._store.save_text(_DNS_KEY, "yes" if self.wants_dns else "")
         self._store.save_text(_KEY, encode_exposures(self._boot_id, self._exposures.values()))
         self._pump()
 

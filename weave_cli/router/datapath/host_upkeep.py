@@ -22,7 +22,7 @@ from weave_cli.host.changes import (
 )
 from weave_cli.host.devices.bridge_ports import adjust_mtus, open_device_events, read_changed
 from weave_cli.host.firewall.iptables import has_legacy_tables
-from weave_cli.host.firewall.rules import Exposure, FirewallFacts
+from weave_cli.host.firewall.rules import Exposure, FirewallFacts, IsolatedExposure
 from weave_cli.host.netlink.ip_sockets import has_ipv6
 from weave_cli.host.network import HostNetwork, HostNetworkConfig, ensure_network
 from weave_cli.host.system.sysctls import ensure_sysctls
@@ -72,6 +72,11 @@ class HostUpkeep:
         On failure, raises HostError and keeps the previous configuration.
         """
         await self._change_firewall(lambda facts: replace(facts, exposures=exposures))
+
+    async def set_isolated_exposures(self, exposures: tuple[IsolatedExposure, ...]) -> None:
+        """Set the rules for the host's addresses on isolated networks, like `set_exposures`."""
+        if exposures != self._config.firewall.isolated_exposures:
+            await self._change_firewall(lambda facts: replace(facts, isolated_exposures=exposures))
 
     async def redirect_dns(self, address: str, former: tuple[str, ...]) -> None:
         """Block other hosts' queries to weaveDNS's `address`, and redirect those to its `former` addresses.

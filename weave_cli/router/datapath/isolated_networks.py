@@ -9,8 +9,8 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections.abc import Awaitable, Callable
-from contextlib import suppress
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager, suppress
 from typing import Final
 
 from weave_cli.base.errors import HostError
@@ -92,6 +92,13 @@ class IsolatedNetworkManager:
 
         Raises UsageError for an invalid key, and HostError if another network has the same VNI.
         """
+        async with self.hold(key) as network:
+            self._reserved_until[network] = time.monotonic() + _ATTACH_GRACE_S
+        return network
+
+    @asynccontextmanager
+    async def hold(self, key: str) -> AsyncIterator[Network]:
+        """Like `ensure`, for a caller that adds its port to the bridge within the block."""
         network = derive_isolated_network(key)
         await self._is_open.wait()
         async with self._changing:
@@ -100,9 +107,8 @@ class IsolatedNetworkManager:
                 self._used_at[network] = time.monotonic()
                 await self._on_change(self.isolated_networks)
                 log.info("network %s is isolated network %06x", key, network.vni)
-            self._used_at[network] = now = time.monotonic()
-            self._reserved_until[network] = now + _ATTACH_GRACE_S
-        return network
+            self._used_at[network] = time.monotonic()
+            yield network
 
     async def drop(self, key: str) -> bool:
         """Remove the network's devices; False if there are none, or a container uses them."""

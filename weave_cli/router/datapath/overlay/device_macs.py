@@ -38,6 +38,11 @@ def isolated_device_macs(name: PeerName, vni: int) -> tuple[str, str]:
     return _derive(b"weave realm bridge " + number, name), _derive(b"weave realm vxlan " + number, name)
 
 
+def exposure_mac(name: PeerName, vni: int) -> str:
+    """MAC address of the peer's own interface on an isolated network."""
+    return _derive(b"weave exposure " + vni.to_bytes(3, "big"), name)
+
+
 @lru_cache(maxsize=1024)
 def _derive(label: bytes, name: PeerName) -> str:
     return make_local_mac(hashlib.sha256(label + pack_peer_name(name)).digest()).hex(":")

@@ -1,0 +1,104 @@
+"""Serves weaveDNS at this host's exposed addresses, for its own resolver and for admitted machines.
+
+systemd-resolved may send a link's queries only through that link, where Docker's bridge is unreachable. Each
+listener knows only the addresses on its network, and forwards nothing.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import Collection
+from contextlib import suppress
+from typing import Final
+
+from weave_cli.base.errors import HostError
+from weave_cli.base.host_port import WILDCARDS
+from weave_cli.host.firewall.rules import DNS_PORT
+from weave_cli.net.addresses import Cidr, format_address
+from weave_cli.router.dns.registry.resolution import UNKNOWN_CLIENT, Client, Question, Resolution
+from weave_cli.router.dns.server.responses import DnsResponder, Unanswered, refuse_recursion
+from weave_cli.router.dns.server.sockets import open_sockets
+from weave_cli.router.dns.server.streams import StreamService
+from weave_cli.router.dns.server.upstream import Upstream
+from weave_cli.router.dns.subsystem import DnsSubsystem
+from weave_cli.router.networks.internal_dns import NetworkNames
+
+_MAX_QUERY: Final = 4096
+
+#: The host's addresses on one network. weaveDNS listens on the first.
+Addresses = tuple[Cidr, ...]
+
+
+class _HostNames(NetworkNames):
+    def resolve(self, question: Question, find_client: object) -> Resolution:
+        # As a client in these subnets, to get this network's address of a container that is on several.
+        resolution = super().resolve(question, lambda: Client(subnets=tuple(self._subnets)))
+        if resolution.addresses is not None:
+            return resolution
+        # Only hosts resolve NAME.NETWORK without having a container's interface on that network.
+        return super().resolve(question, lambda: UNKNOWN_CLIENT)
+
+
+class _Listener:
+    _server: asyncio.Server
+
+    def __init__(self, dns: DnsSubsystem, cidrs: Addresses) -> None:
+        self._responder = DnsResponder(
+            _HostNames(dns.resolver, [cidr.subnet for cidr in cidrs]),
+            domain=dns.registry.domain,
+            ttl=dns.server.ttl,
+            rng=random.Random(),
+            is_complete=dns.is_complete,
+        )
+        self._udp, self._tcp = open_sockets(format_address(cidrs[0].address), DNS_PORT, freebind=True)
+
+    async def start(self) -> None:
+        streams = StreamService(self._responder, Upstream(tuple), lambda _: UNKNOWN_CLIENT, lambda _: False)
+        self._server = await asyncio.start_server(streams.accept, sock=self._tcp)
+        self._udp.setblocking(False)
+        asyncio.get_running_loop().add_reader(self._udp, self._respond)
+
+    def close(self) -> None:
+        asyncio.get_running_loop().remove_reader(self._udp)
+        self._udp.close()
+        self._server.close()
+
+    def _respond(self) -> None:
+        with suppress(OSError):  # the client asks again
+            query, client = self._udp.recvfrom(_MAX_QUERY)
+            prepared = self._responder.prepare(query, over_udp=True, find_client=lambda: UNKNOWN_CLIENT)
+            if not isinstance(prepared, Unanswered):
+                self._udp.sendto(query[:2] + next(prepared.bodies), client)
+            elif prepared is not Unanswered.IGNORE:
+                self._udp.sendto(refuse_recursion(query, prepared), client)
+
+
+class DnsListeners:
+    """Keeps one listener for each network on which the host resolves names."""
+
+    def __init__(self, dns: DnsSubsystem) -> None:
+        self._dns = dns
+        self._listeners: dict[Addresses, _Listener] = {}
+        self.errors: dict[Addresses, str] = {}
+
+    async def update(self, wanted: Collection[Addresses]) -> None:
+        for cidrs in self._listeners.keys() - wanted:
+            self._listeners.pop(cidrs).close()
+        errors = {}
+        for cidrs in wanted:
+            if not self.is_serving(cidrs):
+                try:
+                    listener = _Listener(self._dns, cidrs)
+                except HostError as error:
+                    errors[cidrs] = error.message
+                else:
+                    await listener.start()
+                    self._listeners[cidrs] = listener
+        self.errors = errors
+
+    def is_serving(self, cidrs: Addresses) -> bool:
+        """Whether a listener, or the main server, responds at the first address."""
+        main = self._dns.server
+        covering = (*WILDCARDS, format_address(cidrs[0].address))
+        return cidrs in self._listeners or (main.port == DNS_PORT and main.listen_address in covering)

@@ -1,0 +1,314 @@
+"""Keeps this host's interfaces, firewall rules and DNS listeners in line with its stored exposures."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import Any, Final
+
+from weave_cli.base.errors import HostError, StoreError, UsageError, WeaveError
+from weave_cli.base.names import BRIDGE, EXPOSE_OWNER, IPV6_OPTION, MTU_OPTION
+from weave_cli.daemon.tasks import cancel, supervise, time_to_tick
+from weave_cli.host.devices.exposure_link import ExposureLink, ensure_exposure_link, remove_exposure_links
+from weave_cli.host.firewall.rules import IsolatedExposure
+from weave_cli.host.netlink.links import remove_link
+from weave_cli.host.netlink.routes import list_routes
+from weave_cli.net.addresses import Address, Cidr, Cidr6, format_address
+from weave_cli.net.ipv6 import derive_address6, parse_subnet6
+from weave_cli.net.networks import Network, derive_isolated_network
+from weave_cli.router.context import RouterContext
+from weave_cli.router.datapath.overlay.device_macs import exposure_mac
+from weave_cli.router.datapath.subsystem import DataPathSubsystem
+from weave_cli.router.dns.subsystem import DnsSubsystem
+from weave_cli.router.expose.addresses import HostAddresses
+from weave_cli.router.expose.dns_listeners import DnsListeners
+from weave_cli.router.expose.stored import StoredExposure, decode_stored, encode_stored
+from weave_cli.router.ipam.service import AllocatorService
+from weave_cli.router.networks.channel import NetworkChannel
+from weave_cli.router.networks.definitions import Definition, network_key, read_subnet
+from weave_cli.router_api.exposures import EXPOSED
+from weave_cli.router_api.report.exposures import ExposureStatus
+
+log = logging.getLogger(__name__)
+
+#: The key in the store. Releases before 0.5.0 read only that of the automatic network.
+_KEY: Final = "network exposures"
+#: How often addresses are compared with the allocator's records, and how often devices are repaired.
+_CHECK_INTERVAL_S: Final = 2.0
+_REPAIR_INTERVAL_S: Final = 20.0
+#: Shorter prefixes stand in for a default route, as OpenVPN's 0.0.0.0/1 does.
+_MIN_ROUTE_PREFIX_LEN: Final = 8
+
+
+class ExposeSubsystem:
+    """The host's exposures on isolated networks, and the status and DNS listeners of all exposures."""
+
+    def __init__(
+        self,
+        context: RouterContext,
+        datapath: DataPathSubsystem,
+        networks: NetworkChannel,
+        allocator: AllocatorService | None,
+        dns: DnsSubsystem | None,
+    ) -> None:
+        self._context = context
+        self._datapath = datapath.core
+        self._automatic = datapath.exposures
+        self._automatic.on_change = self._update_listeners
+        self._networks = networks
+        self._addresses = HostAddresses(allocator)
+        self._dns = dns
+        self._listeners = DnsListeners(dns) if dns else None
+        self._stored = decode_stored(context.store.find_text(_KEY) or "{}")
+        self._links: dict[str, ExposureLink] = {}
+        self._errors: dict[str, str] = {}
+        self._changing = asyncio.Lock()
+        self._listening = asyncio.Lock()
+        self._is_started = asyncio.Event()
+        self._is_used = asyncio.Event()
+        self._task: asyncio.Task[None] | None = None
+
+    async def recall(self) -> None:
+        """Call this before the data path starts, so that it keeps the rules of admitted connections."""
+        planned = {name: link for name in self._stored if (link := self._plan(name))}
+        await asyncio.to_thread(
+            remove_exposure_links, keep=[link.network.exposure for link in planned.values()]
+        )
+        await self._set_rules(planned)
+
+    async def start(self) -> None:
+        """Restore the exposures that have their addresses. The others may have to wait for peers."""
+        await self._apply()
+        self._is_started.set()
+        if self._stored:
+            self._is_used.set()
+        self._task = supervise("exposed networks", self._repair_forever)
+
+    async def stop(self) -> None:
+        """Interfaces and rules stay, so the host stays connected."""
+        if self._task:
+            await cancel(self._task)
+        if self._listeners:
+            await self._listeners.update(())
+
+    async def expose(
+        self, name: str, *, allow_from: tuple[Cidr, ...], wants_dns: bool, hostnames: Sequence[str]
+    ) -> None:
+        """Add an exposure or replace its settings. On failure, raises WeaveError and changes nothing."""
+        await self._is_started.wait()
+        async with self._changing:
+            definition, before = self._check(name, allow_from), self._stored
+            old = before.get(name)
+            try:
+                exposure = StoredExposure(
+                    cidr=await self._addresses.obtain(name, definition, old.cidr if old else None),
+                    allow_from=allow_from,
+                    wants_dns=wants_dns,
+                    hostnames=tuple(dict.fromkeys((*(old.hostnames if old else ()), *hostnames))),
+                )
+                self._save({**before, name: exposure})
+                await self._apply()
+                if name in self._errors:
+                    raise HostError(self._errors[name])
+            except WeaveError:
+                with suppress(WeaveError):
+                    self._save(before)
+                await self._apply()
+                raise
+            self._add_names(name)
+            self._is_used.set()
+
+    async def hide(self, name: str) -> None:
+        """Remove an exposure. It is not an error if there is none."""
+        await self._is_started.wait()
+        async with self._changing:
+            try:
+                self._forget(name)
+            finally:
+                await self._apply()
+
+    def report(self) -> list[ExposureStatus]:
+        cidrs = self._automatic.cidrs()
+        rows = [self._describe(BRIDGE, cidrs, wants_dns=self._automatic.wants_dns)] if cidrs else []
+        for name, exposure in sorted(self._stored.items()):
+            link = self._links.get(name)
+            row = self._describe(
+                _derive(name).exposure, link.cidrs if link else (), wants_dns=exposure.wants_dns
+            )
+            row["Network"] = name
+            row["AllowFrom"] = list(map(str, exposure.allow_from))
+            row["Internal"] = link is not None and link.is_internal
+            row["Error"] = self._errors.get(name) or row["Error"]
+            rows.append(row)
+        return rows
+
+    async def respond(self, names: Sequence[str]) -> Mapping[str, Any]:
+        """Respond to a peer's inquiry: on which of these networks is this host exposed?"""
+        return {EXPOSED: sorted(self._stored.keys() & names)}
+
+    def _describe(self, device: str, cidrs: tuple[Cidr, ...], *, wants_dns: bool) -> ExposureStatus:
+        listeners = self._listeners if wants_dns and cidrs else None
+        return {
+            "Network": "",
+            "Device": device,
+            "Addresses": list(map(str, cidrs)),
+            "AllowFrom": [],
+            "Internal": False,
+            "Domain": self._dns.registry.domain.rstrip(".") if self._dns and wants_dns else "",
+            "DNSServer": format_address(cidrs[0].address)
+            if listeners and listeners.is_serving(cidrs)
+            else "",
+            "Error": listeners.errors.get(cidrs, "") if listeners else "",
+        }
+
+    def _check(self, name: str, allow_from: Sequence[Cidr]) -> Definition:
+        definition = self._find_definition(name)
+        if definition is None:
+            raise UsageError(f"there is no network {name!r:.80}")
+        for cidr in allow_from:
+            if isinstance(cidr, Cidr6) and self._find_subnet6(definition) is None:
+                raise UsageError(f"cannot admit {cidr}: network {name} has no IPv6 on this host")
+        _check_routes(read_subnet(definition.subnet))
+        return definition
+
+    def _find_definition(self, name: str) -> Definition | None:
+        definition = self._networks.networks.get(name)
+        return None if definition is None or definition.is_removed else definition
+
+    def _find_subnet6(self, definition: Definition) -> Cidr | None:
+        with suppress(UsageError):  # the network has no IPv6
+            if not self._datapath.ipv6_error:
+                return parse_subnet6(dict(definition.options).get(IPV6_OPTION, ""))
+        return None
+
+    def _plan(self, name: str) -> ExposureLink | None:
+        """Return the interface that the host should have; None without the network or an address."""
+        definition = self._find_definition(name)
+        if definition is None or (cidr := self._addresses.find(name, definition)) is None:
+            return None
+        network, subnet6 = _derive(name), self._find_subnet6(definition)
+        mtu = dict(definition.options).get(MTU_OPTION, "")
+        return ExposureLink(
+            network=network,
+            mac=exposure_mac(self._context.name, network.vni),
+            cidr=cidr,
+            cidr6=derive_address6(subnet6, cidr.address) if subnet6 else None,
+            is_internal=definition.is_internal,
+            max_mtu=int(mtu) if mtu.isdecimal() else None,
+        )
+
+    def _forget(self, name: str) -> None:
+        self._save({other: exposure for other, exposure in self._stored.items() if other != name})
+
+    def _save(self, stored: dict[str, StoredExposure]) -> None:
+        if stored != self._stored:
+            self._stored = stored
+            self._context.store.save_text(_KEY, encode_stored(stored))
+            self._context.pump.run_for_caller()
+
+    async def _repair_forever(self) -> None:
+        await self._is_used.wait()
+        repair_at = 0.0
+        while True:
+            async with self._changing:
+                is_stale = any(self._plan(name) != link for name, link in self._links.items())
+                if self._stored and (is_stale or time.monotonic() >= repair_at):
+                    await self._apply()  # first, because a lost address may be in use elsewhere
+                    if await self._renew():
+                        await self._apply()
+                    repair_at = time.monotonic() + _REPAIR_INTERVAL_S
+            await asyncio.sleep(time_to_tick(_CHECK_INTERVAL_S))
+
+    async def _renew(self) -> bool:
+        """Replace lost addresses, and forget removed networks. Returns whether there were any."""
+        unplanned = {name: exposure for name, exposure in self._stored.items() if self._plan(name) is None}
+        for name, exposure in unplanned.items():
+            if definition := self._find_definition(name):
+                with suppress(WeaveError):  # the status shows that the address is missing
+                    cidr = await self._addresses.obtain(name, definition, exposure.cidr)
+                    self._save({**self._stored, name: replace(exposure, cidr=cidr)})
+            else:
+                log.warning("network %s was removed, so this host is no longer exposed on it", name)
+                self._forget(name)
+        return bool(unplanned)
+
+    async def _apply(self) -> None:
+        """Make the host match the stored exposures. A network that fails gets an entry in `_errors`."""
+        planned = {name: link for name in self._stored if (link := self._plan(name))}
+        for name in [name for name, link in self._links.items() if planned.get(name) != link]:
+            await self._disconnect(name)
+        await self._set_rules(planned)
+        errors = dict.fromkeys(self._stored.keys() - planned.keys(), "waiting for an address")
+        for name, link in planned.items():
+            try:
+                await self._connect(name, link)
+            except HostError as error:
+                errors[name] = ". ".join(filter(None, (error.message, error.hint)))
+                if errors[name] != self._errors.get(name):
+                    log.error("cannot expose this host on network %s: %s", name, error.message)
+                await self._disconnect(name)
+        self._errors = errors
+        await self._update_listeners()
+        with suppress(StoreError):  # the disk is full: the pump retries
+            self._addresses.release_others(self._stored)
+
+    async def _connect(self, name: str, link: ExposureLink) -> None:
+        is_new = name not in self._links
+        if is_new:
+            _check_routes(link.cidr.subnet)
+        async with self._datapath.isolated_networks.hold(link.network.key):
+            await asyncio.to_thread(ensure_exposure_link, link)
+        self._links[name] = link
+        if is_new:
+            log.info("exposed on network %s: %s", name, link.cidr)
+            self._add_names(name)
+
+    async def _disconnect(self, name: str) -> None:
+        network = _derive(name)
+        await asyncio.to_thread(remove_link, network.exposure)
+        if (link := self._links.pop(name, None)) and self._dns:
+            for cidr in link.cidrs:
+                self._dns.service.remove(hostname=None, container=EXPOSE_OWNER, address=Address(cidr.address))
+        await self._datapath.isolated_networks.drop(network.key)
+
+    def _add_names(self, name: str) -> None:
+        if self._dns:
+            for hostname in self._stored[name].hostnames:
+                for cidr in self._links[name].cidrs:
+                    self._dns.service.add(hostname, EXPOSE_OWNER, Address(cidr.address))
+
+    async def _set_rules(self, links: Mapping[str, ExposureLink]) -> None:
+        await self._datapath.upkeep.set_isolated_exposures(
+            tuple(
+                IsolatedExposure(link.network.exposure, cidr, self._stored[name].allow_from)
+                for name, link in sorted(links.items())
+                for cidr in link.cidrs
+            )
+        )
+
+    async def _update_listeners(self) -> None:
+        if self._listeners:
+            async with self._listening:
+                named = (name for name, exposure in self._stored.items() if exposure.wants_dns)
+                wanted = [self._links[name].cidrs for name in named if name in self._links]
+                if self._automatic.wants_dns:
+                    wanted.append(self._automatic.cidrs())
+                await self._listeners.update(wanted)
+
+
+def _derive(name: str) -> Network:
+    return derive_isolated_network(network_key(name))
+
+
+def _check_routes(subnet: Cidr) -> None:
+    """Raise HostError if a route to the subnet would cut this host off from other machines."""
+    for route, device in list_routes():
+        if route.prefix_len >= _MIN_ROUTE_PREFIX_LEN and route.network.overlaps(subnet.network):
+            raise HostError(
+                f"subnet {subnet} overlaps with this host's route {route} on {device}",
+                hint="Remove the route, or create the network with another --subnet.",
+            )

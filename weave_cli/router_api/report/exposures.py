@@ -1,0 +1,34 @@
+"""The report's section on this host's own addresses (`weave expose`). No I/O."""
+
+from __future__ import annotations
+
+from typing import TypedDict
+
+
+class ExposureStatus(TypedDict):
+    """This host's presence on one network."""
+
+    Network: str
+    """The name of an isolated network; empty for the automatic one."""
+    Device: str
+    Addresses: list[str]
+    """In CIDR notation; empty while the host has none."""
+    AllowFrom: list[str]
+    Internal: bool
+    Domain: str
+    """weaveDNS's domain, without the trailing dot; empty if the host does not resolve names here."""
+    DNSServer: str
+    """The address at which weaveDNS serves this network's names; empty if it does not."""
+    Error: str
+
+
+def describe_exposure(exposure: ExposureStatus) -> str:
+    """Summarize an exposure in one line."""
+    parts = [f"{' '.join(exposure['Addresses']) or 'no address'} on {exposure['Network'] or 'weave'}"]
+    if exposure["DNSServer"]:
+        parts.append("with DNS")
+    if exposure["AllowFrom"]:
+        parts.append(f"open to {' '.join(exposure['AllowFrom'])}")
+    if exposure["Error"]:
+        parts.append(f"failed: {exposure['Error']}")
+    return ", ".join(parts)
