@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import time
+from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
 from typing import Final
@@ -21,6 +23,20 @@ from weave_cli.router_api.container_records import Health
 from weave_cli.router_api.report.reports import Report
 
 _MARKUP: Final = "<img src=x>"
+_LONG_NAMES: Final = ("shop-order-fulfilment-worker-1", "orders-of-the-european-warehouse")
+_COLUMN_POSITIONS: Final = """
+[...document.querySelectorAll("details")].map((host) =>
+  [...host.querySelectorAll("summary b + *, .path > *, td")].map((cell) => cell.getBoundingClientRect().left))
+"""
+_BROKEN_WORDS: Final = r"""
+[...document.querySelectorAll("#hosts *")].flatMap((element) => [...element.childNodes])
+  .flatMap((node) => [...(node.nodeValue ?? "").matchAll(/\S+/g)].filter((word) => {
+    const range = new Range();
+    range.setStart(node, word.index);
+    range.setEnd(node, word.index + word[0].length);
+    return range.getClientRects().length > 1;
+  })).flat()
+"""
 
 
 def _on_terminal(host: LabHost, command: str) -> str:
@@ -125,7 +141,7 @@ def _check_hundred_hosts(page: Page, directory: Path) -> None:
     for query, expected in (
         ("APP42-17", "1 result on 1 host host42"),
         ("cart", f"app42-17.weave.local, cart 10.32.42.17 shop {_MARKUP} unhealthy"),
-        ("unhealthy", "20 containers 1 unhealthy"),
+        ("unhealthy", "1 unhealthy vxlan"),
         ("10.32.9.200", "host9's share"),
         ("nosuch", "Nothing matches"),
         ("[FD63:2b30:78d8:6163:6d0b:2f7e::05]:80", "1 result on 1 host host1"),
@@ -149,10 +165,54 @@ def _check_hundred_hosts(page: Page, directory: Path) -> None:
 
 def test_page_with_a_hundred_hosts(tmp_path: Path, mocker: MockerFixture) -> None:
     mocker.patch.object(ApiRouter, "report", return_value=_hundred_hosts())
+    _browse(tmp_path, _check_hundred_hosts)
 
+
+def _hosts_with_long_names() -> Report:
+    report = mesh_report(3)
+    report["Router"]["Encryption"] = True
+    report["Router"]["Members"] = [
+        {
+            "Name": name_of(2),
+            "NickName": "host2",
+            "Key": "5be0c2a9417d",
+            "Joined": int(time.time()) - 3 * 86400,
+            "InvitedBy": "host1",
+            "IsInMesh": True,
+        }
+    ]
+    report["DNS"] = {"Domain": "weave.local.", "Upstream": [], "Address": "", "TTL": 1, "Entries": None}
+    report["DNS"]["Containers"] = [
+        make_container(1, "1a" * 32, "10.32.0.1", "db", service="db"),
+        make_container(2, "2b" * 32, "10.32.200.200", *_LONG_NAMES, service="order-worker"),
+        make_container(3, "3c" * 32, "10.40.0.17", "api", service="api", health=Health.UNHEALTHY),
+    ]
+    return report
+
+
+def _check_layout(page: Page, directory: Path) -> None:
+    page.shows(_LONG_NAMES[0])
+    for width in (1200, 400):
+        page.resize(width, 900)
+        page.save_screenshot(directory / f"layout-{width}.png")
+        assert page.evaluate("document.documentElement.scrollWidth") <= width
+        assert page.evaluate("[...hosts.querySelectorAll('div')].every(d => d.scrollWidth <= d.clientWidth)")
+        first, second, third = page.evaluate(_COLUMN_POSITIONS)
+        assert first == second == third
+        assert page.evaluate(_BROKEN_WORDS) == []
+    page.shows("· encrypted")
+    page.shows("Joined 3 days ago Invited by host1")
+
+
+def test_columns_are_aligned_and_names_stay_whole(tmp_path: Path, mocker: MockerFixture) -> None:
+    mocker.patch.object(ApiRouter, "report", return_value=_hosts_with_long_names())
+    _browse(tmp_path, _check_layout)
+
+
+def _browse(tmp_path: Path, check: Callable[[Page, Path], None]) -> None:
     def browse(url: str) -> None:
         with open_page(url, namespace=Path("/run/netns", underlay.router), directory=tmp_path) as page:
-            _check_hundred_hosts(page, tmp_path)
+            check(page, tmp_path)
 
     async def serve() -> None:
         router = ApiRouter(tmp_path / "weave.db")

@@ -34,7 +34,7 @@ from weave_cli.router_api.report.host_states import (
 from weave_cli.router_api.report.mesh_lines import choose_lines
 from weave_cli.router_api.report.named_addresses import map_named_addresses
 from weave_cli.router_api.report.report_states import describe_joining
-from weave_cli.router_api.report.reports import Report
+from weave_cli.router_api.report.reports import Member, Report
 
 
 @cache
@@ -80,9 +80,8 @@ def make_overview(
     containers = _list_containers(report, _list_subnets(report, networks, subnet6))
     ranges = _list_ranges(report)
     total = report["IPAM"]["RangeNumIPs"] if "IPAM" in report else 0
-    joined = {member["Name"]: describe_joining(member) for member in router.get("Members", ())}
-    about = [f"As seen from {own.label}", f"weave {report['Version']}"]
-    about.append("with a password" if router["Encryption"] else "not encrypted")
+    members = {member["Name"]: member for member in router.get("Members", ())}
+    about = [f"As seen from {own.label}", f"weave {report['Version']}", _describe_encryption(report)]
     if "DNS" not in report:
         about.append("containers are not listed without weaveDNS")
     return {
@@ -102,11 +101,27 @@ def make_overview(
                 "networks": sorted({container["network"] for container in containers[host.key]} - {""}),
                 "ranges": ranges[host.key],
                 "share": f"{sum(size for _, size in ranges[host.key]) / total:.1%}" if total else "",
-                "joined": joined.get(host.key, ""),
+                **_describe_member(members.get(host.key)),
                 "unlinked": unlinked[host.key],
             }
             for host in hosts
         ],
+    }
+
+
+def _describe_encryption(report: Report) -> str:
+    if not report["Router"]["Encryption"]:
+        return "not encrypted"
+    return "encrypted outside trusted subnets" if report["Router"]["TrustedSubnets"] else "encrypted"
+
+
+def _describe_member(member: Member | None) -> dict[str, Any]:
+    if member is None:
+        return {"joined": "", "joinedAt": None, "invitedBy": ""}
+    return {
+        "joined": describe_joining(member),
+        "joinedAt": member["Joined"],
+        "invitedBy": member["InvitedBy"],
     }
 
 
