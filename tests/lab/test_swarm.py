@@ -1,11 +1,7 @@
-"""A swarm with the managed plugin: networks of all its hosts, through the life of plugin and manager.
-
-WEAVE_LAB_MANAGERS=3 also lets a swarm of three managers lose the one that leads.
-"""
+"""A swarm with the managed plugin: networks of all its hosts, through the life of plugin and manager."""
 
 from __future__ import annotations
 
-import os
 import re
 
 from tests.lab.checks import ping, resolves, until, wait_for_ping
@@ -65,10 +61,9 @@ def test_networks_of_a_swarm(lab: Lab, two_hosts: tuple[LabHost, LabHost], engin
     start(host2, "late", "--net=shop")
     wait_for_ping(host2, "late", "c1")
 
-    if engine == "20.10":  # it takes as long as all the rest
+    if engine == "20.10":  # only in `make night`: these take longer than all the rest
         lose_manager(two_hosts)
-        if os.environ.get("WEAVE_LAB_MANAGERS") == "3":
-            lose_leader_of_three((host1, host2, lab.host(3)))
+        lose_leader_of_three((host1, host2, lab.host(3)))
 
     result = host2.sh("weave reset --force", timeout=120)
     assert result.status == 0 and "Disconnected from network shop: " in result.stderr

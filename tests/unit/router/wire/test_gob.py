@@ -231,7 +231,6 @@ def test_any_value_round_trips(value: dict[str, Any], more: list[Any]) -> None:
     assert decode_stream(stream, SAMPLE, SliceOf(INNER), SAMPLE) == (value, more, value)
 
 
-@settings(max_examples=300, deadline=None)
 def types(depth: int = 3) -> st.SearchStrategy[GobType]:
     """Types of any shape that the encoder supports."""
     basic: st.SearchStrategy[GobType] = st.sampled_from([BOOL, INT, UINT, BYTES, STRING])
@@ -250,12 +249,14 @@ def types(depth: int = 3) -> st.SearchStrategy[GobType]:
     )
 
 
+@settings(max_examples=300, deadline=None)
 @given(st.data(), types(), types())
 def test_any_value_of_any_type_round_trips(data: st.DataObject, first: GobType, second: GobType) -> None:
     items = [(kind, data.draw(values(kind))) for kind in (first, second, first)]
     assert decode_stream(encode_stream(*items), first, second, first) == tuple(value for _, value in items)
 
 
+@settings(max_examples=300, deadline=None)
 @given(data=st.binary(max_size=80), pick=st.integers(0, len(VECTORS) - 1), position=st.integers(0, 10_000))
 def test_any_bytes_are_a_value_or_a_gob_error(data: bytes, pick: int, position: int) -> None:
     recorded = bytearray.fromhex(VECTORS[pick]["hex"])

@@ -110,7 +110,8 @@ def test_our_bytes_match_those_of_the_recorded_side(name: str, side: str) -> Non
     tail_size = sum(sizes[-len(vector[f"messages_after_intro_{side}"]) :])
     before = 40 if vector[f"password_{side}"] and vector[side]["version"] == 2 else 7
     assert len(ours) == len(theirs) == sum(sizes)
-    assert ours[5:before] == theirs[5:before] or ours[6] != theirs[6]
+    # Byte 6 is the highest version offered. Ours is always 2; some recorded routers were limited to 1.
+    assert ours[:before] == theirs[:6] + b"\x02" + theirs[7:before]
     assert ours[-tail_size:] == theirs[-tail_size:]
 
 
