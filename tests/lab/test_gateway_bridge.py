@@ -1,4 +1,4 @@
-"""Isolation on docker_gwbridge: doctor's notes about it, and the remedies in docs/guides/compose.md."""
+"""Isolation on docker_gwbridge: doctor's notes about it, and the remedies in docs/reference/compose.md."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.lab.hosts import LabHost
 from tests.lab.matrix import on_engines
 from tests.lab.operations import address, networks, start
 
-_PAGE: Final = Path(__file__).parents[2] / "docs/guides/compose.md"
+_PAGE: Final = Path(__file__).parents[2] / "docs/reference/compose.md"
 _RUN_WEB: Final = (
     "docker run -d --init --name web --net=weave --network-alias shop.example.com -p 8080:80"
     " busybox httpd -f -h /etc"

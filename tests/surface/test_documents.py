@@ -22,9 +22,14 @@ def test_links_to_files_lead_somewhere(page: Path) -> None:
     assert [link for link in links if not (page.parent / link).exists()] == []
 
 
-def test_the_readme_links_to_every_page() -> None:
-    readme = (ROOT / "README.md").read_text()
-    assert [page.name for page in ROOT.glob("docs/*.md") if f"(docs/{page.name})" not in readme] == []
+def test_the_index_links_to_every_page() -> None:
+    docs = ROOT / "docs"
+    linked = {docs / "README.md"} | {
+        index.parent / link
+        for index in docs.rglob("README.md")
+        for link in re.findall(r"\]\(([^)#]+)", index.read_text())
+    }
+    assert set(docs.rglob("*.md")) - linked == set()
 
 
 def _list_commands(text: str) -> Iterator[str]:

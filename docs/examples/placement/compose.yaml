@@ -1,4 +1,4 @@
-# See ../../compose.md#placement. Each host lists its profiles in .env: COMPOSE_PROFILES=web,api
+# See ../../guides/compose.md#placement. Each host lists its profiles in .env: COMPOSE_PROFILES=web,api
 # The services are small web servers that stand in for yours.
 x-server: &server
   image: busybox

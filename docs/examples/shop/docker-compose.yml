@@ -1,12 +1,14 @@
-# See ../../compose.md. Only the last four lines are specific to weave.
+# See ../../guides/compose.md. Only the last four lines are specific to weave.
 services:
   web:
     image: nginx
+    restart: always
     ports: ["8080:80"]
     volumes: ["./shop.conf:/etc/nginx/conf.d/default.conf:ro"]
     depends_on: [api]
   api:
     image: busybox:1.37
+    restart: always
     init: true
     volumes: ["./api.sh:/api.sh:ro"]
     command:
@@ -28,11 +30,13 @@ services:
     depends_on: [db, cache]
   db:
     image: postgres:15
+    restart: always
     environment:
       POSTGRES_PASSWORD: example
     volumes: ["data:/var/lib/postgresql/data"]
   cache:
     image: redis:7
+    restart: always
 volumes:
   data:
 networks:
