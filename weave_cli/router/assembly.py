@@ -31,6 +31,7 @@ from weave_cli.router.dns.registry.registry import CHANNEL6 as NAME_CHANNEL6
 from weave_cli.router.dns.server.sockets import SENTINEL
 from weave_cli.router.dns.subsystem import DnsSubsystem
 from weave_cli.router.echo.responder import Responder, responder_label
+from weave_cli.router.expose.subsystem import ExposeSubsystem
 from weave_cli.router.http.discovery_server import DiscoveryServer
 from weave_cli.router.http.subsystem import ApiSubsystem
 from weave_cli.router.identity import choose_name, keep_shared_range
@@ -58,6 +59,7 @@ from weave_cli.router.peers.subsystem import PeersSubsystem, make_introduction
 from weave_cli.router.pump import Pump
 from weave_cli.router.reporting import add_leases, make_report, report_addresses, report_names
 from weave_cli.router.store.database import Store
+from weave_cli.router_api.exposures import EXPOSED
 from weave_cli.router_api.report.duplicate_addresses import IN_USE
 from weave_cli.router_api.report.reports import Report
 from weave_cli.router_api.responses import RejoinResult
@@ -131,6 +133,9 @@ class Router:
         self.names = self._dns.service if self._dns else None
         self.discovery = DiscoverySubsystem(context, DiscoveryServer)
         self.exposures = self._datapath.exposures
+        self.expose = ExposeSubsystem(
+            context, self._datapath, self._shared_networks.channel, self.addresses, self._dns
+        )
         self.isolated_networks = datapath.isolated_networks
         self.networks = self._shared_networks.directory
 
@@ -184,6 +189,7 @@ class Router:
                 RESPONDER: lambda _: self._responder.offer(),
                 SEEN: lambda _: self._responder.seen(),
                 FREE_BLOCKS: lambda _: report_free_blocks(whole),
+                EXPOSED: self.expose.respond,
                 IN_USE: report_in_use,
             },
             lambda: [peer.name for peer in context.node.peers() if peer.name != context.name],
@@ -240,6 +246,7 @@ class Router:
         if self._dns and resumes:  # containers are already sending queries
             await self._dns.start()
         # After the API, because netlink is slow to import.
+        await self.expose.recall()
         await self.exposures.recall()
         if self.names:
             await self.names.recall(self.exposures.addresses())
@@ -251,6 +258,7 @@ class Router:
         await self._datapath.start()
         if self._dns and not resumes:
             await self._dns.start()
+        await self.expose.start()
         await self._peers.start(stopping)
         with contextlib.suppress(OSError):
             SENTINEL.touch()
@@ -259,6 +267,7 @@ class Router:
 
     async def stop(self) -> None:
         """Stop all subsystems, also after a failed start. Containers stay connected to each other."""
+        await self.expose.stop()
         await self.discovery.stop()
         if self._dns:
             self._dns.save()
@@ -291,6 +300,8 @@ class Router:
             add_leases(report["IPAM"], self._ipam.leases)
         if self._dns:
             report["DNS"] = report_names(self._dns.registry, self._dns.server, self._dns.records.table)
+        if exposures := self.expose.report():
+            report["Exposures"] = exposures
         if storage := self._context.store.find_warning():
             report["Storage"] = storage
         if self.members:

@@ -10,6 +10,7 @@ from enum import StrEnum
 from typing import Any, Final, NotRequired, TypedDict
 
 from weave_cli.router_api.container_records import ContainerData
+from weave_cli.router_api.report.exposures import ExposureStatus
 from weave_cli.router_api.report.shortcut import ShortcutReport
 
 
@@ -395,6 +396,8 @@ class Report(TypedDict):
     DNS: NotRequired[Dns]
     Proxy: NotRequired[Proxy]
     Plugin: NotRequired[Plugin]
+    Exposures: NotRequired[list[ExposureStatus]]
+    """The addresses from `weave expose`; present only if there are any."""
     RefusedPrograms: NotRequired[list[RefusedProgram]]
     """The programs whose changes the router refused; present only if there are any."""
     Storage: NotRequired[Storage]
