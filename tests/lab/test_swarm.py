@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import re
 
+import pytest
+
 from tests.lab.checks import ping, resolves, until, wait_for_ping
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.matrix import every_engine
@@ -15,6 +17,7 @@ SERVICE = (
 )
 
 
+@pytest.mark.timeout(900)
 @every_engine
 def test_networks_of_a_swarm(lab: Lab, two_hosts: tuple[LabHost, LabHost], engine: str) -> None:
     host1, host2 = two_hosts
