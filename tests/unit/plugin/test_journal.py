@@ -156,11 +156,16 @@ import sys
 sys.path.insert(0, sys.argv[1])
 from weave_cli.plugin import journal
 old = journal.Journal(sys.argv[2])
-old.save_address({ADDRESS}, 12)
-old.save_address({ADDRESS + 1}, 12)
-old.mark_address_releasing({ADDRESS + 1})
+if hasattr(old, "mark_address_releasing"):
+    old.save_address({ADDRESS}, 12)
+    old.save_address({ADDRESS + 1}, 12)
+    old.mark_address_releasing({ADDRESS + 1})
+else:
+    for offset, state in enumerate(["GRANTED", "RELEASING", "KEPT"]):
+        old.save_address(journal.Cidr({ADDRESS} + offset, 12), journal.State[state])
 if hasattr(old, "keep_address"):
     old.keep_address({ADDRESS + 2}, 12)
+if hasattr(old, "save_container"):
     old.save_container("c1", [journal.ContainerAddress("c1", "net", {ADDRESS + 2}, 12, False)])
 """
 
