@@ -12,6 +12,8 @@ from weave_cli.base.names import PeerName
 
 #: The kernel sends keepalive probes after one and two seconds; the rest is time for the second reply.
 SILENCE_LIMIT_S: Final = 2.2
+#: How long the containers of a host are assumed to run after its router has stopped.
+RESTART_S: Final = 30.0
 #: One packet may simply be lost.
 _MIN_UNANSWERED: Final = 2
 #: Seconds until the next check of a silent neighbour, and of one with too few unacknowledged packets.

@@ -246,6 +246,10 @@ class MeshRunner:
             if (silence := link.silence()) is not None:
                 yield link.peer, silence.seconds - delay_s, silence.unanswered
 
+    def close_connection(self, conn_id: int, failure: Failure) -> None:
+        if link := self._links.get(conn_id):
+            link.close(failure)
+
     def end_lost_connections(self, silent: frozenset[PeerName]) -> None:
         """Close connections to silent neighbours that cannot recover, so that they are redialled at once."""
         for link in [link for link in self._links.values() if link.peer in silent]:
@@ -290,8 +294,7 @@ class MeshRunner:
                     else:
                         self._node.dial_failed(address, refusal, self._clock())
                 case CloseConnection(conn_id=conn_id, failure=failure):
-                    if link := self._links.get(conn_id):
-                        link.close(failure)
+                    self.close_connection(conn_id, failure)
                 case PeersForgotten(names=names):
                     self._on_forgotten(names)
                 case RoutesChanged():

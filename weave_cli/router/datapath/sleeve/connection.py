@@ -45,6 +45,10 @@ log = logging.getLogger(__name__)
 
 _CHECKSUM_FEATURE: Final = "SleeveChecksums"
 _RECEIVER: Final = "receiver"
+ECHO_FEATURE: Final = "SleeveEcho"
+#: An echo is a heartbeat with one of these bytes appended.
+_ECHO_REQUEST: Final = b"?"
+_ECHO_REPLY: Final = b"!"
 
 SUB_TAG_ESTABLISHED: Final = 1
 SUB_TAG_FRAGMENTS_PASS: Final = 2
@@ -57,8 +61,8 @@ FRAGMENTATION_TEST_INTERVAL_S: Final = 300.0
 
 
 def sleeve_features() -> Mapping[str, str]:
-    """Announce that we accept unfinished frames (forwarder/checksum_offload.py). Go routers ignore it."""
-    return {_CHECKSUM_FEATURE: _RECEIVER}
+    """Announce that we accept unfinished frames (forwarder/checksum_offload.py) and echo requests."""
+    return {_CHECKSUM_FEATURE: _RECEIVER, ECHO_FEATURE: "true"}
 
 
 def completes_checksums(features: Mapping[str, str]) -> bool:
@@ -113,6 +117,7 @@ class SleeveConnection:
         is_initiator: bool,
         is_sealed: bool,
         latency: Latency | None = None,
+        has_echo: bool = False,
     ) -> None:
         self.neighbour = neighbour
         self._latency = latency or Latency()
@@ -125,6 +130,8 @@ class SleeveConnection:
             max_payload=MAX_PAYLOAD,
             fragments_pass=False,
         )
+        self._has_echo = has_echo
+        self._echoed_at = float("-inf")
         self._slowdown = 1.0
         self._sent_at = 0.0
         self._has_started = False
@@ -158,12 +165,34 @@ class SleeveConnection:
             return
         if len(frame) == HEARTBEAT_LEN:
             self._receive_heartbeat(int.from_bytes(frame[ETHERNET_HEADER_LEN:], "big"), address, now)
+        elif self._has_echo and len(frame) == HEARTBEAT_LEN + 1:
+            self._receive_echo(frame, now)
         elif len(frame) == FRAGMENTATION_TEST_LEN:
             if frame == zero_frame(FRAGMENTATION_TEST_LEN):
                 self._events.append(ControlReady(SUB_TAG_FRAGMENTS_PASS, b""))
         elif len(frame) >= ETHERNET_HEADER_LEN:
             mtu = (len(frame) - ETHERNET_HEADER_LEN) & 0xFFFF
             self._events.append(ControlReady(SUB_TAG_MTU_VERIFIED, mtu.to_bytes(2, "big")))
+
+    def request_echo(self, _now: float) -> None:
+        """Test the path in both directions, without TCP, which stalls after a loss."""
+        if self._has_echo:
+            self._send_echo(_ECHO_REQUEST)
+
+    def echo_age_s(self, now: float) -> float | None:
+        """Seconds since the last echo reply; None if none can be expected."""
+        return now - self._echoed_at if self._has_echo and self.is_working else None
+
+    def _send_echo(self, kind: bytes) -> None:
+        if self.link.address is not None:
+            self._events.append(SpecialReady(encode_heartbeat(self.neighbour.uid) + kind, True))
+
+    def _receive_echo(self, frame: bytes, now: float) -> None:
+        kind = frame.removeprefix(encode_heartbeat(self.neighbour.uid))
+        if kind == _ECHO_REQUEST:
+            self._send_echo(_ECHO_REPLY)
+        elif kind == _ECHO_REPLY:
+            self._echoed_at = now
 
     def receive_control(self, sub_tag: int, body: bytes, now: float) -> None:
         """Handle a control message from the neighbour; unknown ones are ignored."""

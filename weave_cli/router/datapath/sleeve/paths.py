@@ -35,6 +35,7 @@ from weave_cli.router.datapath.overlay.heartbeat_pace import Latency
 from weave_cli.router.datapath.overlay.interface import Failed, Neighbour, VxlanMode
 from weave_cli.router.datapath.paths import Paths
 from weave_cli.router.datapath.sleeve.connection import (
+    ECHO_FEATURE,
     LinkChanged,
     SleeveConnection,
     SpecialReady,
@@ -146,6 +147,7 @@ class SleevePaths(Paths[SleeveConnection]):
             is_initiator=is_initiator,
             is_sealed=session_key is not None,
             latency=self._latency,
+            has_echo=ECHO_FEATURE in features,
         )
         settings = SetNeighbour(
             conn_id=conn_id,

@@ -1,0 +1,129 @@
+"""Runs router/mesh/reachability.py: collects its evidence, and carries out its decisions."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import random
+from collections.abc import Callable, Iterable, Iterator, Set
+
+from weave_cli.base.connection_failures import Failure, FailureCode
+from weave_cli.base.host_port import split_host_port
+from weave_cli.base.names import PeerName, format_peer_name
+from weave_cli.router.context import RouterContext
+from weave_cli.router.datapath.datapath import DataPath
+from weave_cli.router.datapath.sleeve.connection import SleeveConnection
+from weave_cli.router.mesh import witnesses
+from weave_cli.router.mesh.failure_detector import RESTART_S
+from weave_cli.router.mesh.local_peer import LocalConnection
+from weave_cli.router.mesh.reachability import Reachability, Sample
+from weave_cli.router.peers.host_probe import goes_down
+from weave_cli.router.peers.mesh_runner import MeshRunner
+
+log = logging.getLogger(__name__)
+
+
+class ReachabilityMonitor:
+    """Calls `on_change` with all unreachable hosts whenever they change. One timer serves all connections."""
+
+    def __init__(
+        self,
+        context: RouterContext,
+        runner: MeshRunner,
+        datapath: DataPath,
+        *,
+        list_owners: Callable[[], Iterable[PeerName]],
+        on_change: Callable[[frozenset[PeerName]], None],
+    ) -> None:
+        self._context = context
+        self._node = context.node
+        self._runner = runner
+        self._datapath = datapath
+        self._on_change = on_change
+        self.list_owners = list_owners
+        """Returns the other hosts that own addresses, and so are expected to return."""
+        self.followed: Set[PeerName] = frozenset()
+        """The hosts that are probed when their router stops."""
+        self._core = Reachability(self._node, self._read, random.Random())
+        self._node.open_channel(witnesses.CHANNEL, self._core.witnesses)
+        self._reported: frozenset[PeerName] = frozenset()
+        self._connections: dict[PeerName, LocalConnection] = {}
+        self._version = -1
+        self._probes: dict[PeerName, asyncio.Task[None]] = {}
+        self._timer: asyncio.Handle | None = None
+        self._is_stopped = False
+
+    def watch(self) -> None:
+        """Follow changes of the connections. Call this after each event."""
+        if self._is_stopped or self._version == self._node.local_peer.version:
+            return
+        self._version = self._node.local_peer.version
+        before, self._connections = (
+            self._connections,
+            {entry.remote: entry for entry in self._node.connections()},
+        )
+        for name in self._probes.keys() & self._connections.keys():
+            self._probes.pop(name).cancel()
+        for name in (before.keys() & self.followed) - self._connections.keys() - self._reported:
+            self._probes[name] = asyncio.create_task(self._probe(before[name]))
+        self._start_timer()
+
+    def stop(self) -> None:
+        self._is_stopped = True
+        if self._timer:
+            self._timer.cancel()
+        for task in self._probes.values():
+            task.cancel()
+
+    def _start_timer(self) -> None:
+        self._timer = self._timer or asyncio.get_running_loop().call_soon(self._check)
+
+    def _read(self, names: Set[PeerName]) -> Iterator[Sample]:
+        now = asyncio.get_running_loop().time()
+        for name, silence_s, unanswered in self._runner.silences(self._connections.keys() - names):
+            if connection := self._connections.get(name):
+                round_trip_s = (self._runner.round_trip_us(connection.conn_id) or 0) / 1e6
+                sleeve = self._datapath.connections.sleeve.overlays.get(connection.conn_id)
+                yield Sample(
+                    name, silence_s, unanswered, round_trip_s, sleeve.echo_age_s(now) if sleeve else None
+                )
+
+    def _check(self) -> None:
+        loop, overlays = asyncio.get_running_loop(), self._datapath.connections
+        echo, bypass, delay_s = self._core.check(loop.time())
+        self._timer = None if delay_s is None else loop.call_later(delay_s, self._check)
+        self._report()
+        for connection in filter(None, map(self._connections.get, echo)):
+            overlays.sleeve.drive(connection.conn_id, SleeveConnection.request_echo)
+        if not (stalled := frozenset(self._core.stalled)):
+            return
+        for connection in filter(None, map(self._connections.get, stalled)):
+            if connection.remote in bypass or self._node.has_closed(connection.conn_id):
+                overlays.kernel.hold(connection.conn_id)  # or VXLAN would outlive the connection
+            if connection.remote in bypass:
+                failure = Failure("no response, although other peers reach the host", FailureCode.TIMEOUT)
+                self._runner.close_connection(connection.conn_id, failure)
+        self._runner.end_lost_connections(stalled)
+        self._context.pump.run()
+
+    def _report(self) -> None:
+        before, self._reported = self._reported, self._core.unreachable
+        if self._reported != before:
+            self._on_change(self._reported)
+        if lost := self._reported - before:
+            hosts = ", ".join(
+                f"{format_peer_name(name)}({self._node.nickname_of(name)})" for name in sorted(lost)
+            )
+            log.info("no response for 2 s: forgetting the MAC addresses of containers on %s", hosts)
+            self._datapath.forget_all_macs(lost)
+
+    async def _probe(self, connection: LocalConnection) -> None:
+        options = self._context.options
+        host, port = split_host_port(connection.address)
+        source = None if options.host == "::" else options.host
+        mesh_port = int(port) if connection.outbound else options.port
+        if await goes_down(host, mesh_port, source=source, within_s=RESTART_S):
+            self._core.report_down(connection.remote, asyncio.get_running_loop().time())
+            self._report()
+            self._start_timer()
+        del self._probes[connection.remote]
