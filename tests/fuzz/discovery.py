@@ -32,5 +32,5 @@ def check(data: bytes) -> None:
     except RemoteProtocolError:
         return
     if isinstance(message, Listing):
-        for container in merge_listings([("host2", message)]).values():
+        for container in merge_listings([("host2", message)], has_real_names=False).values():
             json.dumps([format_summary(container, "shop"), format_inspection(container, "shop")]).encode()

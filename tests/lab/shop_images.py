@@ -42,7 +42,7 @@ exec nginx -g 'daemon off; error_log stderr;'
 _START_POSTGRES: Final = f"""#!/bin/sh -e
 export PGDATA=/var/lib/postgresql/data
 echo "$POSTGRES_PASSWORD" >/tmp/password
-/{_POSTGRES}/bin/initdb --no-sync --auth=md5 --pwfile=/tmp/password
+[ -e $PGDATA/PG_VERSION ] || /{_POSTGRES}/bin/initdb --no-sync --auth=md5 --pwfile=/tmp/password
 echo 'host all all all md5' >>$PGDATA/pg_hba.conf
 exec /{_POSTGRES}/bin/postgres -h '*' -k /tmp -c jit=off
 """

@@ -107,8 +107,17 @@ def find_attached_link(container: RunningContainer) -> str | None:
     return link if is_link_present(link) else None
 
 
+def read_network_owner(container: RunningContainer) -> str:
+    """Return the ID of the container whose network a sidecar uses; empty for other containers."""
+    kind, _, owner = container.network_mode.partition(":")
+    return owner if kind == "container" else ""
+
+
 def make_record(container: RunningContainer, scopes: Mapping[str, NameScope]) -> ContainerRecord | None:
-    """Build a container's record for weaveDNS; None if the container is on no weave network."""
+    """Build a container's record for weaveDNS; None if the container is on no weave network.
+
+    A sidecar gets a record without endpoints, which only discovery uses.
+    """
     records = [
         record
         for endpoint in list_connected(container)
@@ -117,7 +126,7 @@ def make_record(container: RunningContainer, scopes: Mapping[str, NameScope]) ->
     ]
     if link := find_attached_link(container):
         records.append(_make_attached_record(link))
-    if not records:
+    if not records and not read_network_owner(container):
         return None
     record = ContainerRecord(
         id=container.id,
@@ -139,6 +148,7 @@ def make_details(container: RunningContainer) -> ContainerDetails | None:
         else 0,
         ports=tuple(ports[:_MAX_PORTS]),
         labels=container.labels,
+        network_of=read_network_owner(container),
     )
     return details if len(json.dumps(format_details(details))) <= MAX_DETAILS_BYTES else None
 

@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final, TypedDict
+from typing import Any, Final, TypedDict, cast
 
 from weave_cli.base.errors import UsageError
 
 DEFAULT_PREFIXES: Final = ("traefik.", "caddy", "prometheus")
+PROJECT_LABEL: Final = "com.docker.compose.project"
+SERVICE_LABEL: Final = "com.docker.compose.service"
+ONEOFF_LABEL: Final = "com.docker.compose.oneoff"
 #: Always shared. As prefixes, they would also match the paths in com.docker.compose.project.working_dir.
-COMPOSE_LABELS: Final = ("com.docker.compose.project", "com.docker.compose.service")
+COMPOSE_LABELS: Final = (PROJECT_LABEL, SERVICE_LABEL, ONEOFF_LABEL)
 _MAX_PREFIXES: Final = 32
 
 #: Limits for the JSON of a container's details: with all labels, and with the shared ones.
@@ -32,6 +35,15 @@ class ContainerDetails:
     ports: tuple[str, ...] = ()
     """The exposed ports, such as `80/tcp`."""
     labels: Mapping[str, str] = field(default_factory=dict, repr=False)
+    network_of: str = ""
+    """For a sidecar, the ID of the container whose network namespace it uses."""
+
+
+class LabelConflict(TypedDict):
+    """Containers whose labels contradict each other. It is public, so it quotes no label."""
+
+    kind: str
+    containers: list[str]
 
 
 class DiscoveryStatus(TypedDict):
@@ -46,6 +58,15 @@ class DiscoveryStatus(TypedDict):
     containers: int
     missingHosts: list[str]
     omittedContainers: list[str]
+    realNames: bool
+    stoppedHosts: list[str]
+    conflicts: list[LabelConflict]
+
+
+def read_statuses(rows: Iterable[Mapping[str, Any]]) -> list[DiscoveryStatus]:
+    """Add the keys that routers of 0.4.0 lack."""
+    defaults = {"realNames": False, "stoppedHosts": [], "conflicts": []}
+    return [cast(DiscoveryStatus, {**defaults, **row}) for row in rows]
 
 
 def format_details(details: ContainerDetails) -> dict[str, Any]:
@@ -54,18 +75,28 @@ def format_details(details: ContainerDetails) -> dict[str, Any]:
         "Created": details.created,
         "Ports": list(details.ports),
         "Labels": dict(details.labels),
+        **({"NetworkOf": details.network_of} if details.network_of else {}),
     }
 
 
 def parse_details(data: object) -> ContainerDetails:
     """Validate decoded JSON. Raises UsageError, whose message never quotes the data."""
     match data:
-        case {"Image": str(image), "Created": int(created), "Ports": list(ports), "Labels": dict(labels)} if (
+        case {
+            "Image": str(image),
+            "Created": int(created),
+            "Ports": list(ports),
+            "Labels": dict(labels),
+            **rest,
+        } if (
             0 <= created < 1 << 36
             and all(isinstance(text, str) for text in (*ports, *labels.values()))
             and all(map(is_port, ports))
+            and isinstance(owner := rest.get("NetworkOf", ""), str)
         ):
-            return ContainerDetails(image=image, created=int(created), ports=tuple(ports), labels=labels)
+            return ContainerDetails(
+                image=image, created=int(created), ports=tuple(ports), labels=labels, network_of=owner
+            )
     raise UsageError("invalid container details")
 
 

@@ -15,7 +15,7 @@ from weave_cli.base.names import ANONYMOUS_OWNER, PeerName
 from weave_cli.net.addresses import Cidr, format_address
 from weave_cli.router_api import responses
 from weave_cli.router_api.container_records import ContainerRecord, format_record
-from weave_cli.router_api.discovery import ContainerDetails, DiscoveryStatus, format_details
+from weave_cli.router_api.discovery import ContainerDetails, DiscoveryStatus, format_details, read_statuses
 from weave_cli.router_api.responses import (
     AllocatorStatus,
     MeshWideNetwork,
@@ -348,13 +348,21 @@ def list_discovery() -> Call[list[DiscoveryStatus] | None]:
     return Call(
         method="GET",
         path="/discovery",
-        read=lambda response: None if response.status == 404 else responses.read_json(response),
+        read=lambda response: (
+            None if response.status == 404 else read_statuses(responses.read_json(response))
+        ),
     )
 
 
-def enable_discovery(name: str, network_id: str, prefixes: Iterable[str]) -> Call[None]:
+def enable_discovery(
+    name: str, network_id: str, prefixes: Iterable[str], *, has_real_names: bool
+) -> Call[None]:
     """Serve a network on this host. Without label prefixes, the defaults apply."""
-    form = (("id", network_id), *(("prefix", prefix) for prefix in prefixes))
+    form = (
+        ("id", network_id),
+        ("real-names", str(has_real_names).lower()),
+        *(("prefix", prefix) for prefix in prefixes),
+    )
     return Call(method="PUT", path=_path("discovery", name), form=form, read=responses.check)
 
 

@@ -1,7 +1,8 @@
-# Puts Traefik in front of the replicas on all hosts. See ../../discovery.md.
+# Puts Traefik in front of the replicas on all hosts. See ../../guides/discovery.md.
 services:
   traefik:
     image: traefik:3.7
+    restart: always
     ports: ["8080:80"]
     volumes: ["/var/lib/weave-discovery/shop:/discovery:ro"]
     command:

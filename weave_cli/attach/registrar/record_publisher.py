@@ -20,7 +20,8 @@ class RecordPublisher:
 
     Part of the Registrar. Methods raise DockerError and RouterError.
 
-    Records are not cached, because other processes put them as well.
+    Records are not cached, because other processes put them as well. Only a stop signal is reported from the
+    last inspection, because a Docker that is shutting down sends events, but accepts no requests.
     """
 
     def __init__(
@@ -36,9 +37,18 @@ class RecordPublisher:
         self._router = router
         self._scopes: dict[str, NameScope] = {}
         self._published: set[str] = set()
+        self._inspected: dict[str, RunningContainer] = {}
 
     def on_event(self, event: Event) -> None:
         self._stop_signals.on_event(event, time.monotonic())
+        if event.action in ("die", "destroy"):
+            self._inspected.pop(event.container_id, None)
+
+    async def report_signal(self, container_id: str) -> None:
+        """Mark a container as stopping if it has received its stop signal, without calling Docker."""
+        container = self._inspected.get(container_id)
+        if container and self._stop_signals.time_left(container, time.monotonic()):
+            await self.update(container)
 
     def is_published(self, container_id: str) -> bool:
         return container_id in self._published
@@ -56,6 +66,7 @@ class RecordPublisher:
                 record = record._replace(health=Health.STOPPING)
                 self._refresh_later(container.id, left_s)  # it may survive the signal
             self._published.add(container.id)
+            self._inspected[container.id] = container
             await self._router.put_container(record, make_details(container))
         elif container.id in self._published:
             await self.remove(container.id)
@@ -72,4 +83,5 @@ class RecordPublisher:
 
     async def remove(self, container_id: str) -> None:
         self._published.discard(container_id)
+        self._inspected.pop(container_id, None)
         await self._router.remove_container(container_id)

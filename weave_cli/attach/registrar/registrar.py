@@ -22,10 +22,12 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
+from weave_cli.attach.records import read_network_owner
 from weave_cli.attach.registrar.dns_names import DnsName, read_registered
 from weave_cli.attach.registrar.record_publisher import RecordPublisher
 from weave_cli.attach.registrar.router_monitor import RouterMonitor
 from weave_cli.base.errors import DockerError, RouterError
+from weave_cli.daemon.tasks import Tasks
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.attachments import list_running_networks
 from weave_cli.engine.events import HEALTH_ACTIONS, ContainerEvent, Event
@@ -41,6 +43,8 @@ log = logging.getLogger(__name__)
 _UPDATE_DELAY_S: Final = 0.05
 #: After this time `docker run --rm` has removed the container.
 _REMOVAL_DELAY_S: Final = 0.5
+#: Events do not show a container's network mode, so each one that runs for this long is inspected.
+_SIDECAR_DELAY_S: Final = 0.5
 _RETRY_S: Final = 5.0
 
 
@@ -56,6 +60,9 @@ class Registrar(ABC):
         self._monitor = monitor
         self._records = RecordPublisher(docker, router, self._refresh_record_later)
         self._queue: asyncio.Queue[Callable[[], Awaitable[None]]] = asyncio.Queue()
+        self._signal_reports = Tasks("cannot report a stop signal")
+        #: Running containers that may be sidecars.
+        self._unclassified: set[str] = set()
         self._has_retry = self._has_resync = False
         #: Containers to inspect once they run.
         self._starting: set[str] = set()
@@ -95,6 +102,14 @@ class Registrar(ABC):
 
     def on_event(self, event: Event) -> None:
         self._records.on_event(event)
+        if event.action == "kill" and self._domain is not None:
+            # Not in the queue, which may be waiting for a Docker that is shutting down.
+            self._signal_reports.start(self._report_signal(event.container_id))
+        elif event.action == "start":
+            self._unclassified.add(event.container_id)
+            self._schedule(_SIDECAR_DELAY_S, partial(self._classify, event.container_id))
+        elif event.action == "die":
+            self._unclassified.discard(event.container_id)
         if self._is_ours(event.container_id):
             self._queue.put_nowait(partial(self._handle, event))
         self._queue.put_nowait(partial(self._follow_record, event))
@@ -108,6 +123,7 @@ class Registrar(ABC):
     async def run(self) -> None:
         while True:
             work = await self._queue.get()
+            await self._signal_reports.wait()  # or one could restore a record that this work removes
             try:
                 await work()
             except DockerError as error:
@@ -182,6 +198,21 @@ class Registrar(ABC):
         for name in sorted(wanted - present):
             await self._add(name)
 
+    async def _report_signal(self, container_id: str) -> None:
+        with self._logging_failure(f"update the record of {container_id[:12]}"):
+            await self._records.report_signal(container_id)
+
+    async def _classify(self, container_id: str) -> None:
+        if container_id in self._unclassified:
+            self._unclassified.remove(container_id)
+            if self._domain is not None and not self._records.is_published(container_id):
+                await self._put_sidecar(container_id)
+
+    async def _put_sidecar(self, container_id: str) -> None:
+        container = await self._docker.call(find_running, container_id)
+        if container is not None and read_network_owner(container):
+            await self._put_record(container)
+
     async def _follow_record(self, event: Event) -> None:
         if self._domain is not None and self._affects_record(event):
             await self._refresh_record(event.container_id)
@@ -238,6 +269,9 @@ class Registrar(ABC):
             return
         named = {name.container for name in present if self._is_ours(name.container)}
         running = await self._docker.call(list_running_networks)
+        # Sidecars first: a restarted router takes its list as complete once all interfaces have records.
+        for container_id in sorted(key for key, networks in running.items() if not networks):
+            await self._put_sidecar(container_id)
         wanted: dict[str, Set[DnsName]] = {}
         for container_id in sorted(await self._select(running)):
             if (container := await self._docker.call(find_running, container_id)) is not None:

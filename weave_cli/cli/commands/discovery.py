@@ -24,15 +24,21 @@ def discovery() -> None:
     help="Share the labels that start with this; repeatable (default: the current prefixes, or traefik.,"
     " caddy and prometheus)",
 )
+@click.option(
+    "--real-names/--no-real-names",
+    default=None,
+    help="List containers under their names in Docker instead of NAME.HOST (default: the current setting, or"
+    " NAME.HOST)",
+)
 @click.argument("network")
-def enable(*, network: str, label_prefix: tuple[str, ...]) -> None:
+def enable(*, network: str, label_prefix: tuple[str, ...], real_names: bool | None) -> None:
     """Serve a network's containers on this host.
 
-    Prints the directory to mount. Compose's project and service labels are always shared.
+    Prints the directory to mount. Compose's project, service and oneoff labels are always shared.
     """
     from weave_cli.cli.commands import discovery_actions
 
-    discovery_actions.enable(network, label_prefix)
+    discovery_actions.enable(network, label_prefix, real_names)
 
 
 @discovery.subcommand("disable")

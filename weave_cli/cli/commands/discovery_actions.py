@@ -26,11 +26,14 @@ _POLL_S: Final = 0.1
 _MOUNT_POINT: Final = "/discovery"
 
 
-def enable(network: str, prefixes: Sequence[str]) -> None:
+def enable(network: str, prefixes: Sequence[str], real_names: bool | None) -> None:
+    """Serve a network. Settings that are not given keep their values."""
     prefixes = parse_prefixes(prefixes)
     with docker_session() as (docker, settings, progress):
         if (current := _read_networks(settings).get(network)) and not prefixes:
             prefixes = current["labelPrefixes"]
+        if real_names is None:
+            real_names = bool(current and current["realNames"])
         ids = map_shared_network_ids(docker)
         if network not in ids:
             raise UsageError(
@@ -39,10 +42,14 @@ def enable(network: str, prefixes: Sequence[str]) -> None:
             )
         progress.progress("waiting for the other hosts")
         with uninterruptible(FINISHED):
-            call_router(
-                lambda api: api.send(endpoints.enable_discovery(network, ids[network], prefixes)), settings
-            )
+            call = endpoints.enable_discovery(network, ids[network], prefixes, has_real_names=real_names)
+            call_router(lambda api: api.send(call), settings)
             status = _wait_until_ready(network, settings)
+    if real_names and not status["realNames"]:
+        raise RouterError(
+            "discovery is enabled, but the running router is too old for --real-names",
+            hint="Run 'weave relaunch', and repeat this command.",
+        )
     socket = f"unix://{_MOUNT_POINT}/{DISCOVERY_SOCKET}"
     _emit(
         [status],
@@ -50,7 +57,8 @@ def enable(network: str, prefixes: Sequence[str]) -> None:
         f"  Mount:      -v {status['directory']}:{_MOUNT_POINT}:ro\n"
         f"  Traefik:    --providers.docker.endpoint={socket}\n"
         f'  Prometheus: docker_sd_configs: [{{host: "{socket}"}}]\n'
-        f"  Labels:     {_format_prefixes(status)}\n",
+        f"  Labels:     {_format_prefixes(status)}\n"
+        f"  Names:      {'as in Docker' if real_names else 'NAME.HOST'}\n",
     )
 
 

@@ -1,7 +1,7 @@
-"""Keeps weaveDNS's UDP socket open while `weave relaunch` replaces the router.
+"""Keeps the sockets of weaveDNS and discovery open while `weave relaunch` replaces the router.
 
-Queries then wait in the socket. A closed port would refuse them, which fails the lookup at once. The old
-router leaves the socket with the command, and the new one collects it. If that fails, it opens a new one.
+Requests then wait in the socket. A closed one would refuse them at once. The old router leaves each socket
+with the command, and the new one collects it. If that fails, it opens a new one.
 """
 
 from __future__ import annotations
@@ -19,11 +19,14 @@ from weave_cli.host.system.unix_sockets import bind_unix_socket
 
 _PATH: Final = f"{ROUTER_DIRECTORY}/handover.sock"
 _TIMEOUT_S: Final = 5.0
+#: The key of weaveDNS's socket, as 0.4.0 sends it.
+_DNS: Final = "\0"
+_MAX_KEY_BYTES: Final = 1024
 
 
 @contextmanager
 def serve_handover() -> Iterator[None]:
-    """Hold the socket that a router leaves, until another collects it or the context ends."""
+    """Hold the sockets that a router leaves, until another collects them or the context ends."""
     path = on_host(_PATH)
     with ExitStack() as stack:
         with suppress(OSError):
@@ -41,44 +44,46 @@ def is_handover_served() -> bool:
     return os.path.exists(_PATH)
 
 
-def leave_socket(sock: socket.socket) -> None:
+def leave_socket(sock: socket.socket, key: str = _DNS) -> None:
     """Give the command a copy of the socket."""
-    _close_all(_exchange([sock.fileno()]))
+    _close_all(_exchange(key, [sock.fileno()]))
 
 
-def collect_socket() -> socket.socket | None:
+def collect_socket(key: str = _DNS) -> socket.socket | None:
     """Return the socket that the previous router left, if any."""
-    descriptors = _exchange([]) if is_handover_served() else []
+    descriptors = _exchange(key, []) if is_handover_served() else []
     if not descriptors:
         return None
     os.set_inheritable(descriptors[0], False)
     return socket.socket(fileno=descriptors[0])
 
 
-def _exchange(descriptors: list[int]) -> list[int]:
-    """Send descriptors to the command, and return those that it held until now."""
+def _exchange(key: str, descriptors: list[int]) -> list[int]:
+    """Send descriptors to the command, and return those that it held under this key."""
     received: list[int] = []
     with suppress(OSError), socket.socket(socket.AF_UNIX) as connection:
         connection.settimeout(_TIMEOUT_S)
         connection.connect(_PATH)
-        socket.send_fds(connection, [b"\0"], descriptors)
+        socket.send_fds(connection, [key.encode()], descriptors)
         received = socket.recv_fds(connection, 1, 1)[1]
         connection.recv(1)  # wait until it has closed its copy, which would keep the port in use
     return received
 
 
 def _serve(listener: socket.socket) -> None:
-    held: list[int] = []
+    held: dict[bytes, list[int]] = {}
     with suppress(OSError):  # the listener was shut down
         while True:
             with listener.accept()[0] as connection:
-                previous, held = held, []
+                previous = []
                 with suppress(OSError):
                     connection.settimeout(_TIMEOUT_S)
-                    held = socket.recv_fds(connection, 1, 1)[1]
+                    key, received, *_ = socket.recv_fds(connection, _MAX_KEY_BYTES, 1)
+                    previous, held[key] = held.get(key, []), received
                     socket.send_fds(connection, [b"\0"], previous)
                 _close_all(previous)
-    _close_all(held)
+    for descriptors in held.values():
+        _close_all(descriptors)
 
 
 def _close_all(descriptors: list[int]) -> None:

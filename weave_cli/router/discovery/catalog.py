@@ -4,16 +4,17 @@ from __future__ import annotations
 
 import hashlib
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any, Final
 
 from weave_cli.base.names import GLOBAL_DRIVER
 from weave_cli.net.addresses import format_address, is_address6
-from weave_cli.router.discovery.messages import Listing
+from weave_cli.router.discovery.messages import ListedContainer, Listing
+from weave_cli.router.discovery.traefik_labels import list_services
 from weave_cli.router_api.container_records import ContainerRecord, Health
-from weave_cli.router_api.discovery import ContainerDetails
+from weave_cli.router_api.discovery import ONEOFF_LABEL, ContainerDetails
 
 Document = dict[str, Any]
 
@@ -27,7 +28,7 @@ _STATUS_TEXTS: Final = {
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Container:
-    """A container whose ID and name are unique among all hosts."""
+    """A container whose ID is unique among all hosts."""
 
     id: str
     name: str
@@ -49,19 +50,23 @@ class Container:
         return Health.UNHEALTHY if self.record.health is Health.PAUSED else self.record.health
 
 
-def merge_listings(listings: Iterable[tuple[str, Listing]]) -> dict[str, Container]:
+def merge_listings(listings: Sequence[tuple[str, Listing]], *, has_real_names: bool) -> dict[str, Container]:
     """Return all containers by ID, given each host's nickname and listing."""
     containers: dict[str, Container] = {}
     names: set[str] = set()
+    has_stopping = any(listing.stopping for _, listing in listings)
+    served = _list_served(listings) if has_stopping else set()
     for host, listing in listings:
-        for record, details in listing.containers:
+        # As in DNS, a stopping container stays unless another one can take its requests.
+        last = [entry for entry in listing.stopping if not _list_services(entry) <= served]
+        for record, details in sorted((*listing.containers, *last), key=lambda entry: entry.record.id):
             container_id = record.id
             if container_id in containers or not re.fullmatch("[0-9a-f]{64}", container_id):
                 container_id = _make_id(
                     repr((host, record.id, record.endpoints))
                 )  # a cloned host has the same IDs
-            name = qualify_name(record.name, host)
-            if name in names:  # nicknames need not be unique
+            name = _clean_name(record.name) if has_real_names else qualify_name(record.name, host)
+            if name in names and not has_real_names:  # nicknames need not be unique
                 name += f".{container_id[:12]}"
             names.add(name)
             containers[container_id] = Container(
@@ -70,9 +75,28 @@ def merge_listings(listings: Iterable[tuple[str, Listing]]) -> dict[str, Contain
     return containers
 
 
+def _list_services(container: ListedContainer) -> set[str]:
+    return list_services(container.record.name, container.details.labels)
+
+
+def _list_served(listings: Sequence[tuple[str, Listing]]) -> set[str]:
+    """The services that have a container which takes requests."""
+    return {
+        service
+        for _, listing in listings
+        for container in listing.containers
+        if container.record.health.is_serving and container.details.labels.get(ONEOFF_LABEL) != "True"
+        for service in _list_services(container)
+    }
+
+
 def qualify_name(name: str, host: str) -> str:
     """Append the host to a container's name, because Compose numbers the replicas of each host from 1."""
-    return re.sub(r"[^a-zA-Z0-9_.-]", "-", f"{name}.{host}")
+    return _clean_name(f"{name}.{host}")
+
+
+def _clean_name(name: str) -> str:
+    return re.sub(r"[^a-zA-Z0-9_.-]", "-", name)
 
 
 def list_events(old: Mapping[str, Container], new: Mapping[str, Container], now: float) -> Iterator[Document]:

@@ -67,6 +67,8 @@ class Listing:
     containers: tuple[ListedContainer, ...]
     omitted: tuple[str, ...]
     """The names of the containers that are left out, because their labels are unknown or too large."""
+    stopping: tuple[ListedContainer, ...] = ()
+    """The containers that have received their stop signal, with the health that they had before."""
 
     def encode(self) -> bytes:
         return self._encoded
@@ -74,15 +76,23 @@ class Listing:
     @cached_property
     def _encoded(self) -> bytes:
         rows = [container.as_data() for container in self.containers]
-        return _encode(self.topic, digest=self.digest, containers=rows, omitted=self.omitted)
+        stopping = [container.as_data() for container in self.stopping]
+        return _encode(
+            self.topic, digest=self.digest, containers=rows, omitted=self.omitted, stopping=stopping
+        )
 
 
 Message = Subscribe | Unchanged | Listing
 
 
-def make_listing(topic: Topic, containers: tuple[ListedContainer, ...], omitted: tuple[str, ...]) -> Listing:
-    digest = hashlib.sha256(Listing(topic, "", containers, omitted).encode()).hexdigest()
-    return Listing(topic, digest, containers, omitted)
+def make_listing(
+    topic: Topic,
+    containers: tuple[ListedContainer, ...],
+    omitted: tuple[str, ...],
+    stopping: tuple[ListedContainer, ...] = (),
+) -> Listing:
+    digest = hashlib.sha256(Listing(topic, "", containers, omitted, stopping).encode()).hexdigest()
+    return Listing(topic, digest, containers, omitted, stopping)
 
 
 def decode_message(data: bytes) -> Message | None:
@@ -101,13 +111,18 @@ def _read_message(fields: Any) -> Message | None:
     if "have" in fields:
         return Subscribe(topic, _read_text(fields["have"]))
     if "containers" in fields:
-        containers = tuple(
-            ListedContainer(parse_record(row), parse_details(row)) for row in fields["containers"]
-        )
         return Listing(
-            topic, _read_text(fields["digest"]), containers, tuple(map(_read_text, fields["omitted"]))
+            topic,
+            _read_text(fields["digest"]),
+            _read_containers(fields["containers"]),
+            tuple(map(_read_text, fields["omitted"])),
+            _read_containers(fields.get("stopping", ())),
         )
     return Unchanged(topic) if "unchanged" in fields else None
+
+
+def _read_containers(rows: Any) -> tuple[ListedContainer, ...]:
+    return tuple(ListedContainer(parse_record(row), parse_details(row)) for row in rows)
 
 
 def _read_text(value: object) -> str:

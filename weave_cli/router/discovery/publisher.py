@@ -57,6 +57,9 @@ class Publisher:
         self._progress_at = now
         self._has_plugin = False
         self._containers: dict[str, tuple[ContainerRecord, ContainerDetails | None]] = {}
+        #: Their records keep the health from before the stop signal.
+        self._stopping: set[str] = set()
+        self._is_closing = False
         self._listings: dict[Topic, Listing] = {}
         #: By peer and network ID.
         self._subscribers: dict[tuple[PeerName, str], _Subscriber] = {}
@@ -65,9 +68,26 @@ class Publisher:
     def has_subscribers(self) -> bool:
         return bool(self._subscribers)
 
+    @property
+    def has_stopping(self) -> bool:
+        """Whether a container is still running after its stop signal."""
+        return any(self._containers[key][0].endpoints for key in self._stopping)
+
+    def list_sidecars(self) -> list[ContainerRecord]:
+        return [record for record, details in self._containers.values() if details and details.network_of]
+
+    def close(self) -> None:
+        """Leave stopping containers out from now on, because this router cannot report their exit."""
+        self._is_closing = True
+        self._listings.clear()
+
     def put(self, record: ContainerRecord, details: ContainerDetails | None, now: float) -> None:
         """Add or replace a container. Details never change, so known ones are kept if none are given."""
-        _, known = self._containers.get(record.id, (None, None))
+        before, known = self._containers.get(record.id, (None, None))
+        self._stopping.discard(record.id)
+        if record.health is Health.STOPPING:
+            self._stopping.add(record.id)
+            record = record._replace(health=before.health if before else Health.NONE)
         self._containers[record.id] = record, details or known
         self._listings.clear()
         for endpoint in record.endpoints:
@@ -77,6 +97,7 @@ class Publisher:
                 self._progress_at = now
 
     def remove(self, container_id: str) -> None:
+        self._stopping.discard(container_id)
         if self._containers.pop(container_id, None):
             self._listings.clear()
 
@@ -95,6 +116,7 @@ class Publisher:
 
     def take_messages(self, now: float) -> Iterator[tuple[PeerName, Message]]:
         """Yield the responses to requests, and the listings that have changed."""
+        self._remove_exited()
         self._subscribers = {key: entry for key, entry in self._subscribers.items() if now < entry.expires_at}
         self._listings = {
             topic: self._listings.get(topic) or self._make_listing(topic)
@@ -107,6 +129,13 @@ class Publisher:
                 yield peer, Unchanged(listing.topic) if listing.digest == subscriber.have else listing
                 subscriber.have, subscriber.is_answered = listing.digest, True
 
+    def _remove_exited(self) -> None:
+        """Ask the kernel about stopping containers: a Docker that is shutting down may not report an exit."""
+        for record, _ in [self._containers[key] for key in self._stopping]:
+            interfaces = [endpoint.interface for endpoint in record.endpoints if endpoint.interface]
+            if interfaces and not any(map(self._is_present, interfaces)):
+                self.remove(record.id)
+
     def _is_complete(self, topic: Topic, now: float) -> bool:
         self._unrecorded = set(filter(self._is_present, self._unrecorded))
         needs_plugin = any(name.startswith(_PLUGIN_PREFIX) for name in self._unrecorded)
@@ -118,25 +147,29 @@ class Publisher:
 
     def _make_listing(self, topic: Topic) -> Listing:
         """List each container with all of its shared labels or not at all: one may require a password."""
-        containers, omitted, space = [], [], MAX_LISTING_BYTES
+        containers: list[ListedContainer] = []
+        stopping: list[ListedContainer] = []
+        omitted, space = [], MAX_LISTING_BYTES
         for _, (record, details) in sorted(self._containers.items()):
+            owner, _ = self._containers.get(details.network_of if details else "", (record, None))
+            is_stopping = record.id in self._stopping or owner.id in self._stopping
             endpoints = tuple(
                 EndpointRecord(endpoint.network_id, "", endpoint.addresses)
-                for endpoint in record.endpoints
+                for endpoint in owner.endpoints
                 if endpoint.network_id == topic.network_id and endpoint.addresses and not endpoint.is_local
             )
-            if not endpoints or record.health is Health.STOPPING:
+            if not endpoints or (is_stopping and self._is_closing):
                 continue
             if details is not None:
                 container = ListedContainer(
                     record._replace(endpoints=endpoints), _select_labels(details, topic)
                 )
                 if (size := len(json.dumps(container.as_data()))) <= min(MAX_SHARED_BYTES, space):
-                    containers.append(container)
+                    (stopping if is_stopping else containers).append(container)
                     space -= size
                     continue
             omitted.append(record.name)
-        return make_listing(topic, tuple(containers), tuple(omitted[:_MAX_OMITTED]))
+        return make_listing(topic, tuple(containers), tuple(omitted[:_MAX_OMITTED]), tuple(stopping))
 
 
 def _select_labels(details: ContainerDetails, topic: Topic) -> ContainerDetails:

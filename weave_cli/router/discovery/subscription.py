@@ -8,12 +8,11 @@ from typing import Final
 
 from weave_cli.base.names import PeerName
 from weave_cli.router.discovery.messages import Listing, Subscribe, Topic, Unchanged
+from weave_cli.router.mesh.failure_detector import RESTART_S
 
 _RENEW_S: Final = 5.0
 #: The first request to a new router can get lost while routes change. The interval doubles up to _RENEW_S.
 _FIRST_RETRY_S: Final = 0.25
-#: How long a host's listing is kept, or waited for, while its router restarts.
-RESTART_S: Final = 30.0
 #: How long the first list waits for hosts that had no containers. Older routers never respond.
 _RESPONSE_S: Final = 2.0
 
@@ -35,6 +34,8 @@ class Subscription:
         self.listings: dict[PeerName, Listing] = {}
         self.is_ready = False
         """Whether the listings may be served. Once true, it stays so."""
+        self.stopped: set[PeerName] = set()
+        """The hosts that had containers when their router left the mesh, and are not known to be down."""
         self._started_at = now
         self._confirmed_at: dict[PeerName, float] = {}
         self._schedules: dict[PeerName, _Schedule] = {}
@@ -58,6 +59,8 @@ class Subscription:
 
     def settle(self, silent: Set[PeerName], now: float) -> None:
         """Drop the listings of lost hosts, and update `is_ready`. `silent` hosts have stopped responding."""
+        self.stopped.update(peer for peer, listing in self.listings.items() if listing.containers)
+        self.stopped -= {*self._schedules, *silent}
         for peer, confirmed_at in list(self._confirmed_at.items()):
             if peer in silent or now >= confirmed_at + RESTART_S:
                 del self.listings[peer], self._confirmed_at[peer]

@@ -7,7 +7,6 @@ unknown fields when it relays them. Instead, a host that serves a network subscr
 from __future__ import annotations
 
 import asyncio
-import json
 import logging
 import socket
 import time
@@ -15,27 +14,36 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Final, Protocol
 
-from weave_cli.base.errors import HostError, UsageError
+from weave_cli.base.errors import HostError, StoreError, UsageError
 from weave_cli.base.escaping import escape_line
-from weave_cli.base.names import DISCOVERY_DIRECTORY, PeerName, format_peer_name
+from weave_cli.base.names import BRIDGE, DISCOVERY_DIRECTORY, PeerName, format_peer_name
 from weave_cli.daemon.tasks import cancel, supervise, time_to_tick, wait_for_event
 from weave_cli.host.devices.veth import is_link_present
+from weave_cli.host.system.discovery_directory import find_settings_directory
+from weave_cli.host.system.socket_handover import is_handover_served
 from weave_cli.router.context import RouterContext
 from weave_cli.router.discovery.catalog import Container, merge_listings, qualify_name
 from weave_cli.router.discovery.messages import Listing, Message, Subscribe, Topic, decode_message
 from weave_cli.router.discovery.publisher import MAX_NETWORKS, Publisher
+from weave_cli.router.discovery.storage import Storage
 from weave_cli.router.discovery.subscription import Subscription
+from weave_cli.router.discovery.traefik_labels import find_conflicts
 from weave_cli.router.mesh.gossip import Gossiper
 from weave_cli.router.networks.definitions import check_name
+from weave_cli.router.peers.reachability_monitor import ReachabilityMonitor
 from weave_cli.router_api.container_records import ContainerRecord
-from weave_cli.router_api.discovery import ContainerDetails, DiscoveryStatus, parse_prefixes
+from weave_cli.router_api.discovery import ContainerDetails, DiscoveryStatus
+from weave_cli.router_api.discovery_settings import NetworkSettings
 
 log = logging.getLogger(__name__)
 
-_KEY: Final = "discovery"
 _TICK_S: Final = 0.5
 #: The pause between two steps, in which a burst of changes is combined.
 _DEBOUNCE_S: Final = 0.02
+#: When Docker shuts down, the plugin reports the containers' stop signals within this time of our own.
+_NOTICE_S: Final = 1.0
+#: How long a stopping router waits for those containers. Docker and systemd kill it after 10 s.
+_LINGER_S: Final = 6.0
 
 
 class Server(Protocol):
@@ -50,11 +58,13 @@ class Server(Protocol):
 
 @dataclass(slots=True)
 class _Network:
+    settings: NetworkSettings
     subscription: Subscription
     server: Server
     served: Mapping[PeerName, Listing] | None = None
+    containers: Mapping[str, Container] = field(default_factory=dict)
     nicknames: dict[PeerName, str] = field(default_factory=dict)
-    """The nicknames of the hosts with a listing. The mesh forgets that of a restarting router."""
+    """The nicknames of the hosts that sent a listing. The mesh forgets that of a stopped router."""
 
 
 class DiscoverySubsystem(Gossiper):
@@ -65,22 +75,21 @@ class DiscoverySubsystem(Gossiper):
         self._make_server = make_server
         interfaces = [name for _, name in socket.if_nameindex()]
         self._publisher = Publisher(interfaces, is_link_present, time.monotonic())
+        self._has_booted = BRIDGE not in interfaces
         self._networks: dict[str, _Network] = {}
         self._silent: frozenset[PeerName] = frozenset()
-        self._saved = context.store.find_text(_KEY) or "{}"
+        self._monitor: ReachabilityMonitor | None = None
+        self._storage = Storage(context.store, find_settings_directory())
         self._wake = asyncio.Event()
         self._lock = asyncio.Lock()
         self._task: asyncio.Task[None] | None = None
 
     async def start(self) -> None:
         """Serve the stored networks. A failure is only logged, because containers need the router."""
-        try:
-            for name, row in json.loads(self._saved).items():
-                topic = Topic(row["id"], parse_prefixes(row["prefixes"]))
-                subscription = self._subscribe(topic, *map(PeerName, row["hosts"]))
-                self._networks[name] = _Network(subscription, self._make_server(name))
-        except (AttributeError, KeyError, TypeError, ValueError, UsageError) as error:
-            log.error("cannot load the stored settings of discovery: %s", error)
+        for name, (settings, hosts) in self._storage.load().items():
+            # After a boot, no client has routes that a partial list would remove.
+            subscription = self._subscribe(settings, *(() if self._has_booted else hosts))
+            self._networks[name] = _Network(settings, subscription, self._make_server(name))
         for network in self._networks.values():
             try:
                 await network.server.start()
@@ -90,8 +99,28 @@ class DiscoverySubsystem(Gossiper):
 
     async def stop(self) -> None:
         if self._task:
+            await self._withdraw_stopping()
             await cancel(self._task)
         await asyncio.gather(*(network.server.stop() for network in self._networks.values()))
+
+    async def _withdraw_stopping(self) -> None:
+        """Withdraw the containers that stop together with the router, and let them finish their requests.
+
+        They need the router for DNS and for `sleeve`.
+        """
+        self._publisher.close()
+        if not self._publisher.has_subscribers:
+            return
+        self._step()
+        self._context.pump.run()
+        if not is_handover_served():
+            deadline = time.monotonic() + _LINGER_S
+            await asyncio.sleep(_NOTICE_S)
+            while self._publisher.has_stopping and time.monotonic() < deadline:  # noqa: ASYNC110
+                await asyncio.sleep(_DEBOUNCE_S)
+
+    def use_monitor(self, monitor: ReachabilityMonitor) -> None:
+        self._monitor = monitor
 
     def set_silent(self, silent: frozenset[PeerName]) -> None:
         self._silent = silent
@@ -107,25 +136,32 @@ class DiscoverySubsystem(Gossiper):
         self._publisher.remove(container_id)
         self._wake.set()
 
-    async def enable(self, name: str, topic: Topic) -> None:
-        """Serve a network, or change its topic. Raises UsageError, HostError and StoreError."""
+    def list_sidecars(self) -> list[ContainerRecord]:
+        return self._publisher.list_sidecars()
+
+    async def enable(self, name: str, settings: NetworkSettings) -> None:
+        """Serve a network, or change its settings. Raises UsageError, HostError and StoreError."""
         check_name(name)
         async with self._lock:
             for other, entry in self._networks.items():
-                if other != name and entry.subscription.topic.network_id == topic.network_id:
+                if other != name and entry.settings.network_id == settings.network_id:
                     raise UsageError(f"discovery is already enabled for this network under the name {other}")
             if (network := self._networks.get(name)) is None:
-                self._networks[name] = _Network(self._subscribe(topic), await self._start_server(name))
-            elif network.subscription.topic != topic:
-                network.subscription = self._subscribe(topic, *network.subscription.expected)
+                self._networks[name] = await self._add_network(name, settings)
+            else:
+                self._save_settings(name, settings)
+                network.settings, network.served = settings, None
+                if network.subscription.topic != Topic(settings.network_id, settings.prefixes):
+                    network.subscription = self._subscribe(settings, *network.subscription.expected)
             self._step()
             self._wake.set()
             self._context.pump.run_for_caller()
 
     async def disable(self, name: str) -> None:
         async with self._lock:
-            if network := self._networks.pop(name, None):
-                await network.server.stop()
+            if name in self._networks:
+                self._save_settings(name, None)
+                await self._networks.pop(name).server.stop()
                 self._save()
                 self._context.pump.run_for_caller()
 
@@ -141,7 +177,7 @@ class DiscoverySubsystem(Gossiper):
             "labelPrefixes": list(subscription.topic.prefixes),
             "listening": network.server.is_listening,
             "ready": subscription.is_ready,
-            "containers": sum(len(listing.containers) for listing in subscription.listings.values()),
+            "containers": len(network.containers),
             "missingHosts": sorted(
                 self._find_nickname(peer, network) for peer in subscription.list_missing()
             ),
@@ -150,20 +186,29 @@ class DiscoverySubsystem(Gossiper):
                 for peer, listing in subscription.listings.items()
                 for container in listing.omitted
             ),
+            "realNames": network.settings.has_real_names,
+            "stoppedHosts": sorted(self._find_nickname(peer, network) for peer in subscription.stopped),
+            "conflicts": find_conflicts(
+                (qualify_name(entry.record.name, entry.host), entry.name, entry.details.labels)
+                for entry in network.containers.values()
+                if entry.health.is_serving
+            ),
         }
 
-    async def _start_server(self, name: str) -> Server:
+    async def _add_network(self, name: str, settings: NetworkSettings) -> _Network:
         if len(self._networks) >= MAX_NETWORKS:
             raise UsageError(f"discovery is limited to {MAX_NETWORKS} networks per host")
         server = self._make_server(name)
         try:
             await server.start()
-        except HostError:
+            self._save_settings(name, settings)
+        except (HostError, StoreError):
             await server.stop()
             raise
-        return server
+        return _Network(settings, self._subscribe(settings), server)
 
-    def _subscribe(self, topic: Topic, *expected: PeerName) -> Subscription:
+    def _subscribe(self, settings: NetworkSettings, *expected: PeerName) -> Subscription:
+        topic = Topic(settings.network_id, settings.prefixes)
         return Subscription(topic, (self._context.name, *expected), time.monotonic())
 
     # The mesh
@@ -208,28 +253,45 @@ class DiscoverySubsystem(Gossiper):
         for network in self._networks.values():
             network.subscription.settle(self._silent, now)
             self._serve(network)
+        if self._monitor:
+            self._follow_hosts(self._monitor)
         self._save()
+
+    def _follow_hosts(self, monitor: ReachabilityMonitor) -> None:
+        """Have the hosts with containers watched, and forget stopped ones that have left for good."""
+        subscriptions = [network.subscription for network in self._networks.values()]
+        monitor.followed = {peer for subscription in subscriptions for peer in subscription.expected}
+        for subscription in subscriptions:
+            if subscription.stopped:
+                subscription.stopped &= {*subscription.listings, *monitor.list_owners()}
 
     def _serve(self, network: _Network) -> None:
         listings = network.subscription.listings
-        nicknames = {peer: self._find_nickname(peer, network) for peer in listings}
+        nicknames = {
+            peer: self._find_nickname(peer, network) for peer in {*listings, *network.subscription.stopped}
+        }
         if network.subscription.is_ready and (listings, nicknames) != (network.served, network.nicknames):
             network.served = dict(listings)
-            network.server.update(
-                merge_listings((nicknames[peer], listings[peer]) for peer in sorted(listings))
+            network.containers = merge_listings(
+                [(nicknames[peer], listings[peer]) for peer in sorted(listings)],
+                has_real_names=network.settings.has_real_names,
             )
+            network.server.update(network.containers)
         network.nicknames = nicknames
 
     def _find_nickname(self, peer: PeerName, network: _Network) -> str:
         current = escape_line(self._context.node.nickname_of(peer))
         return current or network.nicknames.get(peer) or format_peer_name(peer)
 
+    def _save_settings(self, name: str, settings: NetworkSettings | None) -> None:
+        """Store a change before it takes effect; None removes the network. Raises StoreError."""
+        others = {other: network.settings for other, network in self._networks.items() if other != name}
+        self._storage.save_settings({**others, name: settings} if settings else others)
+
     def _save(self) -> None:
-        """Store the networks, with the hosts that the next run must wait for. Labels are never stored."""
-        rows = {}
-        for name, network in self._networks.items():
-            topic, hosts = network.subscription.topic, network.subscription.expected - {self._context.name}
-            rows[name] = {"id": topic.network_id, "prefixes": topic.prefixes, "hosts": sorted(hosts)}
-        if (text := json.dumps(rows)) != self._saved:
-            self._saved = text
-            self._context.store.save_text(_KEY, text)
+        self._storage.save_state(
+            {
+                name: (network.settings, network.subscription.expected - {self._context.name})
+                for name, network in self._networks.items()
+            }
+        )

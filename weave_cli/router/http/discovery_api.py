@@ -30,14 +30,17 @@ from weave_cli.router.discovery.filters import (
     NETWORK_FILTERS,
     parse_filters,
 )
+from weave_cli.router.mesh.failure_detector import RESTART_S
 
 #: The oldest version that the clients of Docker 29 accept. The documents are the same for all versions.
 _API_VERSION: Final = "1.44"
-#: How long a request waits for the first complete list.
-_READY_TIMEOUT_S: Final = 5.0
+#: How long a request waits for the first complete list. caddy-docker-proxy drops all sites after an error.
+_READY_TIMEOUT_S: Final = RESTART_S + 5
 #: Traefik subscribes to events after it has listed the containers, and would miss a change in between.
 _REPLAY_S: Final = 2.0
 _MAX_QUEUED_EVENTS: Final = 1024
+#: How long further events for Traefik wait for the list request that the last one causes.
+_REFRESH_TIMEOUT_S: Final = 2.0
 #: At shutdown, a client counts as finished after this time without a request.
 _QUIET_S: Final = 0.5
 _MAX_DRAIN_S: Final = 3.0
@@ -50,14 +53,15 @@ class DiscoveryApi:
         self._network = network
         self._containers: Mapping[str, Container] = {}
         self._ready = asyncio.Event()
-        self._is_draining = False
+        self._listed = asyncio.Event()
+        self._is_draining = self._has_successor = False
         self._read_at = float("-inf")
         self._recent: deque[tuple[float, Document]] = deque(maxlen=_MAX_QUEUED_EVENTS)
         #: One queue for each client of /events; None ends the stream.
         self._streams: set[asyncio.Queue[Document | None]] = set()
 
     def make_application(self) -> web.Application:
-        application = web.Application(middlewares=[_format_errors])
+        application = web.Application(middlewares=[self._close_when_draining, _format_errors])
         for path, handler in (
             ("/_ping", self._ping),
             ("/version", self._version),
@@ -84,17 +88,28 @@ class DiscoveryApi:
         self._containers = containers
         self._ready.set()
 
-    async def drain(self) -> None:
-        """Refuse new lists, and wait for clients that are still inspecting the containers of the last one.
+    async def drain(self, *, has_successor: bool) -> None:
+        """End the event streams, and wait for clients that are still inspecting the containers of a list.
 
-        Traefik keeps its routes if a list fails, but drops each container that it cannot inspect.
+        Unless another router takes the socket over, new lists are refused: Traefik keeps its routes if a list
+        fails, but drops each container that it cannot inspect.
         """
-        self._is_draining = True
+        self._is_draining, self._has_successor = True, has_successor
+        if has_successor:  # a connection that was just accepted has not sent its request yet
+            self._read_at = time.monotonic()
         for queue in list(self._streams):
             self._end_stream(queue)
         deadline = time.monotonic() + _MAX_DRAIN_S
         while (delay_s := min(self._read_at + _QUIET_S, deadline) - time.monotonic()) > 0:  # noqa: ASYNC110
             await asyncio.sleep(delay_s)
+
+    @web.middleware
+    async def _close_when_draining(self, request: web.Request, handler: Handler) -> web.StreamResponse:
+        """Make clients reconnect, so that their next request goes to the new router."""
+        response = await handler(request)
+        if self._has_successor:
+            response.force_close()
+        return response
 
     def _end_stream(self, queue: asyncio.Queue[Document | None]) -> None:
         queue.put_nowait(None)
@@ -112,7 +127,7 @@ class DiscoveryApi:
         return web.Response(text="OK", headers={"Api-Version": _API_VERSION, "Ostype": "linux"})
 
     async def _version(self, _request: web.Request) -> web.Response:
-        return web.json_response(
+        return _respond(
             {
                 "Platform": {"Name": "weave discovery"},
                 "Version": __version__,
@@ -124,7 +139,7 @@ class DiscoveryApi:
 
     async def _info(self, _request: web.Request) -> web.Response:
         states = [container.state for container in (await self._read_containers()).values()]
-        return web.json_response(
+        return _respond(
             {
                 "Name": self._network,
                 "ServerVersion": __version__,
@@ -139,9 +154,10 @@ class DiscoveryApi:
     async def _list_containers(self, request: web.Request) -> web.Response:
         _refuse_parameters(request, "limit", "since", "before")
         matches = parse_filters(request.query.get("filters", ""), CONTAINER_FILTERS)
-        if self._is_draining:
+        if self._is_draining and not self._has_successor:
             raise web.HTTPServiceUnavailable(text="weave discovery is stopping")
-        return web.json_response(
+        self._listed.set()
+        return _respond(
             [
                 format_summary(container, self._network)
                 for container in (await self._read_containers()).values()
@@ -159,18 +175,18 @@ class DiscoveryApi:
         if not matches:
             raise web.HTTPNotFound(text=f"No such container: {name}")
         if len(matches) > 1:
-            raise UsageError(f"multiple IDs found with provided prefix: {name}")
-        return web.json_response(format_inspection(matches[0], self._network))
+            raise UsageError(f"multiple containers have the name or ID prefix {name}: use the full ID")
+        return _respond(format_inspection(matches[0], self._network))
 
     async def _list_networks(self, request: web.Request) -> web.Response:
         matches = parse_filters(request.query.get("filters", ""), NETWORK_FILTERS)
-        return web.json_response(list(filter(matches, [format_network(self._network)])))
+        return _respond(list(filter(matches, [format_network(self._network)])))
 
     async def _inspect_network(self, request: web.Request) -> web.Response:
         name, network = request.match_info["name"], format_network(self._network)
         if name != self._network and not network["Id"].startswith(name):
             raise web.HTTPNotFound(text=f"network {name} not found")
-        return web.json_response(network)
+        return _respond(network)
 
     async def _events(self, request: web.Request) -> web.StreamResponse:
         _refuse_parameters(request, "since", "until")
@@ -180,16 +196,35 @@ class DiscoveryApi:
             if sent_at > time.monotonic() - _REPLAY_S:
                 queue.put_nowait(recent)
         response = web.StreamResponse(headers={"Content-Type": "application/json"})
+        # Traefik ignores what an event says, and inspects all containers for each. So it gets one event per
+        # refresh. Other clients may track single containers, and get all events.
+        is_traefik = request.headers.get("User-Agent", "").startswith("Traefik")
         self._streams.add(queue)
         try:
             with suppress(ConnectionError):
                 await response.prepare(request)
                 while (event := await queue.get()) is not None:
                     if matches(event):
+                        if is_traefik:
+                            self._listed.clear()
+                            _discard_events(queue)
                         await response.write(f"{json.dumps(event)}\n".encode())
+                        if is_traefik:
+                            await wait_for_event(self._listed, _REFRESH_TIMEOUT_S)
         finally:
             self._streams.discard(queue)
         return response
+
+
+def _discard_events(queue: asyncio.Queue[Document | None]) -> None:
+    """Empty a queue, except for the end of its stream."""
+    if None in [queue.get_nowait() for _ in range(queue.qsize())]:
+        queue.put_nowait(None)
+
+
+def _respond(document: object, status: int = 200) -> web.Response:
+    """Return JSON without a charset, because Docker's client compares the content type exactly."""
+    return web.Response(body=json.dumps(document).encode(), status=status, content_type="application/json")
 
 
 def _refuse_parameters(request: web.Request, *names: str) -> None:
@@ -207,10 +242,10 @@ async def _format_errors(request: web.Request, handler: Handler) -> web.StreamRe
             f"weave discovery does not support {request.method} {request.path}:"
             " it is read-only, and serves only containers, networks and events"
         )
-        return web.json_response({"message": message}, status=403)
+        return _respond({"message": message}, status=403)
     try:
         return await handler(request)
     except web.HTTPException as error:
-        return web.json_response({"message": error.text}, status=error.status)
+        return _respond({"message": error.text}, status=error.status)
     except UsageError as error:
-        return web.json_response({"message": error.message}, status=400)
+        return _respond({"message": error.message}, status=400)

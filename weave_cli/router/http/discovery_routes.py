@@ -7,11 +7,11 @@ import asyncio
 from aiohttp import web
 
 from weave_cli.base.errors import UsageError
-from weave_cli.router.discovery.messages import Topic
 from weave_cli.router.discovery.subsystem import DiscoverySubsystem
-from weave_cli.router.http.parameters import json_response, list_values, read_form
+from weave_cli.router.http.parameters import json_response, list_values, read_flag, read_form
 from weave_cli.router_api.container_records import MAX_TEXT_LENGTH
 from weave_cli.router_api.discovery import DEFAULT_PREFIXES, parse_prefixes
+from weave_cli.router_api.discovery_settings import NetworkSettings
 
 
 class DiscoveryRoutes:
@@ -35,8 +35,9 @@ class DiscoveryRoutes:
         network_id = form.get("id")
         if not isinstance(network_id, str) or not 0 < len(network_id) <= MAX_TEXT_LENGTH:
             raise UsageError("the parameter id is missing or too long")
-        topic = Topic(network_id, parse_prefixes(list_values(form, "prefix")) or DEFAULT_PREFIXES)
-        await asyncio.shield(self._discovery.enable(request.match_info["name"], topic))
+        prefixes = parse_prefixes(list_values(form, "prefix")) or DEFAULT_PREFIXES
+        settings = NetworkSettings(network_id, prefixes, read_flag(form, "real-names"))
+        await asyncio.shield(self._discovery.enable(request.match_info["name"], settings))
         return web.Response(status=204)
 
     async def disable(self, request: web.Request) -> web.Response:

@@ -7,6 +7,7 @@ because Prometheus and others do not run as root; on the host, the parent direct
 from __future__ import annotations
 
 import asyncio
+import socket
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -19,6 +20,7 @@ from weave_cli.base.names import DISCOVERY_DIRECTORY, DISCOVERY_MOUNT, DISCOVERY
 from weave_cli.daemon.tasks import cancel
 from weave_cli.daemon.unix_sockets import keep_socket
 from weave_cli.host.system.discovery_directory import ensure_directory
+from weave_cli.host.system.socket_handover import collect_socket, is_handover_served, leave_socket
 from weave_cli.host.system.unix_sockets import bind_unix_socket
 from weave_cli.router.discovery.catalog import Container
 from weave_cli.router.http.connections import ConnectionLimit, PendingConnection
@@ -38,6 +40,7 @@ class DiscoveryServer:
 
     def __init__(self, network: str, root: Path | None = None) -> None:
         self._path = (root or _find_root()) / network / DISCOVERY_SOCKET
+        self._handover_key = f"discovery/{network}"
         self._api = DiscoveryApi(network)
         self._runner = web.AppRunner(
             self._api.make_application(),
@@ -66,13 +69,21 @@ class DiscoveryServer:
         try:
             ensure_directory(self._path.parent.parent, 0o700)
             ensure_directory(self._path.parent, 0o755)
-            sock = bind_unix_socket(self._path, mode=0o666)
+            sock = self._inherit_socket() or bind_unix_socket(self._path, mode=0o666)
         except OSError as error:
             path = str(self._path).replace(DISCOVERY_MOUNT, DISCOVERY_DIRECTORY)
             raise HostError(f"cannot listen on {path} for discovery: {error.strerror or error}") from error
         if self._listener:
             self._listener.close()
-        self._listener = await asyncio.get_running_loop().create_unix_server(self._make_protocol, sock=sock)
+        # Not create_unix_server, which removes the file on closing from Python 3.13 on.
+        self._listener = await asyncio.get_running_loop().create_server(self._make_protocol, sock=sock)
+
+    def _inherit_socket(self) -> socket.socket | None:
+        sock = collect_socket(self._handover_key)
+        if sock and not (sock.family == socket.AF_UNIX and self._path.is_socket()):
+            sock.close()
+            return None
+        return sock
 
     def _make_protocol(self) -> asyncio.Protocol:
         assert self._runner.server is not None
@@ -81,7 +92,13 @@ class DiscoveryServer:
     async def stop(self) -> None:
         if self._keeper:
             await cancel(self._keeper)
-        await self._api.drain()
+        has_successor = is_handover_served()
+        if self._listener and has_successor:
+            with self._listener.sockets[0].dup() as sock:
+                leave_socket(sock, self._handover_key)
+            self._listener.close()
+            self._listener = None
+        await self._api.drain(has_successor=has_successor)
         if self._listener:
             self._listener.close()
             with suppress(OSError):

@@ -93,7 +93,8 @@ class NameRoutes:
         return web.Response(status=204)
 
     async def containers(self, _request: web.Request) -> web.Response:
-        return text_response(json.dumps([*map(format_record, self._names.list_containers())]) + "\n")
+        records = (*self._names.list_containers(), *self._discovery.list_sidecars())
+        return text_response(json.dumps([*map(format_record, records)]) + "\n")
 
     async def put_container(self, request: web.Request) -> web.Response:
         form = await read_form(request)
@@ -101,7 +102,8 @@ class NameRoutes:
         details = parse_details(_read_json(form, "details")) if "details" in form else None
         if record.id != request.match_info["container"]:
             raise UsageError("the record's ContainerID differs from the one in the path")
-        self._names.put_container(record)
+        if not (details and details.network_of):  # a sidecar has no names
+            self._names.put_container(record)
         self._discovery.put_container(record, details)
         return web.Response(status=204)
 

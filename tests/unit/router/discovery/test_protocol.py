@@ -10,7 +10,8 @@ from weave_cli.base.names import PeerName
 from weave_cli.router.discovery.catalog import merge_listings
 from weave_cli.router.discovery.messages import Listing, Subscribe, Topic, Unchanged, decode_message
 from weave_cli.router.discovery.publisher import Publisher
-from weave_cli.router.discovery.subscription import RESTART_S, Subscription
+from weave_cli.router.discovery.subscription import Subscription
+from weave_cli.router.mesh.failure_detector import RESTART_S
 from weave_cli.router_api.container_records import Health
 from weave_cli.router_api.discovery import DEFAULT_PREFIXES, ContainerDetails
 
@@ -133,7 +134,7 @@ def test_equal_names_ids_and_nicknames_do_not_collide():
         pair.put("a" * 64, addresses=f"10.32.0.{number}")
         pair.run()
         listings.append((host, pair.subscription.listings[THEM]))
-    assert len({container.name for container in merge_listings(listings).values()}) == 3
+    assert len({container.name for container in merge_listings(listings, has_real_names=False).values()}) == 3
 
 
 @pytest.mark.parametrize(

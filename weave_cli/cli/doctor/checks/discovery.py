@@ -9,11 +9,11 @@ from pathlib import PurePosixPath
 from weave_cli.attach.records import map_shared_network_ids
 from weave_cli.base.names import DISCOVERY_DIRECTORY, DISCOVERY_SOCKET
 from weave_cli.cli.doctor.context import CheckContext
-from weave_cli.cli.doctor.findings import Finding, failure, ok, warning
-from weave_cli.engine.facts import Facts
+from weave_cli.cli.doctor.findings import Finding, failure, note, ok, warning
+from weave_cli.engine.facts import Facts, read_networks, read_row_name
 from weave_cli.engine.lookup import list_container_rows
 from weave_cli.router_api import endpoints
-from weave_cli.router_api.discovery import MAX_SHARED_BYTES, DiscoveryStatus
+from weave_cli.router_api.discovery import MAX_SHARED_BYTES, DiscoveryStatus, LabelConflict
 from weave_cli.router_api.sync import RouterClient
 
 
@@ -21,9 +21,10 @@ def check_discovery(context: CheckContext) -> Iterator[Finding]:
     if not context.router_runs:
         return
     networks = RouterClient(context.settings.http_address).send(endpoints.list_discovery()) or []
+    shared = map_shared_network_ids(context.client) if context.client and networks else {}
     for status in networks:
         name = status["network"]
-        if context.client and map_shared_network_ids(context.client).get(name) != status["networkId"]:
+        if context.client and shared.get(name) != status["networkId"]:
             yield warning(
                 "discovery.network",
                 f"discovery is enabled for network {name}, which was removed or replaced",
@@ -34,8 +35,10 @@ def check_discovery(context: CheckContext) -> Iterator[Finding]:
             yield from problems
         else:
             yield ok("discovery.hosts", f"network {name} is served (containers: {status['containers']})")
+    enabled = [status["network"] for status in networks]
     for row in list_container_rows(context.client) if context.client else ():
-        yield from check_mounts(row, [status["network"] for status in networks])
+        yield from check_mounts(row, enabled)
+        yield from check_edge_network(row, enabled, shared)
 
 
 def list_problems(status: DiscoveryStatus) -> Iterator[Finding]:
@@ -54,12 +57,49 @@ def list_problems(status: DiscoveryStatus) -> Iterator[Finding]:
             why="their containers are not listed" if status["ready"] else "the list is not served yet",
             fix="# on these hosts, run router and plugin of weave 0.4.0 or later, without --no-dns",
         )
+    if hosts := ", ".join(status["stoppedHosts"]):
+        yield warning(
+            "discovery.router",
+            f"{subject} has lost the router of {hosts}",
+            why="containers there leave the list 30 s after their router stopped, even if they still run",
+            fix="# run 'weave relaunch' there",
+        )
+    yield from map(_describe_conflict, status["conflicts"])
     if containers := ", ".join(status["omittedContainers"]):
         yield warning(
             "discovery.labels",
             f"{subject} leaves out {containers}",
             why="their labels are too large, or their host's plugin or proxy is outdated",
             fix=f"# keep shared labels below {MAX_SHARED_BYTES >> 10} KiB, or run 'weave relaunch' there",
+        )
+
+
+def _describe_conflict(conflict: LabelConflict) -> Finding:
+    containers = " and ".join(conflict["containers"])
+    if conflict["kind"] == "service":
+        return warning(
+            "discovery.merged",
+            f"{containers} have different Traefik rules, but the same service name",
+            why="Traefik sends the requests for each site to both",
+            fix="# give each installation its own Compose project name and Traefik service name",
+        )
+    return warning(
+        "discovery.conflict",
+        f"{containers} define the same Traefik router or middleware differently",
+        why="Traefik drops it, and responds with 404",
+        fix="# deploy the same labels on all hosts, or give one of the definitions another name",
+    )
+
+
+def check_edge_network(row: Facts, enabled: Collection[str], shared: Collection[str]) -> Iterator[Finding]:
+    """Check a row of `docker ps`. This is only a note, because another host may serve its network."""
+    networks = read_networks(row).keys() & shared
+    wants_traefik = (row.get("Labels") or {}).get("traefik.enable", "").lower() == "true"
+    if wants_traefik and enabled and networks and networks.isdisjoint(enabled):
+        yield note(
+            "discovery.edge",
+            f"container {read_row_name(row)} has Traefik labels, but is not listed here:"
+            f" add it to network {' or '.join(enabled)}",
         )
 
 

@@ -1,0 +1,58 @@
+"""Compares the Traefik labels of containers (docs/guides/discovery.md#traefik-merges-all-hosts). No I/O."""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Iterable, Mapping
+from typing import Final
+
+from weave_cli.router_api.discovery import PROJECT_LABEL, SERVICE_LABEL, LabelConflict
+
+_OPTION: Final = re.compile(
+    r"traefik\.((?:http|tcp|udp)\.(?:routers|middlewares|services))\.([^.]+)\.(.+)", re.I
+)
+_MAX_REPORTED: Final = 20
+
+#: The options of each object, by kind and name, such as ("http.routers", "api").
+_Objects = dict[tuple[str, str], dict[str, str]]
+
+
+def _read_objects(labels: Mapping[str, str]) -> _Objects:
+    objects: _Objects = defaultdict(dict)
+    for label, value in labels.items():
+        if match := _OPTION.fullmatch(label):
+            objects[match[1].lower(), match[2]][match[3].lower()] = value
+    return objects
+
+
+def list_services(name: str, labels: Mapping[str, str]) -> set[str]:
+    """The services that a container belongs to: those in its labels, else Compose's, else its name."""
+    if named := {service for kind, service in _read_objects(labels) if kind.endswith(".services")}:
+        return named
+    if PROJECT_LABEL in labels and SERVICE_LABEL in labels:
+        return {f"{labels[SERVICE_LABEL]}-{labels[PROJECT_LABEL]}"}
+    return {name}
+
+
+def find_conflicts(containers: Iterable[tuple[str, str, Mapping[str, str]]]) -> list[LabelConflict]:
+    """Compare containers, each given as its name in messages, its name for Traefik, and its labels."""
+    definitions: dict[tuple[str, str], tuple[str, dict[str, str]]] = {}
+    sites: dict[str, tuple[str, dict[str, str]]] = {}
+    found = set()
+    for title, name, labels in containers:
+        if labels.get("traefik.enable", "").lower() == "false":
+            continue
+        rules = {}
+        for (kind, key), options in _read_objects(labels).items():
+            if not kind.endswith(".services"):  # the servers of a service may differ
+                other, expected = definitions.setdefault((kind, key), (title, options))
+                if options != expected:
+                    found.add(("definition", other, title))
+                if "rule" in options and "@" not in options.get("service", ""):
+                    rules[key] = options["rule"]
+        for service in list_services(name, labels) if rules else ():
+            other, expected = sites.setdefault(service, (title, rules))
+            if rules.keys().isdisjoint(expected) and set(rules.values()).isdisjoint(expected.values()):
+                found.add(("service", other, title))
+    return [{"kind": kind, "containers": sorted(pair)} for kind, *pair in sorted(found)[:_MAX_REPORTED]]

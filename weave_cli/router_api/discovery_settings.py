@@ -1,0 +1,68 @@
+"""Discovery's part of the host's stored configuration (docs/reference/discovery.md#stored-settings).
+
+The router writes it, because the settings change through its API. It has a directory of its own, so that the
+router cannot change the options with which the daemons run.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any, Final, NamedTuple
+
+from weave_cli.base.errors import StoreError, UsageError
+from weave_cli.base.secret_files import DamagedFileError, read_secret_file, write_secret_file
+from weave_cli.router_api.container_records import MAX_TEXT_LENGTH
+from weave_cli.router_api.discovery import parse_prefixes
+
+#: The key of the copy in the router's database, which was the only place in 0.4.0.
+DATABASE_KEY: Final = "discovery"
+_FILE: Final = "networks.json"
+_FORMAT: Final = 1
+
+
+class NetworkSettings(NamedTuple):
+    network_id: str
+    prefixes: tuple[str, ...]
+    has_real_names: bool = False
+
+    def as_data(self) -> dict[str, Any]:
+        return {"id": self.network_id, "prefixes": self.prefixes, "realNames": self.has_real_names}
+
+
+def parse_settings(rows: object) -> dict[str, NetworkSettings]:
+    """Validate decoded JSON, which has the settings by network name. Raises UsageError."""
+    if not isinstance(rows, dict):
+        raise UsageError("the networks are not a JSON object")
+    networks = {}
+    for name, row in rows.items():
+        match row:
+            case {"id": str(network_id), "prefixes": list(prefixes)} if (
+                re.fullmatch(r"\w[\w.-]*", name)
+                and len(network_id) <= MAX_TEXT_LENGTH
+                and isinstance(has_real_names := row.get("realNames", False), bool)
+            ):
+                networks[name] = NetworkSettings(network_id, parse_prefixes(prefixes), has_real_names)
+            case _:
+                raise UsageError(f"invalid settings for network {name!r:.80}")
+    return networks
+
+
+def read_settings_file(directory: Path) -> dict[str, NetworkSettings] | None:
+    """Return None if there is no file. Raises StoreError."""
+    path = directory / _FILE
+    if not (document := read_secret_file(path)):
+        return None
+    if document.get("format") != _FORMAT:
+        raise StoreError(f"{path} has an unknown format")
+    try:
+        return parse_settings(document.get("networks"))
+    except UsageError as error:
+        raise DamagedFileError(f"{path} is damaged: {error.message}") from error
+
+
+def write_settings_file(directory: Path, networks: Mapping[str, NetworkSettings]) -> None:
+    """Replace the file. Raises StoreError."""
+    rows = {name: settings.as_data() for name, settings in networks.items()}
+    write_secret_file(directory / _FILE, {"format": _FORMAT, "networks": rows})
