@@ -59,7 +59,9 @@ def test_ring_of_an_older_router_is_adopted_unchanged(vector: dict[str, Any]) ->
     receive_ring(seed, ring, ring.entries[0].peer)
     seed.allocate("c")
     owned = [cidr.address for cidrs in seed.allocator.owned().values() for cidr in cidrs]
-    assert all(ring.owner_of(address) == ours for address in owned)
+    # In the smallest ranges, its share is only the broadcast address, which is never allocated.
+    is_usable = ring.entries[-1].token < ring.whole.end - 1
+    assert [ring.owner_of(address) for address in owned] == ([ours] if is_usable else [])
 
 
 @pytest.mark.parametrize("vector", load("space-donate-1.4")["vectors"], ids=lambda vector: vector["name"])
