@@ -66,3 +66,9 @@ def parse_listener(text: str, *, lowest_port: int = 1) -> tuple[str, int]:
         with suppress(ValueError):
             return str(IPv6Address(host)) if ":" in host else host, int(match["port"])
     raise UsageError(f"invalid address: {text!r}", hint="Use IP:PORT, as in 10.0.0.1:53 or [fd00::1]:53.")
+
+
+def move_port(address: str, old: int, new: int) -> str:
+    """Replace the port of `host:old`. Other addresses are returned unchanged."""
+    host, port = split_host_port(address)
+    return join_host_port(host, new) if port == str(old) else address

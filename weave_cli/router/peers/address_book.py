@@ -7,8 +7,11 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple, Self
 
+from weave_cli.base.host_port import move_port
 from weave_cli.base.names import PeerName
 from weave_cli.router.mesh.candidates import Candidate
+
+BOOK_KEY: Final = "address_book"
 
 #: One of them is enough to find the others.
 _MAX_NEIGHBOURS: Final = 16
@@ -81,6 +84,16 @@ class AddressBook:
         # Without the uplink, nothing shows that a neighbour is behind the same NAT.
         was_local = known is not None and known.is_local and known.address == neighbour.address
         self.neighbours[name] = neighbour._replace(is_local=neighbour.is_local or was_local)
+
+    def move_port(self, old: int, new: int) -> None:
+        self.neighbours = {
+            name: entry._replace(address=move_port(entry.address, old, new))
+            for name, entry in self.neighbours.items()
+        }
+        self.targets = {
+            move_port(text, old, new): target._replace(address=move_port(target.address, old, new))
+            for text, target in self.targets.items()
+        }
 
     def expire(self, uids: Mapping[PeerName, int], now: float) -> None:
         """Drop the neighbours that have been absent for too long, or that exceed the limit.

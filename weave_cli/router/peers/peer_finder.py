@@ -11,13 +11,12 @@ from weave_cli.base.host_port import host_of, join_host_port
 from weave_cli.router.context import RouterContext
 from weave_cli.router.mesh.rate_limit import RateLimiter
 from weave_cli.router.mesh.whereabouts import Whereabouts
-from weave_cli.router.peers.address_book import AddressBook, Neighbour, TargetPeer
+from weave_cli.router.peers.address_book import BOOK_KEY, AddressBook, Neighbour, TargetPeer
 from weave_cli.router.peers.configured_peers import ConfiguredPeers
 from weave_cli.router.peers.nat import NatDetector
 
 log = logging.getLogger(__name__)
 
-_KEY: Final = "address_book"
 #: A review reads all connections of all peers.
 _GAP_PER_PAIR_S: Final = 0.001
 #: After `weave reset --keep-config` an inviter comes back, and cannot dial hosts behind NAT.
@@ -40,7 +39,7 @@ class PeerFinder:
         self._is_invited = is_invited
         self.channel = Whereabouts(context.uid, lambda: node.map_uids().values())
         self.nat = NatDetector(node, self.channel, context.options)
-        self._stored = context.store.find_text(_KEY) or AddressBook().encode()
+        self._stored = context.store.find_text(BOOK_KEY) or AddressBook().encode()
         self._book = AddressBook.decode(self._stored)
         if not context.resumes and self._book.targets.keys().isdisjoint(context.options.peers):
             self._book = AddressBook()  # launched with other peers, or deliberately alone
@@ -98,7 +97,7 @@ class PeerFinder:
         self._node.set_candidates(candidates, now)
         if (text := book.encode()) != self._stored:
             self._stored = text
-            self._context.store.save_text(_KEY, text)
+            self._context.store.save_text(BOOK_KEY, text)
 
     def _review_neighbours(self, local_addresses: Collection[str]) -> None:
         book = self._book

@@ -26,6 +26,7 @@ from weave_cli.router.peers.neighbour_monitor import NeighbourMonitor
 from weave_cli.router.peers.peer_contacts import PeerContacts
 from weave_cli.router.peers.peer_finder import PeerFinder
 from weave_cli.router.peers.peer_link import Introduction
+from weave_cli.router.peers.port_change import follow_port_change
 from weave_cli.router.wire.intro import Features
 
 
@@ -75,6 +76,7 @@ class PeersSubsystem:
         self._datapath = datapath
         self._rng = random.SystemRandom()
         self._is_listening = False
+        follow_port_change(store, options)
         self.guard = NameGuard(context.name, context.uid, store, clock)
         self.contacts = PeerContacts(store, clock, node.is_known, list_owners, node.rejections.current)
         self.targets = ConfiguredPeers(

@@ -1,0 +1,50 @@
+"""Moves the stored addresses of other members to the new port, after this member's port has changed.
+
+All members have the same port. Other hosts may each have their own, so their targets stay as they are.
+"""
+
+from __future__ import annotations
+
+import logging
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from weave_cli.base.errors import WeaveError
+from weave_cli.base.host_port import move_port
+from weave_cli.base.names import MESH_PORT
+from weave_cli.base.secret_files import NETWORK_FILE, read_secret_file
+from weave_cli.daemon.router_options import RouterOptions
+from weave_cli.router.peers.address_book import BOOK_KEY, AddressBook
+from weave_cli.router.store.database import Store
+
+log = logging.getLogger(__name__)
+
+_KEY: Final = "port"
+
+
+def follow_port_change(store: Store, options: RouterOptions) -> None:
+    """Call this before the targets and the address book are loaded. Raises StoreError."""
+    old, new, targets = store.find_number(_KEY), options.port, store.targets()
+    if old == new:
+        return
+    store.save_text(_KEY, str(new))
+    if old is None and any(
+        move_port(peer, new, MESH_PORT) in (targets or ()) for peer in {*options.peers} - {*(targets or ())}
+    ):
+        old = MESH_PORT  # releases before 0.5.0 did not store the port, but relaunch has moved the peers
+    if old is None or not _is_member(options):
+        return
+    log.info("the port has changed from %d to %d: expecting the same of the other members", old, new)
+    if targets is not None:
+        store.save_targets([*dict.fromkeys(move_port(target, old, new) for target in targets)])
+    book = AddressBook.decode(store.find_text(BOOK_KEY) or "")
+    book.move_port(old, new)
+    store.save_text(BOOK_KEY, book.encode())
+    store.commit()
+
+
+def _is_member(options: RouterOptions) -> bool:
+    with suppress(WeaveError):
+        return bool(read_secret_file(Path(options.state_directory) / NETWORK_FILE))
+    return False
