@@ -24,9 +24,11 @@ from weave_cli.router.dns.registry.registry import NameRegistry
 from weave_cli.router.ipam.allocator import Allocator
 from weave_cli.router.ipam.founding import CHANNEL as FOUNDING
 from weave_cli.router.ipam.founding import Founding
+from weave_cli.router.ipam.merge_messages import CHANNEL as MERGING
+from weave_cli.router.ipam.merging import Merging
 from weave_cli.router.ipam.messages import CHANNEL as ADDRESSES
 from weave_cli.router.ipam.operations import Cancelled, Refused, Succeeded
-from weave_cli.router.mesh.node import MeshNode
+from weave_cli.router.mesh.node import MERGING_FEATURE, MeshNode
 
 #: Reasons for which a healthy node closes a connection.
 _HARMLESS = ("Multiple connections to", "cannot connect to ourself", "Found unknown remote name")
@@ -42,6 +44,7 @@ class Core:
     allocator: Allocator
     registry: NameRegistry
     founding: Founding
+    merging: Merging
 
 
 @dataclass(eq=False)
@@ -149,13 +152,15 @@ class RouterNetwork(FakeNetwork):
 
     def next_wake(self, station: Station) -> float:
         core = self.cores[station.number]
-        wakes = (part.next_wake() for part in (core.node, core.founding, core.allocator, core.registry))
+        parts = (core.node, core.founding, core.merging, core.allocator, core.registry)
+        wakes = (part.next_wake() for part in parts)
         return min(wake for wake in wakes if wake is not None)
 
     def on_wake(self, station: Station) -> None:
         core = self.cores[station.number]
         core.node.on_wake(self.now)
         core.founding.on_wake(self.now)
+        core.merging.on_wake(self.now)
         core.allocator.on_wake(self.now)
         core.registry.on_wake(self.now)
 
@@ -206,11 +211,16 @@ class RouterNetwork(FakeNetwork):
             is_ephemeral=False,
             list_targets=node.direct_targets,
         )
+        merging = Merging(node, allocator, host.store, random.Random(station.uid))
+        if MERGING_FEATURE in node.features():
+            node.open_channel(MERGING, merging)
+        else:
+            allocator.merging = None
         node.open_channel(ADDRESSES, allocator)
         node.open_channel(FOUNDING, founding)
         registry = NameRegistry(name=station.name, domain="weave.local.", directory=node)
         node.open_channel(NAMES, registry)
-        self.cores[number] = Core(node, allocator, registry, founding)
+        self.cores[number] = Core(node, allocator, registry, founding, merging)
 
     def _process_outcomes(self, number: int) -> None:
         host, core = self.hosts[number], self.cores[number]

@@ -29,6 +29,7 @@ PARSERS: Final = (
     "rejections",
     "leases",
     "founding",
+    "merging",
     "members",
     "join",
     "networks",

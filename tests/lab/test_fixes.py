@@ -187,7 +187,8 @@ def test_hosts_that_refuse_each_other(two_hosts: tuple[LabHost, LabHost]) -> Non
 
     second.run("weave reset", timeout=_LIMIT_S)
     launch(second)
-    second.run("weave prime && weave connect $HOST1")
+    first.run("weave expose net:10.32.1.0/24 net:10.32.2.0/24")
+    second.run("weave expose && weave connect $HOST1")
     follow(second, "started separately")
 
     second.run(f"weave reset && weave launch {_OPTIONS} $HOST1", timeout=_LIMIT_S)

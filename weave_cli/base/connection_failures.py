@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
-from typing import Final, Self
+from typing import Final, NamedTuple, Self
 
 from weave_cli.base.errors import RemoteProtocolError
 
@@ -122,6 +122,35 @@ _LEGACY_PHRASES: Final = (
 )
 
 
+class MergeObstacle(StrEnum):
+    """Why a mesh cannot adopt another one's division of the range. The values appear in the report."""
+
+    NONE = ""
+    OTHER = "other"
+    IN_USE = "in-use"
+    OWNER_AWAY = "owner-away"
+    OLDER_ROUTER = "older-router"
+
+    @classmethod
+    def _missing_(cls, value: object) -> MergeObstacle:
+        return cls.OTHER
+
+
+class MeshSide(NamedTuple):
+    """One of two meshes that have divided the range separately. addresses: how many are in use."""
+
+    addresses: int
+    obstacle: MergeObstacle
+
+
+class MeshSides(NamedTuple):
+    """This host's mesh and the peer's. is_ours_smaller: it is the one to reset if they cannot merge."""
+
+    ours: MeshSide
+    theirs: MeshSide
+    is_ours_smaller: bool
+
+
 @dataclass(frozen=True, slots=True)
 class Failure:
     """The reason for a failed or ended connection; `str()` gives the message."""
@@ -130,9 +159,16 @@ class Failure:
     code: FailureCode = FailureCode.OTHER
     #: With CLOCK_SKEW: the peer's clock minus ours, in seconds.
     skew_s: int | None = None
+    #: With SEED_MISMATCH, unless an older router or another host reports it.
+    sides: MeshSides | None = None
 
     def __str__(self) -> str:
         return self.message
+
+    @property
+    def is_merging(self) -> bool:
+        """Whether the peer is in another mesh, and one of the two is about to join the other."""
+        return self.sides is not None and not (self.sides.ours.obstacle and self.sides.theirs.obstacle)
 
     @property
     def ranges(self) -> tuple[str, str] | None:
@@ -170,4 +206,4 @@ class PeerRejectedError(RemoteProtocolError):
 
     def __init__(self, failure: Failure) -> None:
         super().__init__(failure.message)
-        self.failure = Failure(self.message, failure.code, failure.skew_s)  # the message is redacted
+        self.failure = replace(failure, message=self.message)  # the message is redacted

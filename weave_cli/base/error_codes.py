@@ -65,6 +65,7 @@ class NoticeCode(_DescribedCode):
     NETWORK_KEPT = "network-stays", "a network was not removed: it has containers, or Docker refused"
     NOT_CONNECTED = "not-connected", "the router is running, but has reached no other host"
     NOT_HANDED_OVER = "not-handed-over", "this host's addresses were not handed over to other hosts"
+    NOT_MERGED = "not-merged", "the peer is in another mesh, which has not merged with this host's"
     NOT_RUNNING = "not-running", "the component to stop was not running"
     NOTHING_TO_DO = "nothing-to-do", "the command does not apply to the given target"
     OPTION_DROPPED = "option-dropped", "an option or password of the last launch no longer applies"

@@ -38,6 +38,7 @@ from weave_cli.router.identity import choose_name, keep_shared_range
 from weave_cli.router.ipam.founding import CHANNEL as FOUNDING_CHANNEL
 from weave_cli.router.ipam.journal import SqliteJournal
 from weave_cli.router.ipam.lease_messages import CHANNEL as LEASE_CHANNEL
+from weave_cli.router.ipam.merge_messages import CHANNEL as MERGE_CHANNEL
 from weave_cli.router.ipam.messages import CHANNEL as ADDRESS_CHANNEL
 from weave_cli.router.ipam.subsystem import IpamSubsystem
 from weave_cli.router.mesh.ipv6_notice import CHANNEL as IPV6_CHANNEL
@@ -204,10 +205,12 @@ class Router:
         node.open_channel(CONFLICT_CHANNEL, self._peers.guard.conflicts)
         if self._ipam:
             self._ipam.allocator.learn_nicknames(contacts.nicknames())
+            node.open_channel(MERGE_CHANNEL, self._ipam.merging)  # its status must precede the ring
             node.open_channel(ADDRESS_CHANNEL, self._ipam.allocator)
             node.open_channel(LEASE_CHANNEL, self._ipam.leases)
             node.open_channel(FOUNDING_CHANNEL, self._ipam.founding)
             pump.add_timer_source(self._ipam.founding)
+            pump.add_timer_source(self._ipam.merging)
             pump.add_timer_source(self._ipam.allocator)
             pump.add_timer_source(self._ipam.leases)
         if self._dns:

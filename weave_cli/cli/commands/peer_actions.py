@@ -14,6 +14,7 @@ from weave_cli.base.host_files import on_host
 from weave_cli.base.host_port import parse_host_port, split_host_port
 from weave_cli.base.plan import PlannedAction
 from weave_cli.base.settings import read_settings
+from weave_cli.cli.commands.connect_result import wait_for_result
 from weave_cli.cli.commands.dry_run import plan_takeover
 from weave_cli.cli.framework.output_options import get_output, print_dry_run, report_no_effect
 from weave_cli.cli.output.result import describe_error
@@ -31,6 +32,12 @@ _POLL_S: Final = 0.5
 def connect(*, replace: bool, peers: tuple[str, ...]) -> None:
     if not peers and not replace:
         raise UsageError("connect needs at least one peer", hint="Usage: weave connect [--replace] PEER...")
+    _add_targets(peers, replace=replace)
+    with suppress(RouterError):  # the targets are stored, even if the router stops now
+        wait_for_result(RouterClient(read_settings().http_address), peers, get_output())
+
+
+def _add_targets(peers: tuple[str, ...], *, replace: bool) -> None:
     deadline = time.monotonic() + _HOSTS_FILE_TIMEOUT_S
     while True:
         try:

@@ -18,6 +18,9 @@ def connect() -> None:
 
     PEER is an address or a name, with :PORT if the port is not 6783. Put an IPv6 address in brackets before
     :PORT. The router keeps trying to connect until 'weave forget'.
+
+    If PEER is in another mesh, the command waits until the two have merged. That requires that one of them
+    has no containers; otherwise it prints a warning.
     """
 
 

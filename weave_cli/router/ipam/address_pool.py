@@ -214,7 +214,7 @@ class AddressPool:
                 ring.grant(donation, requester, jump=jump)
         unchanged = set(self.ring.entries)
         changed = [entry for entry in ring.entries if entry not in unchanged]
-        return Ring(self.whole, changed) if changed else None, denied
+        return Ring(self.whole, changed, self.ring.seeds) if changed else None, denied
 
     def has_free(self, part: Range) -> bool:
         return self._space.count_free(part) > 0
@@ -254,13 +254,15 @@ class AddressPool:
 
         Returns these addresses, each between its owner and whether that is a container.
         """
-        takeover, self._takeover = self._takeover, None
-        if takeover is None:
+        if (takeover := self._takeover) is None:
             return []
+        merged = merge_rings(self.ring, takeover.ring, self._us, self.has_allocations, accepts_loss=True)
+        return self.replace_ring(merged.ring)
+
+    def replace_ring(self, ring: Ring) -> list[tuple[str, Cidr, bool]]:
+        """Use this ring instead of ours. Returns the addresses that were lost, like `accept_takeover`."""
         lost = []
-        self.ring = merge_rings(
-            self.ring, takeover.ring, self._us, self.has_allocations, accepts_loss=True
-        ).ring
+        self.ring, self._takeover = Ring(ring.whole, ring.entries, ring.seeds), None
         for ident, cidrs in self.allocations.all().items():
             for cidr in cidrs:
                 if not self._may_be_used(cidr.address):

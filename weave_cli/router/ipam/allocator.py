@@ -168,10 +168,13 @@ class Allocator(RingPeer):
         """Hand over all our ranges to another peer and stop allocating.
 
         Nothing is handed over after a takeover, or if this host is a copy: the ranges belong to others.
+        The same applies while a vote on a merge is open, because the heir may not be bound by it.
         """
-        may_hand_over = self.blocked_reason() is None
         self._has_left = True
         self._operations.cancel_all()
+        if self.merging:
+            self.merging.abort(now)
+        may_hand_over = self.blocked_reason() is None and not self.is_merging
         self._election.end()
         if self.lease and self.lease.is_ephemeral:
             self.lease.leave(now)
@@ -215,6 +218,8 @@ class Allocator(RingPeer):
 
     def plan_grants(self, requests: Iterable[tuple[PeerName, Range]], jump: int, now: float) -> Ring | None:
         """The change to the ring that serves these space requests. Those that it cannot serve are denied."""
+        if self.is_merging:
+            return None
         change, denied = self._pool.plan_donations(requests, jump)
         for requester, wanted in denied:
             if not self._pool.has_free(wanted):  # otherwise it asks again, and the new owner decides
@@ -223,7 +228,7 @@ class Allocator(RingPeer):
 
     def plan_handover(self, jump: int) -> Ring | None:
         heir = self._nicknames.choose_heir(self._pool.ring.owners(), self._directory.is_known)
-        return None if heir is None else self._pool.ring.plan_transfer(self._us, heir, jump)
+        return None if heir is None or self.is_merging else self.ring.plan_transfer(self._us, heir, jump)
 
     def apply_change(self, change: Ring, now: float) -> None:
         self.merge(change, now)
@@ -240,6 +245,32 @@ class Allocator(RingPeer):
         if reachable and not self._has_left:
             (donor,) = self._rng.choices(reachable, [donors[donor] for donor in reachable])
             self.ask_for_space(donor, self._pool.whole)
+
+    # For merging.py
+
+    def is_unused(self) -> bool:
+        """Whether it is certain that no address of the range is in use here, or being given to a peer."""
+        unrecorded = (claim.cidr.address for claim in self._operations.claims if claim.no_error_on_unknown)
+        addresses = (*self._pool.allocations.addresses(), *unrecorded)
+        return not (
+            any(address in self._pool.whole for address in addresses)
+            or self._operations.is_paused
+            or (self.count_owned() and self.lease and not self.lease.may_allocate())
+        )
+
+    def announce_ring(self) -> None:
+        self._broadcast()
+
+    def repeat_space_requests(self, now: float) -> None:
+        self._operations.on_gained(now)
+
+    def replace_ring(self, ring: Ring, now: float) -> None:
+        """Adopt the ring of another mesh. Addresses that were reported in use during the vote are claimed."""
+        self._operations.reclaim(self._pool.replace_ring(ring))
+        if self.lease:
+            self.lease.ring_replaced(now)
+        self._operations.on_gained(now)
+        self._schedule_retry(now)
 
     # Results
 

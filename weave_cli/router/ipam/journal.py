@@ -205,9 +205,9 @@ class RingOnDisk:
 
     def after(self, ring: Ring, us: PeerName | None) -> RingOnDisk:
         """The stored state after writing `ring`. Entries that are already covered stay unchanged."""
-        entries = {}
+        entries, is_same_division = {}, ring.seeds == self.seeds
         for entry in ring.entries:
-            stored = self.entries.get(entry.token)
+            stored = self.entries.get(entry.token) if is_same_division else None
             entries[entry.token] = stored if stored and _covers(stored, entry, us) else _to_store(entry, us)
         return RingOnDisk(ring.whole, ring.seeds, entries)
 

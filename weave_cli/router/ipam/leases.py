@@ -15,7 +15,7 @@ from weave_cli.base.errors import RouterError
 from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import Cidr, Range
 from weave_cli.router.ipam.allocator import Allocator
-from weave_cli.router.ipam.lease_messages import Ballot, Lease
+from weave_cli.router.ipam.lease_messages import MAX_ROUND, Ballot, Lease
 from weave_cli.router.ipam.lease_peer import LeasePeer, Round
 from weave_cli.router.ipam.lease_table import LeaseStore, Record, renewal_gap_s
 
@@ -140,6 +140,19 @@ class Leases(LeasePeer):
 
     def ranges_lost(self) -> None:
         self._listener.on_rejoined()
+
+    def ring_replaced(self, now: float) -> None:
+        """Start like a new host: the voters and changes of all leases belong to the former ring."""
+        for host, record in list(self._table.records.items()):
+            if host == self._us:  # the higher ballot overrides copies that are still in transit
+                self._table.accept(host, Ballot(min(record.promised.round + 1, MAX_ROUND), host), Lease())
+            else:
+                self._table.delete(host)
+        self._rounds.clear()
+        self._forced.clear()
+        self._valid_until, self._started_at = float("-inf"), self._uptime()
+        self._announce_until = self._started_at + _ANNOUNCE_S
+        self.wake(now)
 
     def leave(self, now: float) -> None:
         self._is_leaving = True

@@ -7,13 +7,14 @@ changes an entry, and it raises the version each time. `merge_rings` applies the
 from __future__ import annotations
 
 from bisect import bisect_right
+from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
 from weave_cli.base.connection_failures import Failure, FailureCode, PeerRejectedError
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import PeerName, format_peer_name
+from weave_cli.base.names import UNKNOWN_PEER, PeerName, format_peer_name
 from weave_cli.net.addresses import Cidr, Range, format_address
 
 #: Added to a version when a peer takes over an entry of another, so that it wins over all older updates.
@@ -94,6 +95,18 @@ class Ring:
         """Each owner once, in ring order."""
         return list(dict.fromkeys(entry.peer for entry in self.entries))
 
+    def count_used(self) -> Counter[PeerName]:
+        """The number of addresses in use on each owner, as it last reported."""
+        used: Counter[PeerName] = Counter()
+        for index, entry in enumerate(self.entries):
+            if entry.peer != UNKNOWN_PEER:
+                used[entry.peer] += self.size_of(index) - entry.free
+        return used
+
+    def is_rival(self, other: Ring) -> bool:
+        """Whether both rings divide the same range, but come from separate first divisions."""
+        return self.whole == other.whole and bool(self.seeds and other.seeds) and self.seeds != other.seeds
+
     def donors_for(self, wanted: Range, us: PeerName) -> dict[PeerName, int]:
         """Other owners with free addresses in entries that overlap a range, and how many they have."""
         donors: dict[PeerName, int] = {}
@@ -155,12 +168,12 @@ class Ring:
             for entry in self.entries
             if entry.peer == giver
         ]
-        return Ring(self.whole, entries) if entries else None
+        return Ring(self.whole, entries, self.seeds) if entries else None
 
     def lacks(self, change: Ring) -> bool:
         """Whether this ring is divided, and older than any of the entries of a change to it."""
         versions = {entry.token: entry.version for entry in self.entries}
-        is_applicable = bool(versions) and change.whole == self.whole
+        is_applicable = bool(versions) and change.whole == self.whole and not self.is_rival(change)
         return is_applicable and any(
             entry.version > versions.get(entry.token, -1) for entry in change.entries
         )
@@ -286,12 +299,14 @@ def _check_compatible(ours: Ring, theirs: Ring) -> None:
         message = f"Incompatible IP allocation ranges (received: {received_range}, ours: {our_range})"
         raise PeerRejectedError(Failure(message, FailureCode.RANGE_MISMATCH))
     theirs.check()
-    if ours.seeds and theirs.seeds and ours.seeds != theirs.seeds:
-        received, own = (
-            " ".join(format_peer_name(name) for name in seeds) for seeds in (theirs.seeds, ours.seeds)
-        )
-        message = f"IP allocation was seeded by different peers (received: [{received}], ours: [{own}])"
-        raise PeerRejectedError(Failure(message, FailureCode.SEED_MISMATCH))
+    if ours.is_rival(theirs):
+        raise PeerRejectedError(seed_mismatch(ours, theirs))
+
+
+def seed_mismatch(ours: Ring, theirs: Ring) -> Failure:
+    received, own = (" ".join(map(format_peer_name, ring.seeds)) for ring in (theirs, ours))
+    message = f"IP allocation was seeded by different peers (received: [{received}], ours: [{own}])"
+    return Failure(message, FailureCode.SEED_MISMATCH)
 
 
 def address_conflict(message: str) -> PeerRejectedError:

@@ -59,7 +59,19 @@ class LeaseGuard(Protocol):
     def is_removed(self, host: PeerName) -> bool: ...
     def wake(self, now: float) -> None: ...
     def ranges_lost(self) -> None: ...
+    def ring_replaced(self, now: float) -> None: ...
     def address_lost(self, owner: str, cidr: Cidr) -> None: ...
+
+
+class MergeGuard(Protocol):
+    """The allocator's view of merging.py. During a vote, addresses are neither allocated nor granted."""
+
+    @property
+    def is_voting(self) -> bool: ...
+    @property
+    def is_leader_away(self) -> bool: ...
+    def abort(self, now: float) -> None: ...
+    def on_rival_ring(self, ring: Ring, sender: PeerName | None, now: float) -> None: ...
 
 
 class RingPeer(Gossiper):
@@ -100,6 +112,7 @@ class RingPeer(Gossiper):
         self._has_left = False
         self.has_lost_data = False
         self.lease: LeaseGuard | None = None
+        self.merging: MergeGuard | None = None
         #: The last state sent and its encoding, cached because a broadcast encodes once per neighbour.
         self._encoded: tuple[State, bytes] | None = None
         self._retry_at: float | None = None
@@ -122,9 +135,13 @@ class RingPeer(Gossiper):
     def is_electing(self) -> bool:
         return self._election.is_running
 
+    @property
+    def is_merging(self) -> bool:
+        return self.merging is not None and self.merging.is_voting
+
     def may_allocate(self) -> bool:
-        """Whether this host's lease, if any, allows allocation. If not, requests wait for its voters."""
-        return self.lease is None or self.lease.may_allocate()
+        """False while requests must wait for a vote on a merge, or on this host's lease."""
+        return not self.is_merging and (self.lease is None or self.lease.may_allocate())
 
     def on_address_lost(self, owner: str, cidr: Cidr) -> None:
         """Handle another peer's denial of the claim for an address that is in use here."""
@@ -243,7 +260,7 @@ class RingPeer(Gossiper):
         """
         self._nicknames.learn(state.nicknames)
         if state.ring is not None:
-            self.merge(state.ring, now)
+            self.merge(state.ring, now, state.sender)
         elif self._pool.has_ring:
             if sender is not None and sender != self._us:
                 self._unicast(sender, UnicastKind.RING_UPDATE, self.encode_state(now))
@@ -262,8 +279,11 @@ class RingPeer(Gossiper):
         self._refuse_pending_if_blocked()
         self._operations.retry(now)
 
-    def merge(self, ring: Ring, now: float) -> None:
+    def merge(self, ring: Ring, now: float, sender: PeerName | None = None) -> None:
         """Merge a received ring. Raises RemoteProtocolError."""
+        if self.merging and self.ring.is_rival(ring):
+            self.merging.on_rival_ring(ring, sender, now)
+            return
         was_allocating = self.blocked_reason() is None
         try:
             change = self._pool.merge(ring)
@@ -309,7 +329,7 @@ class RingPeer(Gossiper):
         """Handle a space request. The requester learns from our ring what it was granted."""
         if requester == UNKNOWN_PEER:
             raise RemoteProtocolError("space request from a peer without a name")
-        if not self._pool.has_ring or requester == self._us:
+        if not self._pool.has_ring or requester == self._us or self.is_merging:
             return
         self._operations.release_spare(wanted)
         if self.lease and self.lease.is_ephemeral and self._pool.has_free(wanted):

@@ -16,6 +16,7 @@ from weave_cli.router.ipam.ephemeral import LeaseEffects
 from weave_cli.router.ipam.founding import Founding
 from weave_cli.router.ipam.journal import SqliteJournal
 from weave_cli.router.ipam.leases import Leases
+from weave_cli.router.ipam.merging import Merging
 from weave_cli.router.ipam.service import AllocatorService
 from weave_cli.router.networks.definitions import Definition
 from weave_cli.router.peers.name_history import joins_existing_mesh
@@ -65,6 +66,7 @@ class IpamSubsystem:
             is_ephemeral=options.lease_s > 0,
             list_targets=peers.targets.wanted,
         )
+        self.merging = Merging(context.node, self.allocator, context.store, random.SystemRandom())
         self.silent: frozenset[PeerName] = frozenset()
         """The neighbours that do not respond."""
         self.effects = LeaseEffects(context, peers, exposures, names)

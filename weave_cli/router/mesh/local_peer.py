@@ -28,6 +28,8 @@ class LocalConnection:
     established: bool = False
     #: Whether the remote sends its own changes to all its neighbours, as we do.
     sends_to_all: bool = False
+    #: Whether the remote can give up its ring when two meshes merge.
+    can_merge: bool = False
     #: Unix time since which the remote has had its name at its address; None if not reported.
     name_since: int | None = None
     #: The remote's listening address in the other address family; empty if not reported.

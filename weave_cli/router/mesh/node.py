@@ -49,6 +49,8 @@ OTHER_ADDRESS_FEATURE = "OtherAddress"
 _NAMED_FEATURE = "Named"
 #: The sender's time in Unix seconds.
 _CLOCK_FEATURE = "Clock"
+#: `true` if the sender implements docs/protocol/merging.md.
+MERGING_FEATURE = "Merging"
 
 
 class MeshNode:
@@ -126,7 +128,7 @@ class MeshNode:
 
     def features(self) -> Mapping[str, str]:
         """Features to announce (docs/protocol/mesh.md#features)."""
-        return topology_features(len(self._local_peer.peer.links))
+        return {**topology_features(len(self._local_peer.peer.links)), MERGING_FEATURE: "true"}
 
     def connection_features(self, dialled: str | None, now: float) -> Mapping[str, str]:
         """Additional features for one connection; `dialled` is its address if it is outbound."""
@@ -182,6 +184,7 @@ class MeshNode:
             uid=connection_uid,
             outbox=Outbox(self._local_peer.name, lambda: self._events.append(DataPending(conn_id))),
             sends_to_all=sends_to_all(features.extra),
+            can_merge=features.extra.get(MERGING_FEATURE) == "true",
             name_since=read_since(features.extra),
             other_address=features.extra.get(OTHER_ADDRESS_FEATURE, ""),
             is_named=None if None in named else "true" in named,
@@ -216,6 +219,8 @@ class MeshNode:
         is_undescribed = known is None or known.uid == 0
         has_restarted = known is not None and known.uid not in (0, features.uid)
         needs_state = is_undescribed or has_restarted or features.name not in self._routes.frames.unicast
+        # Its other connections may still be open, but this one must show at once whether the cause remains.
+        needs_state |= self.rejections.is_recent(features.name, now)
         is_reached = not has_restarted and features.name in self._routes.gossip.unicast
         candidate.is_shortcut = is_reached and are_well_connected(self._local_peer.peer, features.extra)
         if is_undescribed:

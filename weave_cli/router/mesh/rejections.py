@@ -95,6 +95,9 @@ class Rejections(Gossiper):
             self._record(name, "", failure, now)
         return update
 
+    def is_recent(self, name: PeerName, now: float) -> bool:
+        return name in self._rejections and now - self._rejections[name].last_at < _LIFETIME_S
+
     def current(self, now: float) -> dict[PeerName, Rejection]:
         """Recent rejections of peers that are not in the mesh."""
         return {

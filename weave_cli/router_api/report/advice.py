@@ -10,11 +10,20 @@ import os
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
-from weave_cli.base.connection_failures import CLOCK_SKEW_LIMIT_S, PASSWORD_FAILURES, Failure, FailureCode
+from weave_cli.base.connection_failures import (
+    CLOCK_SKEW_LIMIT_S,
+    PASSWORD_FAILURES,
+    Failure,
+    FailureCode,
+    MergeObstacle,
+    MeshSide,
+    MeshSides,
+)
 from weave_cli.base.control_socket import TcpChanges
 from weave_cli.base.durations import describe_duration
 from weave_cli.base.escaping import quote_argument
 from weave_cli.base.host_port import host_of
+from weave_cli.base.plurals import format_count
 from weave_cli.base.settings import is_older
 from weave_cli.router_api.report.connections import find_refusal
 from weave_cli.router_api.report.reports import FallbackCode, OverlayFallback, Router
@@ -33,6 +42,7 @@ START_OVER: Final = "weave reset --keep-config && weave relaunch"
 NO_ADDRESS_FAMILY: Final = (FailureCode.NO_IPV4, FailureCode.NO_IPV6)
 ADD_ADDRESS_FAMILY: Final = "# give one of the two hosts an address of the other family"
 _SEE_DOCTOR: Final = "weave doctor there shows the command"
+_STOP_FIRST: Final = "discards this host's addresses, so stop its containers first"
 _FIRST_WITH_WIREGUARD: Final = "5.6"
 #: The lowest MTU that IPv6 allows.
 _SAFE_MTU: Final = 1280
@@ -98,6 +108,10 @@ def explain_failure(failure: Failure, address: str, router: Router) -> Advice | 
             "the hosts were launched with different --ipalloc-range",
             _advise_on_other_ring(router, failure.ranges),
         )
+    if failure.is_merging:
+        return Advice("the hosts belong to two meshes that are being merged", "# wait a minute")
+    if failure.sides is not None:
+        return _explain_separate_meshes(failure.sides, router)
     if failure.code is FailureCode.SEED_MISMATCH:
         return Advice(
             "the hosts belong to two meshes that were started separately", _advise_on_other_ring(router, None)
@@ -114,6 +128,31 @@ def explain_failure(failure: Failure, address: str, router: Router) -> Advice | 
     return Advice(advice.meaning.format(**values), advice.fix.format(**values))
 
 
+def _explain_separate_meshes(sides: MeshSides, router: Router) -> Advice:
+    """Explain why two meshes cannot merge. The fix applies to the one with fewer addresses in use."""
+    meaning = (
+        "the two meshes were started separately and cannot be merged:"
+        f" this one has {_describe_side(sides.ours)}, and the other has {_describe_side(sides.theirs)}"
+    )
+    smaller, mesh = (sides.ours, "this mesh") if sides.is_ours_smaller else (sides.theirs, "the other mesh")
+    if smaller.obstacle is MergeObstacle.OWNER_AWAY:
+        fix = f"# start the unreachable hosts of {mesh}, or remove them from it with 'weave rmpeer'"
+    elif not sides.is_ours_smaller:
+        fix = f"# on each host of {mesh}, after stopping its containers: {START_OVER}"
+    else:
+        others = f"; repeat on each host of {mesh}" if len(router["Peers"]) > 1 else ""
+        fix = f"{START_OVER}  # {_STOP_FIRST}{others}"
+    return Advice(meaning, fix)
+
+
+def _describe_side(side: MeshSide) -> str:
+    if not side.addresses and side.obstacle is MergeObstacle.OWNER_AWAY:
+        return "an unreachable host that may have containers"
+    if not side.addresses and side.obstacle is MergeObstacle.OLDER_ROUTER:
+        return "a host that runs Weave Net or a release before 0.5.0"
+    return f"{format_count(side.addresses, 'address')} in use"
+
+
 def _advise_on_other_ring(router: Router, ranges: tuple[str, str] | None) -> str:
     """Return the fix for two hosts that have divided the range separately.
 
@@ -121,7 +160,7 @@ def _advise_on_other_ring(router: Router, ranges: tuple[str, str] | None) -> str
     """
     theirs, ours = [f" --force --ipalloc-range={text}" for text in ranges] if ranges else ("", "")
     if len(router["Peers"]) <= 1 and router["Targets"]:
-        return f"{START_OVER}{theirs}  # discards this host's addresses, so stop its containers first"
+        return f"{START_OVER}{theirs}  # {_STOP_FIRST}"
     return f"# on that host, after stopping its containers: {START_OVER}{ours}"
 
 

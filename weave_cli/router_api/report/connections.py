@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from weave_cli.base.connection_failures import Failure, FailureCode
+from weave_cli.base.connection_failures import Failure, FailureCode, MergeObstacle, MeshSide, MeshSides
 from weave_cli.router_api.report import legacy_texts
 from weave_cli.router_api.report.report_states import KERNEL_OVERLAYS
 from weave_cli.router_api.report.reports import (
@@ -30,6 +30,12 @@ def format_failure(failure: Failure | None) -> FailureFields:
     fields: FailureFields = {"ErrorCode": failure.code.value}
     if failure.skew_s is not None:
         fields["ClockSkew"] = failure.skew_s
+    if sides := failure.sides:
+        fields["Meshes"] = {
+            "Ours": {"Addresses": sides.ours.addresses, "Obstacle": sides.ours.obstacle.value},
+            "Theirs": {"Addresses": sides.theirs.addresses, "Obstacle": sides.theirs.obstacle.value},
+            "IsOursSmaller": sides.is_ours_smaller,
+        }
     return fields
 
 
@@ -50,7 +56,12 @@ def find_refusal(host: RefusedHost | UnreachablePeer) -> Failure:
 
 
 def _read_failure(message: str, fields: FailureFields) -> Failure:
-    return Failure(message, FailureCode(fields.get("ErrorCode", FailureCode.OTHER)), fields.get("ClockSkew"))
+    code, sides = FailureCode(fields.get("ErrorCode", FailureCode.OTHER)), None
+    if meshes := fields.get("Meshes"):
+        uses = (meshes["Ours"], meshes["Theirs"])
+        ours, theirs = (MeshSide(use["Addresses"], MergeObstacle(use["Obstacle"])) for use in uses)
+        sides = MeshSides(ours, theirs, meshes["IsOursSmaller"])
+    return Failure(message, code, fields.get("ClockSkew"), sides)
 
 
 def is_self(connection: LocalConnection) -> bool:

@@ -64,6 +64,21 @@ class BroadcastRoute(TypedDict):
     Via: list[str] | None
 
 
+class MeshUse(TypedDict):
+    """The number of addresses in use in a mesh, and its `base.connection_failures.MergeObstacle`."""
+
+    Addresses: int
+    Obstacle: str
+
+
+class Meshes(TypedDict):
+    """Two meshes that have divided the range separately."""
+
+    Ours: MeshUse
+    Theirs: MeshUse
+    IsOursSmaller: bool
+
+
 class FailureFields(TypedDict):
     """The machine-readable form of a connection error. Added in 0.3.0; read it through connections.py."""
 
@@ -71,6 +86,8 @@ class FailureFields(TypedDict):
     """A `base.connection_failures.FailureCode`."""
     ClockSkew: NotRequired[int]
     """With the code `clock-skew`: the peer's clock minus ours, in seconds."""
+    Meshes: NotRequired[Meshes]
+    """With the code `seed-mismatch`. Added in 0.5.0."""
 
 
 class FallbackCode(StrEnum):
@@ -281,6 +298,7 @@ class PauseCode(StrEnum):
 
     INCOMPLETE_RECORDS = "incomplete-records"
     UNCONFIRMED_LEASE = "unconfirmed-lease"
+    INTERRUPTED_MERGE = "interrupted-merge"
 
 
 class Ipam(TypedDict):

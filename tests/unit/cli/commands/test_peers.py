@@ -31,7 +31,7 @@ def test_connect_waits_until_the_router_knows_the_hosts_file(
     api.answers["POST /connect"] = (400, _UNKNOWN)
     monkeypatch.setattr("time.sleep", sleep)
     assert root.run(["connect", "host2", "192.0.2.9"]) == 0
-    assert [body for _, body in api.asked] == ["peer=host2&peer=192.0.2.9"] * 2
+    assert [body for _, body in api.asked if body] == ["peer=host2&peer=192.0.2.9"] * 2
 
 
 @pytest.mark.parametrize("peers", [["host3"], ["host2", "x:"], ["host2:99999"]])

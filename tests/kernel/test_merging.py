@@ -1,0 +1,69 @@
+"""Real routers merge meshes, and form them with earlier releases."""
+
+from __future__ import annotations
+
+import subprocess
+from collections.abc import Callable
+
+import pytest
+
+from tests.kernel.members import report
+from tests.kernel.programs import eventually
+from tests.kernel.routers import Router
+from tests.releases import RELEASES, read_git
+from weave_cli import __version__
+
+Make = Callable[[], Router]
+
+
+def wait_for_mesh(*routers: Router) -> None:
+    eventually(
+        lambda: all(len(report(router)["Router"]["UnicastRoutes"]) == len(routers) for router in routers),
+        lambda: "\n".join(router.log() for router in routers),
+    )
+
+
+def start_pair(first: Router, second: Router) -> None:
+    first.start()
+    second.start(first.host.address)
+    wait_for_mesh(first, second)
+    for router in (first, second):
+        assert router.ask("GET", "/ring", timeout_s=30)[0] == 200
+
+
+def connect(router: Router, other: Router) -> None:
+    assert router.ask("POST", f"/connect?peer={other.host.address}")[0] == 200
+
+
+def check_one_mesh(*routers: Router) -> None:
+    wait_for_mesh(*routers)
+    responses = {router.ask("POST", "/ip/c", timeout_s=30) for router in routers}
+    assert [status for status, _ in responses] == [200] * len(routers), responses
+
+
+def test_unused_pairs_merge_and_store_the_result(router: Make) -> None:
+    one, two, three, four = routers = [router() for _ in range(4)]
+    start_pair(one, two)
+    start_pair(three, four)
+    connect(four, two)
+    eventually(lambda: all("adopting another mesh" in each.log() for each in (one, two)), one.log)
+    wait_for_mesh(*routers)
+    one.kill()
+    one.start(two.host.address)
+    check_one_mesh(*routers)
+    assert one.log().count("adopting another mesh") == 1
+
+
+@pytest.mark.parametrize("commit", [RELEASES[-1], pytest.param("509b180b", marks=pytest.mark.night)])
+@pytest.mark.parametrize("is_founder", [True, pytest.param(False, marks=pytest.mark.night)])
+def test_unused_pair_joins_a_mesh_with_an_earlier_release(
+    router: Make, commit: str, is_founder: bool
+) -> None:
+    old, two, three, four = routers = [router() for _ in range(4)]
+    # A router imports the package from its working directory.
+    subprocess.run(["tar", "-x", "-C", old.state], input=read_git("archive", commit, "weave_cli"), check=True)
+    start_pair(*((old, two) if is_founder else (two, old)))
+    assert report(old)["Version"] != __version__
+    start_pair(three, four)
+    connect(four, old if is_founder else two)
+    check_one_mesh(*routers)
