@@ -80,7 +80,12 @@ LIBRARIES: Mapping[str, tuple[str, ...]] = {
     ),
     "rich": ("weave_cli.cli",),
     "click": ("weave_cli.cli",),
-    "sqlite3": ("weave_cli.router.store.database", "weave_cli.plugin", "weave_cli.daemon.sqlite_wal"),
+    "sqlite3": (
+        "weave_cli.router.store.database",
+        "weave_cli.plugin",
+        "weave_cli.daemon.sqlite_wal",
+        "weave_cli.router_api.discovery_settings",
+    ),
 }
 
 #: Packages without I/O: time and randomness are arguments.
@@ -155,6 +160,7 @@ PURE = (
     "weave_cli.router.discovery.messages",
     "weave_cli.router.discovery.publisher",
     "weave_cli.router.discovery.subscription",
+    "weave_cli.router.discovery.traefik_labels",
     "weave_cli.router.dns.records.messages",
     "weave_cli.router.dns.records.replication",
     "weave_cli.router.dns.records.resolver",

@@ -218,6 +218,7 @@ class Router:
             node.open_channel(NAME_CHANNEL6, self._dns.registry.ipv6)
             node.open_channel(RECORD_CHANNEL, self._dns.records)
             node.open_channel(DISCOVERY_CHANNEL, self.discovery)
+            self.discovery.use_monitor(self._peers.monitor)
             pump.add_timer_source(self._dns.registry)
             pump.add_timer_source(self._dns.records)
         node.open_channel(IPV6_CHANNEL, self._datapath.ipv6)

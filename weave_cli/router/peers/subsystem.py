@@ -22,11 +22,11 @@ from weave_cli.router.mesh.node import OTHER_ADDRESS_FEATURE
 from weave_cli.router.peers.configured_peers import ConfiguredPeers
 from weave_cli.router.peers.mesh_runner import MeshRunner
 from weave_cli.router.peers.name_guard import NameGuard
-from weave_cli.router.peers.neighbour_monitor import NeighbourMonitor
 from weave_cli.router.peers.peer_contacts import PeerContacts
 from weave_cli.router.peers.peer_finder import PeerFinder
 from weave_cli.router.peers.peer_link import Introduction
 from weave_cli.router.peers.port_change import follow_port_change
+from weave_cli.router.peers.reachability_monitor import ReachabilityMonitor
 from weave_cli.router.wire.intro import Features
 
 
@@ -69,7 +69,7 @@ class PeersSubsystem:
         on_silence_change: Callable[[frozenset[PeerName]], None],
     ) -> None:
         """list_owners: the other peers that own addresses. on_forgotten: peers have left the mesh.
-        on_silence_change: called with all neighbours that do not respond. is_invited: see PeerFinder.
+        on_silence_change: called with all hosts that cannot be reached. is_invited: see PeerFinder.
         """
         options, node, store, clock = context.options, context.node, context.store, context.clock
         self._context = context
@@ -106,12 +106,8 @@ class PeersSubsystem:
             on_failed=self.runner.overlay_failed,
             send_control=self.runner.send_control,
         )
-        self._monitor = NeighbourMonitor(
-            self.runner.silences,
-            node.nickname_of,
-            on_silent=datapath.core.forget_all_macs,
-            on_change=on_silence_change,
-            while_silent=self.runner.end_lost_connections,
+        self.monitor = ReachabilityMonitor(
+            context, self.runner, datapath.core, list_owners=list_owners, on_change=on_silence_change
         )
 
     async def check_name(self, stopping: asyncio.Event) -> None:
@@ -137,7 +133,7 @@ class PeersSubsystem:
     def stop_timers(self) -> None:
         self.targets.stop()
         self.finder.stop()
-        self._monitor.stop()
+        self.monitor.stop()
         self.guard.stop()
 
     async def stop(self) -> None:
@@ -148,7 +144,7 @@ class PeersSubsystem:
         if self._is_listening:
             self.finder.settle()
             self.runner.settle()
-            self._monitor.watch()
+            self.monitor.watch()
         self.contacts.settle()
 
     def trusts(self, remote_ip: str) -> bool:
