@@ -50,6 +50,7 @@ _TRACE_TABLE, _TRACE_CHAIN, _TRACE_VERDICT = 1, 2, 5
 _TRACE_PACKET, _TRACE_OUTPUT_DEVICE, _TRACE_POLICY = 8, 12, 16
 _VERDICT_CODE: Final = 1
 _DROP: Final = b"\0\0\0\0"
+_META_NFTRACE: Final = 12
 _NETWORK_HEADER: Final = 1
 
 
@@ -125,12 +126,11 @@ def tracing(source: str, destination: str) -> Iterator[socket.socket]:
     """Enable tracing of packets between the addresses, for `find_dropping_chain`. Raises OSError."""
     # Slow to import, and only needed once a probe has been dropped.
     from pyroute2.netlink.exceptions import NetlinkError
-    from pyroute2.netlink.nfnetlink.nftsocket import Meta
     from pyroute2.nftables.expressions import genex
     from pyroute2.nftables.main import NFTables
 
     load_true = genex("immediate", {"DREG": 1, "DATA": {"attrs": [("NFTA_DATA_VALUE", b"\1")]}})
-    trace = genex("meta", {"KEY": Meta.NFT_META_NFTRACE, "SREG": 1})
+    trace = genex("meta", {"KEY": _META_NFTRACE, "SREG": 1})
     addresses = [pack_ip(source), pack_ip(destination)]
     family = int(family_of(source))  # NFPROTO_* and AF_* have the same values
     offset = 8 if is_ipv6(source) else 12  # of the addresses in the header
