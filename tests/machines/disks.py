@@ -19,6 +19,7 @@ from tests.lab import busybox, debian
 from tests.machines import architectures
 from tests.machines.cache import MACHINES, locked
 from tests.machines.matrix import Userland
+from tests.pythons.matrix import oldest_releases
 
 _HERE: Final = Path(__file__).parent
 _GUEST: Final = _HERE / "guest"
@@ -51,7 +52,7 @@ _UNUSED_FOR_S: Final = 24 * 3600.0
 def prepare(userland: Userland) -> Path:
     """Return a disk of this userland with the current checkout installed. Raises PackagesMissing."""
     release = _prepare_release(userland)
-    key = _digest(release.name, *_sources())
+    key = _digest(release.name, *_list_pins(userland), *_sources())
     disk = MACHINES / "disks" / f"{userland.name}-{key}.img"
     with locked(f"disk-{userland.name}"):
         disk.parent.mkdir(exist_ok=True)
@@ -122,7 +123,11 @@ def _collect_packages(userland: Userland, target: Path) -> None:
     (product,) = target.glob("*.whl")
     platforms = (f"--platform={tag}_{userland.architecture.machine}" for tag in _WHEEL_PLATFORMS)
     selection = ("--only-binary=:all:", f"--python-version={userland.python}", *platforms)
-    _run(*pip, "download", *selection, "--dest", target, product)
+    _run(*pip, "download", *selection, "--dest", target, product, *_list_pins(userland))
+
+
+def _list_pins(userland: Userland) -> list[str]:
+    return oldest_releases() if userland.oldest_dependencies else []
 
 
 def _sources() -> list[Path]:

@@ -24,6 +24,8 @@ class Userland:
     selinux: bool = False
     """Files and containers are labelled. The mode is permissive: the kernel logs what it would deny."""
     architecture: Architecture = AMD64
+    oldest_dependencies: bool = False
+    """weave gets the oldest versions that pyproject.toml allows, instead of the newest."""
 
     @property
     def name(self) -> str:

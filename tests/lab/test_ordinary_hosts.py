@@ -1,0 +1,98 @@
+"""Hosts that differ from the lab's default: multicast DNS, the PATH of cron, and FIPS mode."""
+
+from __future__ import annotations
+
+import json
+import shutil
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final
+
+import pytest
+
+from tests.lab import debian
+from tests.lab.checks import until
+from tests.lab.hosts import LabHost
+from weave_cli.base.names import image_name
+
+pytestmark = pytest.mark.night
+
+_AVAHI: Final = ("avahi-daemon", "libavahi-common3", "libavahi-core7", "libdaemon0", "libnss-mdns")
+_INSTALL_AVAHI: Final = r"""set -e
+find /tmp/avahi -name '*-linux-gnu' >/etc/ld.so.conf.d/avahi.conf && ldconfig -X -i
+sed -i 's/^hosts:.*/hosts: files mdns4_minimal [NOTFOUND=return] dns/' /etc/nsswitch.conf
+echo avahi:x:1501:1501::/:/bin/false >>/etc/passwd; echo avahi:x:1501: >>/etc/group
+printf '[server]\nenable-dbus=no\n' >/tmp/avahi.conf
+"""
+_START_AVAHI: Final = "/tmp/avahi/usr/sbin/avahi-daemon -D --no-chroot --no-rlimits -f /tmp/avahi.conf"
+_FIPS_CONFIGURATION: Final = """openssl_conf = init
+.include /etc/ssl/fipsmodule.cnf
+[init]
+providers = providers
+alg_section = algorithms
+[providers]
+fips = fips_sect
+base = base
+[base]
+activate = 1
+[algorithms]
+default_properties = fips=yes
+"""
+
+
+@pytest.fixture
+def hosts(two_hosts: tuple[LabHost, LabHost]) -> Iterator[tuple[LabHost, LabHost]]:
+    yield two_hosts
+    for host in two_hosts:
+        host.replace()
+
+
+def wait_for_connection(host: LabHost) -> None:
+    until(lambda: "established" in host.run("weave status connections"), 60, "the hosts connect")
+
+
+def test_peers_are_resolved_with_avahi(hosts: tuple[LabHost, LabHost], tmp_path: Path) -> None:
+    one, two = hosts
+    debian.unpack(_AVAHI, debian.find_release(), tmp_path / "root", tmp_path / "apt")
+    for host in hosts:
+        shutil.copytree(tmp_path / "root", host.outside("/tmp/avahi"), symlinks=True)
+        host.run(_INSTALL_AVAHI + _START_AVAHI)
+    one.run("weave launch-router", timeout=180)
+    until(lambda: two.sh("getent ahostsv4 host1.local").status == 0, 60, "the host resolves the name")
+    two.run("weave launch-router host1.local", timeout=180)
+    wait_for_connection(two)
+
+    two.run(f"weave forget host1.local && {_START_AVAHI} --kill && {_START_AVAHI}")
+    two.run("weave connect host1.local")
+    refusal = two.sh("weave connect missing.local")
+    assert refusal.status != 0 and "lookup missing.local" in refusal.stderr, refusal
+    assert two.run("weave status targets") == "host1.local"
+
+
+def test_commands_work_without_sbin_in_the_path(host: LabHost) -> None:
+    weave = f"env PATH=/usr/bin:/bin {host.run('type -P weave')}"
+    host.run(f"{weave} launch && {weave} expose", timeout=180)
+    findings = json.loads(host.sh(f"{weave} doctor -o json").stdout)["data"]["findings"]
+    assert [finding for finding in findings if finding["verdict"] not in ("ok", "note")] == []
+    host.run(f"{weave} reset")
+    assert "WEAVE" not in host.run("iptables-save; ip6tables-save")
+
+
+def test_the_image_follows_the_hosts_fips_mode(hosts: tuple[LabHost, LabHost], tmp_path: Path) -> None:
+    one, two = hosts
+    one.run("weave setup", timeout=180)
+    debian.unpack(("openssl-provider-fips",), "trixie", tmp_path / "root", tmp_path / "apt")
+    (provider,) = (tmp_path / "root").rglob("fips.so")
+    installed = "/" / provider.relative_to(tmp_path / "root")
+    one.run(f"mount -t tmpfs tmpfs {installed.parent}")
+    shutil.copy(provider, one.outside(str(installed)))
+    one.run(f"openssl fipsinstall -module {installed} -out /etc/ssl/fipsmodule.cnf")
+    one.run("cat >/etc/ssl/openssl.cnf", stdin=_FIPS_CONFIGURATION)
+
+    # `env` bypasses the fork server, which has already read the configuration.
+    one.run("env weave launch --password-file -", stdin="corr3ct-h0rse", timeout=180)
+    script = "import _hashlib, ssl; ssl.create_default_context(); print(_hashlib.get_fips_mode())"
+    assert one.run(f"docker run --rm --net=none {image_name()} python -c '{script}'") == "1"
+    two.run("weave launch-router --password-file - $HOST1", stdin="corr3ct-h0rse", timeout=180)
+    wait_for_connection(one)
+    one.run("docker run --rm --net=weave busybox true")
