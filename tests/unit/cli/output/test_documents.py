@@ -74,6 +74,7 @@ def host(monkeypatch: pytest.MonkeyPatch) -> None:
     ):
         monkeypatch.setattr(module, name, lambda *_, **__: _CIDRS)
     monkeypatch.setattr(setup_actions, "ensure_image", lambda *_: None)
+    monkeypatch.setattr(setup_actions, "find_foreign_architecture", lambda _: None)
     ids = {None: {"router": "1"}, "plugin": {"plugin": "2"}, "proxy": {"proxy": "3"}}
     monkeypatch.setattr(launch, "launch", lambda *args: ids[args[-1]])
 
