@@ -6,8 +6,11 @@ router cannot change the options with which the daemons run.
 
 from __future__ import annotations
 
+import json
 import re
+import sqlite3
 from collections.abc import Mapping
+from contextlib import closing
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -66,3 +69,17 @@ def write_settings_file(directory: Path, networks: Mapping[str, NetworkSettings]
     """Replace the file. Raises StoreError."""
     rows = {name: settings.as_data() for name, settings in networks.items()}
     write_secret_file(directory / _FILE, {"format": _FORMAT, "networks": rows})
+
+
+def migrate_settings(database: Path, directory: Path) -> None:
+    """Create the file from the database of a stopped 0.4.0 router, before that database is deleted."""
+    if (directory / _FILE).exists() or database.is_symlink() or not database.is_file():
+        return
+    try:
+        with closing(sqlite3.connect(database)) as connection:
+            row = connection.execute("SELECT value FROM meta WHERE key = ?", (DATABASE_KEY,)).fetchone()
+        networks = parse_settings(json.loads(row[0])) if row else {}
+    except (sqlite3.Error, TypeError, ValueError, UsageError):
+        return  # a reset is the remedy for a damaged database
+    if networks:
+        write_settings_file(directory, networks)
