@@ -63,6 +63,8 @@ def describe_pause(code: str) -> str:
             return "waiting for another host to connect, because address records were lost"
         case PauseCode.UNCONFIRMED_LEASE:
             return "waiting for the majority to confirm this ephemeral host"
+        case PauseCode.INTERRUPTED_MERGE:
+            return "waiting for an unreachable host that was merging this mesh with another one"
     return "paused"
 
 
