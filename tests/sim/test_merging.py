@@ -212,3 +212,12 @@ def test_ephemeral_hosts_get_new_leases(kinds: str, seed: int) -> None:
     network.destroy(ephemeral := kinds.rindex("e") + 1)
     assert ephemeral in network.owners(1)
     assert network.run_until(lambda: ephemeral not in network.owners(1), EXPIRY_S)
+
+
+def test_lease_does_not_outlast_its_ring() -> None:
+    """Its voters own nothing in the new ring, so they could remove the host without being counted."""
+    network = form_pairs("pppe", used=(1,))
+    network.connect(3, 1)
+    assert network.run_until(lambda: network.count_rings() == 1, 10)
+    assert not network.cores[4].allocator.may_allocate()
+    network.check_merged()
