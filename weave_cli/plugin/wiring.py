@@ -12,6 +12,7 @@ from typing import Any, Final
 
 from weave_cli.attach.addresses.controller import Timing
 from weave_cli.attach.addresses.runner import AddressRunner, Ipam
+from weave_cli.attach.host_dns import keep_resolved_current
 from weave_cli.attach.registrar.router_monitor import RouterMonitor, StartupGrace
 from weave_cli.base.errors import DockerError, RouterError, UsageError, describe_error
 from weave_cli.base.host_files import HOST_FILES
@@ -187,6 +188,7 @@ class Plugin:
                 keep_daemon_registered, options.http_address, "plugin", _describe(options)
             )
             tasks["router socket"] = partial(keep_router_linked, options.http_address, root)
+            tasks["systemd-resolved"] = partial(keep_resolved_current, options.http_address, root)
         if HOST_FILES.is_dir():  # done here on behalf of the router's container
             tasks |= {"resolv.conf": keep_copies_current, "iptables lock": keep_lock_shared}
         if options.mesh_socket and options.mesh_network_name:

@@ -11,6 +11,7 @@ from contextlib import AsyncExitStack, closing, suppress
 from functools import partial
 
 from weave_cli import __version__
+from weave_cli.attach.host_dns import keep_resolved_current
 from weave_cli.base.host_files import on_host
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.daemon.program import run_daemon
@@ -60,6 +61,7 @@ async def _serve(options: ProxyOptions, stop: asyncio.Event) -> None:
             asyncio.create_task(beacon.serve(partial(announce, addresses))),
             supervise("MTU of containers", keep_mtus),
             supervise("router's socket", partial(keep_router_linked, options.http_address, on_host("/"))),
+            supervise("systemd-resolved", partial(keep_resolved_current, options.http_address, on_host("/"))),
             supervise("presence", partial(keep_daemon_registered, options.http_address, "proxy", parameters)),
         ]
         rewriter = await in_thread(partial(_load_rewriter, options, settings), "load")

@@ -7,9 +7,27 @@ import click
 from weave_cli.cli.framework.command import command
 from weave_cli.cli.framework.options import addresses_argument
 from weave_cli.cli.framework.output_options import dry_run_option
+from weave_cli.cli.framework.suggestions import complete_from, weave_networks
+
+_network_option = click.option(
+    "--network",
+    metavar="NETWORK",
+    shell_complete=complete_from(weave_networks),
+    help="A network from 'weave network create', instead of the automatic one",
+)
 
 
 @command("expose", runs="commands.expose_actions:expose")
+@_network_option
+@click.option(
+    "--allow-from",
+    multiple=True,
+    metavar="CIDR",
+    help="With --network: route these machines into it; repeatable, and replaces the earlier list",
+)
+@click.option(
+    "--dns/--no-dns", default=None, help="Let this host resolve the network's names (default with --network)"
+)
 @click.option("-h", "fqdn", metavar="FQDN", help="Add this name for the addresses to weaveDNS")
 @click.option("--without-masquerade", is_flag=True, help="Do not masquerade traffic between subnets")
 @addresses_argument
@@ -19,14 +37,18 @@ def expose() -> None:
     Prints the addresses. ADDRESS is the same as for 'weave attach'. The host can then reach containers in
     those subnets, and they can reach other networks through it. Addresses and names persist across
     reboots until 'weave hide'. Repeat the command to add more names.
+
+    With --network, the host reaches that network's containers as NAME.NETWORK.weave.local. The network
+    stays isolated from other networks, containers and machines.
     """
 
 
 @command("hide", runs="commands.expose_actions:hide")
+@_network_option
 @dry_run_option
 @addresses_argument
 def hide() -> None:
     """Remove this host's addresses on the weave network.
 
-    Prints the addresses. Use the same ADDRESS as for 'weave expose'.
+    Prints the addresses. Use the same ADDRESS or --network as for 'weave expose'.
     """

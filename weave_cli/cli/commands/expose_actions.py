@@ -13,41 +13,92 @@ from functools import partial
 from weave_cli.attach import address_claims
 from weave_cli.attach.bridge import ensure_bridge, firewall_facts
 from weave_cli.base import lock
-from weave_cli.base.errors import HostError, RouterError
+from weave_cli.base.errors import HostError, RouterError, UsageError
 from weave_cli.base.interrupts import FINISHED, undone_by, uninterruptible
 from weave_cli.base.names import EXPOSE_OWNER
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.cli.commands.dns_actions import warn_if_not_added
 from weave_cli.cli.commands.dry_run import plan_hide
+from weave_cli.cli.commands.expose_dns import explain_names, updating_resolved
+from weave_cli.cli.commands.expose_network import expose_network, hide_network, plan_hide_network
 from weave_cli.cli.framework.options import split_addresses_only
 from weave_cli.cli.framework.output_options import emit_addresses, print_dry_run
 from weave_cli.cli.framework.session import root_session
-from weave_cli.deploy.router_call import explain_unreachable, is_router_down
+from weave_cli.deploy.router_call import call_router, explain_unreachable, is_router_down
 from weave_cli.host.devices.bridge import ensure_exposed, read_exposed, remove_exposed
 from weave_cli.host.firewall.iptables import ensure_rules_without_router, read_exposures
 from weave_cli.host.firewall.rules import Exposure
 from weave_cli.net.addresses import AddressSpec, Cidr, FromSubnet
+from weave_cli.router_api.exposures import list_exposures, parse_sources, set_automatic_dns
 from weave_cli.router_api.sync import RouterClient, RouterUnreachableError
 
 
-def expose(*, arguments: tuple[str, ...], fqdn: str | None, without_masquerade: bool) -> None:
-    specs = split_addresses_only(arguments)
+def expose(
+    *,
+    arguments: tuple[str, ...],
+    network: str | None,
+    allow_from: tuple[str, ...],
+    dns: bool | None,
+    fqdn: str | None,
+    without_masquerade: bool,
+) -> None:
+    specs, sources = _parse_addresses(arguments, network), parse_sources(allow_from)
+    if network is None and sources:
+        raise UsageError(
+            "--allow-from needs --network",
+            hint="On the automatic network, an exposed host routes for all machines that send packets to it.",
+        )
+    if network is not None and without_masquerade:
+        raise UsageError(
+            "--without-masquerade cannot be used with --network",
+            hint="Omit it: containers on an isolated network have no route back to other machines.",
+        )
     with root_session() as (settings, progress):
-        cidrs = add_addresses(settings, specs, progress, fqdn=fqdn, masquerades=not without_masquerade)
+        if network is not None:
+            cidrs = expose_network(
+                settings, network, progress, allow_from=sources, wants_dns=dns is not False, fqdn=fqdn
+            )
+        else:
+            if dns is not None:  # fail before any change if the router is stopped or too old
+                call_router(lambda api: api.send(list_exposures()), settings)
+            cidrs = add_addresses(settings, specs, progress, fqdn=fqdn, masquerades=not without_masquerade)
+            if dns is not None:
+                _set_dns(settings, progress, wants_dns=dns)
     if fqdn is not None:
         warn_if_not_added(fqdn)
     emit_addresses(cidrs)
 
 
-def hide(*, arguments: tuple[str, ...], dry_run: bool) -> None:
-    specs = split_addresses_only(arguments)
+def hide(*, arguments: tuple[str, ...], network: str | None, dry_run: bool) -> None:
+    specs = _parse_addresses(arguments, network)
     with root_session() as (settings, progress):
         if dry_run:
-            print_dry_run(plan_hide(settings, specs))
+            print_dry_run(
+                plan_hide(settings, specs) if network is None else plan_hide_network(settings, network)
+            )
             return
-        cidrs = remove_addresses(settings, specs, progress)
+        if network is not None:
+            cidrs = hide_network(settings, network, progress)
+        else:
+            cidrs = remove_addresses(settings, specs, progress)
     emit_addresses(cidrs)
+
+
+def _parse_addresses(arguments: Sequence[str], network: str | None) -> tuple[AddressSpec, ...]:
+    if network is not None and arguments:
+        raise UsageError(
+            "an address cannot be used with --network", hint="Omit it: weave chooses the host's address."
+        )
+    return split_addresses_only(arguments)
+
+
+def _set_dns(settings: Settings, reporter: Reporter, *, wants_dns: bool) -> None:
+    api = RouterClient(settings.http_address)
+    with uninterruptible(FINISHED), updating_resolved(api, reporter):
+        exposures = api.send(set_automatic_dns(wants_dns=wants_dns))
+    if wants_dns:
+        explain_names(exposures, "", reporter)
 
 
 def add_addresses(
@@ -98,7 +149,7 @@ def remove_addresses(
     api, bridge = RouterClient(settings.http_address), HostBridge(settings)
     with lock.owner_lock(EXPOSE_OWNER, reporter):
         allocated, cidrs = address_claims.find_addresses(api, EXPOSE_OWNER, specs, settings)
-        with lock.host_lock(reporter), uninterruptible(FINISHED):
+        with lock.host_lock(reporter), uninterruptible(FINISHED), updating_resolved(api, reporter):
             present = (*allocated, *bridge.list_addresses())
             for cidr in cidrs:
                 try:

@@ -6,10 +6,12 @@ import json
 import sys
 import time
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import Final
 
 from weave_cli.base.error_codes import NoticeCode
-from weave_cli.base.errors import DockerError, UsageError
+from weave_cli.base.errors import DockerError, RouterError, UsageError
+from weave_cli.base.escaping import escape_line
 from weave_cli.base.interrupts import FINISHED, uninterruptible
 from weave_cli.base.names import IPV6_OPTION, MESH_NETWORK, PLUGIN_CONTAINER, SHARED_LABEL
 from weave_cli.base.settings import read_settings
@@ -21,7 +23,9 @@ from weave_cli.engine.attachments import list_driver_networks
 from weave_cli.engine.client import Docker, read_engine_facts
 from weave_cli.net.addresses import is_ipv6, parse_subnet
 from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
+from weave_cli.router_api.exposures import EXPOSED
 from weave_cli.router_api.responses import MeshWideNetwork
+from weave_cli.router_api.sync import RouterClient
 
 _DOCKER_TIMEOUT_S: Final = 20.0
 _POLL_S: Final = 0.2
@@ -103,6 +107,7 @@ def remove(*, name: str) -> None:
     with docker_session() as (docker, settings, progress):
         progress.progress(f"removing network {name}")
         deadline = time.monotonic() + _REMOVE_RETRY_S
+        is_first = True
         while True:
             try:
                 with uninterruptible(FINISHED):
@@ -110,10 +115,31 @@ def remove(*, name: str) -> None:
                     _wait_for_docker(docker, name, exists=False)
                 return
             except RequestRefusedError as error:
-                # A container that was just removed still counts for a moment.
-                if error.reason is not Reason.NETWORK_IN_USE or time.monotonic() > deadline:
+                if error.reason is not Reason.NETWORK_IN_USE:
                     raise
+                if is_first:
+                    _refuse_if_exposed(RouterClient(settings.http_address), name)
+                # A container that was just removed still counts for a moment.
+                if time.monotonic() > deadline:
+                    raise
+            is_first = False
             time.sleep(_POLL_S)
+
+
+def _refuse_if_exposed(api: RouterClient, name: str) -> None:
+    """Name the exposed hosts. Gossip says only that they use the network, as if they had containers on it."""
+    report, hosts = api.read_report(), []
+    if any(exposure["Network"] == name for exposure in report.get("Exposures", ())):
+        hosts.append(report["Router"]["NickName"])
+    with suppress(RequestRefusedError):  # routers before 0.5.0 lack this inquiry
+        for peer in api.inquire(EXPOSED, [name]):
+            if (peer["content"] or {}).get(EXPOSED):
+                hosts.append(escape_line(peer["nickname"] or peer["name"]))
+    if hosts:
+        raise RouterError(
+            f"network {name} is exposed on {', '.join(sorted(hosts))}",
+            hint=f"Run 'weave hide --network {name}' there first.",
+        )
 
 
 def _read_networks() -> list[MeshWideNetwork]:

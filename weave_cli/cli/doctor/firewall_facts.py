@@ -22,9 +22,9 @@ from weave_cli.host.firewall.firewalld import drops_bridged_ipv6, find_zone
 from weave_cli.host.firewall.nftables import list_docker_bridges
 from weave_cli.host.firewall.probe_results import Port, PortProbe
 from weave_cli.host.firewall.probes import Path, find_path, probe_bridge, probe_ports
-from weave_cli.host.firewall.rules import DNS_PORT, with_router_facts
+from weave_cli.host.firewall.rules import DNS_PORT, IsolatedExposure, with_router_facts
 from weave_cli.host.netlink.interfaces import find_interface_address
-from weave_cli.net.addresses import format_address, is_in_subnets, parse_address, parse_cidr
+from weave_cli.net.addresses import format_address, is_in_subnets, parse_address, parse_any_cidr, parse_cidr
 from weave_cli.net.overlays import choose_ports, list_kernel_ports
 from weave_cli.router_api.report.connections import is_self
 from weave_cli.router_api.report.reports import Report
@@ -49,6 +49,7 @@ def read_firewall(context: CheckContext) -> FirewallState:
     # Use the running router's settings where its report has them.
     expected = replace(
         firewall_facts(context.settings, iptables.read_exposures()),
+        isolated_exposures=_list_isolated_exposures(context),
         mesh_port=context.port,
         clear_sources=context.clear_sources,
         dns_listen_address=find_guarded_address(context.report, listing),
@@ -95,6 +96,15 @@ def read_firewall(context: CheckContext) -> FirewallState:
         zone=_find_blocking_zone(port_probe),
     )
     return replace(state, ipv6=ipv6, uses_ipv6=uses_ipv6)
+
+
+def _list_isolated_exposures(context: CheckContext) -> tuple[IsolatedExposure, ...]:
+    return tuple(
+        IsolatedExposure(row["Device"], parse_any_cidr(cidr), tuple(map(parse_any_cidr, row["AllowFrom"])))
+        for row in (context.report.get("Exposures", ()) if context.report else ())
+        for cidr in row["Addresses"]
+        if row["Network"]
+    )
 
 
 def _has_ipv6_networks(context: CheckContext) -> bool:

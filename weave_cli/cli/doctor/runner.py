@@ -19,6 +19,7 @@ from weave_cli.cli.doctor.checks import (
     peers,
 )
 from weave_cli.cli.doctor.checks.discovery import check_discovery
+from weave_cli.cli.doctor.checks.exposures import check_exposures
 from weave_cli.cli.doctor.checks.firewall import check_firewall
 from weave_cli.cli.doctor.checks.gateway import check_gateway
 from weave_cli.cli.doctor.checks.plugin import check_plugin
@@ -46,6 +47,7 @@ CATEGORIES: Final[Mapping[str, Callable[[CheckContext], Iterable[Finding]]]] = {
     "containers": containers.check_containers,
     "dns": check_resolvers,
     "discovery": check_discovery,
+    "expose": check_exposures,
     "leftovers": leftovers.check_leftovers,
 }
 

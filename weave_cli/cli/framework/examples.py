@@ -53,8 +53,14 @@ EXAMPLES: Final[Mapping[str, tuple[tuple[str, str], ...]]] = {
         ("weave network inspect shop", "show its subnet, options and hosts"),
         ("weave network rm shop", "remove it from all hosts"),
     ),
-    "expose": (("weave expose 10.2.1.254/24 -h gateway.weave.local", "give the host an address and a name"),),
-    "hide": (("weave hide 10.2.1.254/24", "undo 'weave expose'"),),
+    "expose": (
+        ("weave expose --network shop", "reach db.shop.weave.local from this host"),
+        ("weave expose 10.2.1.254/24 -h gateway.weave.local", "give the host an address and a name"),
+    ),
+    "hide": (
+        ("weave hide 10.2.1.254/24", "undo 'weave expose'"),
+        ("weave hide --network shop", "leave an isolated network"),
+    ),
     "forward": (
         ("weave forward db:5432", "listen on port 5432 of this machine"),
         ("weave forward --network shop db:5432 15432", "the db of one network, on another port"),

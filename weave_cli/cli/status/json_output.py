@@ -15,6 +15,7 @@ from weave_cli.cli.output.result import Data, Output
 from weave_cli.cli.status.topology import Link, read_topology
 from weave_cli.deploy.status import DaemonStatus, read_daemon_status, read_report
 from weave_cli.router_api.container_records import Health
+from weave_cli.router_api.report.exposures import ExposureStatus
 from weave_cli.router_api.report.leaks import Leaks
 from weave_cli.router_api.report.named_addresses import map_named_addresses
 from weave_cli.router_api.report.report_states import (
@@ -55,10 +56,21 @@ def overview(report: Report | None, services: DaemonStatus) -> dict[str, Any]:
         "router": None if report is None else _router(report),
         "ipam": None if report is None or "IPAM" not in report else _ipam_overview(report["IPAM"]),
         "dns": None if report is None or "DNS" not in report else _dns_overview(report["DNS"]),
+        "exposures": [] if report is None else list(map(_exposure, report.get("Exposures", ()))),
         "plugin": {"driver": "weave", "leaks": _leaks(services.leaks)} if services.has_plugin else None,
         "proxy": {"addresses": list(services.proxy)} if services.proxy else None,
         "storage": None if report is None or "Storage" not in report else _storage(report["Storage"]),
         "swarmPlugin": {"driver": SWARM_DRIVER} if services.has_swarm_plugin else None,
+    }
+
+
+def _exposure(exposure: ExposureStatus) -> dict[str, Any]:
+    return {
+        "network": exposure["Network"] or None,
+        "addresses": exposure["Addresses"],
+        "allowFrom": exposure["AllowFrom"],
+        "dnsServer": exposure["DNSServer"] or None,
+        "error": exposure["Error"] or None,
     }
 
 

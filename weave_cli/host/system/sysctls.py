@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Final
 
@@ -116,3 +116,9 @@ def list_autoconfigured_interfaces() -> list[str]:
     rows = map(str.split, _IPV6_ROUTES.read_text().splitlines())
     devices = {row[9] for row in rows if len(row) > 9 and int(row[8], 16) & _RTF_ADDRCONF}
     return sorted(device for device in devices if read_sysctl(f"ipv6/conf/{device}/accept_ra") == "1")
+
+
+def list_disabled_forwarding(sources: Iterable[str]) -> list[str]:
+    """Return the sysctls that keep this host from routing for these subnets."""
+    needed = {"ipv6/conf/all/forwarding" if ":" in source else "ipv4/ip_forward" for source in sources}
+    return [f"net.{name.replace('/', '.')}" for name in sorted(needed) if read_sysctl(name) == "0"]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from weave_cli.base.errors import describe_error
@@ -12,7 +13,7 @@ from weave_cli.base.host_files import on_host
 if TYPE_CHECKING:
     from jeepney.io.blocking import DBusConnection
 
-_SOCKET: Final = "/run/dbus/system_bus_socket"
+_SOCKET: Final = "run/dbus/system_bus_socket"
 _BUS: Final = "org.freedesktop.DBus"
 _TIMEOUT_S: Final = 10.0
 
@@ -29,13 +30,16 @@ class BusObject:
         self._service = service
         self._path = path
 
-    def call(self, interface: str, method: str, *arguments: str | int) -> Any:
-        """Call a method and return its result. Integers are sent as unsigned. Raises BusError."""
+    def call(self, interface: str, method: str, *arguments: object, signature: str = "") -> Any:
+        """Call a method and return its result. Raises BusError.
+
+        Without a signature, the arguments must be strings or unsigned integers.
+        """
         from jeepney import DBusAddress, DBusErrorResponse, new_method_call
         from jeepney.wrappers import unwrap_msg
 
         address = DBusAddress(self._path, bus_name=self._service, interface=interface)
-        signature = "".join("s" if isinstance(argument, str) else "u" for argument in arguments)
+        signature = signature or "".join("s" if isinstance(argument, str) else "u" for argument in arguments)
         message = new_method_call(address, method, signature or None, arguments)
         try:
             returned = unwrap_msg(self._connection.send_and_get_reply(message, timeout=_TIMEOUT_S))
@@ -47,18 +51,22 @@ class BusObject:
 
 
 @contextmanager
-def open_object(service: str, path: str) -> Iterator[BusObject | None]:
-    """Yield the object, or None if the service is not running. Never starts it. Raises BusError."""
-    socket = on_host(_SOCKET)
+def open_object(service: str, path: str, *, root: Path | None = None) -> Iterator[BusObject | None]:
+    """Yield the object, or None if the service is not running. Never starts it. Raises BusError.
+
+    `root` is where the host's files are, if not at the usual place.
+    """
+    socket = (root or on_host("/")) / _SOCKET
     if not socket.exists():
         yield None
         return
     # Imported late because few hosts need it.
+    from jeepney import AuthenticationError, DBusErrorResponse
     from jeepney.io.blocking import open_dbus_connection
 
     try:
         connection = open_dbus_connection(f"unix:path={socket}")
-    except OSError as error:
+    except (OSError, AuthenticationError, DBusErrorResponse) as error:
         raise BusError(f"cannot connect to D-Bus at {socket}: {describe_error(error)}") from error
     with connection:
         bus = BusObject(connection, _BUS, "/org/freedesktop/DBus")

@@ -131,6 +131,11 @@ class ExposeSubsystem:
             finally:
                 await self._apply()
 
+    async def list_exposures(self) -> list[ExposureStatus]:
+        """Like `report`, but wait until a starting router has restored them."""
+        await self._is_started.wait()
+        return self.report()
+
     def report(self) -> list[ExposureStatus]:
         cidrs = self._automatic.cidrs()
         rows = [self._describe(BRIDGE, cidrs, wants_dns=self._automatic.wants_dns)] if cidrs else []
@@ -141,7 +146,6 @@ class ExposeSubsystem:
             )
             row["Network"] = name
             row["AllowFrom"] = list(map(str, exposure.allow_from))
-            row["Internal"] = link is not None and link.is_internal
             row["Error"] = self._errors.get(name) or row["Error"]
             rows.append(row)
         return rows
@@ -157,7 +161,6 @@ class ExposeSubsystem:
             "Device": device,
             "Addresses": list(map(str, cidrs)),
             "AllowFrom": [],
-            "Internal": False,
             "Domain": self._dns.registry.domain.rstrip(".") if self._dns and wants_dns else "",
             "DNSServer": format_address(cidrs[0].address)
             if listeners and listeners.is_serving(cidrs)
@@ -216,7 +219,8 @@ class ExposeSubsystem:
         while True:
             async with self._changing:
                 is_stale = any(self._plan(name) != link for name, link in self._links.items())
-                if self._stored and (is_stale or time.monotonic() >= repair_at):
+                is_used = self._stored or self._automatic.wants_dns
+                if is_used and (is_stale or time.monotonic() >= repair_at):
                     await self._apply()  # first, because a lost address may be in use elsewhere
                     if await self._renew():
                         await self._apply()
@@ -297,6 +301,7 @@ class ExposeSubsystem:
                 wanted = [self._links[name].cidrs for name in named if name in self._links]
                 if self._automatic.wants_dns:
                     wanted.append(self._automatic.cidrs())
+                    self._is_used.set()
                 await self._listeners.update(wanted)
 
 

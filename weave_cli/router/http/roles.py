@@ -10,6 +10,7 @@ from weave_cli.router.datapath.exposures import ExposureManager
 from weave_cli.router.datapath.isolated_networks import IsolatedNetworkManager
 from weave_cli.router.discovery.subsystem import DiscoverySubsystem
 from weave_cli.router.dns.service import NameRecordService
+from weave_cli.router.expose.subsystem import ExposeSubsystem
 from weave_cli.router.ipam.service import AllocatorService
 from weave_cli.router.networks.directory import NetworkDirectory
 from weave_cli.router_api.report.reports import Report
@@ -34,6 +35,8 @@ class RouterService(Protocol):
     def discovery(self) -> DiscoverySubsystem: ...
     @property
     def exposures(self) -> ExposureManager: ...
+    @property
+    def expose(self) -> ExposeSubsystem: ...
     @property
     def isolated_networks(self) -> IsolatedNetworkManager: ...
     @property

@@ -34,6 +34,7 @@ from weave_cli.router.http.address_routes import AddressRoutes
 from weave_cli.router.http.clients import ApiClients, RefusalLog
 from weave_cli.router.http.connections import ConnectionLimit, PendingConnection
 from weave_cli.router.http.discovery_routes import DiscoveryRoutes
+from weave_cli.router.http.exposure_routes import ExposureRoutes
 from weave_cli.router.http.member_routes import make_member_routes
 from weave_cli.router.http.name_routes import NameRoutes
 from weave_cli.router.http.network_routes import NetworkRoutes
@@ -73,6 +74,7 @@ def make_application(
     application.add_routes(clients.routes())
     application.on_shutdown.append(clients.on_shutdown)
     application.add_routes(NetworkRoutes(router).routes())
+    application.add_routes(ExposureRoutes(router).routes())
     application.add_routes(make_member_routes(router.members, policy))
     if router.addresses is not None:
         application.add_routes(AddressRoutes(router.addresses).routes())

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable
 
+from weave_cli.router_api.report.exposures import describe_exposure
 from weave_cli.router_api.report.report_states import (
     CONNECTION_STATES,
     REVOKED,
@@ -127,6 +128,7 @@ def _router_block(report: Report) -> str:
         ("Peers", f"{len(router['Peers'])}" + (f" (with {links} connections)" if links else "")),
         ("TrustedSubnets", ", ".join(router["TrustedSubnets"]) or "none"),
         *(("NameConflict", describe_conflict(conflict)) for conflict in router.get("NameConflicts", ())),
+        *(("Exposed", describe_exposure(exposure)) for exposure in report.get("Exposures", ())),
         *_describe_old_password(router),
         *([] if router.get("IsAdmitted", True) else [("Revoked", REVOKED)]),
         *([("Storage", describe_storage(report["Storage"]))] if "Storage" in report else []),

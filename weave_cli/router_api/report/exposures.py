@@ -14,7 +14,6 @@ class ExposureStatus(TypedDict):
     Addresses: list[str]
     """In CIDR notation; empty while the host has none."""
     AllowFrom: list[str]
-    Internal: bool
     Domain: str
     """weaveDNS's domain, without the trailing dot; empty if the host does not resolve names here."""
     DNSServer: str
@@ -32,3 +31,9 @@ def describe_exposure(exposure: ExposureStatus) -> str:
     if exposure["Error"]:
         parts.append(f"failed: {exposure['Error']}")
     return ", ".join(parts)
+
+
+def format_dnsmasq_line(exposure: ExposureStatus) -> str:
+    """Return the setting that makes dnsmasq ask weaveDNS for this network's names."""
+    zone = ".".join(filter(None, (exposure["Network"], exposure["Domain"])))
+    return f"server=/{zone}/{exposure['DNSServer']}"

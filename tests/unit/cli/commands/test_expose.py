@@ -198,3 +198,22 @@ def test_subnet_needs_address_allocation(bridge: Bridge, api: CannedRouterApi) -
 def test_router_counts_as_down_without_docker(tmp_path: Path) -> None:
     """Scripts expose the host before they start Docker on the bridge."""
     assert is_router_down(read_settings({"DOCKER_HOST": f"unix://{tmp_path}/docker.sock"}))
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        ({"allow_from": ("lan",)}, "invalid subnet for --allow-from: 'lan'"),
+        ({"allow_from": ("",)}, "invalid subnet"),
+        ({"allow_from": ("192.168.1.7/24",)}, "invalid subnet"),
+        ({"allow_from": ("10.0.0.0/8", "fd00::/129")}, "invalid subnet"),
+        ({"allow_from": ("10.0.0.0/8",), "network": None}, "needs --network"),
+        ({"arguments": ("10.2.1.1/24",)}, "an address cannot be used"),
+        ({"without_masquerade": True}, "--without-masquerade cannot be used"),
+    ],
+)
+def test_bad_options_are_refused_with_a_remedy(options, message):
+    valid = {"arguments": (), "network": "shop", "allow_from": (), "without_masquerade": False}
+    with pytest.raises(UsageError, match=message) as caught:
+        command.expose(**valid | options, dns=None, fqdn=None)
+    assert caught.value.hint

@@ -1,0 +1,54 @@
+"""Sets up the host's resolver after `weave expose` or `weave hide`, or says what is left to do."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+
+from weave_cli.attach.host_dns import list_link_dns, update_resolved
+from weave_cli.base.error_codes import NoticeCode
+from weave_cli.base.errors import HostError, RouterError
+from weave_cli.base.host_files import on_host
+from weave_cli.base.reporter import Reporter
+from weave_cli.host.system.name_service import read_obstacle
+from weave_cli.host.system.resolved import LinkDns, has_run, open_resolved
+from weave_cli.router_api.exposures import list_exposures
+from weave_cli.router_api.report.exposures import ExposureStatus, format_dnsmasq_line
+from weave_cli.router_api.sync import RouterClient
+
+
+@contextmanager
+def updating_resolved(api: RouterClient, reporter: Reporter) -> Iterator[None]:
+    """Tell systemd-resolved about the exposures that the block changes."""
+    before = _read_links(api)
+    yield
+    if (wanted := _read_links(api)) or before:
+        try:
+            update_resolved(on_host("/"), before, wanted)
+        except HostError as error:
+            reporter.notice(f"WARNING: {error.message}\nSee 'weave doctor'.")
+
+
+def explain_names(exposures: Sequence[ExposureStatus], network: str, reporter: Reporter) -> None:
+    """Say what else is needed for this host to resolve the network's names."""
+    exposure = next(exposure for exposure in exposures if exposure["Network"] == network)
+    if not exposure["Domain"]:
+        reporter.notice("WARNING: weaveDNS is disabled, so this host resolves no names.", NoticeCode.DNS_OFF)
+    elif not exposure["DNSServer"]:
+        reporter.notice(f"WARNING: this host resolves no names: {exposure['Error']}")
+    else:
+        with suppress(HostError), open_resolved(on_host("/")) as resolved:  # `updating_resolved` has warned
+            if resolved is None:
+                reporter.notice(
+                    "systemd-resolved is not running. To resolve names with dnsmasq, add this line to its"
+                    f" configuration:\n{format_dnsmasq_line(exposure)}"
+                )
+            elif obstacle := read_obstacle(exposure["Domain"]):
+                reporter.notice(f"WARNING: {obstacle.cause}.\n{obstacle.remedy}")
+
+
+def _read_links(api: RouterClient) -> set[LinkDns]:
+    with suppress(RouterError):  # fixed addresses need no router
+        if has_run(on_host("/")):
+            return list_link_dns(api.send(list_exposures()))
+    return set()
