@@ -19,7 +19,7 @@ import pytest
 
 from tests.lab import conda_forge, shop_images
 from tests.lab.checks import until
-from tests.lab.discovery_client import directory, list_command, list_containers, wait_for_containers
+from tests.lab.discovery_client import directory, list_command, list_containers
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.needs import CACHE
 from tests.lab.operations import at_once, launch_joined, networks
@@ -77,7 +77,7 @@ def test_one_traefik_serves_the_replicas_of_three_hosts(lab: Lab, hosts: Hosts) 
     launch_joined(hosts)
     front.run("weave network create shop")
     until(lambda: all("shop" in networks(host) for host in hosts), 30, "all hosts have the network")
-    front.run("weave discovery enable shop")
+    front.run("weave discovery enable --real-names shop")
     page = (DOCS / "guides/discovery.md").read_text()
     for number, arguments in re.findall(r"^host(\d)\$ docker compose (up .*)$", page, re.MULTILINE):
         hosts[int(number) - 1].run(f"{_COMPOSE} {arguments}", timeout=180)
@@ -86,11 +86,10 @@ def test_one_traefik_serves_the_replicas_of_three_hosts(lab: Lab, hosts: Hosts) 
     check_relaunch(hosts)
     check_redeploy(hosts)
 
-    survivors = [name for name in list_containers(front, "shop") if not name.endswith(".host3")]
     began = time.monotonic()
     lab.cut(hosts[2])
     with losing_no_request(front, "lost host"):
-        wait_for_containers(front, "shop", *survivors)
+        until(lambda: "host3" not in front.run(list_command("shop")), 60, "host3 is not listed")
         show(f"lost host: out of the list after {time.monotonic() - began:.1f} s")
 
 
@@ -127,17 +126,18 @@ def check_prometheus(hosts: Hosts) -> None:
     targets = until(list_targets, 90, "Prometheus has targets")
     assert targets == {host.name: f"{find_container(host, 'api').ip}:8000" for host in hosts}
     front.run("docker rm -f prometheus")
-    until(lambda: "prometheus.host1" not in list_containers(front, "shop"), 30, "Prometheus is gone")
+    until(lambda: "prometheus" not in list_containers(front, "shop"), 30, "Prometheus is gone")
 
 
 def check_relaunch(hosts: Hosts) -> None:
     front, replicas = hosts[0], [find_container(host, "api") for host in hosts]
-    count = len(list_containers(front, "shop"))
+    count = len(json.loads(front.run(list_command("shop"))))
     with losing_no_request(front, "relaunch"), repeating(front, list_command("shop")) as lists:
         for host in hosts:
             host.run("weave relaunch --recreate router --recreate plugin --recreate proxy", timeout=180)
             wait_for_spread(front, replicas)
-    assert {len(json.loads(sample.output)) for sample in lists if sample.is_ok} == {count}
+    assert [sample.output for sample in lists if not sample.is_ok] == []
+    assert {len(json.loads(sample.output)) for sample in lists} == {count}
 
 
 def check_redeploy(hosts: Hosts) -> None:

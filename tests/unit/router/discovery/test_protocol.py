@@ -143,3 +143,39 @@ def test_equal_names_ids_and_nicknames_do_not_collide():
 def test_malformed_message(data):
     with pytest.raises(RemoteProtocolError):
         decode_message(data)
+
+
+def list_served(pair):
+    pair.run()
+    containers = merge_listings([("host2", pair.subscription.listings[THEM])], has_real_names=True)
+    return {container.name: container.health for container in containers.values()}
+
+
+@pytest.mark.parametrize(
+    "labels",
+    [
+        {"com.docker.compose.project": "shop", "com.docker.compose.service": "api"},
+        {"traefik.http.services.api.loadbalancer.server.port": "80"},
+    ],
+)
+def test_stopping_container_stays_until_another_serves(labels):
+    pair = Pair()
+    pair.restart("old")
+    pair.put("old", labels, health=Health.HEALTHY)
+    pair.put("old", labels, health=Health.STOPPING)
+    pair.put("new", labels, health=Health.STARTING)
+    assert list_served(pair) == {"old": "healthy", "new": "starting"}
+    pair.put("new", labels, health=Health.HEALTHY)
+    assert list_served(pair) == {"new": "healthy"}
+
+
+@pytest.mark.parametrize("end", [lambda pair: pair.interfaces.clear(), lambda pair: pair.publisher.close()])
+def test_last_container_and_its_sidecar_leave_with_its_interface_or_its_router(end):
+    pair = Pair()
+    pair.restart("api")
+    pair.put("api", health=Health.STOPPING)
+    sidecar = make_record("sidecar")._replace(endpoints=())
+    pair.publisher.put(sidecar, ContainerDetails(network_of=make_record("api").id), 0)
+    assert list_served(pair).keys() == {"api", "sidecar"}
+    end(pair)
+    assert not list_served(pair)

@@ -11,6 +11,7 @@ import aiohttp
 import pytest
 
 from tests.fakes.records import make_record
+from weave_cli.host.system import socket_handover
 from weave_cli.router.discovery.catalog import Container
 from weave_cli.router.http.discovery_server import DiscoveryServer
 from weave_cli.router_api.container_records import Health
@@ -86,6 +87,7 @@ def test_errors_have_dockers_format(line, status):
         server.update(make_containers(api="none"))
         response = await client.request(*line.split())
         assert (response.status, list(await response.json())) == (status, ["message"])
+        assert response.headers["Content-Type"] == "application/json"
 
     with_server(scenario)
 
@@ -120,3 +122,34 @@ def test_no_partial_list_at_start_or_stop(monkeypatch):
         await stopping
 
     with_server(scenario)
+
+
+@pytest.mark.parametrize(("agent", "count"), [("Traefik 3.7.0", 1), ("Docker-Client/28.5", 50)])
+def test_traefik_gets_one_event_for_a_burst(agent, count):
+    async def scenario(server, client):
+        server.update(make_containers(**{f"c{number}": "none" for number in range(50)}))
+        async with client.get("/events", headers={"User-Agent": agent}) as response:
+            server.update({})
+            for _ in range(count):
+                assert json.loads(await response.content.readline())["Action"] == "die"
+            await client.get("/containers/json")
+            server.update(make_containers(api="none"))
+            assert json.loads(await response.content.readline())["Action"] == "start"
+
+    with_server(scenario)
+
+
+async def test_request_waits_for_the_next_router(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(socket_handover, "_PATH", "handover.sock")
+    old, new = (DiscoveryServer("shop", Path("root")) for _ in range(2))
+    await old.start()
+    with socket_handover.serve_handover():
+        await old.stop()
+        reader, writer = await asyncio.open_unix_connection("root/shop/docker.sock")
+        writer.write(b"GET /containers/json HTTP/1.0\r\n\r\n")
+        await new.start()
+    new.update(make_containers(api="none"))
+    assert b"api.host1" in await reader.read()
+    writer.close()
+    await new.stop()

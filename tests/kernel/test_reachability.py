@@ -1,0 +1,100 @@
+"""Real routers on broken, congested and lossy links. `-s` shows the measurements."""
+
+from __future__ import annotations
+
+import json
+import sys
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+
+import pytest
+
+from tests.kernel.datapath_traffic import exchange, stream
+from tests.kernel.namespaces import Underlay
+from tests.kernel.passwords import connections, logs_of, password_option
+from tests.kernel.programs import eventually
+from tests.kernel.routers import Router
+
+
+@contextmanager
+def full_mesh(underlay: Underlay, directory: Path, *, is_encrypted: bool) -> Iterator[list[Router]]:
+    routers = [Router(underlay.host(), directory / name) for name in ("one", "two", "three")]
+    underlay.disable_gso()
+    with ExitStack() as stack:
+        for router in routers:
+            options = [password_option(router, "a long enough password")] if is_encrypted else []
+            router.start(*options, routers[0].host.address)
+            stack.callback(router.kill)
+        wait_for_mesh(routers)
+        yield routers
+
+
+def wait_for_mesh(routers: list[Router]) -> None:
+    eventually(
+        lambda: all(connections(router).count("established") == 2 for router in routers),
+        lambda: logs_of(*routers),
+    )
+
+
+def list_silent(router: Router) -> list[str]:
+    report = json.loads(router.ask("GET", "/report", headers={"Accept": "application/json"})[1])
+    return [peer["NickName"] for peer in report["Router"]["SilentPeers"]]
+
+
+@pytest.mark.parametrize("is_encrypted", [False, pytest.param(True, marks=pytest.mark.night)])
+def test_broken_link_is_bypassed_but_an_outage_ends_no_connection(
+    underlay: Underlay, tmp_path: Path, is_encrypted: bool
+) -> None:
+    with full_mesh(underlay, tmp_path, is_encrypted=is_encrypted) as routers:
+        one, two, three = routers
+        client, server = one.host.container(), two.host.container()
+        exchange(client, server, "10.32.2.1")
+        logged = len(one.log())
+        two.host.cut()
+        began = time.monotonic()
+        eventually(lambda: list_silent(one) == ["host2"], one.log)
+        sys.stdout.write(f"\nlost host: noticed after {time.monotonic() - began:.1f} s")
+        time.sleep(6)  # longer than a bypass takes
+        two.host.heal()
+        eventually(lambda: not any(map(list_silent, routers)), one.log)
+        exchange(client, server, "10.32.2.1")
+        assert "shutting down" not in one.log()[logged:]
+
+        one.host.cut_from(two.host)
+        began = time.monotonic()
+        eventually(lambda: list_silent(one), one.log)
+        eventually(lambda: not list_silent(one) and not list_silent(two), lambda: logs_of(one, two))
+        exchange(client, server, "10.32.2.1")
+        sys.stdout.write(f"\nbroken link: relayed after {time.monotonic() - began:.1f} s")
+        assert connections(three).count("established") == 2
+        one.host.heal_from(two.host)
+        wait_for_mesh(routers)
+        exchange(client, server, "10.32.2.1")
+
+
+@pytest.mark.night
+def test_full_queue_does_not_make_a_host_unreachable(underlay: Underlay, tmp_path: Path) -> None:
+    with full_mesh(underlay, tmp_path, is_encrypted=True) as routers:
+        one, two, _ = routers
+        client, server = two.host.container(), one.host.container()
+        underlay.run_in(client, "ip route replace 10.32.0.0/16 dev eth0 congctl cubic")  # BBR fills no queue
+        underlay.run_in(underlay.router, "tc qdisc add dev h1 root tbf rate 5mbit burst 16k latency 1500ms")
+        with stream(client, server, "10.32.1.1"):
+            sys.stdout.write(two.host.run(f"ping -q -w 50 {one.host.address}"))
+        assert logs_of(*routers).count("no response") == 0
+
+
+@pytest.mark.night
+def test_packet_loss_ends_no_connection(underlay: Underlay, tmp_path: Path) -> None:
+    with full_mesh(underlay, tmp_path, is_encrypted=False) as routers:
+        one, two, _ = routers
+        client, _ = one.host.container(), two.host.container()
+        underlay.run_in(client, "ping -c 3 10.32.2.1")
+        ended = logs_of(*routers).count("shutting down")
+        loss = "-m statistic --mode random --probability 0.1"
+        underlay.run_in(underlay.router, f"iptables -w -A FORWARD {loss} -j DROP")
+        underlay.run_in(client, "ping -q -i 0.2 -w 60 10.32.2.1")
+        sys.stdout.write(f"\n10 % loss: {logs_of(*routers).count('no response')} false alarms in 60 s")
+        assert logs_of(*routers).count("shutting down") == ended
