@@ -8,7 +8,6 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
-from weave_cli.host.system.avahi import resolve_with_avahi
 from weave_cli.net.addresses import is_ipv6
 
 #: Missing if the kernel was built without IPv6, or started with `ipv6.disable=1`.
@@ -89,6 +88,9 @@ def resolve_host(host: str) -> list[str]:
         ipv6_thread.join()
         if ipv6:
             return ipv6
+        # Imported late to keep the sleeve process small.
+        from weave_cli.host.system.avahi import resolve_with_avahi
+
         if address := resolve_with_avahi(host):
             return [address]
         raise
