@@ -21,6 +21,12 @@ _LAUNCH_S: Final = 1800.0
 _SERVE_DOCKER: Final = (
     "systemd-run --socket-property=ListenStream=2375 /lib/systemd/systemd-socket-proxyd /run/docker.sock"
 )
+_READ_SCATTER_GATHER: Final = """
+import array, fcntl, socket, struct
+value = array.array("I", (0x18, 1))  # ETHTOOL_GSG
+fcntl.ioctl(socket.socket(), 0x8946, struct.pack("16sP16x", b"weave-wg", value.buffer_info()[0]))
+print(value[1])
+"""
 
 
 @pytest.fixture
@@ -68,6 +74,8 @@ def check_wireguard(machine: Machine, peer: Machine) -> None:
         return all(re.search("established +encrypted +wireguard", listing) for listing in listings)
 
     until(uses_wireguard, SETTLE_S, "both hosts use WireGuard")
+    for host in (machine, peer):
+        assert host.run("python -", stdin=_READ_SCATTER_GATHER) == "0"
 
 
 def check_proxy(machine: Machine, peer: Machine) -> None:
@@ -76,6 +84,9 @@ def check_proxy(machine: Machine, peer: Machine) -> None:
     machine.run(f"docker $(weave config) run -d --init --name bar busybox {command}")
     wait_for_ping(machine, "docker exec bar ping -c1 -W5 -s 4000 foo")
     wait_for_ping(peer, "docker exec foo ping -c1 -W5 bar")
+    peer.run("docker exec foo sh -c 'head -c 2000000 /dev/urandom >/var/www/data; httpd -h /var/www'")
+    received = machine.run("docker exec bar wget -qO- http://foo/data | md5sum")
+    assert received == peer.run("docker exec foo cat /var/www/data | md5sum")
 
 
 def check_doctor(machine: Machine, peer: Machine) -> None:

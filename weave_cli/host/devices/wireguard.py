@@ -11,13 +11,14 @@ import errno
 import os
 from base64 import b64decode, b64encode
 from collections.abc import Iterable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
 from weave_cli.base.names import TUNNEL_DEVICE
+from weave_cli.host.netlink.interfaces import set_transmit_offloads
 from weave_cli.host.netlink.iproute import call_iproute, dump, open_pyroute2
 from weave_cli.host.netlink.links import (
     Link,
@@ -98,6 +99,10 @@ def ensure_tunnel(wanted: TunnelSettings, mtu: int) -> Tunnel:
             code=Code.KERNEL,
         )
     set_link(link, f"set up {TUNNEL_DEVICE}", mtu=mtu)
+    # The kernel segments large VXLAN packets before WireGuard gets them. With offloads, the segments share
+    # pages, so WireGuard must reallocate each to encrypt it. Without, one pass copies and checksums them.
+    with suppress(OSError):  # it only saves CPU time
+        set_transmit_offloads(TUNNEL_DEVICE, enabled=False)
     _ensure_address(link, wanted.address)
     public_key = _configure(wanted.udp_port)
     bring_up_on_port(link, TUNNEL_DEVICE, wanted.udp_port)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import fcntl
 import socket
 import struct
+from array import array
 from contextlib import suppress
 from typing import Final, NamedTuple
 
@@ -13,8 +14,9 @@ from weave_cli.host.netlink.links import Link, dump_addresses, dump_links, kerne
 from weave_cli.host.netlink.netlink_socket import read_number
 from weave_cli.net.addresses import Cidr, Cidr6
 
-# From linux/sockios.h and if.h.
+# From linux/sockios.h, ethtool.h and if.h.
 _SIOCGIFFLAGS, _SIOCGIFADDR, _SIOCGIFMTU, _SIOCSIFMTU = 0x8913, 0x8915, 0x8921, 0x8922
+_SIOCETHTOOL, _ETHTOOL_STXCSUM, _ETHTOOL_SSG = 0x8946, 0x17, 0x19
 _IFF_RUNNING: Final = 0x40
 
 
@@ -69,6 +71,15 @@ def read_mtu(interface: str) -> int:
 def set_mtu(interface: str, mtu: int) -> None:
     """Set the MTU of an interface. Raises OSError."""
     _ioctl(_SIOCSIFMTU, interface, mtu)
+
+
+def set_transmit_offloads(interface: str, *, enabled: bool) -> None:
+    """Switch scatter-gather and checksum offload, like `ethtool -K sg on tx on`. Raises OSError."""
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
+        for command in (_ETHTOOL_SSG, _ETHTOOL_STXCSUM):
+            value = array("I", (command, enabled))  # struct ethtool_value
+            request = struct.pack("15sxP16x", interface.encode(), value.buffer_info()[0])
+            fcntl.ioctl(sock, _SIOCETHTOOL, request)
 
 
 def is_running(index: int) -> bool:
