@@ -52,13 +52,11 @@ class Machine:
         is_isolated: bool = False,
         boot_options: tuple[str, ...] = (),
         cpu: str = "",
-        cpus: int = 1,
         instruction_ns: int = 4,
     ) -> None:
         """`is_isolated`: the machine has no external peers, so its clock may skip idle time.
 
         `cpu`: QEMU's model. `instruction_ns`: what an instruction takes on the clock, a power of two.
-        With several `cpus`, which run in parallel, the clock shows real time instead.
         """
         self.row = row
         self.name = f"host{number}"
@@ -69,7 +67,6 @@ class Machine:
         self._is_isolated = is_isolated
         self._boot_options = boot_options
         self._cpu = cpu or row.userland.architecture.cpu
-        self._cpus = cpus
         self._clock_shift = instruction_ns.bit_length() - 1
         self._environment = lab.environment() | {"PATH": "/opt/weave/bin:/usr/sbin:/usr/bin:/sbin:/bin"}
         self._socket = lab.slot.directory / f"{self.name}.agent"
@@ -180,8 +177,10 @@ class Machine:
             *("setpriv", "--pdeathsig", "KILL"),
             *(f"qemu-system-{architecture.machine}", "-machine", architecture.board),
             *("-nodefaults", "-display", "none", "-no-user-config"),
-            *self._clock_options(),
-            *("-cpu", self._cpu, "-smp", str(self._cpus), "-m", _MEMORY),
+            # The clock counts instructions, so that load on the test machine cannot cause timeouts.
+            *("-accel", "tcg,thread=single"),
+            *("-icount", f"shift={self._clock_shift},sleep={'off' if self._is_isolated else 'on'}"),
+            *("-cpu", self._cpu, "-smp", "1", "-m", _MEMORY),
             *("-uuid", str(uuid.uuid4())),
             *("-kernel", str(kernel.image), "-initrd", str(kernel.initrd), "-append", " ".join(settings)),
             *("-drive", f"file={disk},if=virtio,format=raw,snapshot=on,cache=unsafe,file.locking=off"),
@@ -208,13 +207,6 @@ class Machine:
             )
         self._lab.slot.remember(self._process.pid)
         self._connect()
-
-    def _clock_options(self) -> tuple[str, ...]:
-        """Count instructions if possible, so that load on the test machine cannot cause timeouts."""
-        if self._cpus > 1:
-            return ("-accel", "tcg,thread=multi")
-        sleep = "off" if self._is_isolated else "on"
-        return ("-accel", "tcg,thread=single", "-icount", f"shift={self._clock_shift},sleep={sleep}")
 
     def _settings(self, *more: str) -> list[str]:
         """The kernel's command line."""

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any, Final
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
 from weave_cli.base.names import TUNNEL_DEVICE
-from weave_cli.host.netlink.interfaces import set_transmit_offloads
+from weave_cli.host.netlink.interfaces import disable_transmit_offloads
 from weave_cli.host.netlink.iproute import call_iproute, dump, open_pyroute2
 from weave_cli.host.netlink.links import (
     Link,
@@ -102,7 +102,7 @@ def ensure_tunnel(wanted: TunnelSettings, mtu: int) -> Tunnel:
     # The kernel segments large VXLAN packets before WireGuard gets them. With offloads, the segments share
     # pages, so WireGuard must reallocate each to encrypt it. Without, one pass copies and checksums them.
     with suppress(OSError):  # it only saves CPU time
-        set_transmit_offloads(TUNNEL_DEVICE, enabled=False)
+        disable_transmit_offloads(TUNNEL_DEVICE)
     _ensure_address(link, wanted.address)
     public_key = _configure(wanted.udp_port)
     bring_up_on_port(link, TUNNEL_DEVICE, wanted.udp_port)

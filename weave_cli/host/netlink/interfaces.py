@@ -73,11 +73,11 @@ def set_mtu(interface: str, mtu: int) -> None:
     _ioctl(_SIOCSIFMTU, interface, mtu)
 
 
-def set_transmit_offloads(interface: str, *, enabled: bool) -> None:
-    """Switch scatter-gather and checksum offload, like `ethtool -K sg on tx on`. Raises OSError."""
+def disable_transmit_offloads(interface: str) -> None:
+    """Turn off scatter-gather and checksum offload, like `ethtool -K sg off tx off`. Raises OSError."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
         for command in (_ETHTOOL_SSG, _ETHTOOL_STXCSUM):
-            value = array("I", (command, enabled))  # struct ethtool_value
+            value = array("I", (command, 0))  # struct ethtool_value
             request = struct.pack("15sxP16x", interface.encode(), value.buffer_info()[0])
             fcntl.ioctl(sock, _SIOCETHTOOL, request)
 
