@@ -30,6 +30,7 @@ PARSERS: Final = (
     "leases",
     "founding",
     "merging",
+    "witness",
     "members",
     "join",
     "networks",
