@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 import subprocess
 import threading
 import time
@@ -22,6 +23,7 @@ from weave_cli.daemon.tasks import cancel
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.events import ContainerEvent
 from weave_cli.host.devices.guest import is_entrypoint_released, release_entrypoint
+from weave_cli.net.addresses import parse_cidr
 from weave_cli.net.http1 import Headers
 from weave_cli.proxy.http.exchange import Request, RequestRejectedError, parse_target
 from weave_cli.proxy.registrar import ProxyRegistrar
@@ -102,6 +104,7 @@ def _with_attacher(
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("weave_cli.proxy.rewriting.attacher._ADDRESS_TIMEOUT_S", 0.3)
+        patch.setattr("weave_cli.proxy.rewriting.attacher._ADDRESS_CHECK_S", 0.1)
         asyncio.run(run())
 
 
@@ -120,12 +123,22 @@ def test_address_timeout_is_explained_and_nothing_stays_allocated(waiting: Waiti
         router.allocator_state = AllocatorState.UNAVAILABLE
         router.ipam_status = "awaiting consensus (quorum: 2, known: 1)"
         reason = await _start(attacher, waiting)
-        assert reason.startswith("no address within 0 s: allocator status: awaiting consensus")
+        assert re.match(r"no address within \d+ s: allocator status: awaiting consensus", reason)
         assert router.owned == {}
         await until(lambda: router.waiting == 0)
 
     _with_attacher(waiting, scenario)
     assert not is_entrypoint_released(waiting.process.pid), "its program has not started"
+
+
+def test_failed_start_keeps_the_address_of_the_earlier_run(waiting: WaitingContainer) -> None:
+    async def scenario(attacher: Attacher, router: FakeRouterApi, _: ProxyRegistrar) -> None:
+        router.owned[_ID] = [parse_cidr("10.32.0.9/12")]
+        router.answers[f"POST /ip/{_ID}"] = (400, "no majority")
+        assert "no majority" in await _start(attacher, waiting)
+        assert router.owned == {_ID: [parse_cidr("10.32.0.9/12")]}
+
+    _with_attacher(waiting, scenario)
 
 
 def test_client_start_fails_immediately_without_a_router(waiting: WaitingContainer) -> None:

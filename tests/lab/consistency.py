@@ -52,6 +52,8 @@ class Container:
     is_proxied: bool = False
     ran_unobserved: bool = False
     """It started and stopped between two observations, so its last addresses are unknown."""
+    network_count: int = 0
+    """All Docker networks, including those of other drivers."""
     endpoints: tuple[Endpoint, ...] = ()
     interfaces: tuple[Interface, ...] = ()
     """The weave interfaces, according to the kernel."""

@@ -185,6 +185,7 @@ class Observer:
             always_restarts=details["HostConfig"]["RestartPolicy"]["Name"] == "always",
             is_proxied=PROXIED in (details["Config"]["Labels"] or ()),
             ran_unobserved=not pid and state["StartedAt"] not in self._starts,
+            network_count=len(known),
             endpoints=tuple(
                 Endpoint(
                     id=entry["EndpointID"],

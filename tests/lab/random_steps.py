@@ -151,6 +151,14 @@ def _is_attachable(container: Container) -> bool:
     return container.is_running and not container.endpoints and not container.is_proxied
 
 
+def _can_recreate(container: Container) -> bool:
+    """Whether it runs, and is on one network of the plugin and no other."""
+    return (
+        container.is_running
+        and container.network_count == len(container.endpoints) == len(container.interfaces) == 1
+    )
+
+
 def _is_detachable(container: Container) -> bool:
     return _is_attached(container) and not container.is_proxied
 
@@ -216,6 +224,7 @@ EVERYDAY: Final[Sequence[Kind]] = (
     Kind(8, _on_container("docker start", _is_stopped)),
     Kind(3, _on_container("docker restart -t 1", _is_any)),
     Kind(6, _on_container("docker rm -f", _is_any)),
+    Kind(4, _on_container("$RECREATE", _can_recreate)),
     Kind(1, _on_container("docker kill", _is_running)),
     # 137: the container ended before the command in it did.
     Kind(1, _on_container("docker exec", _is_running, " kill -TERM 1 || [ $? = 137 ]")),

@@ -71,6 +71,19 @@ def find_moved(before: Iterable[Host], after: Sequence[Host], excused: Collectio
                     )
 
 
+def find_readdressed(before: Iterable[Host], after: Sequence[Host], steps: Round) -> Iterator[Fault]:
+    """Containers of the proxy that run with another address than before, although no records were lost."""
+    if any(step.command in ("lose-volume", "expire-off", "expire-cut") for step in steps):
+        return
+    former = {container.id: container.addresses for host in before for container in host.containers}
+    for host in after:
+        for container in host.containers:
+            old, new = former.get(container.id), container.addresses
+            if container.is_proxied and old and new and old != new:
+                text = f"{container.name} had {sorted(old)} and came back with {sorted(new)}"
+                yield Fault(rule="moved", host=host.name, about=container.name, text=text)
+
+
 def _is_elsewhere(address: str, host: Host) -> bool:
     """Whether the address is now in another host's segment, for example after --ip there."""
     number = int(IPv4Address(address))

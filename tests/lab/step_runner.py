@@ -25,7 +25,8 @@ from tests.lab.random_steps import (
     format_rounds,
     is_failure_expected,
 )
-from tests.lab.restarts import find_down, find_moved, list_started_together
+from tests.lab.recreate import RECREATE
+from tests.lab.restarts import find_down, find_moved, find_readdressed, list_started_together
 from tests.lab.shell import CommandError, Result
 from tests.lab.stored_config import LOSE_VOLUME
 
@@ -88,6 +89,8 @@ class Runner:
         if is_disrupted or self._cut:
             self._accept_shortages()
         self.seen = self._settle(steps, before, _DISRUPTED_S if is_disrupted else _SETTLE_S)
+        if readdressed := list(find_readdressed(before, self.seen, steps)):
+            raise AssertionError(self._explain(map(str, readdressed)))
         if is_disrupted or self._cut:
             return
         if moved := list(find_moved(before, self.seen, list_started_together(before, self.seen, steps))):
@@ -133,7 +136,7 @@ class Runner:
             _ACTIONS[step.command](self, host)
             return ""
         try:
-            result: Result = host.sh(step.command, timeout=_COMMAND_S)
+            result: Result = host.sh(step.command.replace("$RECREATE", RECREATE), timeout=_COMMAND_S)
         except (BoxError, CommandError) as error:  # the host may just be switched off
             return str(error)
         return "" if result.status == 0 else str(result)

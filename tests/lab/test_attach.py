@@ -105,7 +105,7 @@ def test_failed_attach_is_reported_and_rolled_back(launched_host: LabHost) -> No
         ("attach 999.0.0.1/99 aa", 1, "invalid CIDR address: 999.0.0.1/99"),
         ("attach 127.0.0.1/8 aa", 1, "127.0.0.1/8 is a loopback address"),
         ("run 10.2.1.255/24 --name never busybox", 1, "is the broadcast address of 10.2.1.0/24"),
-        ("expose 10.2.1.0/24", 1, "is the network address of 10.2.1.0/24"),
+        ("expose 10.2.1.255/24", 1, "is the broadcast address of 10.2.1.0/24"),
         ("attach net:10.99.0.0/24 aa", 1, "range 10.99.0.0/24 out of bounds: 10.32.0.0/12"),
         ("attach 10.32.7.7/12 net:10.99.0.0/24 aa", 1, "out of bounds"),
         ("detach nobody", 1, "Error: No such container: nobody"),

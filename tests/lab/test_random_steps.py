@@ -58,6 +58,8 @@ def test_docker_kernel_and_router_agree_after_random_steps(
         error.add_note(f"seed {_SEED}; the same steps again: WEAVE_LAB_STEPS_FILE={saved}")
         raise
     actions = Counter(step.command for steps in runner.rounds for step in steps if step.is_action)
+    for kind, text in (("recreated", "$RECREATE"), ("proxied", "weave.sock")):
+        actions[kind] = format_rounds(runner.rounds).count(text)
     sys.stdout.write(
         f"{sum(map(len, runner.rounds))} steps in {len(runner.rounds)} rounds; {dict(actions)}\n"
     )

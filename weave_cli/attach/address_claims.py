@@ -8,9 +8,11 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from functools import partial
+from typing import TypeVar, cast
 
+from weave_cli.attach.addresses.attempt import AttachCall, Free, ListOwned, Obtain, Procedure
 from weave_cli.base.error_codes import NoticeCode
-from weave_cli.base.errors import RouterError, UsageError
+from weave_cli.base.errors import RouterError, UsageError, WeaveError
 from weave_cli.base.lock import host_lock
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
@@ -22,6 +24,33 @@ from weave_cli.net.ipv6 import derive_address6
 from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
 from weave_cli.router_api.responses import NoAllocatorError
 from weave_cli.router_api.sync import RouterClient, RouterUnreachableError
+
+T = TypeVar("T")
+
+
+def run_procedure(procedure: Procedure[T], container: str, settings: Settings, reporter: Reporter) -> T:
+    """Make the calls of an AttachAttempt's procedure, and return its result."""
+    api = RouterClient(settings.http_address)
+
+    def perform(call: AttachCall) -> object:
+        match call:
+            case ListOwned():
+                return api.list_owned().get(container, ())
+            case Obtain(spec):
+                return claim_addresses(api, container, [spec], settings, reporter, check_alive=True)[0]
+            case Free(cidr):
+                return api.release(container, cidr.address)
+
+    result: object = None
+    while True:
+        try:
+            call = procedure.send(result)
+        except StopIteration as end:
+            return cast(T, end.value)
+        try:
+            result = perform(call)
+        except WeaveError as error:
+            result = error
 
 
 def claim_addresses(
@@ -125,17 +154,6 @@ def release_all(api: RouterClient, owner: str, allocated: Sequence[Cidr], cidrs:
         except RouterError:
             if cidr in allocated:
                 raise
-
-
-def release_old_addresses(api: RouterClient, container_id: str, current: Collection[Cidr]) -> None:
-    """Release the addresses that a container had before it was restarted, except for its current ones.
-
-    Otherwise they stay allocated, and the plugin registers names for them.
-    """
-    with suppress(RouterError):
-        for cidr in api.list_owned().get(container_id, ()):
-            if cidr not in current:
-                api.release(container_id, cidr.address)
 
 
 def find_obtained(api: RouterClient, owner: str, specs: Sequence[AddressSpec]) -> list[Cidr]:

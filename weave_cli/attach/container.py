@@ -18,14 +18,13 @@ from pathlib import Path
 
 from weave_cli.attach.address_claims import (
     check_still_owned,
-    claim_addresses,
     find_addresses,
-    find_obtained,
     release_all,
-    release_old_addresses,
+    run_procedure,
     warn_about_missing_addresses,
     with_ipv6,
 )
+from weave_cli.attach.addresses.attempt import AttachAttempt
 from weave_cli.attach.dns import add_container_names, remove_container_names
 from weave_cli.attach.hosts_file import ExtraHost, read_linked, render_hosts, resolve_gateway, rewrite_hosts
 from weave_cli.attach.records import publish_record
@@ -52,7 +51,7 @@ from weave_cli.host.devices.guest import (
 )
 from weave_cli.host.netlink.interfaces import find_interface_address
 from weave_cli.host.netlink.netns import is_in_our_namespace
-from weave_cli.net.addresses import AddressSpec, Cidr, Fixed
+from weave_cli.net.addresses import AddressSpec, Cidr, Fixed, check_assignable
 from weave_cli.router_api.sync import RouterClient
 
 
@@ -82,12 +81,16 @@ def attach(
     specs: Sequence[AddressSpec],
     options: AttachOptions,
     reporter: Reporter,
+    *,
+    attempt: AttachAttempt | None = None,
 ) -> tuple[Cidr, ...]:
     """Attach a container and return its addresses, in the order of the specs.
 
     If a Docker network already connects it to a requested subnet, it keeps its address there.
+    attempt: one that has already waited for the addresses.
     """
     container = lookup.get_running(client, name)
+    attempt = attempt or AttachAttempt(container.id)
     api = RouterClient(settings.http_address)
     with undone_by(partial(_kill, client, container, options.on_failure)), owner_lock(container.id, reporter):
         with container_errors(container.pid, name):
@@ -98,7 +101,7 @@ def attach(
             )
         wanted = [spec for spec in specs if spec not in present]
         attached = iter(
-            _attach(client, settings, container, name, wanted, options, reporter) if wanted else ()
+            _attach(client, settings, container, name, wanted, options, reporter, attempt) if wanted else ()
         )
         if not wanted:
             with container_errors(container.pid, name):
@@ -114,12 +117,23 @@ def _attach(
     specs: Sequence[AddressSpec],
     options: AttachOptions,
     reporter: Reporter,
+    attempt: AttachAttempt,
 ) -> tuple[Cidr, ...]:
     api = RouterClient(settings.http_address)
-    with _undo_on_failure(api, container, name, specs) as before:
-        cidrs = claim_addresses(api, container.id, specs, settings, reporter, check_alive=True)
+    before = _read_interface(container, name)
+    check_assignable(specs)
+    cidrs: tuple[Cidr, ...] = ()
+
+    def undo() -> None:
+        with suppress(HostError):
+            restore_guest(container.pid, before)
+        remove_container_names(api, container.id, [cidr for cidr in cidrs if cidr not in (before or ())])
+        _release_unused(attempt, container, settings, reporter)
+
+    with undone_by(undo):
+        cidrs = run_procedure(attempt.obtain(specs), container.id, settings, reporter)
         if before is None and container.has_exited_before:
-            release_old_addresses(api, container.id, cidrs)
+            run_procedure(attempt.release_replaced(cidrs), container.id, settings, reporter)
         dual_stack = with_ipv6(api, cidrs)
         with host_lock(reporter) as has_waited, uninterruptible():
             # The container may have been restarted while we waited for addresses.
@@ -147,6 +161,24 @@ def _attach(
         with container_errors(container.pid, name):
             release_entrypoint(container.pid)  # the entrypoint wrapper waits for this
     return cidrs
+
+
+def roll_back(client: Docker, settings: Settings, attempt: AttachAttempt, reporter: Reporter) -> None:
+    """Release the addresses that an attempt has obtained before `attach`. Raises WeaveError."""
+    with owner_lock(attempt.container, reporter):
+        _release_unused(attempt, lookup.find_running(client, attempt.container), settings, reporter)
+
+
+def _release_unused(
+    attempt: AttachAttempt, container: RunningContainer | None, settings: Settings, reporter: Reporter
+) -> None:
+    try:
+        on_interface = read_guest(container.pid) if container else None
+    except ProcessLookupError:
+        on_interface = None
+    except HostError:
+        return  # they may be in use
+    run_procedure(attempt.roll_back(on_interface or ()), attempt.container, settings, reporter)
 
 
 def _derive_mac(container_id: str, cidr: Cidr) -> str:
@@ -255,14 +287,8 @@ def _rewrite_hosts(container: RunningContainer, cidrs: Sequence[Cidr], extra: Se
         rewrite_hosts(path, content, is_linked=bool(linked))
 
 
-@contextmanager
-def _undo_on_failure(
-    api: RouterClient, container: RunningContainer, name: str, specs: Sequence[AddressSpec]
-) -> Iterator[tuple[Cidr, ...] | None]:
-    """On errors and interrupts, restore the interface and release addresses that it did not have before.
-
-    Yields these earlier addresses; None if the container has no interface yet.
-    """
+def _read_interface(container: RunningContainer, name: str) -> tuple[Cidr, ...] | None:
+    """Return the container's attached addresses; None if it has no interface yet."""
     with container_errors(container.pid, name):
         is_on_host = is_in_our_namespace(container.pid)
         before = None if is_on_host else read_guest(container.pid)
@@ -272,18 +298,7 @@ def _undo_on_failure(
             "connected to weave. Perhaps the container was started with --net=host.",
             code=Code.CONTAINER_ON_HOST,
         )
-
-    def undo() -> None:
-        with suppress(HostError):
-            restore_guest(container.pid, before)
-        for cidr in find_obtained(api, container.id, specs):
-            if before is None or cidr not in before:
-                with suppress(RouterError):
-                    api.release(container.id, cidr.address)
-                remove_container_names(api, container.id, [cidr])
-
-    with undone_by(undo):
-        yield before
+    return before
 
 
 def _kill(client: Docker, container: RunningContainer, on_failure: OnFailure) -> None:

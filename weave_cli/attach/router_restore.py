@@ -19,7 +19,8 @@ from weave_cli.attach.address_use import (
 )
 from weave_cli.attach.addresses.comparison import UsageComparison
 from weave_cli.attach.addresses.messages import Read, Usage
-from weave_cli.attach.addresses.table import AddressTable, Key, State
+from weave_cli.attach.addresses.states import State
+from weave_cli.attach.addresses.table import AddressTable, Key
 from weave_cli.attach.dns import add_container_names
 from weave_cli.attach.name_transfer import restore_names
 from weave_cli.attach.records import publish_record

@@ -256,9 +256,9 @@ def _find_special(cidr: Cidr) -> str | None:
     for special, kind in _SPECIAL:
         if cidr.address in special:
             return kind
-    # /31 and /32 subnets have no network or broadcast address (RFC 3021).
-    if cidr.prefix_len <= 30 and cidr.address not in cidr.usable:
-        return f"the {'network' if cidr.is_network else 'broadcast'} address of {cidr.subnet}"
+    # Linux allows the network address. /31 and /32 subnets have no broadcast address (RFC 3021).
+    if cidr.prefix_len <= 30 and cidr.address == cidr.network.end - 1:
+        return f"the broadcast address of {cidr.subnet}"
     return None
 
 

@@ -15,7 +15,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from weave_cli.attach.addresses.table import ContainerAddress, State
+from weave_cli.attach.addresses.states import State
+from weave_cli.attach.addresses.table import ContainerAddress
 from weave_cli.base.errors import StoreError
 from weave_cli.base.names import PLUGIN_STATE
 from weave_cli.daemon.sqlite_wal import reserve_log
@@ -39,6 +40,9 @@ CREATE TABLE IF NOT EXISTS addresses (
 CREATE TABLE IF NOT EXISTS container_addresses (
     container TEXT NOT NULL, network TEXT NOT NULL, address INTEGER NOT NULL, prefix_len INTEGER NOT NULL,
     is_configured INTEGER NOT NULL, PRIMARY KEY (container, network)) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS container_macs (
+    container TEXT NOT NULL, network TEXT NOT NULL, mac TEXT NOT NULL,
+    PRIMARY KEY (container, network)) WITHOUT ROWID;
 CREATE TABLE IF NOT EXISTS container_names (name TEXT PRIMARY KEY, container TEXT NOT NULL) WITHOUT ROWID;
 CREATE TABLE IF NOT EXISTS names (
     container TEXT NOT NULL, address INTEGER NOT NULL, fqdn TEXT NOT NULL,
@@ -179,9 +183,13 @@ class Journal:
     def save_container(self, container: str, entries: Collection[ContainerAddress], name: str = "") -> None:
         """Replace the addresses and the Docker name of a container; without addresses, it is forgotten."""
         with self._transaction(is_durable=bool(entries)):
-            self._database.execute("DELETE FROM container_addresses WHERE container = ?", (container,))
-            self._database.execute("DELETE FROM container_names WHERE container = ?", (container,))
-            self._database.executemany("INSERT INTO container_addresses VALUES (?, ?, ?, ?, ?)", entries)
+            for table in ("container_addresses", "container_macs", "container_names"):
+                self._database.execute(f"DELETE FROM {table} WHERE container = ?", (container,))
+            for entry in entries:
+                # Two tables, because 0.4.0 cannot write the first one if it has more columns.
+                self._database.execute("INSERT INTO container_addresses VALUES (?, ?, ?, ?, ?)", entry[:5])
+                row = (container, entry.network, entry.mac)
+                self._database.execute("INSERT INTO container_macs VALUES (?, ?, ?)", row)
             if entries and name:
                 query = "INSERT OR REPLACE INTO container_names VALUES (?, ?)"
                 self._database.execute(query, (name, container))
@@ -191,8 +199,11 @@ class Journal:
         return dict(self._rows("SELECT name, container FROM container_names"))
 
     def list_container_addresses(self) -> list[ContainerAddress]:
-        query = "SELECT container, network, address, prefix_len, is_configured FROM container_addresses"
-        return [ContainerAddress._make((*row, bool(flag))) for *row, flag in self._rows(query)]
+        query = (
+            "SELECT container, network, address, prefix_len, is_configured, coalesce(mac, '')"
+            " FROM container_addresses LEFT JOIN container_macs USING (container, network)"
+        )
+        return [ContainerAddress._make((*row, bool(flag), mac)) for *row, flag, mac in self._rows(query)]
 
     def save_names(self, container: str, names: Iterable[tuple[int, str]]) -> None:
         """Replace the registered names of a container; names: pairs of address and FQDN."""

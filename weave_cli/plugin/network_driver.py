@@ -6,8 +6,8 @@ has no record of, and deleting something unknown succeeds.
 
 from __future__ import annotations
 
-import hashlib
 import logging
+import os
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from time import monotonic
@@ -16,14 +16,16 @@ from typing import Any, Final
 from weave_cli.attach.addresses.grants import AddressInUseError
 from weave_cli.attach.addresses.messages import Request
 from weave_cli.attach.addresses.runner import AddressRunner
+from weave_cli.attach.addresses.table import Key
 from weave_cli.base.errors import StoreError, UsageError, WeaveError
+from weave_cli.base.names import make_local_mac
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.net.networks import AUTOMATIC, derive_isolated_network
 from weave_cli.plugin import protocol
 from weave_cli.plugin.hosts_files import HostsFiles
 from weave_cli.plugin.ipam.local_endpoints import LocalEndpoints
 from weave_cli.plugin.journal import Journal
-from weave_cli.plugin.network_config import NetworkConfig, default_config, parse_config, unknown_options
+from weave_cli.plugin.network_config import default_config, parse_config, unknown_options
 from weave_cli.plugin.protocol import CreateEndpointRequest, Reply
 from weave_cli.plugin.server import DEADLINE_S, CallHandler, always
 from weave_cli.plugin.veth_pairs import VethPairs
@@ -135,14 +137,14 @@ class NetworkDriver:
             await self._check_unallocated(request)
         try:
             with self._endpoints.creating(request.endpoint_id):
-                mac = await self._create_endpoint(request, is_ours=is_ours)
+                mac = await self._create_endpoint(request)
         except BaseException:  # includes cancellation: Docker forgets a failed endpoint
             self._forget(request.endpoint_id, request.address)
             raise
         log.debug("endpoint %s: %s %s", request.endpoint_id, request.cidr, mac)
         return protocol.endpoint_reply(request, mac)
 
-    async def _create_endpoint(self, request: CreateEndpointRequest, *, is_ours: bool) -> str:
+    async def _create_endpoint(self, request: CreateEndpointRequest) -> str:
         """Record the endpoint and create its interface. Returns the MAC address."""
         self._journal.save_endpoint(
             request.endpoint_id, request.network_id, request.cidr, request.interface_name, request.address6
@@ -150,10 +152,11 @@ class NetworkDriver:
         # After saving, because two containers with the same `--ip6` may start at once.
         if request.address6 and await self._endpoints.is_in_use(request.address6, request.endpoint_id):
             raise AddressInUseError(request.address6)
-        mac = self._choose_mac(request, is_ours=is_ours)
-        return await self._links.create(
-            request.endpoint_id, mac, *filter(None, (request.address, request.address6))
-        )
+        entry = self._addresses.table.get(Key(request.address)) if request.address else None
+        last_mac = entry.last_mac if entry else ""
+        mac = request.mac or request.option_mac or choose_mac(request.address or 0, last_mac)
+        addresses = filter(None, (request.address, request.address6))
+        return await self._links.create(request.endpoint_id, mac, *addresses, is_new=mac != last_mac)
 
     async def _check_unallocated(self, request: CreateEndpointRequest) -> None:
         """Refuse addresses that did not come from the router's allocator if another host uses them."""
@@ -165,14 +168,6 @@ class NetworkDriver:
         network = derive_isolated_network(config.isolated_network) if config.isolated_network else AUTOMATIC
         addresses = [address for address in (request.address, request.address6) if address is not None]
         await self._check_other_hosts(network.bridge, addresses)
-
-    def _choose_mac(self, request: CreateEndpointRequest, *, is_ours: bool) -> str | None:
-        """The MAC address to use; None for a random one. The user may have set `--mac-address`."""
-        given = request.mac or request.option_mac
-        if given is not None or request.address is None:
-            return given
-        config = self._journal.find_network(request.network_id)
-        return endpoint_mac(request.address, request.network_id, config, is_ours=is_ours)
 
     async def delete_endpoint(self, body: Mapping[str, Any]) -> Reply:
         endpoint_id = protocol.read_endpoint_id(body)
@@ -235,13 +230,16 @@ class NetworkDriver:
             self._on_unused(config.isolated_network)
 
 
-def endpoint_mac(address: int, network_id: str, config: NetworkConfig | None, *, is_ours: bool) -> str:
-    """Derive a MAC address from the IPv4 address, so that ARP caches stay valid when the address is reused.
+def choose_mac(address: int, last_mac: str) -> str:
+    """Return a restarted container's last MAC address, so that ARP caches stay valid, or else a random one.
 
-    It is locally administered and ends with the IPv4 address, which makes it unique within a network.
-    is_ours: the router's allocator assigned the address, so it is unique across hosts. Docker may assign the
-    same address on several hosts; the network ID then keeps the MAC addresses distinct.
+    It must not follow from the IP address: a container that is recreated from its `docker inspect` data keeps
+    its MAC address, and its IP address goes to another container.
+
+    It ends with two bytes of the IP address. Any other `last_mac` is part of a container's settings, and
+    Docker would have sent it if that container were the one starting.
     """
-    scope = network_id if config is None or not is_ours else config.isolated_network
-    first, second = hashlib.sha256(b"weave endpoint " + scope.encode()).digest()[:2]
-    return bytes((first & 0xFC | 0x02, second, *address.to_bytes(4, "big"))).hex(":")
+    suffix = address.to_bytes(4, "big")[2:]
+    if last_mac.endswith(suffix.hex(":")):
+        return last_mac
+    return make_local_mac(os.urandom(4) + suffix).hex(":")

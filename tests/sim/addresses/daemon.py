@@ -14,7 +14,8 @@ from weave_cli.attach.addresses.messages import (
     Release,
     Reply,
 )
-from weave_cli.attach.addresses.table import AddressTable, State
+from weave_cli.attach.addresses.states import State
+from weave_cli.attach.addresses.table import AddressTable
 from weave_cli.base.errors import WeaveError
 from weave_cli.router_api.sync import RouterUnreachableError
 
@@ -104,7 +105,10 @@ class Daemon:
     def _call(self, call):
         kind = type(call).__name__
         try:
-            result = yield from self._perform(call, kind)
+            if isinstance(call, Release) and call.key.container:
+                result = yield from self._release_attached(call)
+            else:
+                result = yield from self._perform(call, kind)
         except WeaveError as error:
             result = error
         yield self._clock.delay(f"{kind}-response")
@@ -112,6 +116,11 @@ class Daemon:
             result = RouterUnreachableError("the connection broke")
         del self.calls[call]
         self.tell("on_result", call, result)
+
+    def _release_attached(self, call):
+        with (yield from self._docker.locks.acquire(call.key.container)):
+            if not self._docker.read_usage(ReadUsage(0, frozenset([call.key.container]))).running:
+                yield from self._perform(call, "Release")
 
     def _perform(self, call, kind):
         router, instance = self._router, self._router.instance

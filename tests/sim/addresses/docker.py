@@ -8,11 +8,13 @@ import itertools
 import math
 from dataclasses import dataclass
 
+from tests.sim.addresses.attacher import Attacher, Locks
 from weave_cli.attach.addresses import messages
-from weave_cli.attach.addresses.messages import Assignment, Containers, ReadUsage, Release, Request, Usage
+from weave_cli.attach.addresses.messages import Assignment, Containers, Request, Usage
 from weave_cli.attach.addresses.table import Key
 from weave_cli.base.errors import DockerError
 from weave_cli.net.addresses import Cidr
+from weave_cli.plugin.network_driver import choose_mac
 
 
 @dataclass(eq=False)
@@ -22,21 +24,28 @@ class Container:
     subnet: Cidr
     fixed: Cidr | None
     is_attached: bool
+    is_proxied: bool
     is_running: bool = False
     endpoint: str = ""
+    mac: str = ""
+    fixed_mac: str = ""
     listed: Cidr | None = None
     """The address that Docker shows."""
     interface: Cidr | None = None
     """The address that the kernel shows."""
     changed_at: float = -math.inf
+    has_expired: bool = False
+    """It was stopped for 30 s, and has not been attached since."""
     operation: object = None
     """The start or stop in progress, which locks the container."""
 
 
 class Docker:
     def __init__(self, clock, router, on_started):
-        self._clock, self._router, self._on_started = clock, router, on_started
+        self._clock, self._on_started = clock, on_started
         self._numbers = itertools.count(1)
+        self.locks = Locks()
+        self._attacher = Attacher(clock, router, self.locks)
         self.plugin = self.proxy = None
         self.containers = {}
         self.is_up = True
@@ -44,9 +53,11 @@ class Docker:
 
     # Commands
 
-    def create(self, name, subnet, fixed, *, is_attached):
+    def create(self, name, subnet, fixed, mode):
         if name not in self.containers and self.is_up:
-            self.containers[name] = Container(f"{next(self._numbers):064x}", name, subnet, fixed, is_attached)
+            self.containers[name] = Container(
+                f"{next(self._numbers):064x}", name, subnet, fixed, bool(mode), mode == "proxied"
+            )
             self.send_event("create", self.containers[name].id)
 
     def start(self, name, guess):
@@ -96,7 +107,8 @@ class Docker:
         by_id = {}
         for container in self._select(read):
             cidr = container.fixed or (container.listed if container.is_running else None)
-            assignments = [Assignment(str(container.subnet), cidr, bool(container.fixed))]
+            mac = container.mac if container.is_running else ""
+            assignments = [Assignment(str(container.subnet), cidr, bool(container.fixed), mac)]
             by_id[container.id] = messages.Container(
                 container.name, container.is_running, [] if container.is_attached else assignments
             )
@@ -153,11 +165,15 @@ class Docker:
         if not (yield from plugin.ask(Request(deadline=clock.now + 10, required=cidr, endpoint=endpoint))):
             yield from self._notify("ReleaseAddress", "release", cidr)
             return
+        container.mac = container.fixed_mac or choose_mac(
+            cidr.address, plugin.table.get(Key(cidr.address)).last_mac
+        )
         container.endpoint, container.interface, container.listed = endpoint, cidr, cidr
         yield clock.delay("Join")
         if clock.is_lost("Join"):
             yield from self._stop(container)
         else:
+            self._on_started(container)
             self._set_running(container)
 
     def _find_last_address(self, name, subnet):
@@ -168,29 +184,17 @@ class Docker:
         return None
 
     def _attach(self, container):
-        """Start a container and attach it, which asks the router directly.
-
-        The model leaves out a known limit: a start at the moment when the daemon releases the container's
-        expired address. The daemon then claims it back at its next observation.
-        """
-
-        def is_safe():
-            calls = (*self.plugin.calls, *self.proxy.calls)
-            return not any(isinstance(call, ReadUsage | Release) for call in calls)
-
-        while not is_safe():
-            yield is_safe
-        router = self._router
-        if (
-            router.is_up
-            and not (router.is_paused or router.has_lapsed)
-            and router.find_free(container.subnet)
-        ):
-            container.interface = router.allocate(container.subnet, container.id)
-            self._set_running(container)
+        """Start a container and attach it. It is killed if that fails, which the proxy tries three times."""
+        container.has_expired |= container.changed_at + 30 <= self._clock.now
+        self._set_running(container)
+        for _ in range(3 if container.is_proxied else 1):
+            if (yield from self._attacher.attach(container, self._on_started)):
+                container.has_expired = False
+                return
+            yield 1.0
+        yield from self._stop(container)
 
     def _set_running(self, container):
-        self._on_started(container)
         container.is_running, container.changed_at = True, self._clock.now
         self.send_event("start", container.id)
 

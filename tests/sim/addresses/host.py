@@ -56,11 +56,11 @@ class Host:
     # Users
 
     def create(self, name, network="10.0.0.0/27", mode=""):
-        """Create a container. An address in place of the network's is its `--ip`; mode may be `attached`."""
+        """Create a container. An address in place of the network's is fixed; mode: attached or proxied."""
         cidr = parse_cidr(network)
         fixed = None if cidr.is_network else cidr
         self._contested.add(cidr.address)
-        self.docker.create(name, cidr.subnet, fixed, is_attached=mode == "attached")
+        self.docker.create(name, cidr.subnet, fixed, mode)
 
     def start(self, name, guess=None):
         if guess:
@@ -76,6 +76,15 @@ class Host:
 
     def remove(self, name):
         self.docker.remove(name)
+
+    def recreate(self, name):
+        """Replace a running container with one that has its settings and MAC address, as updaters do."""
+        old = self.docker.containers.get(name)
+        if old and old.is_running and not old.is_attached:
+            self.do(f"stop {name}; wait 0.1; remove {name}; create {name} {old.fixed or old.subnet}")
+            if (new := self.docker.containers[name]) is not old:
+                new.fixed_mac = old.mac
+            self.start(name)
 
     def wait(self, seconds):
         self.clock.run(float(seconds))
@@ -222,6 +231,10 @@ class Host:
 
     def _check_unique(self):
         """No two containers have an address, and the router would give none of them to another host."""
+        for address in self._lost & self.router.records.keys():
+            owner, taken = self.router.records[address]
+            if len(owner) == 64:  # an attach was faster than the plugin's claim for a stopped container
+                self._promised = {key: cidr for key, cidr in self._promised.items() if cidr != taken}
         self._lost -= {key for key, (owner, _) in self.router.records.items() if owner != RECOVERED_OWNER}
         seen = set(self.router.used_elsewhere)
         for cidr in self._list_interfaces():
@@ -229,13 +242,10 @@ class Host:
             assert cidr.address in self.router.records, f"{cidr} is in use, but free in the router"
             assert cidr.address not in self.router.spare, f"{cidr} is in use, but other hosts may take it"
             seen.add(cidr.address)
+        macs = [c.mac for c in self.docker.containers.values() if c.interface and c.mac]
+        assert len(macs) == len(set(macs)), "two containers have the same MAC address"
 
     def _check_start(self, container):
-        if container.is_attached and container.interface.address in self._lost:
-            # It asks the router directly, and was faster than the plugin's claim for a stopped container.
-            self._promised = {
-                key: cidr for key, cidr in self._promised.items() if cidr != container.interface
-            }
         promised = self._find_promise(container)
         assert promised in (None, container.interface), f"{container.name} lost {promised}"
         if promised is None:
@@ -247,5 +257,6 @@ class Host:
 
     def _find_promise(self, container):
         cidr = self._promised.get(container)
-        has_expired = container.is_attached and container.changed_at + 30 <= self.clock.now
+        is_long_stopped = not container.is_running and container.changed_at + 30 <= self.clock.now
+        has_expired = container.is_attached and (container.has_expired or is_long_stopped)
         return None if cidr is None or cidr.address in self._contested or has_expired else cidr

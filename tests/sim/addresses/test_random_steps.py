@@ -15,6 +15,8 @@ _CONTAINERS = {
     "c": "10.0.1.0/27",
     "d": "10.0.1.0/27",
     "attached": "10.0.1.0/27 attached",
+    "proxied": "10.0.1.0/27 proxied",
+    "fixed3": "10.0.0.1/27 proxied",
     "fixed1": "10.0.0.1/27",
     "fixed2": "10.0.0.1/27",
     **dict.fromkeys(("x", "y", "z"), "10.0.2.0/30"),
@@ -25,12 +27,31 @@ _GROUPS = (
     "fixed1 fixed2",
     "c attached",
     "attached",
+    "c attached proxied",
+    "a fixed1 fixed3",
     "x y z",
     " ".join(_CONTAINERS),
 )
 _ADDRESSES = ("10.0.0.1", "10.0.0.2", "10.0.1.1", "10.0.2.1")
-_CALLS = ("Probe", "Allocate", "Claim", "Release", "ReadContainers", "ReadUsage")
-_LOSABLE = (*(f"{call}-response" for call in _CALLS), "Join", "DeleteEndpoint", "ReleaseAddress", "event")
+_CALLS = (
+    "Probe",
+    "Allocate",
+    "Claim",
+    "Release",
+    "ReadContainers",
+    "ReadUsage",
+    "ListOwned",
+    "Obtain",
+    "Free",
+)
+_LOSABLE = (
+    *(f"{call}-response" for call in _CALLS),
+    "Join",
+    "Configure",
+    "DeleteEndpoint",
+    "ReleaseAddress",
+    "event",
+)
 #: The shortest ones end between two messages of one operation.
 _WAITS_S = (0.001, 0.002, 0.003, 0.005, 0.1, 0.1, 1, 1, 4, 12, 25, 70)
 _SCENARIOS_PER_SEED = 25
@@ -65,8 +86,13 @@ def make_steps(rng):
         name = rng.choice(names)
         if rng.random() < fault_rate:
             steps += choose_fault(rng, names).split("; ")
-        commands = (f"create {name} {_CONTAINERS[name]}; start {name}", f"stop {name}", f"remove {name}")
-        steps += rng.choices(commands, (5, 5, 1))[0].split("; ")
+        commands = (
+            f"create {name} {_CONTAINERS[name]}; start {name}",
+            f"stop {name}",
+            f"remove {name}",
+            f"recreate {name}",
+        )
+        steps += rng.choices(commands, (5, 5, 1, 1))[0].split("; ")
         steps.append(f"wait {rng.choice(_WAITS_S)}")
     return steps
 

@@ -3,7 +3,8 @@
 import pytest
 
 from tests.sim.addresses.host import Host
-from weave_cli.attach.addresses.table import Key, State
+from weave_cli.attach.addresses.states import State
+from weave_cli.attach.addresses.table import Key
 from weave_cli.net.addresses import parse_address
 
 FIRST, SECOND = "10.0.0.1", "10.0.0.2"
@@ -102,6 +103,12 @@ def test_address_that_another_host_took_is_not_taken_back_periodically(host, net
 
 
 # Uniqueness
+
+
+def test_allocation_that_was_released_before_its_response_arrived_is_claimed_again(host):
+    host.do("slow Allocate-response 100; run web; wait 95")
+    assert not host.recorded
+    assert host.do("start web; wait 5").address("web") == FIRST
 
 
 def test_wrong_guess_does_not_give_away_an_address_in_use(host):
@@ -211,3 +218,38 @@ def test_failed_release_is_not_repeated_once_the_container_runs_again(attached):
 def test_router_learns_the_owner_again_after_losing_its_data(attached):
     attached.do("lose-router-data; wait 3")
     assert list(attached.router.list_owned()) == [attached.docker.containers["web"].id]
+
+
+@pytest.mark.parametrize("mode", ["attached", "proxied"])
+@pytest.mark.parametrize("fault", ["pause", "lapse", "kill router", "lose Obtain-response", "lose Configure"])
+def test_failed_attach_keeps_the_address_of_the_earlier_run(host, mode, fault):
+    host.do(f"run web 10.0.0.0/27 {mode}; stop web; wait 1; {fault}; start web; wait 0.5")
+    host.do("resume; revive router; run db; start web; wait 5")
+    assert (host.address("web"), host.address("db")) == (FIRST, SECOND)
+
+
+@pytest.mark.parametrize("fault", ["lose Obtain-response", "lose Configure"])
+def test_failed_attach_releases_a_new_address(host, fault):
+    assert not host.do(f"{fault}; run web 10.0.0.0/27 attached").recorded
+
+
+@pytest.mark.parametrize("mode", ["attached", "proxied"])
+def test_start_during_the_release_of_the_expired_address_gets_a_recorded_one(host, mode):
+    host.do(f"kill plugin; run web 10.0.0.0/27 {mode}; stop web; slow Release 5; wait 33; start web; wait 5")
+    assert host.recorded == {host.address("web")}
+
+
+# MAC addresses
+
+
+@pytest.mark.parametrize("network", ["10.0.0.0/27", f"{FIRST}/27"])
+def test_restarted_container_keeps_its_mac_address(host, network):
+    web = host.do(f"run web {network}").docker.containers["web"]
+    mac = web.mac
+    host.do("restart docker; restart plugin; wait 3; start web; wait 1")
+    assert web.interface and web.mac == mac
+
+
+def test_next_user_of_a_recreated_containers_address_gets_another_mac_address(host):
+    host.do("run web; recreate web; wait 2; run db")
+    assert (host.address("web"), host.address("db")) == (SECOND, FIRST)

@@ -15,8 +15,9 @@ from weave_cli.attach.addresses import observation, runner
 from weave_cli.attach.addresses.controller import Timing
 from weave_cli.attach.addresses.messages import Request
 from weave_cli.attach.addresses.runner import AddressRunner, Ipam
-from weave_cli.attach.addresses.table import Entry, State
+from weave_cli.attach.addresses.states import State, Trigger
 from weave_cli.base.errors import StoreError
+from weave_cli.base.lock import owner_lock
 from weave_cli.engine.events import ContainerEvent, NetworkEvent
 from weave_cli.host.devices.bridge_addresses import BridgeAddress
 from weave_cli.net.addresses import parse_cidr
@@ -155,17 +156,20 @@ async def test_address_that_cannot_be_saved_is_not_granted(running, monkeypatch)
         assert host.journal.list_addresses() == [(granted, State.GRANTED)]
 
 
-async def test_address_is_claimed_back_for_a_container_that_started_during_its_release(running):
+async def test_release_waits_for_an_attach_and_spares_the_running_container(running, tmp_path, monkeypatch):
+    monkeypatch.setattr(runner, "_MOUNTED_LOCK", tmp_path / "lock")
     async with running(interval_s=60, is_plugin=False) as host:
-        web = host.engine.add("web", pid=7)
-        host.in_kernel.append(BridgeAddress(cidr(1), "weave", "vethwepl7"))
+        web = host.engine.add("web", is_running=False)
         host.router.owned[web.id] = [cidr(1)]
-        host.runner.table.put(Entry(cidr(1), State.RELEASING, web.id))
-        host.runner.on_event(ContainerEvent("die", web.id))
+        for trigger in (Trigger.CONTAINER_STOPPED, Trigger.EXPIRED):
+            host.runner.table.apply(trigger, cidr(1), web.id)
+        with owner_lock(web.id, Mock(), path=tmp_path / "lock"):
+            host.runner.on_event(ContainerEvent("die", web.id))
+            with pytest.raises(TimeoutError):
+                await asyncio.wait_for(host.runner.flush(), 0.2)
+            web.is_running = True
         await host.runner.flush()
-        assert not host.router.owned
-        host.runner.on_event(ContainerEvent("start", web.id))
-        await until(lambda: host.router.owned == {web.id: [cidr(1)]})
+        assert host.router.owned == {web.id: [cidr(1)]}
 
 
 async def test_address_that_a_stopped_container_still_shows_is_not_in_use(running):

@@ -98,6 +98,7 @@ def test_addresses_are_returned_in_order_and_named(
     assert list(map(str, cidrs)) == ["10.32.8.1/24", "10.2.1.1/24", "10.32.0.1/12"]
     assert guests.attached[_PID] == cidrs
     assert requests_to(api, box) == [
+        "GET /ip",
         "POST /ip/ID/10.32.8.0/24 check-alive=true",
         "PUT /ip/ID/10.2.1.1/24 check-alive=true",
         "POST /ip/ID check-alive=true",
@@ -206,13 +207,19 @@ def test_failed_attach_is_undone(
     guests: FakeGuests,
     failure: BaseException,
 ) -> None:
+    def set_owned(*cidrs: str) -> None:
+        api.answers["GET /ip"] = (200, json.dumps({"owned": [{"containerid": box.id, "addrs": cidrs}]}))
+
     def fail() -> None:
+        set_owned("10.32.8.1/24", "10.32.0.1/12", "10.2.1.1/24")
         raise failure
 
+    set_owned("10.32.8.1/24")  # from before a restart
     guests.on_attach = fail
     with pytest.raises((HostError, KeyboardInterrupt)):
-        attach(engine, api.address, "net:default 10.2.1.1/24 box")
+        attach(engine, api.address, "net:10.32.8.0/24 net:default 10.2.1.1/24 box")
     assert guests.attached == {}
+    assert "DELETE /ip/ID/10.32.8.1" not in requests_to(api, box)
     assert {"DELETE /ip/ID/10.32.0.1", "DELETE /ip/ID/10.2.1.1"} <= set(requests_to(api, box))
 
 

@@ -157,7 +157,6 @@ def test_plain_addresses_end_at_the_first_other_argument() -> None:
         ("127.0.0.1/8", "a loopback address"),
         ("0.0.0.1/24", "a reserved address"),
         ("224.0.0.1/24", "a multicast address"),
-        ("10.2.1.0/24", "the network address of 10.2.1.0/24"),
         ("10.2.1.255/24", "the broadcast address of 10.2.1.0/24"),
         ("ip:10.2.1.3/30", "the broadcast address of 10.2.1.0/30"),
         ("255.255.255.255/0", "the broadcast address of 0.0.0.0/0"),
@@ -170,7 +169,8 @@ def test_unassignable_addresses_are_rejected(argument: str, kind: str) -> None:
 
 
 @pytest.mark.parametrize(
-    "argument", ["10.2.1.0/31", "10.2.1.1/31", "10.2.1.0/32", "10.2.1.255/16", "net:10.2.1.0/24"]
+    "argument",
+    ["10.2.1.0/24", "10.2.1.0/31", "10.2.1.1/31", "10.2.1.0/32", "10.2.1.255/16", "net:10.2.1.0/24"],
 )
 def test_other_addresses_can_be_assigned(argument: str) -> None:
     check_assignable(split_address_specs([argument])[0])

@@ -15,7 +15,7 @@ from tests.fakes.router_api import FakeRouterApi, running_router
 from tests.fakes.veth_pairs import FakeVethPairs
 from weave_cli.attach.addresses.controller import Timing
 from weave_cli.attach.addresses.runner import AddressRunner, Ipam
-from weave_cli.attach.addresses.table import State
+from weave_cli.attach.addresses.states import State
 from weave_cli.net.addresses import Cidr, format_address
 from weave_cli.plugin.hosts_files import HostsFiles
 from weave_cli.plugin.ipam import local_endpoints

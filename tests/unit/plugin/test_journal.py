@@ -12,7 +12,8 @@ from pathlib import Path
 import pytest
 
 from tests.releases import RELEASES, read_git
-from weave_cli.attach.addresses.table import AddressTable, ContainerAddress, State
+from weave_cli.attach.addresses.states import State
+from weave_cli.attach.addresses.table import AddressTable, ContainerAddress
 from weave_cli.base.errors import StoreError
 from weave_cli.net.addresses import Cidr, parse_address
 from weave_cli.plugin.journal import Journal
@@ -140,7 +141,7 @@ def test_containers_of_earlier_versions_get_names(path: str) -> None:
             " address INTEGER NOT NULL, prefix_len INTEGER NOT NULL, is_configured INTEGER NOT NULL,"
             " PRIMARY KEY (container, network)) WITHOUT ROWID"
         )
-        old.execute("INSERT INTO container_addresses VALUES (?, ?, ?, ?, ?)", entry)
+        old.execute("INSERT INTO container_addresses VALUES (?, ?, ?, ?, ?)", entry[:5])
     with closing(Journal(path)) as journal:
         assert (journal.list_container_addresses(), journal.read_container_ids()) == ([entry], {})
         journal.save_container("c1", [entry], "web")
@@ -149,6 +150,15 @@ def test_containers_of_earlier_versions_get_names(path: str) -> None:
         assert journal.read_container_ids() == {"old": "c1", "web": "c2"}
         journal.save_container("c2", [])
         assert journal.read_container_ids() == {"old": "c1"}
+
+
+def test_mac_addresses_are_stored_with_their_containers(path: str) -> None:
+    entry = ContainerAddress("c1", "net", ADDRESS, 12, is_configured=False, mac="02:11:22:33:00:01")
+    with closing(Journal(path)) as journal:
+        journal.save_container("c1", [entry._replace(mac="02:44:55:66:00:01")])
+        journal.save_container("c1", [entry])
+    with closing(Journal(path)) as journal:
+        assert journal.list_container_addresses() == [entry]
 
 
 _WRITE_JOURNAL = f"""

@@ -12,10 +12,10 @@ from tests.unit.plugin.drivers import Host, with_host
 from weave_cli.base.errors import HostError, UsageError
 from weave_cli.net.addresses import parse_address
 from weave_cli.plugin.network_config import NetworkConfig
-from weave_cli.plugin.network_driver import endpoint_mac
+from weave_cli.plugin.network_driver import choose_mac
 
 MULTICAST = {"com.docker.network.generic": {"works.weave.multicast": "true"}}
-SHARED = NetworkConfig(driver="weavemesh")
+
 ADDRESS = parse_address("10.32.0.7")
 
 
@@ -43,7 +43,7 @@ def test_container_gets_only_one_multicast_route(tmp_path: Path) -> None:
     with_host(tmp_path, scenario)
 
 
-def test_same_address_gets_the_same_mac_address(tmp_path: Path) -> None:
+def test_next_user_of_an_address_gets_another_mac_address(tmp_path: Path) -> None:
     async def create(host: Host, endpoint: str, mac: str = "") -> dict[str, Any]:
         interface = {"Address": "10.32.0.1/12", "MacAddress": mac}
         return await host.call(
@@ -54,8 +54,8 @@ def test_same_address_gets_the_same_mac_address(tmp_path: Path) -> None:
         await host.request(Address="10.32.0.1")
         first = await create(host, "e1")
         await host.call("NetworkDriver.DeleteEndpoint", NetworkID="n1", EndpointID="e1")
-        assert await create(host, "e2") == first
-        assert first["Interface"]["MacAddress"].endswith(":0a:20:00:01")
+        assert await create(host, "e2") != first
+        assert first["Interface"]["MacAddress"].endswith(":00:01")
         await host.call("NetworkDriver.DeleteEndpoint", NetworkID="n1", EndpointID="e2")
         # `docker run --mac-address`
         assert await create(host, "e3", "02:00:00:00:00:09") == {"Interface": {}}
@@ -116,26 +116,13 @@ def test_endpoint_without_address_is_refused(tmp_path: Path) -> None:
     with_host(tmp_path, scenario)
 
 
-def test_mac_address_does_not_depend_on_the_host() -> None:
-    """Each host's network `weave` has a different ID."""
-    mac = endpoint_mac(ADDRESS, "n1", SHARED, is_ours=True)
-    assert mac == endpoint_mac(ADDRESS, "n2", SHARED, is_ours=True)
-    assert mac != endpoint_mac(ADDRESS + 1, "n1", SHARED, is_ours=True)
+def test_new_mac_addresses_are_local_unicast() -> None:
+    for _ in range(100):
+        assert int(choose_mac(ADDRESS, "")[:2], 16) & 0b11 == 0b10
 
 
-def test_mac_address_is_local_unicast_and_ends_with_the_ipv4_address() -> None:
-    for network in map(str, range(100)):
-        mac = bytes.fromhex(endpoint_mac(ADDRESS, network, None, is_ours=False).replace(":", ""))
-        assert mac[0] & 0b11 == 0b10
-        assert mac[2:] == bytes((10, 32, 0, 7))
-
-
-def test_mac_addresses_differ_between_isolated_networks() -> None:
-    red, blue = (NetworkConfig(driver="weave", isolated_network=key) for key in ("red", "blue"))
-    assert endpoint_mac(ADDRESS, "n1", red, is_ours=True) != endpoint_mac(ADDRESS, "n2", blue, is_ours=True)
-
-
-def test_mac_addresses_differ_for_addresses_that_docker_chose() -> None:
-    assert endpoint_mac(ADDRESS, "n1", SHARED, is_ours=False) != endpoint_mac(
-        ADDRESS, "n2", SHARED, is_ours=False
-    )
+def test_last_mac_address_is_reused_only_if_it_was_chosen_for_that_address() -> None:
+    mac = choose_mac(ADDRESS, "")
+    assert choose_mac(ADDRESS, mac) == mac != choose_mac(ADDRESS + 1, mac)
+    derived = "5e:01:0a:20:00:07"  # as 0.4.0 chose them
+    assert choose_mac(ADDRESS, derived) == derived

@@ -10,7 +10,8 @@ from collections.abc import Iterator, Set
 from typing import Final
 
 from weave_cli.attach.addresses.messages import Container, Containers, Read, Usage
-from weave_cli.attach.addresses.table import AddressTable, ContainerAddress, Entry, Key, State
+from weave_cli.attach.addresses.states import State, Trigger
+from weave_cli.attach.addresses.table import AddressTable, ContainerAddress, Entry, Key
 from weave_cli.engine.facts import CONTAINER_ID
 from weave_cli.net.addresses import Cidr, format_address
 from weave_cli.router_api.report.address_use import RECOVERED_OWNER
@@ -40,13 +41,13 @@ def compare_containers(table: AddressTable, read: Read, seen: Containers) -> Non
                 # it from the other.
                 may_retry = read.is_resync or container_id in read.changed
                 if last not in before or (may_retry and not (entry and entry.state is State.KEPT)):
-                    table.put(Entry(last.cidr, State.KEPT))
+                    table.apply(Trigger.RESERVED, last.cidr)
     _forget_former_users(table, seen)
     wanted = {last.address for last in table.list_container_addresses()}
     for entry in table:
         if entry.state is State.KEPT and not entry.container:
             if entry.cidr.address not in wanted:
-                table.put(Entry(entry.cidr, State.RELEASING))
+                table.apply(Trigger.CONTAINER_REMOVED, entry.cidr)
             elif read.is_resync:
                 table.invalidate(entry)
 
@@ -55,9 +56,10 @@ def _merge(
     container_id: str, container: Container, before: Set[ContainerAddress]
 ) -> Iterator[ContainerAddress]:
     """Yield the addresses to record. Docker forgets those of a stopped container, so they carry over."""
-    for network, cidr, is_configured in container.assignments:
+    for network, cidr, is_configured, seen_mac in container.assignments:
         if cidr is not None:
-            yield ContainerAddress(container_id, network, cidr.address, cidr.prefix_len, is_configured)
+            mac = seen_mac or next((last.mac for last in before if last.cidr == cidr), "")
+            yield ContainerAddress(container_id, network, cidr.address, cidr.prefix_len, is_configured, mac)
         else:
             yield from (last._replace(is_configured=False) for last in before if last.network == network)
 
@@ -117,17 +119,19 @@ class UsageComparison:
         is_recorded = key.address in self._owners
         if key in usage.on_interfaces and not (entry and entry.is_held):
             # If it was kept, the router has it, but would give it to another host.
-            table.put(Entry(usage.on_interfaces[key], State.IN_USE, is_synced=is_recorded and not entry))
+            table.apply(Trigger.SEEN_IN_USE, usage.on_interfaces[key], is_synced=is_recorded and not entry)
             return
         # A swarm's leader also allocates addresses for the containers of other hosts.
         if entry is None and not usage.is_in_swarm:
-            entry = table.put(Entry(self._recorded[key], State.GRANTED))
+            entry = table.apply(Trigger.SEEN_IN_ROUTER, self._recorded[key])
         if entry is None or not entry.is_held:
             return
         if key in usage.on_interfaces or key.address in usage.known_to_docker:
             entry.unused_since = None
             if entry.state is State.GRANTED:
-                table.put(Entry(entry.cidr, State.IN_USE, is_synced=is_recorded, busy_until=entry.busy_until))
+                table.apply(
+                    Trigger.SEEN_IN_USE, entry.cidr, is_synced=is_recorded, busy_until=entry.busy_until
+                )
             elif not is_recorded:
                 table.invalidate(entry)
         elif self._has_expired(entry, DOCKER_GRACE_S):
@@ -142,24 +146,25 @@ class UsageComparison:
             # An unknown address was added by the container itself, unless the router may have missed it.
             if key in usage.on_interfaces and (entry or self._read.is_resync):
                 owner = self._owners.get(key.address, "")
-                table.put(Entry(usage.on_interfaces[key], State.IN_USE, container, former_owner=owner))
+                table.apply(Trigger.SEEN_IN_USE, usage.on_interfaces[key], container, former_owner=owner)
             elif entry and self._read.is_full:
-                table.remove(key)
+                table.remove(Trigger.RELEASED, key)
             elif entry and container in usage.running:  # it may have started during the release
                 self.deadlines.append(self._now)
         elif container in usage.running:
             if entry and entry.state is State.IN_USE and not entry.is_synced:
                 self.restored.append(container)
-            table.put(Entry(cidr, State.IN_USE, container, is_synced=True))
+            table.apply(Trigger.SEEN_IN_USE, cidr, container, is_synced=True)
         elif container not in usage.existing and (container in self._read.changed or self._read.is_resync):
-            table.put(Entry(cidr, State.RELEASING, container))
+            table.apply(Trigger.CONTAINER_REMOVED, cidr, container)
         else:
-            state = State.KEPT if container in usage.existing else State.GRANTED
-            if entry is None or entry.state is not state:
-                entry = table.put(Entry(cidr, state, container, is_synced=True))
+            exists = container in usage.existing
+            if entry is None or entry.state is not (State.KEPT if exists else State.GRANTED):
+                trigger = Trigger.CONTAINER_STOPPED if exists else Trigger.SEEN_IN_ROUTER
+                entry = table.apply(trigger, cidr, container, is_synced=True)
             if self._has_expired(entry, RESTART_GRACE_S):
                 table.removed_leaks += entry.is_held
-                table.put(Entry(cidr, State.RELEASING, container))
+                table.apply(Trigger.EXPIRED, cidr, container)
 
     def _has_expired(self, entry: Entry, grace_s: float) -> bool:
         """Note that an address is unused, and return whether it has been for its whole grace period."""

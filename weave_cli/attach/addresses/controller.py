@@ -29,7 +29,8 @@ from weave_cli.attach.addresses.messages import (
     Release,
     Request,
 )
-from weave_cli.attach.addresses.table import AddressTable, Entry, Key, State
+from weave_cli.attach.addresses.states import State, Trigger
+from weave_cli.attach.addresses.table import AddressTable, Entry, Key
 from weave_cli.base.errors import WeaveError
 from weave_cli.net.addresses import Cidr, format_address
 from weave_cli.router_api.responses import NoAllocatorError
@@ -87,7 +88,7 @@ class AddressController:
         """Handle DeleteEndpoint. Docker still holds the address, and releases it next."""
         entry = self._table.get(Key(address))
         if entry and entry.is_held and entry.endpoint in ("", endpoint):
-            self._table.put(Entry(entry.cidr, State.GRANTED, busy_until=now + self._timing.busy_s))
+            self._table.apply(Trigger.ENDPOINT_DELETED, entry.cidr, busy_until=now + self._timing.busy_s)
         self.on_wake(now)
 
     def release(self, cidr: Cidr, now: float) -> None:
@@ -191,7 +192,7 @@ class AddressController:
             self._on_synced(entry, outcome)
         elif outcome.result:
             log.info("not giving up %s: a container uses it", format_address(entry.cidr.address))
-            self._table.put(Entry(entry.cidr, State.IN_USE))
+            self._table.apply(Trigger.SEEN_IN_USE, entry.cidr)
         else:
             self._send(entry)
 
@@ -222,7 +223,7 @@ class AddressController:
             entry.last_error = str(error)
             _log_failure(entry, error)
         if is_refused and (entry.container or not entry.is_held):
-            self._table.remove(entry.key)
+            self._table.remove(Trigger.REFUSED, entry.key)
         elif entry.container:
             # Commands change these records without our knowledge, so only an observation may cause a retry.
             entry.retry_at = math.inf
@@ -233,7 +234,7 @@ class AddressController:
         elif error is not None and not is_refused:
             entry.retry_at = outcome.now + _RETRY_S
         elif entry.state is State.RELEASING:
-            self._table.remove(entry.key)
+            self._table.remove(Trigger.RELEASED, entry.key)
         else:
             entry.is_synced = True  # a refused claim is repeated at the next full observation
 

@@ -27,7 +27,8 @@ from weave_cli.attach.addresses.messages import (
     Reply,
     Request,
 )
-from weave_cli.attach.addresses.table import AddressTable, Entry, Key, State
+from weave_cli.attach.addresses.states import State, Trigger
+from weave_cli.attach.addresses.table import AddressTable, Entry, Key
 from weave_cli.base.errors import UsageError, WeaveError
 from weave_cli.base.names import ANONYMOUS_OWNER
 from weave_cli.net.addresses import Cidr, format_address
@@ -65,6 +66,8 @@ class _Pending:
     """The wait ends early when this entry changes."""
     unread: frozenset[str] = frozenset()
     """The wait ends early when these new containers have been read."""
+    last_mac: str = ""
+    """Of the container that the request is for, if that is known."""
 
 
 class Grants:
@@ -86,6 +89,10 @@ class Grants:
         pending = _Pending(request, request.required or request.preferred)
         if pending.cidr is None and self.unread:
             pending.not_before, pending.unread = now + _NEW_CONTAINERS_S, frozenset(self.unread)
+        # A container that has not been read yet may have the same `--ip`.
+        if pending.cidr and not request.endpoint and not (request.required and self.unread):
+            is_configured = request.required is not None
+            pending.last_mac = self._table.find_last_mac(pending.cidr.address, is_configured=is_configured)
         self._pending.append(pending)
 
     def advance(self, now: float) -> float:
@@ -143,7 +150,7 @@ class Grants:
             self._table.invalidate(entry)
             return
         # It goes back to the router unless a request is granted it.
-        entry = self._table.put(Entry(cidr, State.RELEASING))
+        entry = self._table.apply(Trigger.ALLOCATED, cidr)
         if pending:
             pending.cidr = Cidr(cidr.address, (pending.request.subnet or cidr).prefix_len)
             if entry.key not in outcome.changed:  # otherwise a release may have followed the allocation
@@ -160,7 +167,7 @@ class Grants:
             entry for entry in self._table.list_spare() if any(entry.cidr.address in part for part in ranges)
         ]
         for entry in spare:
-            self._table.put(Entry(entry.cidr, State.RELEASING))
+            self._table.apply(Trigger.EXPIRED, entry.cidr)
         if spare:
             log.warning("no free addresses: released %d that were kept for stopped containers", len(spare))
 
@@ -205,16 +212,18 @@ class Grants:
             self._table.invalidate(entry)
 
     def _grant(self, pending: _Pending, cidr: Cidr, now: float) -> None:
-        request = pending.request
-        entry = Entry(
+        request, entry = pending.request, self._table.get(Key(cidr.address))
+        if request.endpoint and entry and entry.state is State.GRANTED and now < entry.busy_until:
+            pending.last_mac = entry.last_mac  # a later endpoint may be another container's
+        self._table.apply(
+            Trigger.ENDPOINT_CREATED if request.endpoint else Trigger.REQUEST_GRANTED,
             cidr,
-            State.IN_USE if request.endpoint else State.GRANTED,
             is_synced=True,
             busy_until=now + self._busy_s,
             endpoint=request.endpoint,
             grantee=request.container_name,
+            last_mac=pending.last_mac,
         )
-        self._table.put(entry)
         self._reply(pending, cidr)
 
     def _fail(self, pending: _Pending, error: WeaveError, now: float) -> None:
@@ -225,7 +234,7 @@ class Grants:
             # Only if it is taken: a new address replaces the container's last one for good.
             if pending.cidr == pending.request.preferred:
                 log.info("a container does not get its last address %s again: %s", pending.cidr, error)
-            pending.cidr = None
+            pending.cidr, pending.last_mac = None, ""
         else:
             self._reply(pending, error)
 

@@ -35,6 +35,8 @@ class Assignment(NamedTuple):
     cidr: Cidr | None
     """None for a stopped container, unless the address is configured."""
     is_configured: bool
+    mac: str = ""
+    """Empty for a stopped container."""
 
 
 class Container(NamedTuple):
@@ -103,7 +105,11 @@ class Claim:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Release:
-    """Return an address to the router. An attached container loses all of its addresses and names."""
+    """Return an address to the router.
+
+    An attached container loses all of its addresses and names, unless it runs again by the time that its lock
+    is taken.
+    """
 
     key: Key
 

@@ -82,6 +82,11 @@ def read_usage(
     )
 
 
+def is_container_running(client: Docker, container: str) -> bool:
+    """Whether a container runs, or Docker is about to restart it."""
+    return any(row.get("State") in RUNNING_STATES for row in _list_rows(client, [container]))
+
+
 def _read_attached(client: Docker, trusted: Mapping[str, Sequence[Cidr]]) -> dict[Key, Cidr]:
     """Return the addresses of attached containers, unless the trusted records account for all of them.
 
@@ -145,4 +150,5 @@ def _read_assignment(row: Row, entry: Row, network: DockerNetwork) -> Assignment
         cidr = Cidr(parse_address(text or ""), parse_cidr(network.subnet).prefix_len)
     except UsageError:  # none, or an invalid `--ip`, which Docker rejects only at the start
         return Assignment(network.id, None, is_configured=False)
-    return Assignment(network.id, cidr, bool(configured))
+    mac = entry.get("MacAddress") if _is_running(row) else None
+    return Assignment(network.id, cidr, bool(configured), mac or "")

@@ -8,7 +8,8 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Collection, Coroutine
-from contextlib import suppress
+from contextlib import ExitStack, suppress
+from dataclasses import replace
 from time import monotonic
 from typing import Final, NamedTuple
 
@@ -27,10 +28,13 @@ from weave_cli.attach.addresses.messages import (
     Request,
     Usage,
 )
-from weave_cli.attach.addresses.observation import read_containers, read_usage
+from weave_cli.attach.addresses.observation import is_container_running, read_containers, read_usage
 from weave_cli.attach.addresses.table import AddressTable, Key, Store
-from weave_cli.base.errors import DockerError, RouterError, StoreError, WeaveError, describe_error
-from weave_cli.daemon.tasks import cancel
+from weave_cli.base.errors import DockerError, HostError, RouterError, StoreError, WeaveError, describe_error
+from weave_cli.base.host_files import HOST_FILES
+from weave_cli.base.lock import owner_lock
+from weave_cli.daemon.log_reporter import LogReporter
+from weave_cli.daemon.tasks import cancel, in_thread
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.events import Event
 from weave_cli.engine.lookup import inspect_container
@@ -42,6 +46,8 @@ from weave_cli.router_api.responses import AllocatorState
 log = logging.getLogger(__name__)
 
 _CLOSE_LIMIT_S: Final = 1.0
+#: The host's lock file, as the plugin's container sees it.
+_MOUNTED_LOCK: Final = HOST_FILES / "run/weave.lock"
 
 
 class Ipam(NamedTuple):
@@ -231,7 +237,23 @@ class AddressRunner:
     async def _release(self, key: Key) -> None:
         if not key.container:
             await self._router.release(key.address)
-        elif await self._router.release_all(key.container):
-            log.info("released the addresses of %s", key.container[:12])
-            await self._router.remove_names(key.container)  # in case this was missed when it exited
-            await self._router.remove_container(key.container)
+            return
+        with ExitStack() as stack:
+            await in_thread(lambda: _lock_container(stack, key.container), "lock")
+            if await self._docker.call(is_container_running, key.container):
+                return
+            # No timeout: an abandoned release could take effect after the next attach.
+            if await self._router.send(replace(endpoints.release_all(key.container), is_blocking=True)):
+                log.info("released the addresses of %s", key.container[:12])
+                await self._router.remove_names(key.container)  # in case this was missed when it exited
+                await self._router.remove_container(key.container)
+
+
+def _lock_container(stack: ExitStack, container: str) -> None:
+    """Keep commands and the proxy from attaching a container until the stack is closed."""
+    path = _MOUNTED_LOCK if _MOUNTED_LOCK.parent.is_dir() else None
+    try:
+        stack.enter_context(owner_lock(container, LogReporter(), path=path))
+    except HostError as error:
+        # The next observation claims the address back if the container starts during the release.
+        log.warning("releasing the addresses of %s without its lock: %s", container[:12], error)

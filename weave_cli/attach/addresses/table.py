@@ -5,23 +5,14 @@ from __future__ import annotations
 import math
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass, replace
-from enum import Enum, auto
-from typing import Final, NamedTuple, Protocol
+from typing import Final, NamedTuple, Protocol, TypedDict, Unpack
 
+from weave_cli.attach.addresses.states import Origin, State, Trigger, next_state
 from weave_cli.net.addresses import Cidr, format_address
 
 #: At most 1/16 of a subnet, and at most _MAX_SPARE addresses, are kept for containers without `--ip`.
 _SPARE_DIVISOR: Final = 16
 _MAX_SPARE: Final = 256
-
-
-class State(Enum):
-    GRANTED = auto()
-    """Allocated, but not known to be on an interface."""
-    IN_USE = auto()
-    KEPT = auto()
-    """Reserved for a stopped container."""
-    RELEASING = auto()
 
 
 class Key(NamedTuple):
@@ -55,6 +46,8 @@ class Entry:
     endpoint: str = ""
     grantee: str = ""
     """The name of the container that it was granted to, which Docker 29 and later send."""
+    last_mac: str = ""
+    """The MAC address that the container had with this address before its restart."""
     former_owner: str = ""
     """The owner in an outdated record of the router."""
     last_error: str = ""
@@ -69,6 +62,17 @@ class Entry:
         return self.state in (State.GRANTED, State.IN_USE)
 
 
+class _Details(TypedDict, total=False):
+    """The fields of an Entry that a transition may set."""
+
+    is_synced: bool
+    busy_until: float
+    endpoint: str
+    grantee: str
+    last_mac: str
+    former_owner: str
+
+
 class ContainerAddress(NamedTuple):
     """The address that a container has or last had on a Docker network."""
 
@@ -78,6 +82,7 @@ class ContainerAddress(NamedTuple):
     prefix_len: int
     is_configured: bool
     """Docker requests it at each start, as after `docker run --ip`."""
+    mac: str = ""
 
     @property
     def cidr(self) -> Cidr:
@@ -149,6 +154,17 @@ class AddressTable:
         grants = [entry.cidr.address for entry in self if container_name and entry.grantee == container_name]
         return grants[-1] if grants else None
 
+    def find_last_mac(self, address: int, *, is_configured: bool) -> str:
+        """Return the MAC address of the container that requests its address again; empty if in doubt.
+
+        A container that was created from the settings of another one has the same MAC address.
+        """
+        known = self.list_container_addresses()
+        match [last for last in known if last.address == address]:
+            case [last] if last.is_configured == is_configured:
+                return last.mac if sum(other.mac == last.mac for other in known) == 1 else ""
+        return ""
+
     def list_container_addresses(self) -> list[ContainerAddress]:
         return [last for addresses in self.containers.values() for last in addresses]
 
@@ -169,7 +185,11 @@ class AddressTable:
 
     # Changes
 
-    def put(self, entry: Entry) -> Entry:
+    def apply(self, trigger: Trigger, cidr: Cidr, container: str = "", **details: Unpack[_Details]) -> Entry:
+        """Make a transition, and return the new entry."""
+        state = self._next_state(trigger, Key(cidr.address, container))
+        assert state is not None
+        entry = Entry(cidr, state, container, **details)
         before = self._entries.pop(entry.key, None)
         self._entries[entry.key] = entry
         self.touch(entry.key)
@@ -177,7 +197,10 @@ class AddressTable:
             self._mark_unsaved(entry.key)
         return entry
 
-    def remove(self, key: Key) -> None:
+    def remove(self, trigger: Trigger, key: Key) -> None:
+        """Make a transition that ends an entry."""
+        state = self._next_state(trigger, key)
+        assert state is None
         del self._entries[key]
         self.touch(key)
         self._mark_unsaved(key)
@@ -195,13 +218,13 @@ class AddressTable:
         """Keep an address that Docker no longer uses if its container exists; otherwise release it."""
         last = next((last for last in self.list_container_addresses() if last.address == cidr.address), None)
         if last is None:
-            return self.put(Entry(cidr, State.RELEASING))
-        kept = self.put(Entry(last.cidr, State.KEPT))
+            return self.apply(Trigger.ABANDONED, cidr)
+        kept = self.apply(Trigger.CONTAINER_STOPPED, last.cidr)
         subnet = last.cidr.subnet
         spare = [entry for entry in self.list_spare() if entry.cidr.subnet == subnet]
         quota = min(_MAX_SPARE, subnet.network.size // _SPARE_DIVISOR)
         for entry in spare[: max(0, len(spare) - quota)]:
-            self.put(Entry(entry.cidr, State.RELEASING))
+            self.apply(Trigger.EXPIRED, entry.cidr)
         return kept
 
     def set_container(self, container: str, addresses: Iterable[ContainerAddress], name: str) -> None:
@@ -211,6 +234,11 @@ class AddressTable:
             self.containers[container], self.names[container] = addresses, name
         if before != (self.containers.get(container), self.names.get(container)):
             self._unsaved_containers.add(container)
+
+    def _next_state(self, trigger: Trigger, key: Key) -> State | None:
+        entry = self.get(key)
+        origin = Origin.ATTACH if key.container else Origin.DOCKER
+        return next_state(origin, entry.state if entry else None, trigger)
 
     def _mark_unsaved(self, key: Key) -> None:
         if not key.container and key.address not in self._unsaved_addresses:

@@ -10,7 +10,7 @@ import logging
 from typing import NamedTuple
 
 from weave_cli.host.devices.container_links import read_container_addresses, read_peer_addresses
-from weave_cli.host.netlink.links import dump_addresses, dump_links
+from weave_cli.host.netlink.links import dump_addresses, dump_links, find_peer_link, list_links
 from weave_cli.net.addresses import Cidr
 from weave_cli.net.networks import find_network
 
@@ -58,3 +58,22 @@ def list_addresses_or_warn() -> list[BridgeAddress]:
     except OSError as error:
         log.warning("cannot check which addresses are in use: %s", error)
         return []
+
+
+class BridgeMac(NamedTuple):
+    """The MAC address of a container's interface."""
+
+    mac: str
+    bridge: str
+    port: str
+
+
+def list_bridge_macs() -> list[BridgeMac]:
+    """Return the MAC addresses of containers on the automatic and isolated networks. Raises HostError."""
+    links = list_links()
+    bridges = {link.index: link.name for link in links if link.kind == "bridge" and find_network(link.name)}
+    return [
+        BridgeMac(peer.mac, bridges[link.master], link.name)
+        for link in links
+        if link.master in bridges and link.is_guest and (peer := find_peer_link(link))
+    ]

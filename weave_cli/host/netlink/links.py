@@ -38,6 +38,7 @@ from weave_cli.net.addresses import Cidr, Cidr6, format_address
 # From linux/if_link.h, if_addr.h and if.h.
 _IFLA_ADDRESS, _IFLA_IFNAME, _IFLA_MTU, _IFLA_MASTER, _IFLA_LINKINFO, _IFLA_IFALIAS = 1, 3, 4, 10, 18, 20
 _IFLA_LINK, _IFLA_OPERSTATE, _IFLA_EXT_MASK, _IFLA_PROMISCUITY, _IFLA_LINK_NETNSID = 5, 16, 29, 30, 37
+_IFLA_TARGET_NETNSID: Final = 46
 _IFLA_INFO_KIND, _IFLA_INFO_SLAVE_DATA = 1, 5
 _IFA_ADDRESS, _IFA_LOCAL, _IFA_TARGET_NETNSID = 1, 2, 10
 _SCOPE_GLOBAL: Final = 0
@@ -109,6 +110,18 @@ def find_link(name: str) -> Link | None:
     with kernel_errors(f"read network device {name}", {errno.ENODEV: None}):
         link = parse_link(request(GETLINK, _encode_query({_IFLA_IFNAME: name})))
     return link
+
+
+def find_peer_link(link: Link) -> Link | None:
+    """Return the other end of a veth pair; None unless it is in another namespace that can be read."""
+    peer = None
+    if link.namespace is not None and link.peer:
+        query = LINK.pack(0, 0, link.peer, 0, 0) + encode_attributes({_IFLA_TARGET_NETNSID: link.namespace})
+        ignored = dict.fromkeys((errno.ENODEV, errno.EINVAL, errno.EACCES))
+        with kernel_errors(f"read the other end of {link.name}", ignored):
+            peer = parse_link(request(GETLINK, query))
+    # Linux before 4.15 ignores the namespace, and returns a device of the host.
+    return peer if peer and peer.peer == link.index else None
 
 
 def get_link(name: str) -> Link:

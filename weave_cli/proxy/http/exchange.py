@@ -101,6 +101,9 @@ class Exchange:
     Exceptions other than RequestRejectedError are bugs: they are logged, and the client gets status 500.
     """
 
+    is_client_connected = True
+    """Becomes False if the client closes its side before it has a buffered response."""
+
     @property
     def buffers_response(self) -> bool:
         """Whether `finish` gets the response; read after `prepare`.

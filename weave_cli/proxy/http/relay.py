@@ -76,6 +76,8 @@ class Relay:
             await asyncio.wait((upload, download), return_when=asyncio.FIRST_COMPLETED)
             if not download.done() and not upload.cancelled():
                 upload.result()  # may raise
+                if self._exchange and self._client.has_ended:
+                    self._exchange.is_client_connected = False
             return await download
         finally:
             await cancel(download)

@@ -7,6 +7,8 @@ failure:
 - If Docker restarted the container, the job waits for an unreachable router. On other errors it kills the
   container, so that the restart policy applies.
 - If the container was running before the proxy started, the job retries and never kills it.
+
+A failure releases only the addresses that the attempt has added.
 """
 
 from __future__ import annotations
@@ -15,26 +17,28 @@ import asyncio
 import logging
 import os
 import signal
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
-from functools import partial
+from time import monotonic
 from typing import Final
 
-from weave_cli.attach.container import AttachOptions, attach
-from weave_cli.base.error_codes import Code, NoticeCode
+from weave_cli.attach.addresses.attempt import AttachAttempt
+from weave_cli.attach.container import AttachOptions, attach, roll_back
+from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import DockerError, HostError, RouterError, WeaveError
+from weave_cli.base.names import WAIT_TIMEOUT_S
 from weave_cli.base.settings import Settings
+from weave_cli.daemon.log_reporter import LogReporter
 from weave_cli.daemon.proxy_options import RewritingOptions
 from weave_cli.daemon.tasks import cancel, in_thread, wait_for_event
 from weave_cli.deploy.own_containers import kill_container
-from weave_cli.deploy.router_call import explain_unreachable
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.client import Docker
 from weave_cli.host.devices.guest import is_entrypoint_released, release_entrypoint
-from weave_cli.net.addresses import Fixed
 from weave_cli.proxy.http.exchange import describe_with_hint
 from weave_cli.proxy.registrar import ProxyRegistrar
+from weave_cli.proxy.rewriting.address_wait import Delay, explain_delay, obtain_addresses
 from weave_cli.proxy.rewriting.proxied import (
     Attachment,
     ProxiedContainer,
@@ -43,8 +47,7 @@ from weave_cli.proxy.rewriting.proxied import (
     read_extra_hosts,
 )
 from weave_cli.proxy.rewriting.queries import Queries
-from weave_cli.router_api.aio import ROUTER_NOT_RUNNING, AsyncRouterClient
-from weave_cli.router_api.responses import AllocatorState
+from weave_cli.router_api.aio import AsyncRouterClient
 from weave_cli.router_api.sync import RouterUnreachableError
 
 log = logging.getLogger(__name__)
@@ -62,8 +65,10 @@ _MAX_CONCURRENT_JOBS: Final = 8
 
 _DIED: Final = frozenset({Code.CONTAINER_DIED, Code.CONTAINER_NOT_RUNNING, Code.CONTAINER_UNKNOWN})
 
-#: Timeout for obtaining one address; the plugin uses the same.
-_ADDRESS_TIMEOUT_S: Final = 10.0
+#: How often a job that waits for an address checks whether to go on.
+_ADDRESS_CHECK_S: Final = 10.0
+#: A start must fail before the entrypoint wrapper runs the program without the network.
+_ADDRESS_TIMEOUT_S: Final = WAIT_TIMEOUT_S - 30.0
 
 
 class AttachError(Exception):
@@ -79,6 +84,8 @@ class _ClientStart:
     """A container start that a client is waiting for."""
 
     program: str
+    is_waiting: Callable[[], bool]
+    """Whether the client is still connected."""
     changed: asyncio.Event = field(default_factory=asyncio.Event)
     """Set when the container has started or exited."""
 
@@ -87,6 +94,8 @@ class _ClientStart:
 class _Job:
     task: asyncio.Task[None]
     retry: asyncio.Event = field(default_factory=asyncio.Event)
+    changed: asyncio.Event = field(default_factory=asyncio.Event)
+    """Set when the container has exited, or the router has responded."""
     last_error: str | None = None
     """The error of the last attempt, while the job is retrying."""
     is_restarted: bool = False
@@ -119,14 +128,17 @@ class Attacher:
         self._successes: dict[str, int] = {}
 
     @contextmanager
-    def client_start(self, container: ProxiedContainer) -> Iterator[int]:
+    def client_start(
+        self, container: ProxiedContainer, is_waiting: Callable[[], bool] = lambda: True
+    ) -> Iterator[int]:
         """Wrap a client's start request. Yields the `before` argument for `wait_attached`."""
         starts = self._client_starts.setdefault(container.id, [])
-        starts.append(_ClientStart(program=container.program))
+        start = _ClientStart(program=container.program, is_waiting=is_waiting)
+        starts.append(start)
         try:
             yield self._successes.get(container.id, 0)
         finally:
-            starts.pop()
+            starts.remove(start)
             if not starts:
                 del self._client_starts[container.id]
 
@@ -156,6 +168,8 @@ class Attacher:
     def on_end(self, container_id: str, status: int | None) -> None:
         self._attached_pids.pop(container_id, None)
         self._exit_statuses[container_id] = status
+        if container_id in self._jobs:
+            self._jobs[container_id].changed.set()
         self._wake_clients(container_id)
         while len(self._exit_statuses) > _MAX_EXIT_STATUSES:
             del self._exit_statuses[next(iter(self._exit_statuses))]
@@ -253,16 +267,62 @@ class Attacher:
             with suppress(ProcessLookupError):
                 await in_thread(lambda: release_entrypoint(container.pid), "namespace")
             return
+        attempt = AttachAttempt(container.id)
         try:
-            await obtain_addresses(self._router, self._settings, container.id, attachment)
+            await self._wait_for_addresses(container, attachment, attempt)
             async with self._slots:
-                await self._docker.call(attach_blocking, self._settings, self._options, container, attachment)
+                await self._docker.call(
+                    attach_blocking, self._settings, self._options, container, attachment, attempt
+                )
         except Exception:
             # Not on cancellation, because the thread keeps running for a moment.
-            with suppress(RouterError):
-                await self._router.release_all(container.id)
+            with suppress(WeaveError):
+                await self._docker.call(roll_back, self._settings, attempt, LogReporter())
             raise
         log.info("attached %s", container.id[:12])
+
+    async def _wait_for_addresses(
+        self, container: ProxiedContainer, attachment: Attachment, attempt: AttachAttempt
+    ) -> None:
+        """Wait for a late router or peer, while container and client are there. Raises WeaveError."""
+        job, began = self._jobs[container.id], monotonic()
+        task = asyncio.create_task(obtain_addresses(self._router, self._settings, attempt, attachment.specs))
+        task.add_done_callback(lambda _: job.changed.set())
+        try:
+            while not task.done():
+                job.changed.clear()
+                is_delayed = not await wait_for_event(job.changed, _ADDRESS_CHECK_S)
+                if not task.done():
+                    await self._check_still_running(container)
+                if is_delayed:
+                    waited_s = monotonic() - began
+                    delay = await explain_delay(self._router)
+                    if not task.done():
+                        self._handle_delay(container.id, delay, waited_s)
+            task.result()
+        finally:
+            await cancel(task)
+
+    async def _check_still_running(self, container: ProxiedContainer) -> None:
+        try:
+            current = await self._queries.find_proxied(container.id)
+        except DockerError:
+            return  # attaching checks it again
+        if current is None or current.pid != container.pid:
+            raise DockerError(f"Container {container.id[:12]} died", code=Code.CONTAINER_DIED)
+
+    def _handle_delay(self, container_id: str, delay: Delay, waited_s: float) -> None:
+        """Log why there is no address yet, or raise RouterError to stop waiting."""
+        starts = self._client_starts.get(container_id)
+        is_abandoned = starts and not any(start.is_waiting() for start in starts)
+        if delay.is_full or is_abandoned or waited_s >= _ADDRESS_TIMEOUT_S:
+            raise RouterError(
+                f"no address within {waited_s:.0f} s: {delay.reason}", hint="See 'weave status ipam'."
+            )
+        job = self._jobs[container_id]
+        if job.last_error != delay.reason:
+            log.warning("cannot attach %s yet: %s", container_id[:12], delay.reason)
+        job.last_error = delay.reason
 
     async def _handle_exit(self, container_id: str, error: WeaveError) -> None:
         """Handle a container that exited before it was attached.
@@ -309,60 +369,13 @@ def _to_weave_error(failure: Exception, container_id: str) -> WeaveError:
     return HostError(f"attaching failed: {failure!r}", hint="See 'docker logs weaveproxy'.")
 
 
-async def obtain_addresses(
-    router: AsyncRouterClient, settings: Settings, owner: str, attachment: Attachment
-) -> None:
-    """Claim or allocate all addresses in advance, with a timeout. Raises RouterError."""
-    try:
-        for spec in attachment.specs:
-            async with asyncio.timeout(_ADDRESS_TIMEOUT_S):
-                if isinstance(spec, Fixed):
-                    await _claim(router, owner, spec)
-                else:
-                    await router.allocate(spec.subnet, ident=owner)
-    except RouterUnreachableError as error:
-        explained = await in_thread(partial(explain_unreachable, error, settings), "docker")
-        if explained.code is not Code.ROUTER_ABSENT:
-            raise RouterUnreachableError(
-                explained.message, hint=explained.hint, code=explained.code
-            ) from None
-        # Fixed addresses are claimed by the next launch, as after 'weave attach'.
-        if not all(isinstance(requested, Fixed) for requested in attachment.specs):
-            raise RouterUnreachableError(ROUTER_NOT_RUNNING, code=explained.code) from None
-    except TimeoutError:
-        raise RouterError(await _explain_timeout(router), hint="See 'weave status ipam'.") from None
-
-
-async def _claim(router: AsyncRouterClient, owner: str, spec: Fixed) -> None:
-    """Claim a fixed address for its owner.
-
-    This fails only if the router is unreachable; the attach step reports an address conflict.
-    """
-    try:
-        await router.claim(spec.cidr, ident=owner)
-    except RouterUnreachableError:
-        raise
-    except RouterError as error:
-        log.debug("%s", error)
-
-
-async def _explain_timeout(router: AsyncRouterClient) -> str:
-    prefix = f"no address within {_ADDRESS_TIMEOUT_S:.0f} s"
-    try:
-        status = await router.get_allocator_status()
-    except RouterError as error:
-        return f"{prefix}: {error}"
-    if status.state in (AllocatorState.READY, AllocatorState.DISABLED):
-        return f"{prefix}: allocator status: all peers with free addresses are busy or unreachable"
-    return f"{prefix}: allocator status: {status.description}"
-
-
 def attach_blocking(
     client: Docker,
     settings: Settings,
     options: RewritingOptions,
     container: ProxiedContainer,
     attachment: Attachment,
+    attempt: AttachAttempt,
 ) -> None:
     """Attach the container as `weave attach` does, and let its program start. Raises WeaveError."""
     attach_options = AttachOptions(
@@ -371,17 +384,7 @@ def attach_blocking(
         wants_multicast_route=options.wants_multicast_route,
         wants_dns=options.wants_dns,
     )
-    attach(client, settings, container.id, attachment.specs, attach_options, _LogReporter())
-
-
-class _LogReporter:
-    """A Reporter that logs."""
-
-    def progress(self, text: str) -> None:
-        log.debug("%s", text)
-
-    def notice(self, text: str, code: NoticeCode = NoticeCode.NOTE) -> None:
-        log.info("%s", text)
+    attach(client, settings, container.id, attachment.specs, attach_options, LogReporter(), attempt=attempt)
 
 
 def _kill_container(client: Docker, container_id: str) -> None:

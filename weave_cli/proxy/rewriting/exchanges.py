@@ -45,7 +45,7 @@ from weave_cli.proxy.rewriting.queries import Queries
 
 log = logging.getLogger(__name__)
 
-#: How long `docker exec` waits for the network; longer than the timeout for an address.
+#: How long `docker exec` and `inspect` wait for the network. By then the cause of a delay is known.
 _EXEC_TIMEOUT_S: Final = 15.0
 
 _WEAVE_DRIVERS: Final = frozenset({MESH_DRIVER, GLOBAL_DRIVER})
@@ -203,7 +203,9 @@ class Start(Exchange):
             self._container = await self._queries.find_proxied(self._name)
         if self._container is None:
             return request
-        self._before = self._stack.enter_context(self._attacher.client_start(self._container))
+        self._before = self._stack.enter_context(
+            self._attacher.client_start(self._container, lambda: self.is_client_connected)
+        )
         # Keep our changes if an old client sends a new configuration with the start.
         with suppress(documents.InvalidDocumentError):
             document = documents.read_document(request.body)
@@ -278,8 +280,8 @@ class Inspect(Exchange):
             document = documents.read_document(response.body)
             container_id = documents.get_text(document, "Id")
             if self._attacher.is_awaited(container_id):
-                with suppress(AttachError):
-                    await self._attacher.wait_attached(container_id)
+                with suppress(AttachError, TimeoutError):
+                    await asyncio.wait_for(self._attacher.wait_attached(container_id), _EXEC_TIMEOUT_S)
             pid = documents.get_object(document, "State").get("Pid") or 0
             if pid:
                 await in_thread(lambda: _show_interface(document, int(pid)), "namespace")

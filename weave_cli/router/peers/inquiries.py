@@ -14,7 +14,7 @@ from weave_cli.base.errors import UsageError, WeaveError
 from weave_cli.base.names import PeerName, format_peer_name
 from weave_cli.daemon.tasks import Tasks, wait_for_event
 from weave_cli.host.devices.bridge import read_bridge
-from weave_cli.host.devices.bridge_addresses import list_bridge_addresses
+from weave_cli.host.devices.bridge_addresses import list_bridge_addresses, list_bridge_macs
 from weave_cli.host.netlink.links import kernel_errors
 from weave_cli.host.netlink.routes import list_routes
 from weave_cli.net.addresses import Cidr
@@ -25,7 +25,7 @@ from weave_cli.router.peers.inquiry_messages import (
     decode_message,
     encode_message,
 )
-from weave_cli.router_api.report.duplicate_addresses import make_key
+from weave_cli.router_api.report.duplicate_addresses import MAC_SEPARATOR, make_key, make_mac_key
 
 log = logging.getLogger(__name__)
 
@@ -146,6 +146,10 @@ async def report_in_use(keys: Sequence[str]) -> dict[str, Any]:
     with kernel_errors("list the addresses of containers"):
         entries = await asyncio.to_thread(list_bridge_addresses)
     in_use = {make_key(entry.bridge, entry.cidr.address) for entry in entries}
+    if any(MAC_SEPARATOR in key for key in keys):
+        in_use |= {
+            make_mac_key(entry.bridge, entry.mac) for entry in await asyncio.to_thread(list_bridge_macs)
+        }
     return {"inUse": sorted(in_use.intersection(keys))}
 
 

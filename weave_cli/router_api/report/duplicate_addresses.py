@@ -13,6 +13,7 @@ from weave_cli.base.escaping import escape_line
 from weave_cli.net.addresses import format_address
 
 IN_USE: Final = "in-use"
+MAC_SEPARATOR: Final = "/mac/"
 #: Per inquiry; keeps the URL and the message within their size limits.
 MAX_ADDRESSES: Final = 80
 
@@ -26,6 +27,11 @@ UNIQUE_ADDRESSES_HINT: Final = (
 def make_key(bridge: str, address: int) -> str:
     """Identifies an address in a network: a network's bridge has the same name on all hosts."""
     return f"{bridge}/{format_address(address)}"
+
+
+def make_mac_key(bridge: str, mac: str) -> str:
+    """Identifies a MAC address in a network. Routers before 0.5.0 never report one as in use."""
+    return f"{bridge}{MAC_SEPARATOR}{mac}"
 
 
 def read_users(responses: Iterable[Mapping[str, Any]], keys: Collection[str]) -> Iterator[tuple[str, str]]:

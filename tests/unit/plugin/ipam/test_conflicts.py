@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.unit.plugin.drivers import Host, with_host
-from weave_cli.attach.addresses.table import State
+from weave_cli.attach.addresses.states import State
 from weave_cli.base.errors import UsageError
 from weave_cli.base.names import guest_link
 

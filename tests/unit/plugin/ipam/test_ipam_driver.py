@@ -9,7 +9,7 @@ import pytest
 
 from tests.fakes.until import until
 from tests.unit.plugin.drivers import POOL, Host, with_host
-from weave_cli.attach.addresses.table import Entry, State
+from weave_cli.attach.addresses.states import State, Trigger
 from weave_cli.base.errors import RouterError, UsageError
 from weave_cli.net.addresses import parse_address, parse_cidr
 from weave_cli.router_api.aio import ROUTER_NOT_RUNNING
@@ -220,7 +220,7 @@ def test_kept_addresses_are_released_when_no_others_are_free(
 
     async def scenario(host: Host) -> None:
         host.router.owned["10.32.0.7"] = [parse_cidr("10.32.0.7/12")]
-        host.runner.table.put(Entry(parse_cidr("10.32.0.7/12"), State.KEPT, is_synced=True))
+        host.runner.table.apply(Trigger.RESERVED, parse_cidr("10.32.0.7/12"), is_synced=True)
         host.router.ring.clear()
         host.router.ipam_status = "waiting for IP(s) to become available"  # must be ignored
         requesting = asyncio.create_task(host.request())

@@ -9,7 +9,8 @@ from pathlib import Path
 import pytest
 
 from tests.fakes.docker_engine import FakeContainer, FakeDocker, FakeEngine
-from weave_cli.attach.addresses.table import AddressTable, ContainerAddress, State
+from weave_cli.attach.addresses.states import State
+from weave_cli.attach.addresses.table import AddressTable, ContainerAddress
 from weave_cli.base.errors import DockerError, UsageError
 from weave_cli.base.settings import read_settings
 from weave_cli.engine.recovery import failed_without_plugin

@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Set
+from collections.abc import Iterator, Mapping, Sequence, Set
+from contextlib import suppress
 
 from weave_cli.base.errors import RouterError
-from weave_cli.base.names import HOST_LINK_PREFIX
+from weave_cli.base.names import HOST_LINK_PREFIX, host_link
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, failure, note, warning
 from weave_cli.engine import lookup
 from weave_cli.engine.facts import read_endpoints
-from weave_cli.host.devices.bridge_addresses import BridgeAddress, list_bridge_addresses
+from weave_cli.host.devices.bridge_addresses import list_bridge_addresses, list_bridge_macs
 from weave_cli.net.addresses import format_address, parse_any_address
 from weave_cli.net.networks import list_uncoordinated_subnets
 from weave_cli.router_api import endpoints
@@ -20,6 +21,7 @@ from weave_cli.router_api.report.duplicate_addresses import (
     MAX_ADDRESSES,
     UNIQUE_ADDRESSES_HINT,
     make_key,
+    make_mac_key,
     read_users,
 )
 from weave_cli.router_api.sync import RouterClient
@@ -30,13 +32,20 @@ def check_duplicates(context: CheckContext, *, reported: Set[int]) -> Iterator[F
 
     `reported` has the addresses that already have a finding.
     """
-    if not any(peer.responds for peer in context.peers):
-        return
-    entries = [
-        entry for entry in list_bridge_addresses() if entry.port and entry.cidr.address not in reported
-    ]
+    has_peers = any(peer.responds for peer in context.peers)
+    if has_peers:
+        yield from _check_ips(context, reported)
+    yield from _check_macs(context, has_peers=has_peers)
+
+
+def _check_ips(context: CheckContext, reported: Set[int]) -> Iterator[Finding]:
+    entries = {
+        make_key(entry.bridge, entry.cidr.address): entry
+        for entry in list_bridge_addresses()
+        if entry.port and entry.cidr.address not in reported
+    }
     try:
-        users = _find_other_users(context, entries)
+        users = _find_other_users(context, list(entries))
     except RouterError as error:  # routers before 0.3.0 lack this inquiry
         yield note("containers.duplicate", f"addresses were not compared with other hosts: {error.message}")
         return
@@ -50,7 +59,8 @@ def check_duplicates(context: CheckContext, *, reported: Set[int]) -> Iterator[F
         for endpoint in container.endpoints
         for address in (endpoint.address, endpoint.address6)
     }
-    for entry, hosts in users.items():
+    for key, hosts in users.items():
+        entry = entries[key]
         ip = format_address(entry.cidr.address)
         name = attached.get(entry.port) or connected.get(ip, f"on port {entry.port}")
         yield failure(
@@ -63,17 +73,43 @@ def check_duplicates(context: CheckContext, *, reported: Set[int]) -> Iterator[F
         )
 
 
-def _find_other_users(
-    context: CheckContext, entries: Iterable[BridgeAddress]
-) -> Mapping[BridgeAddress, Set[str]]:
+def _check_macs(context: CheckContext, *, has_peers: bool) -> Iterator[Finding]:
+    local = defaultdict(list)
+    for entry in list_bridge_macs():
+        local[make_mac_key(entry.bridge, entry.mac)].append(entry)
+    remote: Mapping[str, Set[str]] = {}
+    if has_peers:
+        with suppress(RouterError):  # the check of IP addresses reports it
+            remote = _find_other_users(context, list(local))
+    shared = [key for key, entries in local.items() if len(entries) > 1 or key in remote]
+    if not shared:
+        return
+    names = {
+        port: container.name
+        for container in lookup.list_running(context.docker)
+        for port in (
+            f"{HOST_LINK_PREFIX}{container.pid}",
+            *(host_link(endpoint.id) for endpoint in container.endpoints),
+        )
+    }
+    for key in shared:
+        users = sorted(f"container {names.get(entry.port, f'on port {entry.port}')}" for entry in local[key])
+        users += (f"a container on {host}" for host in sorted(remote.get(key, ())))
+        yield failure(
+            "containers.mac",
+            f"the MAC address {local[key][0].mac} is used by {', '.join(users)}",
+            why="packets reach only the one that sent last",
+            fix="# recreate all but one of them without --mac-address or copied network settings",
+        )
+
+
+def _find_other_users(context: CheckContext, keys: Sequence[str]) -> Mapping[str, Set[str]]:
     api = RouterClient(context.settings.http_address)
-    by_key = {make_key(entry.bridge, entry.cidr.address): entry for entry in entries}
-    keys = list(by_key)
-    users: dict[BridgeAddress, set[str]] = defaultdict(set)
+    users: dict[str, set[str]] = defaultdict(set)
     for start in range(0, len(keys), MAX_ADDRESSES):
         batch = keys[start : start + MAX_ADDRESSES]
         for key, host in read_users(api.send(endpoints.inquire(IN_USE, batch)), batch):
-            users[by_key[key]].add(host)
+            users[key].add(host)
     return users
 
 
