@@ -90,10 +90,12 @@ LIBRARIES: Mapping[str, tuple[str, ...]] = {
 
 #: Packages without I/O: time and randomness are arguments.
 PURE = (
+    "weave_cli.attach.addresses.attempt",
     "weave_cli.attach.addresses.comparison",
     "weave_cli.attach.addresses.controller",
     "weave_cli.attach.addresses.grants",
     "weave_cli.attach.addresses.messages",
+    "weave_cli.attach.addresses.states",
     "weave_cli.attach.addresses.table",
     "weave_cli.base.connection_failures",
     "weave_cli.base.durations",
