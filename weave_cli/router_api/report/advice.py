@@ -110,11 +110,11 @@ def explain_failure(failure: Failure, address: str, router: Router) -> Advice | 
         )
     if failure.is_merging:
         return Advice("the hosts belong to two meshes that are being merged", "# wait a minute")
-    if failure.sides is not None:
-        return _explain_separate_meshes(failure.sides, router)
     if failure.code is FailureCode.SEED_MISMATCH:
+        sides = failure.sides
         return Advice(
-            "the hosts belong to two meshes that were started separately", _advise_on_other_ring(router, None)
+            f"the hosts belong to two meshes that were started separately{_describe_sides(sides)}",
+            _advise_on_smaller_mesh(sides, router) if sides else _advise_on_other_ring(router, None),
         )
     if (advice := _ADVICE.get(failure.code)) is None:
         return None
@@ -128,21 +128,21 @@ def explain_failure(failure: Failure, address: str, router: Router) -> Advice | 
     return Advice(advice.meaning.format(**values), advice.fix.format(**values))
 
 
-def _explain_separate_meshes(sides: MeshSides, router: Router) -> Advice:
-    """Explain why two meshes cannot merge. The fix applies to the one with fewer addresses in use."""
-    meaning = (
-        "the two meshes were started separately and cannot be merged:"
-        f" this one has {_describe_side(sides.ours)}, and the other has {_describe_side(sides.theirs)}"
-    )
+def _advise_on_smaller_mesh(sides: MeshSides, router: Router) -> str:
     smaller, mesh = (sides.ours, "this mesh") if sides.is_ours_smaller else (sides.theirs, "the other mesh")
     if smaller.obstacle is MergeObstacle.OWNER_AWAY:
-        fix = f"# start the unreachable hosts of {mesh}, or remove them from it with 'weave rmpeer'"
-    elif not sides.is_ours_smaller:
-        fix = f"# on each host of {mesh}, after stopping its containers: {START_OVER}"
-    else:
-        others = f"; repeat on each host of {mesh}" if len(router["Peers"]) > 1 else ""
-        fix = f"{START_OVER}  # {_STOP_FIRST}{others}"
-    return Advice(meaning, fix)
+        return f"# start the unreachable hosts of {mesh}, or remove them from it with 'weave rmpeer'"
+    if not sides.is_ours_smaller:
+        return f"# on each host of {mesh}, after stopping its containers: {START_OVER}"
+    others = f"; repeat on each host of {mesh}" if len(router["Peers"]) > 1 else ""
+    return f"{START_OVER}  # {_STOP_FIRST}{others}"
+
+
+def _describe_sides(sides: MeshSides | None) -> str:
+    if sides is None:
+        return ""
+    ours, theirs = _describe_side(sides.ours), _describe_side(sides.theirs)
+    return f" and cannot be merged: this one has {ours}, and the other has {theirs}"
 
 
 def _describe_side(side: MeshSide) -> str:
