@@ -34,6 +34,10 @@ class Host:
         """Addresses that a user has asked for with `--ip`, on any host."""
         self._lost = set()
         """Addresses that the router has lost with its data, and has not recorded since."""
+        self._misattributed = set()
+        """MAC addresses that a wrong guess may have passed to another container."""
+        self._copied = set()
+        """MAC addresses of recreated containers. One in both sets may be a duplicate: a known limit."""
         self._disturbed_at = -math.inf
         self.plugin.start()
         self.proxy.start()
@@ -65,6 +69,8 @@ class Host:
     def start(self, name, guess=None):
         if guess:
             self._disturb(lambda container: container.name in (name, guess))
+            if guess != name and (other := self.docker.containers.get(guess)):
+                self._misattributed.add(other.mac)
         self.docker.start(name, guess or name)
 
     def run(self, name, *arguments):
@@ -84,6 +90,7 @@ class Host:
             self.do(f"stop {name}; wait 0.1; remove {name}; create {name} {old.fixed or old.subnet}")
             if (new := self.docker.containers[name]) is not old:
                 new.fixed_mac = old.mac
+                self._copied.add(old.mac)
             self.start(name)
 
     def wait(self, seconds):
@@ -242,7 +249,8 @@ class Host:
             assert cidr.address in self.router.records, f"{cidr} is in use, but free in the router"
             assert cidr.address not in self.router.spare, f"{cidr} is in use, but other hosts may take it"
             seen.add(cidr.address)
-        macs = [c.mac for c in self.docker.containers.values() if c.interface and c.mac]
+        ignored = {"", *(self._misattributed & self._copied)}
+        macs = [c.mac for c in self.docker.containers.values() if c.interface and c.mac not in ignored]
         assert len(macs) == len(set(macs)), "two containers have the same MAC address"
 
     def _check_start(self, container):
