@@ -67,7 +67,9 @@ def test_broken_link_is_bypassed_but_an_outage_ends_no_connection(
         eventually(lambda: list_silent(one), one.log)
         eventually(lambda: not list_silent(one) and not list_silent(two), lambda: logs_of(one, two))
         exchange(client, server, "10.32.2.1")
-        sys.stdout.write(f"\nbroken link: relayed after {time.monotonic() - began:.1f} s")
+        sys.stdout.write(
+            f"\nbroken link right after an outage: relayed after {time.monotonic() - began:.1f} s"
+        )
         assert connections(three).count("established") == 2
         one.host.heal_from(two.host)
         wait_for_mesh(routers)

@@ -11,6 +11,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
+import socket
 import time
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import suppress
@@ -18,7 +19,7 @@ from pathlib import Path
 from typing import Final
 
 from weave_cli.base.errors import DockerError, StoreError
-from weave_cli.base.names import HOST_PROC_MOUNT
+from weave_cli.base.names import HOST_LINK_PREFIX, HOST_PROC_MOUNT
 from weave_cli.base.settings import Settings
 from weave_cli.daemon.tasks import in_thread
 from weave_cli.engine.async_client import AsyncDockerClient
@@ -35,6 +36,8 @@ _IDLE_LIMIT_S: Final = 15.0
 _POLL_S: Final = 0.1
 #: Docker releases the last address right after deleting the last endpoint.
 _LAST_RELEASE_S: Final = 0.5
+#: Docker reports the stop signals of all containers within this time.
+_SIGNALS_S: Final = 1.0
 _API_TIMEOUT_S: Final = 1.0
 _DOCKER: Final = "dockerd"
 #: A Docker that is shutting down closed its event stream at most this long before it stops us.
@@ -95,8 +98,11 @@ async def drain_endpoints(
     ends_at = loop.time() + limit_s
     try:
         remaining = journal.list_endpoints(is_gone=False)
-        if not remaining or not await is_ending():
+        has_attached = any(name.startswith(HOST_LINK_PREFIX) for _, name in socket.if_nameindex())
+        if not (remaining or has_attached) or not await is_ending():
             return
+        if has_attached:  # they have no endpoints, but the registrar must tell the router that they stop
+            await asyncio.sleep(_SIGNALS_S)
         log.info("Docker is shutting down: waiting for endpoints to be deleted (%d left)", len(remaining))
         deleted_at = loop.time()
         while remaining and loop.time() < min(ends_at, deleted_at + _IDLE_LIMIT_S):

@@ -44,6 +44,10 @@ class RecordPublisher:
         if event.action in ("die", "destroy"):
             self._inspected.pop(event.container_id, None)
 
+    def remember(self, container: RunningContainer) -> None:
+        """Keep an inspection for `report_signal`. `weave attach` may give the container a record later."""
+        self._inspected[container.id] = container
+
     async def report_signal(self, container_id: str) -> None:
         """Mark a container as stopping if it has received its stop signal, without calling Docker."""
         container = self._inspected.get(container_id)
@@ -59,6 +63,7 @@ class RecordPublisher:
         return tuple(self._published)
 
     async def update(self, container: RunningContainer) -> None:
+        self.remember(container)
         if any(endpoint.network_id not in self._scopes for endpoint in list_connected(container)):
             self._scopes = await self._docker.call(list_name_scopes)
         if (record := make_record(container, self._scopes)) is not None:
@@ -66,7 +71,6 @@ class RecordPublisher:
                 record = record._replace(health=Health.STOPPING)
                 self._refresh_later(container.id, left_s)  # it may survive the signal
             self._published.add(container.id)
-            self._inspected[container.id] = container
             await self._router.put_container(record, make_details(container))
         elif container.id in self._published:
             await self.remove(container.id)

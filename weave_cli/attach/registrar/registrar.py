@@ -209,9 +209,10 @@ class Registrar(ABC):
                 await self._put_sidecar(container_id)
 
     async def _put_sidecar(self, container_id: str) -> None:
-        container = await self._docker.call(find_running, container_id)
-        if container is not None and read_network_owner(container):
-            await self._put_record(container)
+        if (container := await self._docker.call(find_running, container_id)) is not None:
+            self._records.remember(container)
+            if read_network_owner(container):
+                await self._put_record(container)
 
     async def _follow_record(self, event: Event) -> None:
         if self._domain is not None and self._affects_record(event):
