@@ -26,7 +26,9 @@ _network_option = click.option(
     help="With --network: route these machines into it; repeatable, and replaces the earlier list",
 )
 @click.option(
-    "--dns/--no-dns", default=None, help="Let this host resolve the network's names (default with --network)"
+    "--dns/--no-dns",
+    default=None,
+    help="Let this host resolve the network's names (default with --network, unless --no-dns)",
 )
 @click.option("-h", "fqdn", metavar="FQDN", help="Add this name for the addresses to weaveDNS")
 @click.option("--without-masquerade", is_flag=True, help="Do not masquerade traffic between subnets")
