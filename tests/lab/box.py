@@ -115,6 +115,8 @@ class Box:
 
     def outside(self, path: str) -> Path:
         """Translate a path inside the box to a path on this machine."""
+        if self.inner is not None and path.startswith("/proc"):  # systemd has process IDs of its own
+            path = f"/proc/{self.inner}/root{path}"
         return Path(f"/proc/{self.init}/root{path}")
 
 

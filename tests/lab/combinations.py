@@ -6,6 +6,7 @@ tests/unit/lab/test_combinations.py finds no missing pair.
 
 from __future__ import annotations
 
+import re
 from typing import Any, Final, Literal, NamedTuple
 
 
@@ -26,6 +27,8 @@ class Configuration(NamedTuple):
     mtu: Literal["default", "option", "underlay"]
     """What lowers the MTU: WEAVE_MTU, or the link between the hosts."""
     attach: Literal["plugin", "proxy", "attach"]
+    release: Literal["509b180b", "ec73f0df"]
+    """The commit from which the upgrade test starts."""
     ipv6: bool = False
     """Containers have IPv6 addresses."""
     expose: bool = False
@@ -37,7 +40,11 @@ class Configuration(NamedTuple):
     """All hosts but the first are ephemeral."""
     no_shortcut: bool = False
     discovery: bool = False
-    """The first host serves each network with `weave discovery`."""
+    """The first host serves each network with `weave discovery`, the isolated one with `--real-names`."""
+    expose_network: bool = False
+    """The first host runs `weave expose --network` with `--allow-from`; on the automatic one, `--dns`."""
+    services: bool = False
+    """Router and plugin are systemd services (`weave install-service`) instead of containers."""
 
     @property
     def families(self) -> tuple[int, ...]:
@@ -64,38 +71,54 @@ class Configuration(NamedTuple):
         return "-".join([self.engine, *(changed or ["default"])])
 
 
-DEFAULT: Final = Configuration("20.10", "ipv4", "none", "automatic", "all", "default", "plugin")
+DEFAULT: Final = Configuration("20.10", "ipv4", "none", "automatic", "all", "default", "plugin", "ec73f0df")
 
 
 def _parse(table: str) -> tuple[Configuration, ...]:
-    """Each line has the settings without a default in their order, then the names of those that are on."""
+    """Each row has the settings without a default in their order, and below them those that are on."""
     count = len(Configuration._fields) - len(Configuration._field_defaults)
-    rows: list[list[Any]] = [line.split() for line in table.strip().splitlines()]
+    rows: list[list[Any]] = [row.split() for row in re.split(r"\n(?! )", table.strip())]
     on: Any = True
     return tuple(Configuration(*row[:count])._replace(**dict.fromkeys(row[count:], on)) for row in rows)
 
 
 #: `make test-all` runs this one.
 QUICK: Final = _parse("""
-20.10 ipv6 password isolated  all     default  plugin ipv6 expose dns_default forward discovery
+20.10 ipv6 password isolated  all     default  plugin ec73f0df
+      ipv6 expose dns_default forward discovery expose_network
 """)
 
 #: `make night` runs these.
 ALL: Final = QUICK + _parse("""
-28.5  dual none     internal  family  default  proxy  ipv6 expose ephemeral
-20.10 ipv4 none     automatic all     default  plugin
-20.10 ipv4 password internal  all     underlay attach expose dns_default forward
-20.10 dual password isolated  all     option   proxy  forward
-20.10 ipv6 password internal  address option   plugin ipv6 ephemeral no_shortcut discovery
-20.10 ipv6 trusted  automatic family  underlay proxy  ipv6 dns_default forward ephemeral
-28.5  dual trusted  internal  all     default  attach ipv6 ephemeral no_shortcut
-28.5  ipv4 trusted  automatic address default  proxy  expose dns_default no_shortcut discovery
-28.5  ipv6 none     automatic family  option   attach dns_default forward no_shortcut discovery
-28.5  ipv4 trusted  isolated  family  option   plugin ipv6 expose
-28.5  dual none     isolated  address underlay attach ipv6 forward
-28.5  dual password automatic family  underlay plugin ipv6 expose dns_default ephemeral discovery
-28.5  ipv4 none     automatic all     default  plugin
-20.10 ipv4 invited  isolated  address underlay proxy  ipv6 forward ephemeral no_shortcut
-28.5  ipv6 invited  automatic all     option   plugin ipv6 dns_default discovery
-28.5  dual invited  internal  family  default  attach expose ephemeral discovery
+28.5  dual none     internal  family  default  proxy  ec73f0df
+      ipv6 expose ephemeral
+20.10 ipv4 none     automatic all     default  plugin 509b180b
+20.10 ipv4 password internal  all     underlay attach ec73f0df
+      expose dns_default forward services
+20.10 dual password isolated  all     option   proxy  ec73f0df
+      forward expose_network
+20.10 ipv6 password internal  address option   plugin ec73f0df
+      ipv6 ephemeral no_shortcut discovery
+20.10 ipv6 trusted  automatic family  underlay proxy  ec73f0df
+      ipv6 dns_default forward ephemeral
+28.5  dual trusted  internal  all     default  attach ec73f0df
+      ipv6 ephemeral no_shortcut
+28.5  ipv4 trusted  automatic address default  proxy  509b180b
+      expose dns_default no_shortcut discovery services
+28.5  ipv6 none     automatic family  option   attach ec73f0df
+      dns_default forward no_shortcut discovery expose_network
+28.5  ipv4 trusted  isolated  family  option   plugin 509b180b
+      ipv6 expose expose_network services
+28.5  dual none     isolated  address underlay attach 509b180b
+      ipv6 forward expose_network
+28.5  dual password automatic family  underlay plugin 509b180b
+      ipv6 expose dns_default ephemeral discovery expose_network
+28.5  ipv4 none     automatic all     default  plugin ec73f0df
+      services
+20.10 ipv4 invited  isolated  address underlay proxy  ec73f0df
+      ipv6 forward ephemeral no_shortcut
+28.5  ipv6 invited  automatic all     option   plugin 509b180b
+      ipv6 dns_default discovery expose_network services
+28.5  dual invited  internal  family  default  attach 509b180b
+      expose ephemeral discovery expose_network services
 """)

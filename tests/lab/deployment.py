@@ -13,6 +13,7 @@ from tests.lab.combinations import Configuration
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.isolation_probes import Namespace
 from tests.lab.operations import at_once, networks, wait_for_connections, write_password
+from tests.lab.systemd import boot_with_systemd
 
 LOW_MTU: Final = 1280
 #: As in some clouds.
@@ -81,6 +82,8 @@ class Deployment:
             lab.set_families(host, *config.families)
             if config.mtu == "underlay":
                 lab.set_mtu(host, LOW_UNDERLAY_MTU)
+        if config.services:
+            at_once(*(partial(boot_with_systemd, host) for host in self.members))
 
     def address(self, host: LabHost, family: int | None = None) -> str:
         """The host's underlay address, by default in the family of the mesh."""
@@ -106,10 +109,18 @@ class Deployment:
             first.run(f"weave network create {options}{NETWORK}")
             self.isolated = at_once(*(partial(self._run_isolated, host) for host in self.members))
 
-    def enable_discovery(self) -> None:
+    def enable_recent_features(self) -> None:
+        """Turn on what some of the releases in the matrix lack."""
+        if self.config.expose_network:
+            source = f"{self.outsider.ip}/32"
+            if self.config.ipv6 and 6 in self.config.families:
+                self.members[0].run("sysctl -w net.ipv6.conf.all.forwarding=1")
+                source += f",{self.address(self.outsider, 6)}/128"
+            options = f"--network {NETWORK} --allow-from {source}" if self.isolated else "--dns"
+            self.members[0].run(f"weave expose {options}")
         if self.config.discovery:
-            for network in ("weave", NETWORK) if self.isolated else ("weave",):
-                self.members[0].run(f"weave discovery enable {network}")
+            for arguments in ("weave", f"--real-names {NETWORK}") if self.isolated else ("weave",):
+                self.members[0].run(f"weave discovery enable {arguments}")
 
     def run_bystander(self) -> Container:
         """Start another container on the first host's automatic network, with link-local addresses."""
@@ -117,7 +128,10 @@ class Deployment:
 
     def close(self) -> None:
         """Undo what the lab's cleanup does not. Docker keeps its default name server until it restarts."""
-        if self.config.dns_default:
+        if self.config.services:
+            for host in self.members:
+                host.replace()  # removes systemd
+        elif self.config.dns_default:
             for host in self.members:
                 host.run("weave reset --force", timeout=180)
                 host.restart_engine()
@@ -147,6 +161,8 @@ class Deployment:
             options.append("--host ::" if config.mesh_family == 6 else "--host 0.0.0.0")
         variables = f"WEAVE_MTU={LOW_MTU}" if config.mtu == "option" else ""
         host.run(f"{variables} {weave} launch {' '.join(options)} {arguments}", timeout=180)
+        if config.services:
+            host.run(f"{weave} install-service", timeout=180)
 
     def _run_shared(self, host: LabHost) -> Container:
         name = f"web{host.number}"

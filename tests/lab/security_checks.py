@@ -42,8 +42,8 @@ _ATTEMPTS: Final = 5
 
 def check_privileges(deployment: Deployment) -> None:
     host = deployment.members[0]
-    privileged = host.run("docker inspect -f '{{.HostConfig.Privileged}}' weave weaveplugin weaveproxy")
-    assert privileged.split() == ["false"] * 3
+    for name in ("weaveproxy",) if deployment.config.services else ("weave", "weaveplugin", "weaveproxy"):
+        assert host.run(f"docker inspect -f '{{{{.HostConfig.Privileged}}}}' {name}") == "false"
     status = host.run("grep -E '^(Uid|CapEff)' /proc/$(pgrep -f 'datapath[.]forwarder')/status")
     assert status.split() == ["Uid:", *["65528"] * 4, "CapEff:", "0" * 16]
 

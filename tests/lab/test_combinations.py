@@ -9,6 +9,7 @@ import socket
 from collections.abc import Iterator, Sequence
 from contextlib import closing
 from functools import partial
+from ipaddress import ip_interface
 from itertools import permutations
 from typing import Final
 
@@ -24,11 +25,10 @@ from tests.lab.host_snapshot import take_snapshot
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.lookups import look_up, wait_for_answer
 from tests.lab.operations import at_once, report, wait_for_connections
-from tests.lab.other_builds import DIRECTORY, OTHER, install_release
+from tests.lab.other_builds import DIRECTORY, install_release_environment
 from tests.lab.remote_docker import has_no_helper
 from tests.lab.shell import CommandError
 from tests.lab.stored_config import PRUNE, read_effective
-from tests.releases import RELEASES
 from tests.sealed_overlay import sealed_overlay
 
 _SELECTED: Final = ALL if os.environ.get("WEAVE_LAB_COMBINATIONS") == "all" else QUICK
@@ -62,12 +62,13 @@ each_configuration = pytest.mark.parametrize(
 def test_features_work_together(deployment: Deployment) -> None:
     before = [take_snapshot(host) for host in deployment.members]
     deployment.start()
-    deployment.enable_discovery()
+    deployment.enable_recent_features()
     failures = []
     for check in (
         check_traffic,
         check_names,
         check_discovery,
+        check_exposure,
         check_forward,
         check_doctor,
         check_status,
@@ -85,10 +86,10 @@ def test_features_work_together(deployment: Deployment) -> None:
 @each_configuration
 def test_configuration_survives_upgrade_relaunch_stop_and_prune(deployment):
     for host in deployment.members:
-        install_release(host, RELEASES[-1])
-    deployment.start(OTHER)
+        release = install_release_environment(host, deployment.config.release)
+    deployment.start(release)
     for host in deployment.members:
-        before = read_effective(host)
+        before = read_effective(host), read_service_options(host)
         for command in (
             "weave relaunch",
             "weave relaunch --recreate router",
@@ -96,16 +97,28 @@ def test_configuration_survives_upgrade_relaunch_stop_and_prune(deployment):
             f"weave stop && {PRUNE} && weave launch --resume",
         ):
             host.run(command, timeout=180)
-            assert read_effective(host) == before, command
+            assert (read_effective(host), read_service_options(host)) == before, command
             if host is deployment.members[0] and command == "weave relaunch":
-                deployment.enable_discovery()
+                deployment.enable_recent_features()
+        assert len(before[1]) == 2 * deployment.config.services
+        assert json.loads(host.run("weave version -o json"))["data"]["outdated"] == []
         host.run(f"rm -r {DIRECTORY}")
     for host in deployment.members:
         wait_for_connections(host, len(deployment.members) - 1, timeout=60)
     check_traffic(deployment)
     check_discovery(deployment)
+    check_exposure(deployment)
     until(lambda: check_doctor(deployment) is None, 60, "all connections use their best overlay")
     check_status(deployment)
+
+
+def read_service_options(host: LabHost) -> list[set[str]]:
+    """The options with which each of weave's systemd services runs."""
+    lines = host.sh(
+        "for unit in /etc/systemd/system/weave-{router,plugin}.service; do test -e $unit &&"
+        " xargs -0 </proc/$(systemctl show --property=MainPID --value ${unit##*/})/cmdline; done"
+    ).stdout.splitlines()
+    return [{word for word in line.split() if word.startswith("--")} - {"--resume"} for line in lines]
 
 
 def check_traffic(deployment: Deployment) -> None:
@@ -163,13 +176,38 @@ def check_discovery(deployment: Deployment) -> None:
     host = deployment.members[0]
     for network, containers in (("weave", deployment.shared), (NETWORK, deployment.isolated)):
         if deployment.config.discovery and containers:
-            by_name = {f"{container.name}.{container.host.name}": container for container in containers}
+            by_name = {
+                container.name if network == NETWORK else f"{container.name}.{container.host.name}": container
+                for container in containers
+            }
             wait_for_containers(host, network, *by_name)
             for name, row in list_containers(host, network).items():
                 endpoint = row["NetworkSettings"]["Networks"][network]
                 for family in deployment.container_families:
                     key = "IPAddress" if family == 4 else "GlobalIPv6Address"
                     assert endpoint[key] == by_name[name].weave_address(family).ip
+
+
+def check_exposure(deployment: Deployment) -> None:
+    """The first host, and the outsider that it admits, resolve and reach the last host's container."""
+    if not deployment.config.expose_network:
+        return
+    host, server = deployment.members[0], (deployment.isolated or deployment.shared)[-1]
+    name = f"{ALIAS}{server.host.number}.{NETWORK}" if deployment.isolated else server.name
+    exposure = report(host)["Exposures"][-1]
+    lookup = f"busybox nslookup {name}.weave.local {exposure['DNSServer']}"
+    for family, cidr in zip(deployment.container_families, exposure["Addresses"], strict=True):
+        target = server.weave_address(family)
+        until(lambda ip=target.ip: ip in host.sh(lookup).stdout.split(), 30, f"{host.name} resolves {name}")
+        host.run(full_size_ping(target))
+        if deployment.isolated and family in deployment.config.families:
+            route = f"{ip_interface(cidr).network} via {deployment.address(host, family)}"
+            deployment.outsider.run(f"ip route add {route}")
+            try:
+                deployment.outsider.run(full_size_ping(target))
+                assert family == 6 or target.ip in deployment.outsider.sh(lookup).stdout.split()
+            finally:
+                deployment.outsider.run(f"ip route del {route}")
 
 
 def check_forward(deployment: Deployment) -> None:

@@ -6,6 +6,7 @@ from itertools import combinations, product
 from typing import get_args, get_type_hints
 
 from tests.lab.combinations import ALL, Configuration
+from tests.releases import RELEASES
 
 
 def test_every_pair_of_settings_occurs() -> None:
@@ -18,3 +19,7 @@ def test_every_pair_of_settings_occurs() -> None:
         if not any((getattr(row, first), getattr(row, second)) == (left, right) for row in ALL)
     ]
     assert missing == []
+
+
+def test_upgrades_start_from_the_last_two_releases() -> None:
+    assert {row.release for row in ALL} == set(RELEASES[-2:])
