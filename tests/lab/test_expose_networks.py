@@ -2,18 +2,22 @@
 
 from __future__ import annotations
 
+import re
 import socket
 from contextlib import contextmanager, suppress
 from functools import partial
 from itertools import product
+from pathlib import Path
 
 import pytest
 
 from tests.lab.checks import assert_refused, until
 from tests.lab.deployment import Container, list_addresses
+from tests.lab.firewalls import firewalls_on, start_firewalld
 from tests.lab.isolation_probes import Namespace
 from tests.lab.operations import at_once, launch_joined, list_problems, report
 
+REFERENCE = Path(__file__).parents[2] / "docs/reference/expose.md"
 FAMILIES = (4, 6)
 #: Masquerading makes routed packets look like the host's own.
 FLUSH_FILTER = """for program in iptables ip6tables; do
@@ -229,3 +233,26 @@ def test_an_exposure_lasts_until_it_is_hidden(two_hosts):
     assert sorted(read_state().splitlines()) == sorted(before.splitlines())
     assert "not exposed" in host1.run("weave hide --network shop 2>&1")
     host2.run("docker rm -f api; weave network rm shop")
+
+
+@pytest.mark.night
+def test_the_documented_rules_admit_a_client_through_firewalld(two_hosts):
+    host, client = two_hosts
+    with firewalls_on(host):
+        start_firewalld(host)
+        host.restart_engine()
+        host.run("weave launch", timeout=180)
+        subnet = host.run("weave network create shop")
+        api = run(host, "api", "shop")
+        server = host.run(f"weave expose --network shop --allow-from {client.ip}/32")
+        wait_for_path(Namespace.of(host), *to(api))
+
+        commands = " && ".join(re.findall(r"(?m)^firewall-cmd .*", REFERENCE.read_text()))
+        host.run(commands.replace("192.168.1.0/24", client.ip).replace("10.48.8.0/24", subnet), timeout=180)
+        client.run(f"ip route add {subnet} via {host.ip}")
+        try:
+            for source in two_hosts:
+                wait_for_path(Namespace.of(source), *to(api))
+                assert to(api)[1] in resolve(source, "api.shop.weave.local", server)
+        finally:
+            client.run(f"ip route del {subnet}")
