@@ -14,7 +14,8 @@ _COMMANDS: Final = {
     "IPsec policy": "ip xfrm policy",
     "iptables": "iptables-save | grep -E '^-A|^:[^ ]+ [^A]' | cut -d[ -f1",
     "ip6tables": "ip6tables-save | grep -E '^-A|^:[^ ]+ [^A]' | cut -d[ -f1",
-    "listener": "ss -Hlntu | awk '{print $1, $5}'",
+    # As a service, containerd listens on another random port after each restart.
+    "listener": "ss -Hlntup | awk '!/containerd/ {print $1, $5}'",
     "sysctl": "cd /proc/sys/net; grep -rs . bridge ipv4/ip_* ipv[46]/conf/{all,default,eth0}; true",
     # The lock file must stay: another command may be waiting for it.
     "file": "find /etc /run /var/lib -path /var/lib/docker -prune"
