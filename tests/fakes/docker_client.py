@@ -104,7 +104,12 @@ class _Api:
             host_config=config["HostConfig"],
         )
 
+    def update_container(self, key: str, *, restart_policy: Mapping[str, Any]) -> None:
+        self.engine.get_container(key).host_config["RestartPolicy"] = restart_policy
+
     def rename(self, key: str, name: str) -> None:
+        if name in self.engine.containers:
+            raise refusal(f'Conflict. The container name "/{name}" is already in use', 409)
         container = self.engine.get_container(key)
         self.engine.calls.append(f"rename {container.name}")
         self.engine.containers[name] = self.engine.containers.pop(container.name)

@@ -18,7 +18,7 @@ def make_fake_host(engine: FakeEngine) -> Host:
     """
 
     def is_running(name: str) -> bool:
-        return name in engine.containers and engine.containers[name].status == "running"
+        return any(key.startswith(name) and item.is_running for key, item in engine.containers.items())
 
     @contextmanager
     def serve_fallback() -> Iterator[None]:

@@ -34,7 +34,8 @@ _PROGRAMS = {
     "router.datapath.forwarder.program": {
         *_HEAVY, "_hashlib", "argparse", "asyncio", "email", "json", "nacl", "sqlite3", "ssl"
     },
-    "cli.launch.launch cli.launch.reset": {*_HEAVY, "asyncio"} - {"click", *_CLIENTS},
+    "cli.launch.recovery_main": set(_HEAVY),
+    "cli.launch.change cli.launch.reset": {*_HEAVY, "asyncio"} - {"click", *_CLIENTS},
     "cli.framework.completion_queries": {*_HEAVY, "asyncio"},
     "attach.container": {*_HEAVY, "asyncio"} - _CLIENTS,
     # `weave status connections` runs it when a host is not connected.

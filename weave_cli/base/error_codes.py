@@ -75,6 +75,7 @@ class NoticeCode(_DescribedCode):
         "password-unclean",
         "the password includes a byte-order mark, whitespace or line breaks, or has an unusual encoding",
     )
+    PENDING = "pending", "a part of the stored configuration is not in effect"
     PROXY_ABSENT = "proxy-absent", "the proxy is not running"
     PROXY_NEEDED = "proxy-needed", "until the proxy runs, containers start late and without the network"
     RANGE_OVERLAP = "range-overlap", "container addresses overlap with a route on the host"

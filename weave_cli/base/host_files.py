@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 from pathlib import Path
 from typing import Final
@@ -11,6 +12,7 @@ from weave_cli.base.settings import host_root
 #: Where our containers mount host files, under their full paths.
 HOST_FILES: Final = Path("/weave/host")
 
+_MAX_CONFIG_SIZE: Final = 16 << 20
 _MAX_LINKS: Final = 40  # the kernel's limit
 
 
@@ -18,6 +20,15 @@ def on_host(path: str | Path) -> Path:
     """Return the path at which this process can open a host file."""
     root = host_root()
     return Path(path) if root is None else Path(root, str(path).lstrip("/"))
+
+
+def read_small_file(path: Path) -> bytes:
+    """Read a configuration file. Raises OSError, also if it is too large to be one."""
+    with path.open("rb") as file:
+        data = file.read(_MAX_CONFIG_SIZE + 1)
+    if len(data) > _MAX_CONFIG_SIZE:
+        raise OSError(errno.EFBIG, f"it is larger than {_MAX_CONFIG_SIZE >> 20} MiB")
+    return data
 
 
 def real_host_path(path: str) -> str:

@@ -130,4 +130,5 @@ def _on_signal(number: int, _: FrameType | None) -> None:
     if is_first:
         _state.pending = number
         return
-    raise Interrupted(number, INCOMPLETE)
+    if number != signal.SIGHUP:  # a closed terminal is not a request to abort
+        raise Interrupted(number, INCOMPLETE)

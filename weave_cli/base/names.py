@@ -66,6 +66,8 @@ LABEL: Final = "works.weave"
 COMPONENT_LABEL: Final = "works.weave.component"
 #: On the image and its containers: the digest of the installation that it was built from.
 CONTENT_LABEL: Final = "works.weave.content"
+#: On a daemon's container: the options that it was created with, as JSON.
+OPTIONS_LABEL: Final = "works.weave.options"
 RUN_LABEL: Final = "works.weave.run"
 #: On Docker networks that are shared by all hosts; the value is the network's name.
 SHARED_LABEL: Final = "works.weave.network"

@@ -9,6 +9,7 @@ import json
 import os
 import stat
 from collections.abc import Mapping
+from hashlib import sha256
 from pathlib import Path
 from typing import Any, Final
 
@@ -25,42 +26,63 @@ _MAX_SIZE: Final = 32 << 20
 class DamagedFileError(StoreError):
     """A file exists, but its content is invalid."""
 
+    def __init__(self, path: object, reason: str, hint: str) -> None:
+        super().__init__(f"{path} is damaged{': ' * bool(reason)}{reason}", hint=hint)
+        self.reason = reason
+
 
 def read_secret_file(path: Path, *required: str) -> dict[str, Any]:
     """Return the object; empty if the file does not exist. required: keys of strings. Raises StoreError."""
     try:
         status = path.stat()
-        is_plausible = stat.S_ISREG(status.st_mode) and status.st_size <= _MAX_SIZE
-        document = json.loads(path.read_bytes()) if is_plausible else None
+        if not stat.S_ISREG(status.st_mode) or status.st_size > _MAX_SIZE:
+            raise describe_damage(path, f"it is not a regular file of at most {_MAX_SIZE >> 20} MiB")
+        document = json.loads(path.read_bytes())
     except FileNotFoundError:
         return {}
     except OSError as error:
         raise StoreError(f"cannot read {path}: {error.strerror or error}") from error
+    except json.JSONDecodeError as error:
+        raise describe_damage(path, f"line {error.lineno}, column {error.colno}: {error.msg}") from None
     except (ValueError, RecursionError):
         document = None
-    if not isinstance(document, dict) or not all(isinstance(document.get(key), str) for key in required):
-        raise describe_damage(path)
+    if not isinstance(document, dict):
+        raise describe_damage(path, "it is not a JSON object")
+    for key in required:
+        if not isinstance(document.get(key), str):
+            raise describe_damage(path, f'key "{key}" must be a string')
     return document
 
 
-def describe_damage(path: Path) -> DamagedFileError:
+def digest_password(key: str, password: bytes) -> str:
+    """Return the `check` of members.json, which ties a host key to the password of its network."""
+    return sha256(key.encode() + password).hexdigest()
+
+
+def describe_damage(path: Path, reason: str = "") -> DamagedFileError:
     return DamagedFileError(
-        f"{path} is damaged",
+        path,
+        reason,
         hint=f"Restore it from a backup; or remove {NETWORK_FILE} and {MEMBERS_FILE} there, and join again.",
     )
 
 
-def write_secret_file(path: Path, document: Mapping[str, Any]) -> None:
+def write_secret_file(path: Path, document: Mapping[str, Any], *, indent: int | None = None) -> None:
     """Replace the file atomically and durably; an empty document removes it. Raises StoreError."""
+    write_private_file(path, (json.dumps(document, indent=indent) + "\n").encode() if document else None)
+
+
+def write_private_file(path: Path, content: bytes | None) -> None:
+    """Replace a file that only root can read, or remove it for None. Raises StoreError."""
     new = path.with_suffix(".new")
     try:
-        if not document:
+        if content is None:
             path.unlink(missing_ok=True)
             return
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         new.unlink(missing_ok=True)  # the router can write here, and might have left a symbolic link
-        with open(os.open(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "w", encoding="ascii") as file:
-            file.write(json.dumps(document))
+        with open(os.open(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
+            file.write(content)
             file.flush()
             os.fsync(file.fileno())
         new.replace(path)

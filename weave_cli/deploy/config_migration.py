@@ -22,6 +22,7 @@ from weave_cli.deploy.config_values import DOCKER_ARGS, NAMES, Section, Values, 
 from weave_cli.deploy.container_copies import ContainerCopy, copy_container, read_copied_password
 from weave_cli.deploy.extra_options import format_extra_options
 from weave_cli.deploy.host_config import HostConfig, read_config, write_config
+from weave_cli.deploy.host_state import STAGED_SUFFIX
 from weave_cli.deploy.launch_options import COMPONENTS, Component, container_name
 from weave_cli.deploy.managed_plugin import find_ours
 from weave_cli.deploy.resumer import list_stored_copies
@@ -30,6 +31,7 @@ from weave_cli.deploy.specs import CAPABILITIES, LOG_LIMITS, MAPPED_CAPABILITIES
 from weave_cli.deploy.state_files import find_state_directory
 from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker
+from weave_cli.engine.managed_spec import ManagedPlugin
 from weave_cli.host.system import systemd
 
 _FIRST_WITH_CONFIG: Final = "0.4"
@@ -120,6 +122,8 @@ def _read_containers(client: Docker, settings: Settings, stored: HostConfig) -> 
     copies = {copy["name"]: copy for copy in list_stored_copies(client)}
     for component in COMPONENTS:
         name = container_name(component, settings)
+        if component in stored.daemons and lookup.find_our_container(client, name + STAGED_SUFFIX):
+            continue  # a relaunch has already migrated it, and may have stored new options
         container = lookup.find_our_container(client, name)
         if container is not None and container.version is not None:
             if not _is_described(stored, component, container.version):
@@ -143,7 +147,7 @@ def _read_container(client: Docker, component: Component, copy: ContainerCopy) -
     if extra := _find_extra_options(client, component, copy):
         values[DOCKER_ARGS[component]] = extra
     password = read_copied_password(copy)
-    if password is None and _has_password(config["Cmd"] or ()):
+    if password is None and has_password(config["Cmd"] or ()):
         raise StoreError(
             f"container {copy['name']} has lost its password",
             hint=f"Run 'docker rm -f {copy['name']}', then launch with the password or a token.",
@@ -155,7 +159,7 @@ def _find_target(bind: str) -> str:
     return bind.split(":")[:2][-1]
 
 
-def _has_password(command: Sequence[str]) -> bool:
+def has_password(command: Sequence[str]) -> bool:
     return any(argument.startswith("--password-file=") for argument in command)
 
 
@@ -195,15 +199,18 @@ def _read_units(stored: HostConfig) -> Iterator[_Launched]:
         values, peers = parse_command(component, command := read_command(text))
         if "Restart=no" in text.splitlines():
             values["--no-restart"] = True
-        password = read_password_file(str(on_host(SERVICE_PASSWORD))) if _has_password(command) else None
+        password = read_password_file(str(on_host(SERVICE_PASSWORD))) if has_password(command) else None
         yield _Launched(component, values, peers, password)
 
 
 def _read_managed(client: Docker, stored: HostConfig) -> Iterator[_Launched]:
     plugin = find_ours(client)
     if plugin is not None and not _is_described(stored, "swarm-plugin", plugin.version or ""):
-        variables = [*map("=".join, plugin.environment.items())]
-        yield _Launched("swarm-plugin", parse_command("swarm-plugin", plugin.entrypoint, variables)[0])
+        yield _Launched("swarm-plugin", parse_managed(plugin))
+
+
+def parse_managed(plugin: ManagedPlugin) -> Values:
+    return parse_command("swarm-plugin", plugin.entrypoint, [*map("=".join, plugin.environment.items())])[0]
 
 
 def parse_command(

@@ -123,6 +123,11 @@ def find_effective(values: Values, name: str) -> object:
     return value.removesuffix(".").lower() if name == "--dns-domain" else value
 
 
+def describe_value(value: object) -> str:
+    """Return the words that follow "has" in a message about an option."""
+    return "it" if value is True else str(value or "none")
+
+
 def list_changed(old: Values, new: Values) -> list[str]:
     return sorted(name for name in {*old, *new} if find_effective(old, name) != find_effective(new, name))
 

@@ -87,6 +87,14 @@ def read_copied_password(copy: ContainerCopy) -> bytes | None:
     return archive and read_password(io.BytesIO(unpack_file(base64.b64decode(archive))), PASSWORD_FILE)
 
 
+def read_file(client: Docker, container: str, path: str) -> bytes:
+    """Return the content of a container's file; empty if it does not exist."""
+    with docker_errors(f"read {path} of container {container}"), suppress(NotFound):
+        chunks, _ = client.api.get_archive(container, path)
+        return unpack_file(b"".join(chunks))
+    return b""
+
+
 def unpack_file(archive: bytes) -> bytes:
     """Return the content of the file in an archive from Docker; empty if it is not a regular file."""
     with tarfile.open(fileobj=io.BytesIO(archive)) as files:

@@ -6,25 +6,33 @@ docs/guides/configuration.md describes the format.
 
 from __future__ import annotations
 
+import json
 import shutil
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, suppress
+from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Final
 
 from weave_cli.base.errors import StoreError
 from weave_cli.base.host_files import on_host
-from weave_cli.base.interrupts import undone_by
 from weave_cli.base.names import CONFIG_DIRECTORY, MESH_NETWORK
 from weave_cli.base.password_file import split_passwords
 from weave_cli.base.secret_files import DamagedFileError, read_secret_file, write_secret_file
 from weave_cli.base.settings import Settings
-from weave_cli.deploy.config_values import Section, Values, are_valid, expand_values
+from weave_cli.deploy.config_values import NAMES, Section, Values, expand_values, find_type
 
 _FORMAT: Final = 1
 _FILE: Final = "config.json"
 CONFIG_FILE: Final = f"{CONFIG_DIRECTORY}/{_FILE}"
+_KEYS: Final = {"daemons": dict, "peers": list, "member": bool, "disabled": list, "stopped": list}
+_TYPE_NAMES: Final = {
+    bool: "true or false",
+    dict: "an object",
+    int: "a number",
+    list: "a list of strings",
+    str: "a string",
+}
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -91,28 +99,53 @@ def read_config() -> HostConfig | None:
     try:
         document = read_secret_file(config_path(_FILE), "password")
         return _parse(document) if document else None
-    except (DamagedFileError, AttributeError, KeyError, TypeError, ValueError) as error:
-        raise DamagedFileError(
-            f"{CONFIG_FILE} is damaged",
-            hint="Restore it from a backup. Or remove it, and weave recovers what it can from the daemons.",
-        ) from error
+    except DamagedFileError as error:
+        raise _describe_damage(error.reason) from error
+
+
+def _describe_damage(reason: str) -> DamagedFileError:
+    hint = "Correct or restore it. Or remove it, and weave recovers what it can from the daemons."
+    return DamagedFileError(CONFIG_FILE, reason, hint)
+
+
+def _check_type(key: str, value: object, kind: type) -> None:
+    if type(value) is not kind or (
+        isinstance(value, list) and not all(isinstance(item, str) for item in value)
+    ):
+        raise _describe_damage(f"key {json.dumps(key)} must be {_TYPE_NAMES[kind]}")
+
+
+def _check_daemons(daemons: Mapping[Section, Any]) -> None:
+    for section, values in daemons.items():
+        if section not in NAMES:
+            raise _describe_damage(f"unknown key {json.dumps(f'daemons.{section}')}")
+        _check_type(f"daemons.{section}", values, dict)
+        for name, value in values.items():
+            if name not in NAMES[section]:
+                raise _describe_damage(f"unknown key {json.dumps(f'daemons.{section}.{name}')}")
+            _check_type(f"daemons.{section}.{name}", value, find_type(name))
 
 
 def _parse(document: Mapping[str, Any]) -> HostConfig:
+    _check_type("format", document.get("format"), int)
     if document["format"] > _FORMAT:
         raise StoreError(
             f"{CONFIG_FILE} was written by a newer version of weave", hint="Install that version again."
         )
-    lists = [document[key] for key in ("peers", "disabled", "stopped")]
-    password = bytes.fromhex(document["password"])
-    if not (
-        all(are_valid(section, values) for section, values in document["daemons"].items())
-        and all(isinstance(items, list) and all(isinstance(item, str) for item in items) for items in lists)
-        and (split_passwords(password)[0] or not document["member"])
-    ):
-        raise ValueError("invalid value")
+    for key, kind in _KEYS.items():
+        _check_type(key, document.get(key), kind)
+    _check_daemons(document["daemons"])
+    try:
+        password = bytes.fromhex(document["password"])
+    except ValueError:
+        raise _describe_damage('key "password" must be hexadecimal') from None
+    if document["member"] and not split_passwords(password)[0]:
+        raise _describe_damage('key "password" must not be empty on a member')
     return HostConfig(
-        daemons=document["daemons"],
+        daemons={  # a switch that was edited to false is off
+            section: {name: value for name, value in values.items() if value is not False}
+            for section, values in document["daemons"].items()
+        },
         peers=tuple(document["peers"]),
         password=password or None,
         is_member=bool(document["member"]),
@@ -139,16 +172,7 @@ def write_config(config: HostConfig) -> None:
         "disabled": sorted(config.disabled),
         "stopped": sorted(config.stopped),
     }
-    write_secret_file(config_path(_FILE), document)
-
-
-@contextmanager
-def storing(config: HostConfig) -> Iterator[None]:
-    """Store the configuration, and restore the previous one if the block fails."""
-    previous = read_config() or HostConfig()
-    with undone_by(lambda: write_config(previous)):
-        write_config(config)
-        yield
+    write_secret_file(config_path(_FILE), document, indent=2)
 
 
 def list_config_files() -> list[str]:

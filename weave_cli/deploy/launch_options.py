@@ -57,10 +57,6 @@ class LaunchOptions:
     def has_password(self) -> bool:
         return bool(self.password or self.password_file)
 
-    @property
-    def drops_password(self) -> bool:
-        return not self.has_password and (self.password == "" or "--password" in self.unset)
-
     def list_switched(self, settings: Settings) -> dict[Component, bool]:
         """Return the daemons that an option or variable turns on or off."""
         switches: dict[Component, bool | None] = {
@@ -123,6 +119,8 @@ class Daemon:
     """The absolute host paths of the proxy's TLS files, by option, such as `tlskey`."""
     network: str = ""
     """The Docker network that the plugin creates; empty for none."""
+    values: Mapping[str, Any] = field(default_factory=dict)
+    """The stored values that it results from. Its container or unit records them for later comparison."""
 
     @property
     def http_address(self) -> str:

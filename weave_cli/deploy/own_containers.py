@@ -7,9 +7,9 @@ from __future__ import annotations
 
 import io
 import tarfile
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from docker.errors import APIError, NotFound
 from docker.types import LogConfig
@@ -21,7 +21,7 @@ from weave_cli.base.error_codes import Code, ExitStatus
 from weave_cli.base.errors import DockerError
 from weave_cli.base.names import COMPONENT_LABEL, LABEL, PASSWORD_FILE, image_name
 from weave_cli.base.settings import RESTARTED
-from weave_cli.deploy.extra_options import add_to_host_config
+from weave_cli.deploy.extra_options import ExtraOptions, add_to_host_config
 from weave_cli.deploy.specs import (
     LOG_LIMITS,
     MAPPED_CAPABILITIES,
@@ -33,6 +33,8 @@ from weave_cli.deploy.specs import (
 from weave_cli.engine.client import Docker, docker_errors
 from weave_cli.engine.lookup import list_container_rows
 
+NO_RESTART: Final = {"Name": "no", "MaximumRetryCount": 0}
+_ALWAYS: Final = {"Name": "always", "MaximumRetryCount": 0}
 _CONFLICT: Final = 409
 #: API version of engine 19.03, the first with non-recursive binds.
 _NONRECURSIVE_SINCE: Final = "1.40"
@@ -60,13 +62,20 @@ class RestartingError(DockerError):
     code = Code.RESTARTING
 
 
-def create_container(client: Docker, spec: ContainerSpec) -> str:
-    """Create a container with its password file, but do not start it. Returns the full id."""
+def choose_restart_policy(extra: ExtraOptions, *, restarts: bool) -> dict[str, Any]:
+    return dict(extra.host_config.get("RestartPolicy", _ALWAYS if restarts else NO_RESTART))
+
+
+def create_container(client: Docker, spec: ContainerSpec, *, is_staged: bool = False) -> str:
+    """Create a container with its password file, but do not start it. Returns the full id.
+
+    is_staged: Docker must not restart it until `set_restart_policy` is called.
+    """
     for volume in spec.volumes:
         ensure_volume(client, volume)
     mapped = MAPPED_CAPABILITIES if client.facts.maps_user_ids else ()
-    policy = {"Name": "always" if spec.restarts else "no", "MaximumRetryCount": 0}
-    is_restarted = spec.extra.host_config.get("RestartPolicy", policy)["Name"] in ("always", "unless-stopped")
+    policy = choose_restart_policy(spec.extra, restarts=spec.restarts)
+    is_restarted = policy["Name"] in ("always", "unless-stopped")
     environment = {**({RESTARTED: "yes"} if is_restarted else {}), **spec.environment}
     with docker_errors(f"create container {spec.name}"):
         host_config = client.api.create_host_config(
@@ -74,7 +83,6 @@ def create_container(client: Docker, spec: ContainerSpec) -> str:
             pid_mode="host" if spec.sees_host else None,
             userns_mode="host",  # with userns-remap, required for the host's network
             security_opt=list(spec.security_options),
-            restart_policy=policy,
             cap_drop=["ALL"],
             cap_add=sorted({*spec.capabilities, *mapped}),
             devices=[f"{device}:{device}:rwm" for device in spec.devices],
@@ -84,11 +92,12 @@ def create_container(client: Docker, spec: ContainerSpec) -> str:
             log_config=LogConfig(type=LogConfig.types.JSON, config=LOG_LIMITS),
         )
         add_to_host_config(host_config, spec.extra)
+        host_config["RestartPolicy"] = NO_RESTART if is_staged else policy
         response: dict[str, Any] = client.api.create_container(
             image_name(),
             command=list(spec.command),
             name=spec.name,
-            labels={**spec.extra.labels, LABEL: __version__, COMPONENT_LABEL: spec.component},
+            labels={**spec.extra.labels, **spec.labels, LABEL: __version__, COMPONENT_LABEL: spec.component},
             environment={**environment, **spec.extra.environment},
             stop_timeout=PLUGIN_STOP_GRACE_S if spec.component == "plugin" else STOP_GRACE_S,
             host_config=host_config,
@@ -103,6 +112,16 @@ def create_container(client: Docker, spec: ContainerSpec) -> str:
 def start_container(client: Docker, container_id: str, *, name: str) -> None:
     with docker_errors(f"start container {name}"):
         client.api.start(container_id)
+
+
+def set_restart_policy(client: Docker, name: str, policy: Mapping[str, Any]) -> None:
+    with docker_errors(f"set the restart policy of container {name}"):
+        client.api.update_container(name, restart_policy=cast("Any", policy))
+
+
+def rename_container(client: Docker, name: str, new_name: str) -> None:
+    with docker_errors(f"rename container {name}"):
+        client.api.rename(name, new_name)
 
 
 def restart_container(client: Docker, container_id: str) -> None:

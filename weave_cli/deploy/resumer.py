@@ -14,40 +14,38 @@ import json
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Final
-
-from docker.errors import NotFound
+from typing import Any, Final
 
 from weave_cli import __version__
 from weave_cli.base.names import COMPONENT_LABEL, LABEL
 from weave_cli.base.settings import HOST_ROOT, Settings
-from weave_cli.deploy.container_copies import ContainerCopy, create_from_config, unpack_file
+from weave_cli.deploy.container_copies import ContainerCopy, create_from_config, read_file
 from weave_cli.deploy.helper_container import make_container_config
-from weave_cli.deploy.own_containers import kill_container, remove_container, write_file
+from weave_cli.deploy.own_containers import kill_container, remove_container, rename_container, write_file
 from weave_cli.deploy.specs import LOG_LIMITS
 from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker, docker_errors
 from weave_cli.engine.facts import RESUMER
 
-#: Added to the name of a resumer that is running, to free the name for the router.
+#: Added to the name of a resumer during a launch, to free the name for the router.
 ACTIVE_SUFFIX: Final = "-resumer"
 _RECORD: Final = Path("/weave/resume")
 #: Runs only in an image of this build, so the module's path may change between releases.
-_PROGRAM: Final = ("python", "-m", "weave_cli.cli.launch.resume_main")
+_MODULE: Final = "weave_cli.cli.launch.resume_main"
 
 
-def create_resumer(client: Docker, settings: Settings, copies: Sequence[ContainerCopy], image: str) -> None:
-    """Create the resumer without starting it. image: this build's; others may lack the program."""
+def make_job_config(settings: Settings, image: str, module: str, component: str) -> dict[str, Any]:
+    """Describe a helper container that runs a module without a client."""
     config = make_container_config(settings, image)
     config |= {
-        "Cmd": _PROGRAM,
+        "Cmd": ("python", "-m", module),
         "Env": [
             "WEAVE_CIDR=none",
             f"WEAVE_CONTAINER_NAME={settings.router_container}",
             f"DOCKER_HOST=unix://{settings.docker_socket}",
             f"{HOST_ROOT}=/proc/1/root",
         ],
-        "Labels": {LABEL: __version__, COMPONENT_LABEL: RESUMER},
+        "Labels": {LABEL: __version__, COMPONENT_LABEL: component},
         **dict.fromkeys(("AttachStdin", "OpenStdin", "StdinOnce"), False),
     }
     # Writable, so that the record can be copied into it, and with a log in case it fails.
@@ -56,6 +54,12 @@ def create_resumer(client: Docker, settings: Settings, copies: Sequence[Containe
         "ReadonlyRootfs": False,
         "LogConfig": {"Type": "json-file", "Config": LOG_LIMITS},
     }
+    return config
+
+
+def create_resumer(client: Docker, settings: Settings, copies: Sequence[ContainerCopy], image: str) -> None:
+    """Create the resumer without starting it. image: this build's; others may lack the program."""
+    config = make_job_config(settings, image, _MODULE, RESUMER)
     remove_resumers(client)
     with docker_errors("create the container for 'docker start weave'"):
         container_id = create_from_config(client, config, settings.router_container)
@@ -69,10 +73,21 @@ def list_resumers(client: Docker) -> list[str]:
 
 
 def remove_resumers(client: Docker) -> None:
-    """Remove the resumers, before a launch and during a reset, except one that runs this launch."""
+    """Remove the resumers, after a launch and during a reset, except one that runs this launch."""
     for name in list_resumers(client):
         if not (name.endswith(ACTIVE_SUFFIX) and lookup.find_running(client, name)):
             remove_container(client, name)
+
+
+def set_aside(client: Docker, settings: Settings) -> None:
+    """Free the router's name, but keep the resumer in case the launch fails."""
+    name = settings.router_container
+    kill_container(client, name)  # it may be waiting for the caller's host lock
+    rename_container(client, name, name + ACTIVE_SUFFIX)
+
+
+def put_back(client: Docker, settings: Settings) -> None:
+    rename_container(client, settings.router_container + ACTIVE_SUFFIX, settings.router_container)
 
 
 def stop_resumers(client: Docker) -> None:
@@ -91,6 +106,5 @@ def list_stored_copies(client: Docker) -> Iterator[ContainerCopy]:
     """Yield the copies that the resumers hold."""
     for name in list_resumers(client):
         if not name.endswith(ACTIVE_SUFFIX):
-            with docker_errors(f"read container {name}"), suppress(NotFound, ValueError):
-                chunks, _ = client.api.get_archive(name, str(_RECORD))
-                yield from json.loads(unpack_file(b"".join(chunks)))
+            with suppress(ValueError):
+                yield from json.loads(read_file(client, name, str(_RECORD)))

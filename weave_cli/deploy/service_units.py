@@ -7,10 +7,11 @@ even if they fail.
 
 from __future__ import annotations
 
+import json
 import shlex
 import sys
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from weave_cli.base.control_socket import ROUTER_DIRECTORY, control_socket
 from weave_cli.base.names import (
@@ -31,6 +32,7 @@ if TYPE_CHECKING:
 ROUTER_UNIT: Final = "weave-router.service"
 PLUGIN_UNIT: Final = "weave-plugin.service"
 SOCKET_UNIT: Final = "weave-plugin.socket"
+RECOVERY_UNIT: Final = "weave-recovery.service"
 UNITS: Final[dict[Component, str]] = {"router": ROUTER_UNIT, "plugin": PLUGIN_UNIT}
 #: A drop-in for Docker's own unit.
 DROP_IN: Final = "docker.service.d/weave.conf"
@@ -38,6 +40,18 @@ DROP_IN: Final = "docker.service.d/weave.conf"
 #: Replaces the state volume. Weave Net for Kubernetes uses /var/lib/weave.
 SERVICE_STATE: Final = "/var/lib/weave-service"
 SERVICE_PASSWORD: Final = f"{SERVICE_STATE}/password"
+#: Written by a running router; with it, the next start of the service resumes with the last peers.
+SERVICE_SENTINEL: Final = f"{SERVICE_STATE}/restart.sentinel"
+
+#: A command does not show whether these were given or computed, so a comment in the unit has the given ones.
+COMPUTED_NAMES: Final = (
+    "--nickname",
+    "--dns-listen-address",
+    "--no-restart",
+    "WEAVE_HTTP_CHANGES",
+    "WEAVE_CONTAINER_NAME",
+)
+_GIVEN: Final = "# Given: "
 
 #: Units without this line are older than the stored configuration, so do not change it.
 UNIT_HEADER: Final = "# Written by `weave install-service`. To change options, run `weave relaunch`."
@@ -80,6 +94,7 @@ StartLimitBurst=20
 
 [Service]
 Type=exec
+{_GIVEN}{{given}}
 ExecStart={{command}}
 StateDirectory={SERVICE_STATE.rpartition("/")[2]}
 StateDirectoryMode=0700
@@ -118,6 +133,19 @@ After={{units}}
 
 [Service]
 TimeoutStartSec=0
+"""
+
+_RECOVERY: Final = """[Unit]
+Description=Repairs an interrupted change of weave's daemons
+After=docker.service
+
+[Service]
+Type=exec
+ExecStart={command}
+Environment={variable}
+
+[Install]
+WantedBy=multi-user.target
 """
 
 
@@ -175,10 +203,20 @@ def _format_service(daemon: Daemon, *arguments: str, **fields: str) -> str:
     program = (sys.executable, "-m", f"weave_cli.{daemon.component}")
     command = (*program, *daemon.arguments, f"--http-addr={daemon.http_address}", *arguments, *daemon.peers)
     return _SERVICE.format(
-        command=" ".join(map(_quote, command)).replace("$", "$$"),  # only ExecStart expands variables
+        command=_format_command(command),
+        given=json.dumps({name: daemon.values[name] for name in COMPUTED_NAMES if name in daemon.values}),
         restart="always\nRestartSec=1" if daemon.restarts else "no",
         **fields,
     )
+
+
+def make_recovery_unit(module: str, docker_socket: str) -> str:
+    command = _format_command((sys.executable, "-m", module))
+    return _RECOVERY.format(command=command, variable=_quote(f"DOCKER_HOST=unix://{docker_socket}"))
+
+
+def _format_command(command: Iterable[str]) -> str:
+    return " ".join(map(_quote, command)).replace("$", "$$")  # only ExecStart expands variables
 
 
 def _quote(argument: str) -> str:
@@ -193,3 +231,9 @@ def read_command(unit: str) -> tuple[str, ...]:
     return tuple(
         argument.replace("%%", "%").replace("$$", "$") for argument in shlex.split(line.removeprefix(prefix))
     )
+
+
+def read_given(unit: str) -> dict[str, Any] | None:
+    """Return the given values of `COMPUTED_NAMES`; None for a unit from before 0.5.0. Raises ValueError."""
+    line = next((line for line in unit.splitlines() if line.startswith(_GIVEN)), None)
+    return None if line is None else dict(json.loads(line.removeprefix(_GIVEN)))

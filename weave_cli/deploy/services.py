@@ -6,6 +6,7 @@ A service is described as an `OurContainer` whose ID is the name of the unit, so
 from __future__ import annotations
 
 import shutil
+from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -13,12 +14,16 @@ from typing import Final
 from weave_cli import __version__
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
+from weave_cli.base.host_files import on_host
 from weave_cli.base.names import PLUGIN_CONTAINER, PROXY_CONTAINER
+from weave_cli.base.secret_files import write_private_file
 from weave_cli.base.settings import host_root
 from weave_cli.deploy.service_units import (
     DROP_IN,
     PLUGIN_UNIT,
     ROUTER_UNIT,
+    SERVICE_PASSWORD,
+    SERVICE_SENTINEL,
     SERVICE_STATE,
     SOCKET_UNIT,
     read_command,
@@ -67,27 +72,24 @@ def find_service(name: str) -> OurContainer | None:
 
 def stop(unit: str) -> None:
     """Stop and disable a unit. The plugin's socket unit is stopped with it."""
-    units = (SOCKET_UNIT, PLUGIN_UNIT) if unit == PLUGIN_UNIT else (unit,)
+    names = (SOCKET_UNIT, PLUGIN_UNIT) if unit == PLUGIN_UNIT else (unit,)
+    if not (units := [name for name in list_units() if name in names]):
+        return
     systemd.control("disable", "--now", *units)
     with suppress(HostError):  # units that did not fail have nothing to reset
         systemd.control("reset-failed", *units)
-
-
-def stop_all() -> None:
-    for unit in (PLUGIN_UNIT, ROUTER_UNIT):
-        if systemd.read_unit(unit) is not None:
-            stop(unit)
 
 
 def uninstall() -> None:
     """Stop the services, and remove units and state; raises HostError for files that cannot be removed."""
     if are_installed():
         check_not_in_container()
-        stop_all()
+        stop(PLUGIN_UNIT)
+        stop(ROUTER_UNIT)
         systemd.remove_units(*_ALL_UNITS)
         systemd.control("daemon-reload")
     try:
-        shutil.rmtree(SERVICE_STATE)
+        shutil.rmtree(on_host(SERVICE_STATE))
     except FileNotFoundError:
         pass
     except OSError as error:
@@ -99,6 +101,31 @@ def uninstall() -> None:
 
 def list_units() -> list[str]:
     return [name for name in _ALL_UNITS if systemd.read_unit(name) is not None]
+
+
+def read_units() -> dict[str, str]:
+    return {name: text for name in _ALL_UNITS if (text := systemd.read_unit(name)) is not None}
+
+
+def restore_units(units: Mapping[str, str], password: bytes | None) -> None:
+    """Go back to the results of `read_units` and `read_password`. The router keeps its last peers."""
+    save_password(password)
+    on_host(SERVICE_SENTINEL).touch()
+    systemd.write_units(units)
+    systemd.remove_units(*(name for name in _ALL_UNITS if name not in units))
+    systemd.control("daemon-reload")
+
+
+def read_password() -> bytes | None:
+    with suppress(FileNotFoundError):
+        return on_host(SERVICE_PASSWORD).read_bytes().removesuffix(b"\n")
+    return None
+
+
+def save_password(password: bytes | None) -> None:
+    """Write the router's password file, which only root can read; remove it if there is no password."""
+    if password != read_password():
+        write_private_file(on_host(SERVICE_PASSWORD), None if password is None else password + b"\n")
 
 
 def list_files() -> list[str]:

@@ -103,6 +103,7 @@ class ContainerSpec:
     environment: Mapping[str, str]
     capabilities: tuple[str, ...]
     mounts: tuple[Mount, ...]
+    labels: Mapping[str, str] = field(default_factory=dict)
     hidden: tuple[str, ...] = ()
     """Directories within mounts that appear empty and read-only in the container."""
     devices: tuple[str, ...] = ()

@@ -21,14 +21,13 @@ from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.deploy import own_containers, services
 from weave_cli.deploy.host_config import config_path
-from weave_cli.deploy.service_units import SERVICE_PASSWORD, SERVICE_STATE
+from weave_cli.deploy.managed_plugin import find_ours
+from weave_cli.deploy.service_units import SERVICE_PASSWORD, SERVICE_SENTINEL, SERVICE_STATE
 from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker
 from weave_cli.engine.managed_spec import SWARM_JOURNAL
 
-#: Written by a running router; with it, the next start of the service resumes with the last peers.
-SENTINEL: Final = Path(SERVICE_STATE, "restart.sentinel")
-_SERVICE_ONLY_FILES: Final = (Path(SERVICE_PASSWORD).name, SENTINEL.name)
+_SERVICE_ONLY_FILES: Final = (Path(SERVICE_PASSWORD).name, Path(SERVICE_SENTINEL).name)
 #: Suffixes of the copy's directory while it is written or deleted, and while the volume is incomplete.
 _PARTIAL: Final = ".partial"
 _RESTORING: Final = ".restoring"
@@ -72,6 +71,13 @@ def save_state(client: Docker, settings: Settings, reporter: Reporter) -> None:
 @contextmanager
 def using_state(client: Docker, settings: Settings, reporter: Reporter) -> Iterator[None]:
     """Wrap the start of daemons: restore a pruned volume, and delete the copy unless they fail."""
+    restore_state(client, settings, reporter)
+    with undone_by(lambda: save_state(client, settings, reporter)):
+        yield
+
+
+def restore_state(client: Docker, settings: Settings, reporter: Reporter) -> None:
+    """Restore a pruned volume, and delete the copy, which the daemons would make outdated."""
     source, restoring = find_state_directory(client, settings), _copy_path(settings, _RESTORING)
     try:
         if source is not None and source.parent == config_path():
@@ -84,8 +90,26 @@ def using_state(client: Docker, settings: Settings, reporter: Reporter) -> Itera
             f"cannot restore volume {settings.state_volume}: {error.strerror or error}",
             hint="Check that its disk has free space.",
         ) from error
-    with undone_by(lambda: save_state(client, settings, reporter)):
-        yield
+
+
+def transfer_state(client: Docker, settings: Settings, *, to_services: bool) -> None:
+    """Copy the state of stopped daemons from their volume to the services' directory, or back."""
+    volume, directory = (
+        on_host(own_containers.ensure_volume(client, settings.state_volume)),
+        on_host(SERVICE_STATE),
+    )
+    source, target = (volume, directory) if to_services else (directory, volume)
+    if has_state(source):
+        if has_state(target):
+            clear_state(target)  # an old write-ahead log would corrupt the database
+        copy_state(source, target)
+
+
+def remove_state_volume(client: Docker, settings: Settings) -> None:
+    if find_ours(client) is None:
+        own_containers.remove_volume(client, settings.state_volume)
+    elif volume := _find_volume(client, settings):  # the managed plugin has its journal there
+        clear_state(volume)
 
 
 def _discard_copy(settings: Settings) -> None:

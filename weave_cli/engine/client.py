@@ -183,6 +183,7 @@ class EngineFacts:
     """Whether the engine runs with userns-remap."""
     authorization_plugins: tuple[str, ...] = ()
     root_directory: str = ""
+    architecture: str = ""
 
     @property
     def directory_to_correct(self) -> str:
@@ -204,5 +205,6 @@ def read_engine_facts(client: Docker) -> EngineFacts:
         is_in_swarm=swarm.get("LocalNodeState") in ("active", "pending", "locked"),
         maps_user_ids="name=userns" in (info.get("SecurityOptions") or ()),
         authorization_plugins=tuple((info.get("Plugins") or {}).get("Authorization") or ()),
+        architecture=str(info.get("Architecture") or ""),
         root_directory=str(info.get("DockerRootDir") or ""),
     )

@@ -53,6 +53,8 @@ class OurContainer:
     """Digest of the installation that its image was built from."""
     restarts: bool = True
     """Whether Docker restarts it after a crash or reboot."""
+    restart_policy: Mapping[str, Any] = field(default_factory=dict, compare=False)
+    labels: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False)
 
     @property
     def is_ours(self) -> bool:
@@ -175,6 +177,7 @@ def read_our_container(details: Facts | None) -> OurContainer | None:
     labels = config.get("Labels") or {}
     if labels.get(COMPONENT_LABEL) == RESUMER:
         return None
+    policy = (details.get("HostConfig") or {}).get("RestartPolicy") or {}
     return OurContainer(
         id=details["Id"],
         name=details["Name"].removeprefix("/"),
@@ -185,7 +188,9 @@ def read_our_container(details: Facts | None) -> OurContainer | None:
         restart_count=int(details.get("RestartCount") or 0),
         image_id=str(details.get("Image") or ""),
         content=labels.get(CONTENT_LABEL, ""),
-        restarts=((details.get("HostConfig") or {}).get("RestartPolicy") or {}).get("Name") not in ("no", ""),
+        restarts=policy.get("Name") not in ("no", ""),
+        restart_policy=policy,
+        labels=labels,
     )
 
 

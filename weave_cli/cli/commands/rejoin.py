@@ -13,8 +13,8 @@ from weave_cli.base.errors import START_HINT, RouterError
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.cli.framework.session import exclusive_session
-from weave_cli.cli.launch.stop import find_component
 from weave_cli.deploy import own_containers
+from weave_cli.deploy.observation import find_component
 from weave_cli.deploy.router_call import call_router
 from weave_cli.deploy.status import read_report
 from weave_cli.engine.client import Docker

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from weave_cli.base.errors import HostError
-from weave_cli.base.host_files import on_host, real_host_path
+from weave_cli.base.host_files import on_host, read_small_file, real_host_path
 from weave_cli.cli.dns_default import daemon_json
 
 DAEMON_JSON: Final = "/etc/docker/daemon.json"
@@ -129,7 +129,7 @@ def _replace(file: Path, data: bytes) -> None:
 
 def _read(path: str) -> bytes | None:
     try:
-        return on_host(real_host_path(path)).read_bytes()
+        return read_small_file(on_host(real_host_path(path)))
     except FileNotFoundError:
         return None
     except OSError as error:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 
@@ -12,7 +13,9 @@ from weave_cli.cli.doctor.peer_facts import PeerFacts, read_peers
 from weave_cli.deploy.config_migration import find_config
 from weave_cli.deploy.config_values import collect_values, expand_values
 from weave_cli.deploy.host_config import HostConfig, read_config
+from weave_cli.deploy.host_state import Pending
 from weave_cli.deploy.launch_options import LaunchOptions
+from weave_cli.deploy.observation import read_pending
 from weave_cli.deploy.services import find_service
 from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker, open_docker
@@ -47,6 +50,7 @@ class CheckContext:
     config: HostConfig = field(default_factory=HostConfig)
     config_error: StoreError | None = None
     """Why the stored configuration cannot be read."""
+    pending: Sequence[Pending] = ()
 
     @property
     def docker(self) -> Docker:
@@ -102,6 +106,7 @@ def read_context(settings: Settings) -> CheckContext:
     # Services can be examined even if Docker is down.
     router, plugin, proxy = _find_service(settings.router_container), _find_service(PLUGIN_CONTAINER), None
     client, docker_error, managed = None, None, None
+    pending: Sequence[Pending] = ()
     try:
         client = open_docker(settings)
         router = router or lookup.find_our_container(client, settings.router_container)
@@ -109,6 +114,8 @@ def read_context(settings: Settings) -> CheckContext:
         proxy = lookup.find_our_container(client, PROXY_CONTAINER)
         managed = lookup.find_managed(client)
         config = find_config(client, settings)  # earlier releases stored none
+        with suppress(HostError):  # systemd does not respond
+            pending = read_pending(client, settings)
     except StoreError as error:
         config_error = error
     except DockerError as error:
@@ -124,6 +131,7 @@ def read_context(settings: Settings) -> CheckContext:
         managed=managed,
         config=config,
         config_error=config_error,
+        pending=pending,
         report=report,
         peers=() if report is None else tuple(read_peers(settings)),
     )

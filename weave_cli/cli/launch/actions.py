@@ -3,45 +3,65 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Collection
-from contextlib import suppress
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager, suppress
 from typing import Any
 
 import click
 
+from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import WeaveError
 from weave_cli.base.plan import PlannedAction
 from weave_cli.base.settings import Settings
 from weave_cli.cli.framework.output_options import emit_launched, get_output, print_dry_run
 from weave_cli.cli.framework.session import docker_session, exclusive_session
-from weave_cli.cli.launch import install_service as installation
+from weave_cli.cli.launch.change import (
+    Change,
+    prepare_launch,
+    prepare_managed,
+    prepare_relaunch,
+    prepare_services,
+)
+from weave_cli.cli.launch.checks import check_systemd, describe_daemon
 from weave_cli.cli.launch.command_class import FALSE_FLAGS
-from weave_cli.cli.launch.launch import launch, launch_managed_plugin
+from weave_cli.cli.launch.executor import Session
 from weave_cli.cli.launch.local_host import LOCAL_HOST
-from weave_cli.cli.launch.relaunch import Relaunch
+from weave_cli.cli.launch.supervisors import Services
+from weave_cli.cli.launch.swarm_plugin import get_managed_id
 from weave_cli.cli.members.join import make_join_command, summarize, wait_until_joined
 from weave_cli.cli.members.tokens import add_token
 from weave_cli.cli.output.progress import Progress
+from weave_cli.deploy import services
 from weave_cli.deploy.builds import warn_about_outdated
 from weave_cli.deploy.config_values import parse_name
 from weave_cli.deploy.host_config import HostConfig, read_config
-from weave_cli.deploy.image.builder import remove_outdated_images
 from weave_cli.deploy.launch_options import Component, LaunchOptions, make_launch_options
 from weave_cli.deploy.status import read_report
+from weave_cli.host.system import systemd
 from weave_cli.net.addresses import split_target
 from weave_cli.router_api.sync import RouterClient
 
 
+@contextmanager
+def _open_session(*, dry_run: bool) -> Iterator[Session]:
+    with docker_session() if dry_run else exclusive_session() as (docker, settings, progress):
+
+        def show_error(error: WeaveError) -> None:
+            progress.clear()
+            get_output().fail(error)
+
+        yield Session(docker, LOCAL_HOST, settings, progress, show_error)
+
+
 def relaunch(*, recreate: tuple[Component, ...], force: bool, dry_run: bool, **values: Any) -> None:
     options = _read_options(values)
-    with docker_session() if dry_run else exclusive_session() as (docker, settings, progress):
-        plan = Relaunch(docker, LOCAL_HOST, settings, options, progress, recreate=recreate, force=force)
+    with _open_session(dry_run=dry_run) as session:
+        change = prepare_relaunch(session, options, recreate, force=force)
         if dry_run:
-            print_dry_run(plan.list_actions())
+            print_dry_run(change.plan.list_actions())
             return
-        ids = plan.run()
-        remove_outdated_images(docker)
-        settings = _read_config().router_settings(settings)
+        ids = change.apply()
+        settings = _read_config().router_settings(session.settings)
     emit_launched(router=ids.get("router"), plugin=ids.get("plugin"), proxy=ids.get("proxy"))
     _show_summary(settings, ids, invites=options.encrypt)
 
@@ -62,7 +82,7 @@ def launch_plugin(*, managed: bool, **values: Any) -> None:
     if not managed:
         _run_launch(values, only="plugin")
         return
-    options = _read_options(values)
+    dry_run, options = values.pop("dry_run"), _read_options(values)
     for option, is_given in (
         ("--mesh-network-name", options.has("--mesh-network-name")),
         ("--no-restart", options.no_restart),
@@ -72,18 +92,27 @@ def launch_plugin(*, managed: bool, **values: Any) -> None:
                 f"{option} cannot be used with --managed: Docker runs that plugin, without a network.",
                 click.get_current_context(),
             )
-    with exclusive_session() as (docker, settings, progress):
-        plugin_id = launch_managed_plugin(docker, LOCAL_HOST, settings, options, progress)
+    with _open_session(dry_run=dry_run) as session:
+        change = prepare_managed(session, options)
+        if dry_run:
+            print_dry_run(change.plan.list_actions())
+            return
+        change.apply()
+        plugin_id = get_managed_id(session.client)
     emit_launched(swarm_plugin=plugin_id, text=f"{plugin_id}\n")
 
 
 def _run_launch(values: dict[str, Any], only: Component | None = None) -> None:
     """Launch all enabled daemons, or `only` one. values: click's parameters."""
-    options = _read_options(values)
-    with exclusive_session() as (docker, settings, progress):
-        ids = launch(docker, LOCAL_HOST, settings, options, progress, only)
-        settings = _read_config().router_settings(settings)
-        warn_about_outdated(settings, progress)
+    dry_run, options = values.pop("dry_run"), _read_options(values)
+    with _open_session(dry_run=dry_run) as session:
+        change = prepare_launch(session, options, only)
+        if dry_run:
+            print_dry_run(change.plan.list_actions())
+            return
+        ids = change.apply()
+        settings = _read_config().router_settings(session.settings)
+        warn_about_outdated(settings, session.reporter)
     text = f"{ids[only]}\n" if only else ""
     emit_launched(router=ids.get("router"), plugin=ids.get("plugin"), proxy=ids.get("proxy"), text=text)
     if options.wait is not None:  # after releasing the host lock
@@ -126,16 +155,29 @@ def _show_summary(settings: Settings, daemons: Collection[str], *, invites: bool
 
 
 def install_service(*, uninstall: bool, dry_run: bool) -> None:
-    with docker_session() if dry_run else exclusive_session() as (docker, settings, progress):
-        if uninstall and dry_run:
-            print_dry_run(installation.plan_uninstall(settings))
+    with _open_session(dry_run=dry_run) as session:
+        if uninstall and not services.are_installed():
+            session.reporter.notice("No weave services are installed.", NoticeCode.NOTHING_TO_DO)
+            if dry_run:
+                print_dry_run(())
+            return
+        if not (uninstall or dry_run):  # a dry run also serves hosts with another init system
+            check_systemd(session.client)
+        change = prepare_services(session, as_services=not uninstall)
+        if not dry_run:
+            change.apply()
+            warn_about_outdated(change.session.settings, session.reporter)
         elif uninstall:
-            installation.uninstall(docker, settings, progress)
-        elif dry_run:
-            units = installation.find_units(docker, settings, progress)
-            for path, text in units.items():
-                get_output().show(f"# {path}\n{text}")
-            print_dry_run(PlannedAction(act="write", kind="file", name=path) for path in units)
+            print_dry_run(change.plan.list_actions())
         else:
-            installation.install(docker, settings, progress)
-            warn_about_outdated(settings, progress)
+            _print_units(change)
+
+
+def _print_units(change: Change) -> None:
+    session, goal = change.session, change.goal
+    names = filter(goal.is_service, change.plan.list_created())
+    daemons = [describe_daemon(name, goal.config, session.settings, is_service=True) for name in names]
+    units = Services(session.client, session.host, session.settings, session.reporter).make_units(daemons)
+    for name, text in units.items():
+        get_output().show(f"# {systemd.UNITS / name}\n{text}")
+    print_dry_run(PlannedAction(act="write", kind="file", name=str(systemd.UNITS / name)) for name in units)

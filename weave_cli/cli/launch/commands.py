@@ -28,6 +28,7 @@ _DAEMONS: Final = ("router", "plugin", "proxy")
 @launch_proxy_options
 @daemon_options
 @wait_option
+@dry_run_option
 @peers_argument
 def launch() -> None:
     """Start the router, network plugin and Docker API proxy.
@@ -39,7 +40,8 @@ def launch() -> None:
     With --join, returns when this host is connected, or fails and changes nothing.
 
     The options are stored until 'weave reset'. A later launch keeps them if it has --resume, and always after
-    --encrypt or --join. Otherwise it uses only its own options, and warns about those that it drops.
+    --encrypt or --join, which must only repeat --trusted-subnets. Otherwise it uses only its own options, and
+    warns about those that it drops.
     """
 
 
@@ -66,8 +68,9 @@ def relaunch() -> None:
     """Change options, or upgrade the running daemons.
 
     Changes only the given options and variables; 'weave status config' shows the stored ones. Builds the
-    image, restarts the daemons whose options or build have changed, and removes outdated images. If a daemon
-    does not start, all are rolled back. Containers keep running. After 'weave stop', it starts the daemons.
+    image, restarts the daemons that differ from the stored options or the installed build, and removes
+    outdated images. If a daemon does not start, or the command is interrupted, all are rolled back.
+    Containers keep running. After 'weave stop', it starts the daemons.
 
     To change peers, use 'weave connect' and 'weave forget'.
     """
@@ -77,6 +80,7 @@ def relaunch() -> None:
 @router_options
 @daemon_options
 @wait_option
+@dry_run_option
 @peers_argument
 def launch_router() -> None:
     """Start the router only.
@@ -89,6 +93,7 @@ def launch_router() -> None:
 @click.option("--managed", is_flag=True, help="Install the managed plugin for Docker swarm instead")
 @plugin_options
 @daemon_options
+@dry_run_option
 def launch_plugin() -> None:
     """Start the network plugin only.
 
@@ -104,6 +109,7 @@ def launch_plugin() -> None:
 @command("launch-proxy", kind=LaunchCommand, runs="launch.actions:launch_proxy")
 @proxy_options
 @daemon_options
+@dry_run_option
 def launch_proxy() -> None:
     """Start the Docker API proxy only.
 

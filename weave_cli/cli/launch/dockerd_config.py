@@ -13,7 +13,7 @@ from typing import Any, Final, NamedTuple
 from urllib.parse import urlsplit
 
 from weave_cli.base.errors import HostError
-from weave_cli.base.host_files import on_host
+from weave_cli.base.host_files import on_host, read_small_file
 from weave_cli.base.settings import Settings
 from weave_cli.host.system.unix_sockets import Server, find_server
 
@@ -118,12 +118,12 @@ def _read_configuration(path: str, server: Server) -> Mapping[str, Any]:
     """Read daemon.json; empty if it does not exist."""
     file = on_host(os.path.join(server.directory, path))
     try:
-        data = file.read_bytes()
+        data = read_small_file(file)
         configured = json.loads(data) if data.strip() else {}
         changed_at = file.stat().st_ctime
     except FileNotFoundError:
         return {}
-    except (OSError, ValueError) as error:
+    except (OSError, ValueError, RecursionError) as error:
         reason = (error.strerror if isinstance(error, OSError) else None) or f"invalid JSON: {error}"
         raise HostError(
             f"cannot read {path}, which configures Docker's TCP ports: {reason}", hint=_HINT

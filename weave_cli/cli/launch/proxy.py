@@ -23,6 +23,15 @@ from weave_cli.net.addresses import is_ipv6, is_loopback
 from weave_cli.net.proxy_listeners import ANY_ADDRESS, ListenAddress, parse_listen_address
 
 _LOOPBACK: Final = "127.0.0.1"
+#: The processors for which proxy/wrapper has a binary.
+PROCESSORS: Final = ("x86_64", "aarch64")
+
+
+def find_proxy_obstacle(client: Docker) -> str | None:
+    """Return why the proxy cannot run on this engine, or None."""
+    if (processor := client.facts.architecture) and processor not in PROCESSORS:
+        return f"the proxy has no entrypoint wrapper for {processor} processors"
+    return None
 
 
 def resolve_proxy(client: Docker, values: Values, settings: Settings, reporter: Reporter) -> Values:

@@ -10,9 +10,9 @@ from functools import partial
 from typing import Final
 
 from weave_cli.base.error_codes import Code, NoticeCode
-from weave_cli.base.errors import DockerError, RouterError
+from weave_cli.base.errors import DockerError, RouterError, UsageError
 from weave_cli.base.host_port import host_of
-from weave_cli.base.names import PLUGIN_CONTAINER, PROXY_CONTAINER, WAIT_VOLUME
+from weave_cli.base.names import COMPONENT_LABEL, PLUGIN_CONTAINER, PROXY_CONTAINER, WAIT_VOLUME
 from weave_cli.base.plan import PlannedAction, Step, removal, removals
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.secret_files import MEMBERS_FILE, NETWORK_FILE
@@ -20,7 +20,7 @@ from weave_cli.base.settings import Settings
 from weave_cli.cli.framework.docker_retry import DockerRetry
 from weave_cli.cli.launch.gateway_bridge import list_gateway_removal, restore_gateway_bridge
 from weave_cli.cli.launch.local_host import Host
-from weave_cli.cli.launch.stop import find_component, plan_removal, warn_about_proxied
+from weave_cli.cli.launch.stop import plan_leftover_removal, plan_removal, warn_about_proxied
 from weave_cli.cli.launch.swarm_plugin import (
     list_disconnections,
     list_managed_plugin_removal,
@@ -29,13 +29,16 @@ from weave_cli.cli.launch.swarm_plugin import (
 from weave_cli.deploy import own_containers, services
 from weave_cli.deploy.config_migration import load_config
 from weave_cli.deploy.host_config import list_config_files, remove_config, write_config
+from weave_cli.deploy.host_state import STAGED_SUFFIX
 from weave_cli.deploy.image.builder import list_outdated_images, remove_outdated_images
+from weave_cli.deploy.launch_options import COMPONENTS
+from weave_cli.deploy.observation import find_component
 from weave_cli.deploy.resumer import list_resumers, remove_resumers
 from weave_cli.deploy.state_files import clear_state, find_state_directory, save_state, using_state
 from weave_cli.deploy.status import read_report
 from weave_cli.engine import lookup, networks
 from weave_cli.engine.client import Docker
-from weave_cli.engine.facts import OurContainer, RunningContainer
+from weave_cli.engine.facts import OurContainer, RunningContainer, read_row_name
 from weave_cli.host.devices.guest import read_guest
 from weave_cli.host.system.discovery_directory import list_discovery_directory, remove_discovery_directory
 from weave_cli.router_api.report.connections import find_peer
@@ -80,6 +83,8 @@ def _plan_reset(
     keep_config: bool,
 ) -> Iterator[Step]:
     router = find_component(client, settings.router_container)
+    if router is None:
+        _check_router_name(client, settings)
     plugin = find_component(client, PLUGIN_CONTAINER) if settings.wants_plugin else None
     proxy = find_component(client, PROXY_CONTAINER)
     gossip_ends_at = 0.0
@@ -95,7 +100,7 @@ def _plan_reset(
             reporter.notice(warning, NoticeCode.NOT_HANDED_OVER)
 
     if not force and settings.wants_plugin:
-        _check_unused(client)
+        _check_unused(client, keep_config=keep_config)
     if keep_config:
         yield Step(partial(_store_peers, client, settings))
     elif not force:
@@ -116,6 +121,7 @@ def _plan_reset(
         except DockerError as error:
             reporter.notice(f"WARNING: {error.message}", NoticeCode.NETWORK_KEPT)
 
+    yield from plan_leftover_removal(client, settings, reporter, COMPONENTS)
     if plugin is not None:
         yield plan_removal(client, plugin, reporter)
     if settings.wants_plugin:
@@ -181,18 +187,31 @@ def _list_wait_volume(client: Docker) -> Iterator[PlannedAction]:
         yield removal("volume", WAIT_VOLUME)
 
 
-def _check_unused(client: Docker) -> None:
+def _check_unused(client: Docker, *, keep_config: bool) -> None:
     """Raise DockerError with the containers that a reset would disconnect."""
     ours = (*networks.list_our_networks(client), *networks.list_swarm_networks(client))
     members = [(network.name, network.describe_members()) for network in ours]
     lines = [f"  network {name}: {description}" for name, description in members if description]
     if lines:
+        rest = (
+            "--keep-config" if keep_config else "(it does not hand this host's addresses over to other hosts)"
+        )
         raise DockerError(
             "\n".join(["attached containers would permanently lose their network:", *lines]),
-            hint="Remove them first, or disconnect them: weave reset --force"
-            " (it does not hand this host's addresses over to other hosts)",
+            hint=f"Remove them first, or disconnect them: weave reset --force {rest}",
             code=Code.CONTAINERS_ATTACHED,
         )
+
+
+def _check_router_name(client: Docker, settings: Settings) -> None:
+    """Refuse to remove the bridge and the configuration from under a router that has another name."""
+    for row in lookup.list_container_rows(client, filters={"label": f"{COMPONENT_LABEL}=router"}):
+        if (name := read_row_name(row).removesuffix(STAGED_SUFFIX)) != settings.router_container:
+            raise UsageError(
+                f"the router's container is named {name}, not {settings.router_container}",
+                hint=f"Repeat the command with WEAVE_CONTAINER_NAME={name}.",
+                code=Code.BAD_SETTING,
+            )
 
 
 def _check_running(router: OurContainer) -> None:

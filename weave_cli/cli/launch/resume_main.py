@@ -9,18 +9,19 @@ from weave_cli.base.interrupts import undone_by
 from weave_cli.base.lock import host_lock
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings, read_settings
+from weave_cli.cli.launch.change import prepare_relaunch
+from weave_cli.cli.launch.executor import Session
 from weave_cli.cli.launch.local_host import LOCAL_HOST, Host
-from weave_cli.cli.launch.relaunch import Relaunch
 from weave_cli.cli.launch.swarm_plugin import enable_managed_plugin
 from weave_cli.cli.output.console import print_error
 from weave_cli.cli.output.progress import Progress
 from weave_cli.deploy.container_copies import ContainerCopy, find_copied_image, start_copy
 from weave_cli.deploy.launch_options import LaunchOptions
-from weave_cli.deploy.own_containers import remove_container
-from weave_cli.deploy.resumer import ACTIVE_SUFFIX, read_record
+from weave_cli.deploy.own_containers import remove_container, rename_container
+from weave_cli.deploy.resumer import ACTIVE_SUFFIX, put_back, read_record
 from weave_cli.deploy.state_files import using_state
 from weave_cli.engine import lookup
-from weave_cli.engine.client import Docker, docker_errors, open_docker
+from weave_cli.engine.client import Docker, open_docker
 
 
 def resume(client: Docker, host: Host, settings: Settings, reporter: Reporter) -> None:
@@ -29,17 +30,13 @@ def resume(client: Docker, host: Host, settings: Settings, reporter: Reporter) -
     own_id = lookup.get_container_id(client, name)
     copies = [(copy, find_copied_image(client, copy)) for copy in read_record()]
 
-    def rename(new_name: str) -> None:
-        with docker_errors(f"rename container {name}"):
-            client.api.rename(own_id, new_name)
-
     with host_lock(reporter):
-        rename(f"{name}{ACTIVE_SUFFIX}")
-        with undone_by(lambda: rename(name)):
+        rename_container(client, name, name + ACTIVE_SUFFIX)
+        with undone_by(lambda: put_back(client, settings)):
             if copies:
                 _start_other_build(client, host, settings, reporter, copies)
             else:
-                Relaunch(client, host, settings, LaunchOptions(), reporter).run()
+                prepare_relaunch(Session(client, host, settings, reporter), LaunchOptions()).apply()
         remove_container(client, own_id)
 
 

@@ -6,7 +6,7 @@ networks are removed first, and if the plugin is not running, a fallback server 
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import nullcontext, suppress
 from dataclasses import replace
 from functools import partial
@@ -20,13 +20,15 @@ from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.cli.launch.local_host import Host
 from weave_cli.cli.launch.swarm_plugin import disable_managed_plugin, explain_kept_plugin, find_stoppable
-from weave_cli.deploy import own_containers, services
+from weave_cli.deploy import own_containers, recovery_job, services
 from weave_cli.deploy.builds import is_outdated
 from weave_cli.deploy.config_migration import add_daemons, find_config, load_config
 from weave_cli.deploy.container_copies import ContainerCopy, copy_container
 from weave_cli.deploy.host_config import HostConfig, write_config
+from weave_cli.deploy.host_state import STAGED_SUFFIX
 from weave_cli.deploy.image.builder import find_image
-from weave_cli.deploy.launch_options import Component
+from weave_cli.deploy.launch_options import Component, container_name
+from weave_cli.deploy.observation import find_component
 from weave_cli.deploy.resumer import create_resumer, stop_resumers
 from weave_cli.engine import lookup, networks
 from weave_cli.engine.client import Docker
@@ -137,18 +139,22 @@ def _find_network_name(client: Docker, settings: Settings) -> str:
     return HostConfig().network_name
 
 
-def release_network(client: Docker, host: Host, name: str, reporter: Reporter) -> None:
-    """Remove the running plugin's network, so that the next one creates it with its own options."""
-    network = _find_default_network(client, name)
-    if network is not None and (members := network.describe_members()):
-        warning = f"WARNING: network {name} stays as it is, because containers use it: {members}."
-        reporter.notice(warning, NoticeCode.NETWORK_KEPT)
-    _remove_default_network(client, host, name, reporter)
+def plan_leftover_removal(
+    client: Docker, settings: Settings, reporter: Reporter, components: Collection[Component]
+) -> Iterator[Step]:
+    """Remove what an interrupted change has left of these daemons."""
+    if "router" in components:  # otherwise the job still has to repair the other daemons
+        yield Step(partial(recovery_job.remove, client), recovery_job.list_removals(client))
+    for component in components:
+        staged = lookup.find_our_container(client, container_name(component, settings) + STAGED_SUFFIX)
+        if staged is not None and staged.is_ours:
+            yield plan_removal(client, staged, reporter)
 
 
-def remove_plugin(client: Docker, host: Host, daemon: OurContainer, network_name: str) -> None:
-    """Remove the plugin and its network without messages, to undo a launch."""
-    execute_plan(_plan_plugin_removal(client, host, daemon, network_name, _SilentReporter()))
+def remove_plugin(client: Docker, host: Host, name: str, network_name: str) -> None:
+    """Remove the plugin's container and its network without messages, to undo a launch."""
+    if daemon := lookup.find_our_container(client, name):
+        execute_plan(_plan_plugin_removal(client, host, daemon, network_name, _SilentReporter()))
     _clean_up_sockets(client, host)
 
 
@@ -229,20 +235,6 @@ def warn_about_proxied(client: Docker, reporter: Reporter) -> None:
         )
 
 
-def find_component(client: Docker, name: str) -> OurContainer | None:
-    """Return the named container or its service. Raises NameInUseError if it is not ours."""
-    service = services.find_service(name)
-    if service is not None:
-        return service
-    daemon = lookup.find_our_container(client, name)
-    if daemon is not None and not daemon.is_ours:
-        raise own_containers.NameInUseError(
-            f"container {name} was not created by weave (image {daemon.image})",
-            hint=f"Remove it with the program that created it, or with 'docker rm -f {name}'.",
-        )
-    return daemon
-
-
 def _find_to_stop(client: Docker, name: str, label: str, reporter: Reporter) -> OurContainer | None:
     """Find a daemon that is to be stopped, and tell the user if it is not running."""
     daemon = find_component(client, name)
@@ -275,7 +267,7 @@ def record_stop(client: Docker, settings: Settings, reporter: Reporter, only: Co
         reporter.notice(f"WARNING: the options for the next launch are not stored: {error.message}")
 
 
-def prepare_relaunch(client: Docker, host: Host, settings: Settings, reporter: Reporter) -> None:
+def prepare_next_launch(client: Docker, host: Host, settings: Settings, reporter: Reporter) -> None:
     """Build the image and save names before the router stops. A failure does not prevent the stop.
 
     Otherwise the launch would build the image while the sleeve overlay and weaveDNS are down.

@@ -12,15 +12,17 @@ from weave_cli.cli.framework.session import docker_session, exclusive_session
 from weave_cli.cli.launch.local_host import LOCAL_HOST, Host
 from weave_cli.cli.launch.reset import plan_reset
 from weave_cli.cli.launch.stop import (
+    plan_leftover_removal,
     plan_resumable_stop,
     plan_stop_plugin,
     plan_stop_proxy,
     plan_stop_router,
-    prepare_relaunch,
+    prepare_next_launch,
     record_stop,
 )
 from weave_cli.cli.output.progress import Progress
-from weave_cli.deploy.launch_options import Component
+from weave_cli.deploy.launch_options import COMPONENTS, Component
+from weave_cli.deploy.observation import read_stored_settings
 from weave_cli.deploy.proxy_beacon import points_to_proxy
 from weave_cli.deploy.state_files import save_state
 from weave_cli.engine.client import Docker
@@ -55,17 +57,18 @@ def _apply(
     expects_relaunch: bool = False,
 ) -> None:
     """Execute the plan, or only print it."""
-    if dry_run:
-        with docker_session() as (docker, settings, progress):
-            print_dry_run(
-                action for step in plan(docker, LOCAL_HOST, settings, progress) for action in step.actions
-            )
-        return
-    with exclusive_session(waits_for_docker=is_reset) as (docker, settings, progress):
-        if expects_relaunch:
-            prepare_relaunch(docker, LOCAL_HOST, settings, progress)
-        used_proxy = points_to_proxy(settings)
+    session = docker_session() if dry_run else exclusive_session(waits_for_docker=is_reset)
+    with session as (docker, settings, progress):
+        settings = read_stored_settings(settings)
+        if expects_relaunch and not dry_run:
+            prepare_next_launch(docker, LOCAL_HOST, settings, progress)
         steps = list(plan(docker, LOCAL_HOST, settings, progress))
+        if not is_reset:
+            steps[:0] = plan_leftover_removal(docker, settings, progress, [only] if only else COMPONENTS)
+        if dry_run:
+            print_dry_run(action for step in steps for action in step.actions)
+            return
+        used_proxy = points_to_proxy(settings)
         if not is_reset:
             steps.insert(0, Step(partial(record_stop, docker, settings, progress, only)))
             steps.append(Step(partial(save_state, docker, settings, progress)))

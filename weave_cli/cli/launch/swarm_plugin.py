@@ -36,8 +36,8 @@ from weave_cli.engine.managed_spec import ManagedPlugin, make_config
 from weave_cli.engine.networks import WeaveNetwork
 
 
-def install_managed_plugin(client: Docker, settings: Settings, values: Values, reporter: Reporter) -> str:
-    """Create or update the plugin from the current image, enable it, and return its ID."""
+def install_managed_plugin(client: Docker, settings: Settings, values: Values, reporter: Reporter) -> None:
+    """Create or update the plugin from the current image, and enable it."""
     options, settings = expand_values(values, settings)
     existing = find_ours(client)
     config = make_config(
@@ -50,7 +50,7 @@ def install_managed_plugin(client: Docker, settings: Settings, values: Values, r
     )
     if existing is not None and existing.matches_config(config):
         enable_managed_plugin(client, reporter)
-        return existing.id
+        return
     with uninterruptible():
         if existing is not None:
             reporter.progress(f"replacing plugin {SWARM_DRIVER} of weave {existing.version}")
@@ -68,6 +68,9 @@ def install_managed_plugin(client: Docker, settings: Settings, values: Values, r
                 hint=error.hint or "Fix that, then repeat 'weave launch-plugin --managed'.",
                 code=Code.START_FAILED,
             ) from error
+
+
+def get_managed_id(client: Docker) -> str:
     created = lookup.find_managed(client)
     if created is None:
         raise DockerError(f"plugin {SWARM_DRIVER} was removed during the launch", hint="Try again.")

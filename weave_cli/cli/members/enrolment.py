@@ -8,16 +8,17 @@ from __future__ import annotations
 
 import base64
 import os
+import re
 import socket
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, suppress
+from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import replace
+from pathlib import Path
 from typing import Any, Final
 
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import StoreError, UsageError, WeaveError
 from weave_cli.base.host_files import on_host
-from weave_cli.base.interrupts import undone_by
 from weave_cli.base.password_file import split_passwords
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.secret_files import (
@@ -25,6 +26,7 @@ from weave_cli.base.secret_files import (
     NETWORK_FILE,
     DamagedFileError,
     describe_damage,
+    digest_password,
     read_secret_file,
     write_secret_file,
 )
@@ -38,10 +40,10 @@ from weave_cli.deploy.config_values import (
     MESH_WIDE,
     are_valid,
     collect_values,
-    find_effective,
+    describe_value,
     list_changed,
 )
-from weave_cli.deploy.host_config import HostConfig
+from weave_cli.deploy.host_config import HostConfig, read_config, write_config
 from weave_cli.deploy.launch_options import LaunchOptions
 from weave_cli.deploy.state_files import find_state_directory
 from weave_cli.engine.client import Docker
@@ -49,6 +51,8 @@ from weave_cli.net.join_token import Token
 from weave_cli.router_api.sync import RouterClient
 
 _SECRET_SIZE: Final = 32
+#: That many bytes in Base64.
+_GENERATED: Final = re.compile(rb"[A-Za-z0-9+/]{43}=")
 _WAY_BACK: Final = (
     "To return to the network, run 'weave invite' on another member, and the printed command here.\n"
     "To leave it, run 'weave reset'."
@@ -58,7 +62,7 @@ _WAY_BACK: Final = (
 class Enrolment:
     """Sets up this host's membership of an encrypted network during a launch.
 
-    The steps, in order: `prepare`, `redeem`, `stored` around the router's start, and `confirm`.
+    The steps, in order: `prepare`, `redeem`, `store_key` while no router runs, `confirm`, and `finish`.
     """
 
     def __init__(
@@ -72,6 +76,13 @@ class Enrolment:
         self._joining: JoinClient | None = None
         #: The new content of members.json; empty to keep the file.
         self._members: Mapping[str, Any] = {}
+        self._previous_members: Mapping[str, Any] | None = None
+        #: Whether a member that has lost its key leaves its network for a new one.
+        self.starts_over = False
+
+    @property
+    def changes_key(self) -> bool:
+        return self.is_joining or bool(self._members)
 
     @property
     def is_joining(self) -> bool:
@@ -81,22 +92,29 @@ class Enrolment:
         """Whether there is a token, and this host already belongs to its network."""
         return self._token is not None and self._token.inviter in self._read_members().get("trusted", ())
 
-    def prepare(
-        self, old: HostConfig, new: HostConfig, *, keeps_stored: bool, force: bool = False
-    ) -> HostConfig:
+    def prepare(self, old: HostConfig, new: HostConfig, *, keeps_stored: bool, is_launch: bool) -> HostConfig:
         """Return `new` with its password and the network's options. Changes nothing.
 
-        The password of a host that joins is empty until `redeem`. force: mesh-wide options may change.
+        The password of a host that joins is empty until `redeem`.
+        is_launch: also accept what the launch of 0.3.0 accepted, unlike `weave relaunch`.
         """
         if self._token is not None and not (old.is_member and self._read_members()):
             return self._ask_inviter(self._token, new)
+        options, is_unset = self._options, "--password" in self._options.unset
+        password = None
+        if options.has_password or not is_unset:
+            password = choose_password(options, self._settings, self._reporter)
+        if old.is_member and not self._read_members():
+            return self._replace_lost_key(old, new, password, is_launch=is_launch)
         if old.is_member:
-            return self._prepare_member(old, new, force=force)
-        options = self._options
-        password = (
-            None if options.drops_password else choose_password(options, self._settings, self._reporter)
-        )
-        if password is None and not options.drops_password:
+            return self._prepare_member(old, new, password, is_launch=is_launch)
+        if options.password == "" and old.password and keeps_stored and not (is_unset or options.encrypt):
+            raise UsageError(
+                "--password is empty, but this host has a password",
+                hint="Omit it to keep the password. To turn encryption off: weave relaunch --unset password",
+                code=Code.BAD_PASSWORD,
+            )
+        if password is None and not is_unset:
             password = old.password if keeps_stored else None
             if "router" not in old.daemons and "check" in self._read_members():
                 raise StoreError(
@@ -135,14 +153,32 @@ class Enrolment:
             warning = "WARNING: WEAVE_PASSWORD is set, but empty, so traffic is not encrypted."
             self._reporter.notice(warning, NoticeCode.IGNORED)
 
-    def _prepare_member(self, old: HostConfig, new: HostConfig, *, force: bool) -> HostConfig:
-        if not self._read_members():
-            # The password alone would admit revoked hosts again.
-            raise StoreError(
-                "this host is a member of an encrypted network, but has lost its key and its list of members",
-                hint=_WAY_BACK,
-                code=Code.SECRET_LOST,
+    def _replace_lost_key(
+        self, old: HostConfig, new: HostConfig, password: bytes | None, *, is_launch: bool
+    ) -> HostConfig:
+        """Never reuse the stored secret: without the list of members, it would admit revoked hosts again."""
+        loss = "this host is a member of an encrypted network, but has lost its key and its list of members"
+        if not (is_launch and (self._options.encrypt or password)):
+            raise StoreError(loss, hint=_WAY_BACK, code=Code.SECRET_LOST)
+        self._members = {"key": os.urandom(_SECRET_SIZE).hex()}
+        if password is not None and _includes(password, old):
+            self._reporter.notice(
+                f"WARNING: {loss}. It now admits all hosts that have the given password.\n"
+                "If a host was ever revoked, run 'weave reset' here, and join with a token from a member."
             )
+            return replace(new, password=password)
+        new = replace(new, password=password or self._generate_secret(), peers=self._options.peers)
+        self.starts_over = True
+        self._reporter.notice(
+            f"WARNING: {loss}. It now starts a new network with a secret that its former peers lack.\n"
+            "To return to them instead, run 'weave reset' here, and join with a token from one of them.",
+            NoticeCode.OPTION_DROPPED,
+        )
+        return new
+
+    def _prepare_member(
+        self, old: HostConfig, new: HostConfig, password: bytes | None, *, is_launch: bool
+    ) -> HostConfig:
         if self._token is not None and not self.is_member():
             raise UsageError(
                 "this host already has the secret of another network, or was revoked",
@@ -155,30 +191,24 @@ class Enrolment:
                 hint="To leave that network, run 'weave reset'.",
                 code=Code.OTHER_NETWORK,
             )
-        changed = [
-            flag for flag in list_changed(old.values("router"), new.values("router")) if flag in MESH_WIDE
-        ]
-        if changed and "router" in old.daemons and not force:
-            stored = find_effective(old.values("router"), changed[0])
-            raise UsageError(
-                f"{changed[0]} must be the same on all hosts, and this network has {_describe(stored)}",
-                hint="To change it, run 'weave relaunch --force' with the new value on every host.",
-                code=Code.OTHER_NETWORK,
-            )
         if self._token is not None and not new.peers:  # a router without peers would start a mesh
             address = self._token.addresses[0]
             with suppress(WeaveError):
                 address = self._make_client(self._token, new).locate()
             new = replace(new, peers=(address,))
-        if (password := choose_password(self._options, self._settings, self._reporter)) is None:
-            return new
-        # Another password is accepted only in a password change, which also gives the old one.
-        if split_passwords(old.password or b"")[0] not in split_passwords(password):
+        if password is None or _includes(password, old):  # a password change also gives the old one
+            return replace(new, password=password or old.password)
+        # A generated secret exists nowhere else, so it is never replaced.
+        if not (is_launch and self._options.encrypt) or _GENERATED.fullmatch(old.password or b""):
             raise UsageError(
                 "this host has the secret of an encrypted network, which is not this password",
                 hint="Launch without a password, or leave that network with 'weave reset'.",
                 code=Code.OTHER_NETWORK,
             )
+        warning = (
+            "WARNING: the password of the last launch was replaced. Hosts that still use it are cut off."
+        )
+        self._reporter.notice(warning, NoticeCode.OPTION_DROPPED)
         return replace(new, password=password)
 
     def _ask_inviter(self, token: Token, config: HostConfig) -> HostConfig:
@@ -194,7 +224,7 @@ class Enrolment:
         for flag in MESH_WIDE:
             if flag in given and flag in list_changed(given, shared):
                 source = flag if self._options.has(flag) else "WEAVE_PORT"
-                theirs = _describe(shared.get(flag))
+                theirs = describe_value(shared.get(flag))
                 raise UsageError(
                     f"{source} must be the same on all hosts, but the inviter has {theirs}",
                     hint=f"Omit {source}: --join sets it.",
@@ -228,33 +258,37 @@ class Enrolment:
         }
         return replace(config, password=bytes.fromhex(grant["password"]))
 
-    @contextmanager
-    def stored(self, config: HostConfig) -> Iterator[None]:
-        """Write a member's files while no router runs, and restore them if the launch fails."""
-        if not config.is_member or config.password is None:
-            yield
+    def store_key(self, config: HostConfig) -> None:
+        """Write a new members.json, such that the old configuration still works if the command is killed."""
+        if not self._members or config.password is None:
             return
-        existing, volume = find_state_directory(self._client, self._settings), self._settings.state_volume
-        directory = existing or on_host(own_containers.ensure_volume(self._client, volume))
-        shared = {flag: value for flag, value in config.values("router").items() if flag in INHERITED}
-        network = {"password": split_passwords(config.password)[0].hex(), "options": shared}
-        previous: dict[str, Mapping[str, Any]] = {}
+        if self.starts_over and (stored := read_config()):  # the old secret must never meet the new list
+            write_config(replace(stored, password=config.password, peers=config.peers))
+        document = dict(self._members)
+        self._previous_members = previous = self._read_members()
+        if "check" in previous:  # the router chooses the part that belongs to its password
+            document["check"] = digest_password(document["key"], split_passwords(config.password)[0])
+            document["previous"] = {key: value for key, value in previous.items() if key != "previous"}
+        write_secret_file(self._ensure_directory() / MEMBERS_FILE, document)
 
-        def undo() -> None:
-            for name, document in previous.items():
-                write_secret_file(directory / name, document)
-            if existing is None:
-                own_containers.remove_volume(self._client, volume)
+    def restore_key(self) -> None:
+        if self._previous_members is not None:
+            write_secret_file(self._ensure_directory() / MEMBERS_FILE, self._previous_members)
 
-        with undone_by(undo):
-            for name, document in ((MEMBERS_FILE, self._members), (NETWORK_FILE, network)):
-                current = {}
-                with suppress(DamagedFileError):
-                    current = read_secret_file(directory / name)
-                if document and document != current:
-                    previous[name] = current
-                    write_secret_file(directory / name, document)
-            yield
+    def _ensure_directory(self) -> Path:
+        existing = find_state_directory(self._client, self._settings)
+        return existing or on_host(own_containers.ensure_volume(self._client, self._settings.state_volume))
+
+    def finish(self, config: HostConfig) -> None:
+        """Update a member's network.json. This comes last, because that file makes a host a member."""
+        if config.is_member and config.password is not None:
+            shared = {flag: value for flag, value in config.values("router").items() if flag in INHERITED}
+            network = {"password": split_passwords(config.password)[0].hex(), "options": shared}
+            path, current = self._ensure_directory() / NETWORK_FILE, {}
+            with suppress(DamagedFileError):
+                current = read_secret_file(path)
+            if current != network:
+                write_secret_file(path, network)
         if self._joining is not None:
             self._joining.finish()
 
@@ -289,5 +323,6 @@ class Enrolment:
         raise describe_damage(directory / MEMBERS_FILE)
 
 
-def _describe(value: object) -> str:
-    return "it" if value is True else str(value or "none")
+def _includes(passwords: bytes, config: HostConfig) -> bool:
+    """Whether the content of a password file includes the stored password."""
+    return split_passwords(config.password or b"")[0] in split_passwords(passwords)

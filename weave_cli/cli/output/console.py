@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import Final
 
 from weave_cli.base.errors import REPORT_BUG_HINT, HostError, WeaveError
@@ -35,8 +36,9 @@ def write_file(path: str, content: bytes) -> None:
 
 
 def print_stderr(text: str) -> None:
-    """Print a line on stderr."""
-    sys.stderr.write(f"{escape_terminal(redact_passwords(text))}\n")
+    """Print a line on stderr. A closed terminal must not abort the operation, or its rollback."""
+    with suppress(OSError):
+        sys.stderr.write(f"{escape_terminal(redact_passwords(text))}\n")
 
 
 def print_wrapped(text: str) -> None:
@@ -49,8 +51,9 @@ def print_wrapped(text: str) -> None:
 
 
 def print_error(error: WeaveError) -> None:
-    """Print an error's message and hint."""
-    print_wrapped(error.message)
+    """Print an error's message and hint. In a pipe, the message has no prefix, because scripts match it."""
+    is_marked = sys.stderr.isatty() and not error.message.lower().startswith("error")
+    print_wrapped("Error: " * is_marked + error.message)
     if error.hint:
         print_wrapped(error.hint)
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from weave_cli.base.error_codes import NoticeCode
@@ -37,9 +38,10 @@ class Progress:
             return
         from weave_cli.cli.output.rendering import start_spinner, styled  # pipes and help need no rich
 
-        if self._status is None:
-            self._status = start_spinner()
-        self._status.update(styled(f"{text} ..."))
+        with suppress(OSError):  # the terminal was closed
+            if self._status is None:
+                self._status = start_spinner()
+            self._status.update(styled(f"{text} ..."))
 
     def notice(self, text: str, code: NoticeCode = NoticeCode.NOTE) -> None:
         """Print a permanent line, with or without a terminal."""
@@ -49,5 +51,6 @@ class Progress:
     def clear(self) -> None:
         """Remove the progress line."""
         if self._status is not None:
-            self._status.stop()
+            with suppress(OSError):
+                self._status.stop()
             self._status = None

@@ -79,6 +79,8 @@ class Output:
 
     def fail(self, error: WeaveError) -> None:
         """Report a failure. JSON has the first of several, next to any result already emitted."""
+        if error is self._error:  # it was reported before a rollback
+            return
         self._error = self._error or error
         if not self.is_json:
             console.print_error(error)

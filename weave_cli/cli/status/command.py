@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from typing import Final
 
 import click
@@ -27,7 +28,9 @@ class _StatusCommand(WeaveCommand):
         return RemoteCommand(arguments=replace_file(ctx.meta[ARGUMENTS], "--svg"), output_path=path)
 
     def find_needs(self, ctx: click.Context) -> Needs:
-        return Needs.HOST if ctx.params["topics"] == ("config",) else self.needs
+        # Both read the stored configuration; the overview does so for its verdict.
+        has_verdict = not ctx.params["topics"] and sys.stdout.isatty()
+        return Needs.HOST if has_verdict or ctx.params["topics"] == ("config",) else self.needs
 
     def invoke(self, ctx: click.Context) -> object:
         if ctx.params["web"]:  # the browser is local, wherever Docker is

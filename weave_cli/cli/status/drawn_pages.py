@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from collections.abc import Sequence
 from shutil import get_terminal_size
 
 from weave_cli.base.settings import wants_ascii
@@ -14,7 +15,7 @@ from weave_cli.cli.status.topology_text import draw_topology
 from weave_cli.router_api.report.reports import Report
 
 
-def draw_page(page: str, report: Report) -> str:
+def draw_page(page: str, report: Report, pending: Sequence[str]) -> str:
     """Draw the topology, the table of connections or names or, without a page, the host table."""
     encoding, colour = sys.stdout.encoding or "ascii", has_colour()
     # Rich would use the size of stdin or stderr for a pipe, so that its text would depend on the window.
@@ -24,7 +25,9 @@ def draw_page(page: str, report: Report) -> str:
         lines = draw_topology(read_topology(report), width=width, is_ascii=is_ascii, colour=colour)
     elif page == "dns":
         lines = draw_names(report, colour=colour)
+    elif page:
+        lines = list(draw_connections(report, width=width, colour=colour))
     else:
-        lines = list((draw_connections if page else draw_hosts)(report, width=width, colour=colour))
+        lines = list(draw_hosts(report, pending, width=width, colour=colour))
     # Replace characters in nicknames that the terminal cannot encode.
     return "\n".join([*lines, ""]).encode(encoding, "replace").decode(encoding)

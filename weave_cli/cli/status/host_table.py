@@ -39,9 +39,11 @@ _STYLES: Final = {
 }
 
 
-def draw_hosts(report: Report, *, width: int, colour: bool = False) -> Iterator[str]:
+def draw_hosts(
+    report: Report, pending: Sequence[str] = (), *, width: int, colour: bool = False
+) -> Iterator[str]:
     """Yield a summary line, then hosts with problems, then healthy hosts."""
-    hosts, local = list_hosts(report), list(list_local_problems(report))
+    hosts, local = list_hosts(report), [*list_local_problems(report), *pending]
     is_healthy, summary = summarize(hosts, local)
     if is_healthy:
         headline = [styled("OK", "good"), styled(summary)]

@@ -58,6 +58,10 @@ def emit_page(page: str, settings: Settings, output: Output) -> bool:
         show("\n".join([*_list_services(settings), ""]))
         if "PROBLEMS" in (headline := host_table.partition("\n")[0]):
             show(headline)  # repeated, because the top may have scrolled out of a small window
+    # On a terminal, the overview has these in its host table.
+    if page == "config" or (not page and is_ready and (output.is_json or not sys.stdout.isatty())):
+        for message in _describe_pending(settings):
+            output.notice(f"WARNING: {message}", NoticeCode.PENDING)
     if page == "connections":
         _warn_about_firewall(settings, output)
     return is_ready
@@ -135,7 +139,13 @@ def _colour_states(text: str) -> str:
 def _draw(page: str, settings: Settings) -> str:
     from weave_cli.cli.status.drawn_pages import draw_page
 
-    return draw_page(page, read_report(settings))
+    return draw_page(page, read_report(settings), [] if page else _describe_pending(settings))
+
+
+def _describe_pending(settings: Settings) -> list[str]:
+    from weave_cli.cli.status.pending import describe_pending
+
+    return describe_pending(settings)
 
 
 def write_picture(settings: Settings, svg: str | None, *, wants_dot: bool) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import time
 from collections.abc import Mapping
 from pathlib import Path
@@ -37,27 +38,27 @@ def read_unit(name: str) -> str | None:
         return None
 
 
-def write_units(units: Mapping[str, str]) -> bool:
-    """Write the files atomically; returns whether anything has changed."""
-    changed = False
+def write_units(units: Mapping[str, str]) -> None:
+    """Write each file atomically, if it has changed."""
     for name, text in units.items():
-        path = UNITS / name
+        path = on_host(UNITS / name)
         if read_unit(name) == text:
             continue
         path.parent.mkdir(parents=True, exist_ok=True)
         new = path.with_name(f".{path.name}.new")
-        new.write_text(text)
+        with new.open("w") as file:
+            file.write(text)
+            file.flush()
+            os.fsync(file.fileno())
         new.replace(path)
-        changed = True
-    return changed
 
 
 def remove_units(*names: str) -> None:
     """Remove units, and drop-in directories that become empty."""
     for name in names:
-        path = UNITS / name
+        path = on_host(UNITS / name)
         path.unlink(missing_ok=True)
-        if path.parent != UNITS and path.parent.is_dir() and not any(path.parent.iterdir()):
+        if "/" in name and path.parent.is_dir() and not any(path.parent.iterdir()):
             path.parent.rmdir()
 
 

@@ -11,13 +11,12 @@ import logging
 import os
 from collections.abc import Sequence
 from dataclasses import asdict
-from hashlib import sha256
 from pathlib import Path
 from typing import Any
 
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName
-from weave_cli.base.secret_files import describe_damage, read_secret_file, write_secret_file
+from weave_cli.base.secret_files import describe_damage, digest_password, read_secret_file, write_secret_file
 from weave_cli.net.host_keys import SEED_SIZE, HostKey
 from weave_cli.router.members.invitations import Invitation, Invitations
 from weave_cli.router.members.roster import Roster
@@ -62,7 +61,7 @@ class MemberFile:
         document = {
             "key": roster.key.seed.hex(),
             "name": self._name,
-            "check": _check(roster.key.seed.hex(), self._password),
+            "check": digest_password(roster.key.seed.hex(), self._password),
             "secret": (roster.secret or b"").hex(),
             "records": roster.texts(),
             "invitations": [*map(asdict, self.invitations.all.values())],
@@ -92,7 +91,9 @@ def _choose_network(
     """
 
     def matches(state: dict[str, Any]) -> bool:
-        return state.get("check") in [_check(state.get("key", ""), password) for password in passwords]
+        return state.get("check") in [
+            digest_password(state.get("key", ""), password) for password in passwords
+        ]
 
     previous = saved.pop("previous", {})
     if "check" not in saved or matches(saved):
@@ -101,7 +102,3 @@ def _choose_network(
         return previous, saved
     log.info("the password has changed, so the members of the former network no longer count")
     return {}, saved if len(saved["records"]) > 1 else previous
-
-
-def _check(salt: str, password: bytes) -> str:
-    return sha256(salt.encode() + password).hexdigest()

@@ -1,4 +1,4 @@
-"""Runs the plans of stop and reset on a fake engine and host."""
+"""Runs the plans of launch, stop and reset on a fake engine and host."""
 
 from __future__ import annotations
 
@@ -9,6 +9,12 @@ from tests.fakes.launch_host import make_fake_host
 from tests.fakes.reporter import FakeReporter
 from weave_cli.base.plan import Step, execute_plan
 from weave_cli.base.settings import Settings
+from weave_cli.cli.launch.change import prepare_launch
+from weave_cli.cli.launch.executor import Session
+
+
+def launch(client, host, settings, options, reporter, only=None):
+    return prepare_launch(Session(client, host, settings, reporter), options, only).apply()
 
 
 def apply(

@@ -3,6 +3,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -33,12 +34,12 @@ def launched(monkeypatch: pytest.MonkeyPatch) -> Launched:
     def exclusive_session() -> Iterator[tuple[Any, Any, Any]]:
         yield None, read_settings({}), None
 
-    def record(_docker: Any, _host: Any, settings: Settings, options: LaunchOptions, *_: Any) -> Any:
-        recorded.options, recorded.settings = options, options.apply_to(settings)
-        return {"router": "1", "plugin": "2"}
+    def record(session: Any, options: LaunchOptions, *_: Any) -> Any:
+        recorded.options, recorded.settings = options, options.apply_to(session.settings)
+        return Mock(apply=lambda: {"router": "1", "plugin": "2"})
 
     monkeypatch.setattr(launch, "exclusive_session", exclusive_session)
-    monkeypatch.setattr(launch, "launch", record)
+    monkeypatch.setattr(launch, "prepare_launch", record)
     return recorded
 
 

@@ -2,16 +2,10 @@ from __future__ import annotations
 
 from pathlib import Path
 from typing import Any
-from unittest.mock import Mock
 
 import pytest
 
-from weave_cli.base.errors import HostError
-from weave_cli.base.settings import read_settings
-from weave_cli.cli.launch import launch
-from weave_cli.cli.launch.install_service import find_obstacle
-from weave_cli.cli.launch.supervisors import Containers, Services
-from weave_cli.deploy.host_config import HostConfig
+from weave_cli.cli.launch.checks import find_obstacle
 from weave_cli.deploy.state_files import clear_state, copy_state
 
 _SWARM = {"swarm-plugin.db": "s", "plugin/swarm-plugin.db-wal": "w"}
@@ -65,12 +59,3 @@ def test_other_docker_installations_are_refused_with_a_hint(
 ) -> None:
     error = find_obstacle(info, state)
     assert error is not None and message in error.message and error.hint
-
-
-def test_units_and_password_stay_if_the_proxys_image_cannot_be_built() -> None:
-    units, containers = Mock(Services), Mock(Containers)
-    containers.prepare.side_effect = HostError("no space left on device")
-    supervisors, settings = {"plugin": units, "proxy": containers}, read_settings({})
-    with pytest.raises(HostError):
-        launch._start(Mock(), Mock(), settings, Mock(), supervisors, HostConfig(), Mock(), resumes=False)
-    assert units.mock_calls == []

@@ -13,12 +13,13 @@ from tests.fakes.docker_engine import FakeContainer, FakeEngine
 from tests.fakes.launch_host import make_fake_host
 from tests.fakes.reporter import FakeReporter
 from tests.fakes.router_http import CannedRouterApi, serving
+from tests.unit.cli.launch.plans import launch
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import DockerError, UsageError
 from weave_cli.base.names import LABEL
 from weave_cli.base.settings import Settings, read_settings
-from weave_cli.cli.launch import launch, supervisors
-from weave_cli.deploy import preflight, services
+from weave_cli.cli.launch import supervisors
+from weave_cli.deploy import preflight
 from weave_cli.deploy.image import builder
 from weave_cli.deploy.launch_options import LaunchOptions, make_launch_options
 from weave_cli.deploy.own_containers import AlreadyRunningError, NameInUseError, RestartingError
@@ -45,7 +46,7 @@ def settings(api: CannedRouterApi) -> Settings:
 
 
 def _make_network(engine: FakeEngine, container: FakeContainer) -> None:
-    if container.name == "weaveplugin":
+    if container.name.startswith("weaveplugin"):
         engine.add_network("weave", "weavemesh")
 
 
@@ -54,7 +55,7 @@ def _launch(
 ) -> FakeReporter:
     """operations: replace those of the fake host."""
     reporter, host = FakeReporter(), replace(make_fake_host(engine), **operations)
-    launch.launch(engine.client, host, settings, options or LaunchOptions(), reporter)
+    launch(engine.client, host, settings, options or LaunchOptions(), reporter)
     return reporter
 
 
@@ -62,10 +63,10 @@ def test_launch_starts_router_then_plugin(engine: FakeEngine, settings: Settings
     reporter = _launch(engine, settings)
     assert engine.calls == [
         "create weave",
+        "create weaveplugin",
         "start weave",
         "install spec",
         "remove sockets",
-        "create weaveplugin",
         "start weaveplugin",
     ]
     assert reporter.notices == []
@@ -86,19 +87,6 @@ def test_plugin_starts_while_the_proxy_loads(engine: FakeEngine, settings: Setti
     assert engine.calls[-2:] == ["start weaveplugin", "wait for proxy"]
 
 
-@pytest.mark.parametrize("has_services", [False, True])
-def test_launch_enables_a_disabled_managed_plugin(
-    engine: FakeEngine, settings: Settings, monkeypatch: pytest.MonkeyPatch, has_services: bool
-) -> None:
-    monkeypatch.setattr(services, "are_installed", lambda: has_services)
-    for step in ("find_running", "prepare", "serve", "start", "wait"):
-        monkeypatch.setattr(supervisors.Services, step, lambda *_: None)
-    monkeypatch.setattr(launch, "enable_managed_plugin", lambda *_: engine.calls.append("resume managed"))
-    _launch(engine, settings)
-    assert engine.calls[-1] == "resume managed"
-    assert has_services == (engine.calls == ["resume managed"])
-
-
 def test_launch_without_plugin(engine: FakeEngine, settings: Settings) -> None:
     _launch(engine, replace(settings, wants_plugin=False))
     assert list(engine.containers) == ["weave"]
@@ -109,7 +97,7 @@ def test_second_launch_fails_and_leaves_the_first_alone(engine: FakeEngine, sett
     before = dict(engine.containers)
     reporter = FakeReporter()
     with pytest.raises(AlreadyRunningError, match="weave is already running") as caught:
-        launch.launch(
+        launch(
             engine.client, make_fake_host(engine), settings, make_launch_options(log_level="debug"), reporter
         )
     assert reporter.notices == []  # no warning about the plugin's options
@@ -118,9 +106,9 @@ def test_second_launch_fails_and_leaves_the_first_alone(engine: FakeEngine, sett
 
 
 def test_own_stopped_container_is_replaced(engine: FakeEngine, settings: Settings) -> None:
-    engine.add_ours("weave", status="exited")
+    old = engine.add_ours("weave", status="exited")
     _launch(engine, settings)
-    assert engine.calls[:2] == ["remove weave", "create weave"]
+    assert engine.containers["weave"] is not old and engine.containers["weave"].is_running
 
 
 def test_restarting_router_is_refused_with_status_3(engine: FakeEngine, settings: Settings) -> None:
@@ -228,7 +216,7 @@ def test_router_timeout_is_an_error(
 def test_plugin_starts_without_router(engine: FakeEngine, settings: Settings, api: CannedRouterApi) -> None:
     api.answers.clear()
     engine.on_start = None
-    container_id = launch.launch(
+    container_id = launch(
         engine.client, make_fake_host(engine), settings, make_launch_options(), FakeReporter(), "plugin"
     )["plugin"]
     assert container_id == engine.containers["weaveplugin"].id
@@ -256,17 +244,15 @@ def test_launch_plugin_returns_the_id_of_a_running_plugin(engine: FakeEngine, se
     )
     reporter = FakeReporter()
     assert (
-        launch.launch(
-            engine.client, make_fake_host(engine), settings, make_launch_options(), reporter, "plugin"
-        )["plugin"]
+        launch(engine.client, make_fake_host(engine), settings, make_launch_options(), reporter, "plugin")[
+            "plugin"
+        ]
         == plugin.id
     )
     assert reporter.notices == []
     other_options = make_launch_options(mesh_network_name="mesh")
     assert (
-        launch.launch(engine.client, make_fake_host(engine), settings, other_options, reporter, "plugin")[
-            "plugin"
-        ]
+        launch(engine.client, make_fake_host(engine), settings, other_options, reporter, "plugin")["plugin"]
         == plugin.id
     )
     assert reporter.codes == [NoticeCode.OTHER_OPTIONS]
@@ -297,7 +283,7 @@ def test_readable_password_file_is_refused(engine: FakeEngine, settings: Setting
     file.chmod(0o644)
     engine.add_ours("weave", status="exited")
     with pytest.raises(UsageError, match="accessible to other users"):
-        launch.launch(
+        launch(
             engine.client,
             make_fake_host(engine),
             settings,
@@ -310,7 +296,7 @@ def test_readable_password_file_is_refused(engine: FakeEngine, settings: Setting
 def test_trusted_subnets_without_password_are_a_warning(engine: FakeEngine, settings: Settings) -> None:
     reporter = FakeReporter()
     options = make_launch_options(trusted_subnets="10.0.0.0/8")
-    launch.launch(engine.client, make_fake_host(engine), settings, options, reporter, "router")
+    launch(engine.client, make_fake_host(engine), settings, options, reporter, "router")
     assert reporter.notices == ["WARNING: --trusted-subnets has no effect without a password."]
     assert "--trusted-subnets=10.0.0.0/8" in engine.containers["weave"].command
 
@@ -320,7 +306,7 @@ def test_bridge_needs_an_address_for_weavedns(engine: FakeEngine, settings: Sett
         {**settings.launch_variables, "DOCKER_BRIDGE": "no-such-device"}
     )
     with pytest.raises(UsageError, match="no-such-device"):
-        launch.launch(
+        launch(
             engine.client,
             make_fake_host(engine),
             without_bridge,
@@ -328,7 +314,7 @@ def test_bridge_needs_an_address_for_weavedns(engine: FakeEngine, settings: Sett
             FakeReporter(),
             "router",
         )
-    launch.launch(
+    launch(
         engine.client,
         make_fake_host(engine),
         without_bridge,
@@ -390,7 +376,7 @@ def test_plugin_of_version_0_1_may_change_the_new_router(engine: FakeEngine, set
 def test_second_launch_with_peers_points_to_connect(engine: FakeEngine, settings: Settings) -> None:
     _launch(engine, settings)
     with pytest.raises(AlreadyRunningError) as caught:
-        launch.launch(
+        launch(
             engine.client,
             make_fake_host(engine),
             settings,
@@ -420,7 +406,7 @@ def test_mistyped_peer_starts_nothing(
 ) -> None:
     _fail_lookups(monkeypatch, socket.EAI_NONAME)
     with pytest.raises(UsageError, match=message):
-        launch.launch(
+        launch(
             engine.client,
             make_fake_host(engine),
             settings,
@@ -439,7 +425,7 @@ def test_name_that_the_router_may_resolve_is_left_to_it(
 ) -> None:
     _fail_lookups(monkeypatch, errno)
     settings = settings.with_launch_variables({**settings.launch_variables, "WEAVE_DOCKER_ARGS": arguments})
-    launch.launch(
+    launch(
         engine.client,
         make_fake_host(engine),
         settings,

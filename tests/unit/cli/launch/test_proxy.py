@@ -10,11 +10,12 @@ import pytest
 from tests.fakes.docker_engine import FakeEngine
 from tests.fakes.launch_host import make_fake_host
 from tests.fakes.reporter import FakeReporter
+from tests.unit.cli.launch.plans import launch
 from weave_cli.base.errors import DockerError, HostError, UsageError
 from weave_cli.base.plan import execute_plan
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli import root
-from weave_cli.cli.launch import launch, local_host, proxy
+from weave_cli.cli.launch import local_host, proxy
 from weave_cli.cli.launch import stop_actions as stop
 from weave_cli.cli.launch.stop import plan_stop_proxy
 from weave_cli.cli.output.progress import Progress
@@ -29,7 +30,7 @@ from weave_cli.net.proxy_listeners import advertise, parse_listen_address
 
 def _launch(engine: FakeEngine, options: LaunchOptions | None = None, **variables: str) -> FakeReporter:
     reporter = FakeReporter()
-    launch.launch(
+    launch(
         engine.client,
         make_fake_host(engine),
         read_settings(variables),
@@ -77,7 +78,7 @@ def test_port_of_another_program_is_refused_with_its_name(
     host = replace(make_fake_host(engine), check_port=preflight.check_port)
     options = make_launch_options(listen=("tcp://:80",), no_detect_tls=True)
     with pytest.raises(HostError, match=r"0\.0\.0\.0:80/tcp for the proxy: in use by nginx \(pid 7\)"):
-        launch.launch(engine.client, host, read_settings({}), options, FakeReporter(), "proxy")
+        launch(engine.client, host, read_settings({}), options, FakeReporter(), "proxy")
 
     assert engine.calls == []
 

@@ -15,7 +15,6 @@ from weave_cli.base.plan import execute_plan
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli.launch import resume_main
 from weave_cli.cli.launch.stop import plan_resumable_stop
-from weave_cli.cli.launch.supervisors import Containers
 from weave_cli.deploy import resumer
 from weave_cli.engine.lookup import find_our_container
 
@@ -75,12 +74,6 @@ def test_resumer_restarts_the_stopped_daemons(
         "weaveproxy": ("running", ["proxy"]),
     }
     assert engine.containers["weave"].files[PASSWORD_FILE][1] == b"secret\n"
-
-
-def test_launch_removes_the_resumer(engine: FakeEngine, settings: Settings) -> None:
-    stop_all(engine, settings)
-    Containers(engine.client, make_fake_host(engine), settings, FakeReporter()).check_not_running("router")
-    assert engine.containers == {}
 
 
 def test_stop_without_router_leaves_nothing(engine: FakeEngine, settings: Settings) -> None:

@@ -13,8 +13,9 @@ from weave_cli.base.errors import DockerError
 from weave_cli.base.names import SWARM_DRIVER
 from weave_cli.base.plan import execute_plan
 from weave_cli.base.settings import Settings, read_settings
-from weave_cli.cli.launch import launch as operation
 from weave_cli.cli.launch import swarm_plugin
+from weave_cli.cli.launch.change import prepare_managed
+from weave_cli.cli.launch.executor import Session
 from weave_cli.cli.launch.stop import plan_stop_plugin
 from weave_cli.deploy.launch_options import make_launch_options
 from weave_cli.deploy.own_containers import NameInUseError
@@ -40,7 +41,7 @@ def launch(engine: FakeEngine, settings: Settings, log_level: str | None = None)
     """Launch the plugin and return the engine's calls."""
     before = len(engine.calls)
     options = make_launch_options(log_level=log_level)
-    operation.launch_managed_plugin(engine.client, make_fake_host(engine), settings, options, FakeReporter())
+    prepare_managed(Session(engine.client, make_fake_host(engine), settings, FakeReporter()), options).apply()
     return [call for call in engine.calls[before:] if "nameless" not in call]
 
 

@@ -14,13 +14,14 @@ from tests.unit.net.test_join_token import TEXT, TOKEN
 from weave_cli.base.errors import StoreError, UsageError
 from weave_cli.base.secret_files import MEMBERS_FILE, NETWORK_FILE, read_secret_file, write_secret_file
 from weave_cli.base.settings import read_settings
-from weave_cli.cli.launch.planning import apply_options
+from weave_cli.cli.launch.goals import apply_options
 from weave_cli.cli.members.enrolment import Enrolment
 from weave_cli.cli.members.tokens import add_token
 from weave_cli.deploy import services
 from weave_cli.deploy.config_migration import find_config
-from weave_cli.deploy.host_config import HostConfig, storing
+from weave_cli.deploy.host_config import write_config
 from weave_cli.deploy.launch_options import LaunchOptions
+from weave_cli.router.members.storage import MemberFile
 
 
 @pytest.fixture(autouse=True)
@@ -45,9 +46,11 @@ def launch(state, variables=None, **values):
     old = find_config(client, settings)
     enrolment = Enrolment(client, settings, options, FakeReporter())
     config = apply_options(old, ["router"], options, settings, keeps_stored=old.is_member)
-    config = enrolment.redeem(enrolment.prepare(old, config, keeps_stored=old.is_member))
-    with enrolment.stored(config), storing(config):
-        return config.password, config.values("router")
+    config = enrolment.redeem(enrolment.prepare(old, config, keeps_stored=old.is_member, is_launch=True))
+    enrolment.store_key(config)
+    write_config(config)
+    enrolment.finish(config)
+    return config.password, config.values("router")
 
 
 def test_options_take_precedence_over_the_variable(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -165,12 +168,13 @@ def test_a_member_keeps_its_options_and_takes_part_in_a_password_change(tmp_path
     assert launch(tmp_path, password="new")[0] == launch(tmp_path)[0] == b"new"
 
 
-def test_a_failed_launch_leaves_no_secret(tmp_path: Path) -> None:
-    enrolment = Enrolment(
-        Mock(state=tmp_path), read_settings({}), LaunchOptions(encrypt=True), FakeReporter()
-    )
-    config = enrolment.prepare(HostConfig(), HostConfig(), keeps_stored=False)
-    with pytest.raises(OSError, match="no start"), enrolment.stored(config):
-        assert read_secret_file(tmp_path / NETWORK_FILE)
-        raise OSError("no start")
-    assert list(tmp_path.iterdir()) == []
+@pytest.mark.usefixtures("inviter")
+def test_a_killed_join_leaves_the_old_password_its_members(tmp_path):
+    def load(password):
+        return MemberFile(tmp_path / MEMBERS_FILE, [password], 1, "host", 0)
+
+    before = load(b"old")
+    before.write(before.roster)
+    launch(tmp_path, token=TOKEN)
+    assert load(b"old").roster.key.seed == before.roster.key.seed
+    assert load(b"shared").roster.key.seed == bytes(32)

@@ -6,6 +6,7 @@ import json
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -76,7 +77,7 @@ def host(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(setup_actions, "ensure_image", lambda *_: None)
     monkeypatch.setattr(setup_actions, "find_foreign_architecture", lambda _: None)
     ids = {None: {"router": "1"}, "plugin": {"plugin": "2"}, "proxy": {"proxy": "3"}}
-    monkeypatch.setattr(launch, "launch", lambda *args: ids[args[-1]])
+    monkeypatch.setattr(launch, "prepare_launch", lambda *args: Mock(apply=lambda: ids[args[-1]]))
 
 
 def _run_json(arguments: list[str], capsys: Captured, *, status: int = 0) -> dict[str, Any]:

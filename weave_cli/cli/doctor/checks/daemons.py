@@ -8,6 +8,7 @@ from weave_cli.base.plurals import format_count
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.daemon_commands import format_log, format_restart, format_start
 from weave_cli.cli.doctor.findings import Finding, as_comment, failure, note, ok, warning
+from weave_cli.deploy.host_state import Pending
 from weave_cli.deploy.plugin_sockets import is_plugin_listening, is_swarm_plugin_listening
 from weave_cli.deploy.proxy_beacon import find_proxy
 from weave_cli.engine.facts import OurContainer
@@ -35,6 +36,12 @@ def check_daemons(context: CheckContext) -> Iterator[Finding]:
             why="the daemons cannot be launched again with their options",
             fix=as_comment(error.hint or "restore it from a backup"),
         )
+    for item in context.pending:
+        if item.missing is None:
+            yield warning(
+                "daemons.pending", item.message, why="the stored configuration is not in effect", fix=item.fix
+            )
+    missing: dict[str, Pending] = {item.missing: item for item in context.pending if item.missing}
     for component, container, is_ready, is_wanted in (
         ("router", context.router, context.report is not None and context.report["Ready"], True),
         ("plugin", context.plugin, is_plugin_listening(), context.settings.wants_plugin),
@@ -42,6 +49,13 @@ def check_daemons(context: CheckContext) -> Iterator[Finding]:
     ):
         if container is not None:
             yield from _check_daemon(context, component, container, is_ready=is_ready)
+        elif component in missing:
+            yield warning(
+                f"daemons.{component}",
+                missing[component].message,
+                why="containers that need it do not start",
+                fix=f"{missing[component].fix}  # or, if you do not need it: weave stop-{component}",
+            )
         elif is_wanted and context.client is None:
             yield note(f"daemons.{component}", f"the {component} was not checked: needs Docker")
         elif is_wanted:

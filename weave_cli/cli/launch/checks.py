@@ -5,20 +5,24 @@ from __future__ import annotations
 import socket
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
-from typing import Final
+from typing import Any, Final
 
 from weave_cli.base.control_socket import TcpChanges
 from weave_cli.base.error_codes import Code, NoticeCode
-from weave_cli.base.errors import UsageError
+from weave_cli.base.errors import DockerError, HostError, UsageError
 from weave_cli.base.names import GLOBAL_DRIVER, MESH_DRIVER, PLUGIN_CONTAINER, PROXY_CONTAINER, SWARM_DRIVER
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings, is_older
 from weave_cli.cli.launch.local_host import Host
 from weave_cli.cli.launch.proxy import list_proxy_ports, resolve_proxy
-from weave_cli.deploy import own_containers, preflight
-from weave_cli.deploy.config_values import Section, collect_values, expand_values, select_values
-from weave_cli.deploy.host_config import HostConfig
+from weave_cli.daemon.options import Option
+from weave_cli.deploy import own_containers, preflight, services
+from weave_cli.deploy.config_values import DOCKER_ARGS, Values, expand_values
+from weave_cli.deploy.extra_options import parse_extra_options
+from weave_cli.deploy.host_config import CONFIG_FILE, HostConfig
+from weave_cli.deploy.host_state import HostState, select_applied
 from weave_cli.deploy.launch_options import (
+    DECLARED_OPTIONS,
     Component,
     Daemon,
     LaunchOptions,
@@ -27,36 +31,33 @@ from weave_cli.deploy.launch_options import (
     make_router,
 )
 from weave_cli.engine import lookup
-from weave_cli.engine.client import Docker
+from weave_cli.engine.client import Docker, docker_errors, read_engine_facts
 from weave_cli.host.netlink.interfaces import find_dns_address
+from weave_cli.host.system import systemd
 
+_DOCKER_UNIT: Final = "docker.service"
+_USE_LAUNCH_HINT: Final = "Use 'weave launch' instead, whose containers Docker starts at boot"
 #: The first version that uses the router's unix socket.
 _FIRST_WITH_SOCKET: Final = "0.2"
 
 
-def apply_options(
+def describe_daemon(
+    component: Component,
     config: HostConfig,
-    sections: Iterable[Section],
-    options: LaunchOptions,
     settings: Settings,
     *,
-    keeps_stored: bool,
-) -> HostConfig:
-    """Return the configuration in which these daemons run with the command's options and variables."""
-    given = collect_values(options, settings)
-    for section in sections:
-        values = {**(config.values(section) if keeps_stored else {}), **select_values(section, given)}
-        config = config.with_values(section, {name: values[name] for name in values.keys() - options.unset})
-    return config
-
-
-def describe_daemon(
-    component: Component, config: HostConfig, settings: Settings, *, resumes: bool = True
+    resumes: bool = True,
+    is_service: bool = False,
 ) -> Daemon:
     """Describe how to run a daemon with this configuration.
 
     With `resumes`, the router prefers its most recent peers to those of the launch.
     """
+    daemon = _make_daemon(component, config, settings, resumes=resumes)
+    return replace(daemon, values=select_applied(component, config, is_service=is_service))
+
+
+def _make_daemon(component: Component, config: HostConfig, settings: Settings, *, resumes: bool) -> Daemon:
     options, settings = expand_values({**config.values(component), "--resume": resumes}, settings)
     if component == "proxy":
         mtu = settings.mtu_bytes or config.get("router", "--mtu")  # the router may have it from its inviter
@@ -74,6 +75,41 @@ def describe_daemon(
     return replace(router, peers=config.peers, password=config.password)
 
 
+def check_values(config: HostConfig, components: Iterable[Component]) -> None:
+    """Raise UsageError for an invalid value. The command line was validated, but the file can be edited."""
+    for component in components:
+        values, variable = config.values(component), DOCKER_ARGS[component]
+        parse_extra_options(variable, values.get(variable, ""))
+        for option in DECLARED_OPTIONS[component]:
+            if option.flag in values and not _is_valid(option, values[option.flag]):
+                raise UsageError(
+                    f"{CONFIG_FILE} has an invalid value at daemons.{component}.{option.flag}:"
+                    f" {values[option.flag]!r}",
+                    hint=f"Correct it, or remove it: weave relaunch --unset {option.flag.removeprefix('--')}",
+                    code=Code.BAD_SETTING,
+                )
+
+
+def _is_valid(option: Option, value: Any) -> bool:
+    if option.limits:
+        lowest, highest = option.limits
+        return bool(lowest <= value and (highest is None or value <= highest))
+    try:
+        option.parse(value)
+    except (UsageError, ValueError):
+        return False
+    return option.choices is None or value in option.choices
+
+
+def check_name(state: HostState, component: Component, *, is_service: bool) -> None:
+    if not is_service and (other := state.foreign.get(component)):
+        kind = "another running container" if other.is_running else "another container"
+        raise own_containers.NameInUseError(
+            f"cannot launch the {component}: there is {kind} named {other.name} (image {other.image})",
+            hint=f"Rename or remove it: docker rm -f {other.name}",
+        )
+
+
 def check_daemon(
     client: Docker,
     host: Host,
@@ -81,12 +117,10 @@ def check_daemon(
     reporter: Reporter,
     component: Component,
     config: HostConfig,
-    running: HostConfig | None = None,
+    state: HostState,
 ) -> HostConfig:
-    """Raise WeaveError if the daemon cannot start. Returns the configuration with the proxy's defaults.
-
-    running: the configuration of the running daemon that this one replaces.
-    """
+    """Raise WeaveError if the daemon cannot start. Returns the configuration with the proxy's defaults."""
+    active = [instance.values for instance in state.list_instances(component) if not instance.is_stopped]
     options, effective = expand_values(config.values(component), settings)
     if component == "plugin":
         _check_network(client, config.network_name)
@@ -96,13 +130,14 @@ def check_daemon(
         )
     else:
         _check_router(host, options, effective, config.password is not None, reporter)
-        if running is None or running.get("router", "--ipalloc-range") != options.get("--ipalloc-range"):
+        ranges = [instance.values.get("--ipalloc-range") for instance in state.list_instances("router")]
+        if options.get("--ipalloc-range") not in ranges:
             host.check_range(options.get("--ipalloc-range"), reporter)
     describe_daemon(component, config, settings)
-    own = (
-        {(port.protocol, port.port) for port in _list_ports(component, running, settings)} if running else ()
-    )
-    for needed in _list_ports(component, config, settings):
+    own = {
+        (port.protocol, port.port) for values in active for port in _list_ports(component, values, settings)
+    }
+    for needed in _list_ports(component, config.values(component), settings):
         if (needed.protocol, needed.port) not in own:
             host.check_port(needed)
     return config
@@ -124,10 +159,8 @@ def _check_router(
     preflight.check_dns_clients(options, reporter)
 
 
-def _list_ports(
-    component: Component, config: HostConfig, settings: Settings
-) -> Iterator[preflight.NeededPort]:
-    options, settings = expand_values(config.values(component), settings)
+def _list_ports(component: Component, values: Values, settings: Settings) -> Iterator[preflight.NeededPort]:
+    options, settings = expand_values(values, settings)
     if component == "proxy":
         yield from list_proxy_ports(options)
     elif component == "router":
@@ -176,3 +209,52 @@ def _check_network(client: Docker, name: str) -> None:
             f"cannot launch the plugin: a network named {name} already exists (driver {network['Driver']})",
             hint=f"Remove it: docker network rm {name}. Or choose another name with --mesh-network-name.",
         )
+
+
+def check_swarm(client: Docker) -> None:
+    """Raise DockerError if the managed plugin cannot be installed."""
+    if not read_engine_facts(client).is_in_swarm:
+        raise DockerError(
+            "cannot launch the managed plugin: this host is not part of a swarm",
+            hint="First run 'docker swarm init', or the 'docker swarm join' command from a manager.\n"
+            "Without a swarm: 'weave launch', then 'weave network create'.",
+        )
+    existing = lookup.find_managed(client)
+    if existing is not None and existing.version is None:
+        raise own_containers.NameInUseError(
+            f"plugin {SWARM_DRIVER} already exists and was not created by weave",
+            hint=f"Remove it: docker plugin rm -f {SWARM_DRIVER}",
+        )
+
+
+def check_systemd(client: Docker) -> None:
+    """Raise HostError unless systemd runs Docker as docker.service, before which our units start."""
+    services.check_not_in_container()
+    systemd.check_systemd()
+    with docker_errors("read Docker's system information"):
+        info: dict[str, Any] = client.api.info()
+    state = systemd.read_properties(_DOCKER_UNIT, "ActiveState").get("ActiveState", "")
+    if error := find_obstacle(info, state):
+        raise error
+
+
+def find_obstacle(info: dict[str, Any], state: str) -> HostError | None:
+    """Return why services cannot be used, or None. state: the ActiveState of Docker's unit."""
+    if any("rootless" in option for option in info.get("SecurityOptions") or ()):
+        return HostError(
+            "Docker runs rootless here, in its own network namespace",
+            hint="Run Docker as root (docker.service): other hosts cannot reach that namespace.",
+        )
+    if state in ("active", "activating", "reloading"):
+        return None
+    root = str(info.get("DockerRootDir") or "")
+    if root.startswith("/var/snap/"):
+        return HostError(
+            "Docker is a snap here, with another service name and its own view of the host's files",
+            hint=f"{_USE_LAUNCH_HINT}; or install Docker as a package of your distribution.",
+        )
+    return HostError(
+        f"{_DOCKER_UNIT} does not run this host's Docker ({_DOCKER_UNIT} is {state or 'unknown'})",
+        hint=f"{_USE_LAUNCH_HINT}; or run the commands from 'weave install-service --dry-run'"
+        " before Docker starts.",
+    )

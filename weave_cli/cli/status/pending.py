@@ -1,0 +1,31 @@
+"""Finds the parts of the stored configuration that are not in effect, for `weave status`."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from weave_cli.base.errors import WeaveError
+from weave_cli.base.secret_files import DamagedFileError
+from weave_cli.base.settings import Settings
+from weave_cli.deploy.host_config import read_config
+from weave_cli.deploy.observation import read_pending
+from weave_cli.engine.client import docker_api, open_docker
+
+#: Status must also work while Docker hangs or starts.
+_TIMEOUT_S: Final = 1.0
+
+
+def describe_pending(settings: Settings) -> list[str]:
+    """Return a message for each. There are none without access to Docker and the configuration."""
+    try:
+        if read_config() is None:
+            return []
+        with docker_api(settings, "reach Docker", timeout_s=_TIMEOUT_S) as api:
+            api.ping()
+        return [
+            f"{item.message}. To fix it: {item.fix}" for item in read_pending(open_docker(settings), settings)
+        ]
+    except DamagedFileError as error:
+        return [error.message]
+    except WeaveError:
+        return []

@@ -1,0 +1,210 @@
+"""What runs on a host, and how that differs from a configuration. No I/O; see observation.py."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from hashlib import sha256
+from typing import Any, Final, NamedTuple
+
+from weave_cli.base.escaping import quote_word
+from weave_cli.base.names import DEFAULT_RANGE
+from weave_cli.deploy.config_values import DOCKER_ARGS, Values, list_changed
+from weave_cli.deploy.host_config import HostConfig
+from weave_cli.deploy.launch_options import COMPONENTS, Component
+from weave_cli.deploy.service_units import ROUTER_UNIT
+from weave_cli.engine.facts import STOPPED_STATUSES, OurContainer
+from weave_cli.net.addresses import parse_cidr
+from weave_cli.net.ipv6 import derive_subnet6, parse_subnet6
+
+#: Added to the name of a daemon's new container until the old one is removed.
+STAGED_SUFFIX: Final = "-staged"
+PASSWORD: Final = "--password"
+
+
+@dataclass(frozen=True, kw_only=True)
+class Instance:
+    """A container or service of a daemon, and what it was created with."""
+
+    process: OurContainer
+    values: Values
+    """In the form of `select_applied`."""
+    password: bytes | None = field(default=None, repr=False)
+    is_outdated: bool = False
+
+    @property
+    def is_running(self) -> bool:
+        return self.process.is_running
+
+    @property
+    def is_stopped(self) -> bool:
+        """False also while it is paused or in a restart loop."""
+        return self.process.status in STOPPED_STATUSES
+
+    def list_differences(self, component: Component, config: HostConfig) -> list[str]:
+        """Return the flags and variables in which it differs from the configuration."""
+        wanted = select_applied(component, config, is_service=self.process.is_service)
+        has_other_password = component == "router" and self.password != config.password
+        return list_changed(self.values, wanted) + [PASSWORD] * has_other_password
+
+
+def select_applied(component: Component, config: HostConfig, *, is_service: bool) -> dict[str, Any]:
+    """Return the values that affect a daemon. Docker arguments may hold secrets, so they become a digest."""
+    values = dict(config.values(component))
+    if (arguments := values.pop(DOCKER_ARGS[component], None)) and not is_service:
+        values[DOCKER_ARGS[component]] = sha256(ascii(arguments).encode()).hexdigest()[:12]
+    if component == "proxy" and (mtu := config.get("router", "--mtu")):
+        values.setdefault("--mtu", mtu)  # the router may have it from its inviter
+    return values
+
+
+class ManagedInstance(NamedTuple):
+    """Docker's managed plugin for swarms."""
+
+    values: Values
+    is_enabled: bool
+    is_outdated: bool
+
+
+class NetworkSpec(NamedTuple):
+    """The settings of the plugin's default network. Docker cannot change them in an existing network."""
+
+    subnet: str
+    subnet6: str
+    has_multicast_route: bool
+
+
+class DefaultNetwork(NamedTuple):
+    """A Docker network that the plugin created, with the names of its containers."""
+
+    id: str
+    spec: NetworkSpec
+    running: tuple[str, ...] = ()
+    stopped: tuple[str, ...] = ()
+    pinned: tuple[str, ...] = ()
+    """Containers that refer to the network by its ID, and would not start on a new one."""
+
+    @property
+    def is_used(self) -> bool:
+        return bool(self.running or self.stopped or self.pinned)
+
+    def describe_difference(self, wanted: NetworkSpec) -> str:
+        subnet, subnet6, has_route = self.spec
+        if subnet != wanted.subnet:
+            return f"has the subnet {subnet} instead of {wanted.subnet}"
+        if subnet6 and subnet6 != wanted.subnet6:
+            return f"has the IPv6 subnet {subnet6} instead of {wanted.subnet6 or 'none'}"
+        return (
+            "has no IPv6"
+            if subnet6 != wanted.subnet6
+            else f"has {'a' if has_route else 'no'} multicast route"
+        )
+
+    def list_required_commands(self, name: str, wanted: NetworkSpec) -> list[str]:
+        """Return the commands that the user must run before the network can be recreated."""
+        removals = [f"docker rm -f {' '.join(self.pinned)}"] if self.pinned else []
+        if self.spec.subnet == wanted.subnet:  # stopped containers are moved to the new network
+            return ([f"docker stop {' '.join(self.running)}"] if self.running else []) + removals
+        members = sorted({*self.running, *self.stopped}.difference(self.pinned))
+        return [*(f"docker network disconnect {quote_word(name)} {member}" for member in members), *removals]
+
+
+def describe_network(config: HostConfig) -> NetworkSpec | None:
+    """Return the default network that a configuration asks for; None if there is none."""
+    router = config.values("router")
+    address_range = router.get("--ipalloc-range", DEFAULT_RANGE)
+    if not (address_range and config.network_name and "router" in config.daemons):
+        return None
+    subnet, subnet6 = parse_cidr(router.get("--ipalloc-default-subnet") or address_range), None
+    if "--ipv6-subnet" in router:
+        subnet6 = parse_subnet6(router["--ipv6-subnet"])
+    elif router.get("--ipv6"):
+        subnet6 = derive_subnet6(subnet)
+    return NetworkSpec(str(subnet), str(subnet6 or ""), not config.get("plugin", "--no-multicast-route"))
+
+
+@dataclass(frozen=True, kw_only=True)
+class HostState:
+    """The stored configuration, and everything that was created from it."""
+
+    config: HostConfig
+    names: Mapping[Component, str]
+    """The names of the daemons' containers."""
+    containers: Mapping[Component, Instance] = field(default_factory=dict)
+    staged: Mapping[Component, Instance] = field(default_factory=dict)
+    foreign: Mapping[Component, OurContainer] = field(default_factory=dict)
+    """Containers that have one of our names, but that weave did not create."""
+    services: Mapping[Component, Instance] = field(default_factory=dict)
+    """Those that are running or enabled."""
+    units: Mapping[str, str] = field(default_factory=dict)
+    """The text of each installed unit."""
+    service_password: bytes | None = field(default=None, repr=False)
+    managed: ManagedInstance | None = None
+    networks: Mapping[str, DefaultNetwork] = field(default_factory=dict)
+    resumers: tuple[str, ...] = ()
+    has_recovery_job: bool = False
+    has_image: bool = True
+    """Whether Docker has a current image of this build."""
+    outdated_images: tuple[str, ...] = ()
+    has_router_state: bool = False
+    """Whether the state's volume, copy or directory exists."""
+    has_wait_volume: bool = False
+    has_bridge: bool = False
+
+    @property
+    def has_units(self) -> bool:
+        """Whether router and plugin are services. This also decides where their state is."""
+        return ROUTER_UNIT in self.units
+
+    @property
+    def is_interrupted(self) -> bool:
+        return self.has_recovery_job or bool(self.staged)
+
+    def list_instances(self, component: Component) -> list[Instance]:
+        groups = (self.services, self.containers, self.staged)
+        return [group[component] for group in groups if component in group]
+
+    def find_running(self, component: Component) -> Instance | None:
+        return next((instance for instance in self.list_instances(component) if instance.is_running), None)
+
+
+class Pending(NamedTuple):
+    """A part of the stored configuration that is not in effect."""
+
+    message: str
+    fix: str = "weave relaunch"
+    missing: Component | None = None
+    """The daemon, if the cause is that it is not running."""
+
+
+def list_pending(state: HostState) -> Iterator[Pending]:
+    """Compare a host with its stored configuration. Nothing is pending while weave is stopped."""
+    config = state.config
+    if state.is_interrupted:
+        yield Pending("a change of the daemons is in progress, or was interrupted")
+        return
+    if state.find_running("router") is None:
+        return
+    for component in COMPONENTS:
+        instance = state.find_running(component)
+        if instance is None:
+            if config.should_run(component):
+                yield Pending(f"the {component} is configured, but is not running", missing=component)
+        elif component in config.disabled:
+            yield Pending(f"the {component} is turned off, but is still running")
+        elif names := instance.list_differences(component, config):
+            yield Pending(f"the {component} differs from the stored configuration in {', '.join(names)}")
+    if state.managed and (names := list_changed(state.managed.values, config.values("swarm-plugin"))):
+        yield Pending(f"the swarm plugin differs from the stored configuration in {', '.join(names)}")
+    if state.find_running("plugin") and (pending := find_pending_network(config, state.networks)):
+        yield pending
+
+
+def find_pending_network(config: HostConfig, networks: Mapping[str, DefaultNetwork]) -> Pending | None:
+    name, wanted = config.network_name, describe_network(config)
+    if wanted is None or (network := networks.get(name)) is None or network.spec == wanted:
+        return None
+    commands = network.list_required_commands(name, wanted)
+    reason = ", and Docker cannot change it while containers use it" if commands else ""
+    message = f"network {name} {network.describe_difference(wanted)}{reason}"
+    return Pending(message, "; ".join([*commands, "weave relaunch"]))

@@ -1,0 +1,221 @@
+"""Reads the state of a host: containers, units, builds and Docker networks. Changes nothing."""
+
+from __future__ import annotations
+
+import json
+import socket
+from collections.abc import Collection
+from contextlib import suppress
+from dataclasses import replace
+
+from weave_cli.base.errors import HostError, RouterError, StoreError, UsageError
+from weave_cli.base.names import (
+    BRIDGE,
+    LABEL,
+    MESH_DRIVER,
+    MULTICAST_OPTION,
+    OPTIONS_LABEL,
+    PASSWORD_FILE,
+    WAIT_VOLUME,
+    image_name,
+)
+from weave_cli.base.settings import Settings, host_root
+from weave_cli.deploy import own_containers, recovery_job, services
+from weave_cli.deploy.builds import is_outdated
+from weave_cli.deploy.config_migration import (
+    find_config,
+    has_password,
+    parse_command,
+    parse_managed,
+    use_stored_name,
+)
+from weave_cli.deploy.config_values import Values, expand_values
+from weave_cli.deploy.container_copies import read_file
+from weave_cli.deploy.host_config import HostConfig, read_config
+from weave_cli.deploy.host_state import (
+    STAGED_SUFFIX,
+    DefaultNetwork,
+    HostState,
+    Instance,
+    ManagedInstance,
+    NetworkSpec,
+    Pending,
+    list_pending,
+    select_applied,
+)
+from weave_cli.deploy.image.builder import find_image, list_outdated_images
+from weave_cli.deploy.launch_options import COMPONENTS, Component, container_name
+from weave_cli.deploy.managed_plugin import find_ours
+from weave_cli.deploy.resumer import list_resumers
+from weave_cli.deploy.service_units import COMPUTED_NAMES, read_given
+from weave_cli.deploy.state_files import find_state_directory
+from weave_cli.engine import lookup
+from weave_cli.engine.attachments import list_driver_networks
+from weave_cli.engine.client import Docker
+from weave_cli.engine.facts import OurContainer, read_row_name
+from weave_cli.engine.networks import find_our_network
+from weave_cli.router_api.sync import RouterClient
+
+
+def read_stored_settings(settings: Settings) -> Settings:
+    """Return the settings with the router's stored variables, such as its name, unless they are given."""
+    with suppress(StoreError):  # a damaged file must not prevent a stop
+        values = (read_config() or HostConfig()).values("router")
+        stored = {name: value for name, value in values.items() if not name.startswith("-")}
+        return settings.with_launch_variables({**stored, **settings.launch_variables})
+    return settings
+
+
+def find_component(client: Docker, name: str) -> OurContainer | None:
+    """Return the named container or its service. Raises NameInUseError if it is not ours."""
+    daemon = services.find_service(name) or lookup.find_our_container(client, name)
+    if daemon is not None and not daemon.is_ours:
+        raise own_containers.NameInUseError(
+            f"container {name} was not created by weave (image {daemon.image})",
+            hint=f"Remove it with the program that created it, or with 'docker rm -f {name}'.",
+        )
+    return daemon
+
+
+def observe_daemons(
+    client: Docker, settings: Settings, config: HostConfig, components: Collection[Component] = COMPONENTS
+) -> HostState:
+    """Read what `list_pending` needs. Raises HostError for services in a helper container."""
+    names = {component: container_name(component, settings) for component in COMPONENTS}
+    units, password = services.read_units(), services.read_password()
+    containers: dict[Component, Instance] = {}
+    staged: dict[Component, Instance] = {}
+    foreign, enabled = {}, {}
+    for component in components:
+        if service := services.find_service(names[component]):
+            values = _read_unit_values(component, service, units[service.id], config)
+            secret = (password or b"") if has_password(service.command) else None
+            enabled[component] = Instance(process=service, values=values, password=secret)
+        for group, suffix in ((containers, ""), (staged, STAGED_SUFFIX)):
+            container = lookup.find_our_container(client, names[component] + suffix)
+            if container is not None and container.is_ours:
+                group[component] = _read_container(client, component, container, config)
+            elif container is not None:
+                foreign[component] = container
+    for group in (enabled, containers, staged):
+        if "router" in group:
+            group["router"] = _add_shared_range(group["router"], settings, config)
+    managed = None
+    if plugin := find_ours(client):
+        managed = ManagedInstance(parse_managed(plugin), plugin.is_enabled, is_outdated(plugin))
+    return HostState(
+        config=config,
+        names=names,
+        containers=containers,
+        staged=staged,
+        foreign=foreign,
+        services=enabled,
+        units=units,
+        service_password=password,
+        managed=managed,
+        networks=read_default_networks(client),
+        has_recovery_job=recovery_job.exists(client),
+    )
+
+
+def observe_stored(client: Docker, settings: Settings) -> HostState:
+    """Like `observe_daemons`, for the stored configuration."""
+    config = find_config(client, settings)
+    return observe_daemons(client, use_stored_name(settings, config), config)
+
+
+def read_pending(client: Docker, settings: Settings) -> list[Pending]:
+    """Return the parts of the stored configuration that are not in effect."""
+    if host_root() is not None and services.are_installed():  # a helper container cannot reach systemd
+        return []
+    try:
+        return list(list_pending(observe_stored(client, settings)))
+    except UsageError as error:
+        return [Pending(f"the stored configuration has an invalid value: {error.message}")]
+
+
+def observe(
+    client: Docker, settings: Settings, config: HostConfig, components: Collection[Component] = COMPONENTS
+) -> HostState:
+    """Read everything that the planner needs."""
+    state, image_id = observe_daemons(client, settings, config, components), None
+    with suppress(HostError):  # reported if the image is needed
+        image_id = lookup.find_image_id(client, image_name()) if find_image(client) == "current" else None
+
+    def add_build(instance: Instance) -> Instance:
+        has_other_image = not instance.process.is_service and instance.process.image_id != image_id
+        return replace(instance, is_outdated=has_other_image or is_outdated(instance.process))
+
+    return replace(
+        state,
+        containers={name: add_build(instance) for name, instance in state.containers.items()},
+        staged={name: add_build(instance) for name, instance in state.staged.items()},
+        services={name: add_build(instance) for name, instance in state.services.items()},
+        resumers=tuple(list_resumers(client)),
+        has_image=image_id is not None,
+        outdated_images=tuple(list_outdated_images(client)),
+        has_router_state=find_state_directory(client, settings) is not None,
+        has_wait_volume=own_containers.has_volume(client, WAIT_VOLUME),
+        has_bridge=any(name == BRIDGE for _, name in socket.if_nameindex()),
+    )
+
+
+def _read_container(
+    client: Docker, component: Component, container: OurContainer, config: HostConfig
+) -> Instance:
+    # Releases before 0.5.0 set no label. Their containers are outdated, so a relaunch replaces them anyway.
+    label = container.labels.get(OPTIONS_LABEL)
+    values = json.loads(label) if label else select_applied(component, config, is_service=False)
+    password = None
+    if has_password(container.command):
+        password = read_file(client, container.id, PASSWORD_FILE).removesuffix(b"\n")
+    return Instance(process=container, values=values, password=password)
+
+
+def _read_unit_values(component: Component, service: OurContainer, text: str, config: HostConfig) -> Values:
+    """Read the values from the unit's command, because a unit can be edited."""
+    try:
+        if (given := read_given(text)) is None:
+            return select_applied(component, config, is_service=True)
+        parsed, _ = parse_command(component, service.command)
+    except ValueError:
+        return {"ExecStart": "invalid"}  # differs from every configuration
+    return {name: value for name, value in parsed.items() if name not in COMPUTED_NAMES} | given
+
+
+def _add_shared_range(router: Instance, settings: Settings, config: HostConfig) -> Instance:
+    """Add the range that a router without --ipalloc-range has kept, and that its launch then stored."""
+    stored = config.get("router", "--ipalloc-range")
+    if stored and {"--ipalloc-range", "--ipalloc-default-subnet"}.isdisjoint(router.values):
+        with suppress(RouterError):
+            api = RouterClient(expand_values(router.values, settings)[1].http_address)
+            if str(api.default_subnet()) == stored:
+                return replace(router, values={**router.values, "--ipalloc-range": stored})
+    return router
+
+
+def read_default_networks(client: Docker) -> dict[str, DefaultNetwork]:
+    """Return the networks that the plugin has created for --mesh-network-name, by name."""
+    networks = {}
+    for row in list_driver_networks(client):
+        if (
+            row.driver == MESH_DRIVER
+            and LABEL in row.labels
+            and (network := find_our_network(client, row.id))
+        ):
+            networks[row.name] = DefaultNetwork(
+                id=row.id,
+                spec=NetworkSpec(row.subnet, row.subnet6, MULTICAST_OPTION in row.options),
+                running=tuple(sorted(container.name for container in network.attached)),
+                stopped=network.stopped,
+                pinned=_list_pinned(client, row.name, row.id),
+            )
+    return networks
+
+
+def _list_pinned(client: Docker, name: str, network_id: str) -> tuple[str, ...]:
+    rows = lookup.list_container_rows(client, all=True)
+    modes = {read_row_name(row): (row.get("HostConfig") or {}).get("NetworkMode") for row in rows}
+    return tuple(
+        sorted(key for key, mode in modes.items() if mode and mode != name and network_id.startswith(mode))
+    )
