@@ -11,7 +11,7 @@ from tests.lab.checks import assert_refused, until
 from tests.lab.discovery_client import directory, list_command, list_containers, wait_for_containers
 from tests.lab.hosts import LabHost
 from tests.lab.lookups import wait_for_answer
-from tests.lab.operations import address, list_problems, start, wait_for_connections
+from tests.lab.operations import address, launch_joined, list_problems, start, wait_for_connections
 from tests.lab.other_builds import DIRECTORY, OTHER, install_release
 from tests.lab.systemd import boot_with_systemd
 from tests.lab.test_fixes import find_fix
@@ -19,6 +19,8 @@ from tests.lab.test_fixes import find_fix
 _DOCKER: Final = f"docker -H unix://{directory('weave')}/docker.sock"
 _POOL: Final = "pool.weave.local"
 _LAST_WITHOUT_DISCOVERY: Final = "509b180b"
+_LAST_WITHOUT_SETTINGS_FILE: Final = "ec73f0df"
+_SETTINGS: Final = "/var/lib/weave-config/discovery/networks.json"
 
 
 def list_codes(host: LabHost) -> set[str]:
@@ -95,6 +97,33 @@ def check_stop_signal(near: LabHost, old: LabHost, far: LabHost) -> None:
     assert "malformed" not in old.run("docker logs weave 2>&1")
 
 
+@pytest.mark.parametrize("upgrade", ["weave relaunch", pytest.param("true", marks=pytest.mark.night)])
+def test_settings_of_an_older_release_survive_a_reset_that_keeps_the_configuration(
+    host: LabHost, upgrade: str
+) -> None:
+    install_release(host, _LAST_WITHOUT_SETTINGS_FILE)
+    host.run(
+        f"{OTHER} launch && {OTHER} discovery enable --label-prefix key weave && rm -r {DIRECTORY}",
+        timeout=180,
+    )
+    assert_refused(host.sh("weave discovery enable --real-names weave"), "too old for --real-names")
+    host.run(f"{upgrade} && weave reset --keep-config && weave relaunch", timeout=300)
+    assert host.run("weave discovery ls") == f"weave 0 {directory('weave')} key*"
+    host.run(f"test -e {_SETTINGS} && weave reset && ! test -e {_SETTINGS}", timeout=180)
+
+
+@pytest.mark.night
+def test_attached_container_leaves_when_docker_shuts_down(two_hosts: tuple[LabHost, LabHost]) -> None:
+    near, far = two_hosts
+    launch_joined(two_hosts)
+    start(far, "api", "--stop-timeout 2")
+    near.run("weave discovery enable weave")
+    far.run("weave attach api")
+    wait_for_containers(near, "weave", "api.host2")
+    far.stop_engine()
+    assert not list_containers(near, "weave")
+
+
 @pytest.mark.night
 def test_mounted_directory_survives_services_and_a_reboot(host: LabHost) -> None:
     def is_served() -> bool:
@@ -118,6 +147,7 @@ def test_mounted_directory_survives_services_and_a_reboot(host: LabHost) -> None
         host.boot()
         until(is_served, 120, "discovery is back after the reboot")
         assert not list_codes(host)
+        host.run(f"weave discovery enable --real-names weave && grep 'realNames.: true' {_SETTINGS}")
         host.run("weave reset --force && ! test -e /var/lib/weave-discovery", timeout=180)
     finally:
         host.replace()  # removes systemd
