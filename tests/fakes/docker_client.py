@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from types import SimpleNamespace
 from typing import Any, ClassVar
 from urllib.parse import quote, urlencode
+from uuid import uuid4
 
 import requests
 from docker.errors import APIError, NotFound, NullResource
@@ -80,7 +81,7 @@ class _Api:
         return options
 
     def create_container(self, image: str, **options: Any) -> dict[str, Any]:
-        name = options.get("name", "nameless")
+        name = options.get("name") or f"nameless-{uuid4()}"
         if name in self.engine.containers:
             raise refusal(f'Conflict. The container name "/{name}" is already in use', 409)
         container = self.engine.add_container(

@@ -25,8 +25,8 @@ def read_effective(host):
     effective = {"password": host.sh("docker cp weave:/weave/password - | tar -xO").stdout}
     for container in containers:
         config, host_config = container["Config"], container["HostConfig"]
-        # Releases before 0.4.0 lack this mount.
-        binds = [bind for bind in host_config["Binds"] if not bind.startswith(DISCOVERY_DIRECTORY)]
+        # Earlier releases lack these mounts.
+        binds = [bind for bind in host_config["Binds"] if not bind.startswith((DISCOVERY_DIRECTORY, CONFIG))]
         if container["Name"] == "/weaveplugin" and config["Labels"][LABEL] == "0.3.0":
             # An upgrade adds this capability.
             host_config["CapAdd"] = sorted({*host_config["CapAdd"], "DAC_OVERRIDE"})

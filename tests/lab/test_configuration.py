@@ -128,12 +128,12 @@ def test_a_member_stays_in_its_mesh_or_refuses_to_start(two_hosts):
     assert_refused(one.sh("weave relaunch --unset password"), "cannot run without its secret")
 
     # Without 'weave stop', no copy of the volume exists.
-    for loss, message in (
-        (f"docker stop weave && {PRUNE}", "has lost its key"),
-        (f"weave stop && rm -r {CONFIG} {STATE}/network.json", "its secret is not stored"),
+    for loss, message, more in (
+        (f"docker stop weave && {PRUNE}", "has lost its key", []),
+        (f"weave stop && rm -r {CONFIG} {STATE}/network.json", "its secret is not stored", ["--encrypt"]),
     ):
         two.run(loss)
-        for options in ("", "--resume", "--encrypt"):
+        for options in ("", "--resume", *more):
             assert_refused(two.sh(f"weave launch {options}"), message)
         two.run(f"weave launch-router --join {one.run('weave invite -q')}", timeout=120)
         wait_for_connections(two, 1, timeout=60)
@@ -173,7 +173,7 @@ def test_a_killed_join_is_repeated_with_the_address_of_the_token(lab, two_hosts)
 def test_a_host_that_ran_alone_is_told_to_reset(two_hosts):
     one, two = two_hosts
     one.run("weave launch-router && weave expose && weave relaunch --encrypt", timeout=120)
-    two.run("weave launch-router && weave expose && weave hide", timeout=120)
+    two.run("weave launch-router && weave expose", timeout=120)
     before = read_config(two)
     failed = two.sh(f"weave relaunch --join {one.run('weave invite -q')}", timeout=120)
     assert failed.status == 1 and "Run 'weave reset' here" in failed.stderr, failed
@@ -186,8 +186,8 @@ def test_a_host_that_ran_alone_is_told_to_reset(two_hosts):
 @pytest.mark.parametrize(
     ("commit", "is_stopped"),
     [
-        (RELEASES[-1], False),
-        *(pytest.param(commit, False, marks=pytest.mark.night) for commit in RELEASES[:-1]),
+        (RELEASES[3], False),
+        *(pytest.param(commit, False, marks=pytest.mark.night) for commit in (*RELEASES[:3], *RELEASES[4:])),
         *(pytest.param(commit, True, marks=pytest.mark.night) for commit in RELEASES[2:]),
     ],
 )

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
+import pytest
+
 from tests.lab.checks import until
 from tests.lab.hosts import LabHost
 from tests.lab.operations import list_problems, report
@@ -38,3 +40,17 @@ def test_members_find_each_other_on_a_new_port(three_hosts: tuple[LabHost, LabHo
     for host in (two, three):
         host.run("weave relaunch --force --port 7100", timeout=_LIMIT_S)
     _wait_for_port((two, three), 7100)
+
+
+@pytest.mark.night
+def test_host_that_ran_alone_joins_and_keeps_the_new_port(two_hosts: tuple[LabHost, LabHost]) -> None:
+    one, two = two_hosts
+    one.run("weave launch-router --encrypt && weave expose", timeout=_LIMIT_S)
+    two.run("weave launch-router && weave prime", timeout=_LIMIT_S)
+    two.run(f"weave relaunch --join {one.run('weave invite -q')}", timeout=_LIMIT_S)
+    assert two.run("weave expose") != one.run("weave expose")
+    for host in two_hosts:
+        host.run("weave relaunch --force --port 7000", timeout=_LIMIT_S)
+    for command in ("weave stop && weave launch-router", "weave reset --keep-config && weave relaunch"):
+        two.run(command, timeout=_LIMIT_S)
+        _wait_for_port(two_hosts, 7000)

@@ -17,6 +17,7 @@ from weave_cli.base.errors import WeaveError
 from weave_cli.base.names import PLUGIN_CONTAINER, PROXY_CONTAINER
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
+from weave_cli.deploy.image.architecture import find_foreign_architecture
 from weave_cli.deploy.image.installation import has_changed_since
 from weave_cli.deploy.image.recipe import find_content_id
 from weave_cli.deploy.services import find_service
@@ -61,6 +62,9 @@ def warn_about_outdated(settings: Settings, reporter: Reporter) -> list[str]:
     outdated: dict[str, OurContainer | ManagedPlugin] = {}
     with suppress(WeaveError):
         outdated.update(_find_outdated(settings))
+        if outdated and find_content_id() and find_foreign_architecture(settings):
+            # This client cannot build for the host, so it uses the host's build of the same version.
+            outdated = {name: daemon for name, daemon in outdated.items() if daemon.version != __version__}
     if outdated:
         reporter.notice(
             f"Running a different build of weave than this command: {', '.join(outdated)}.\n"

@@ -25,6 +25,7 @@ from weave_cli.base.names import (
 )
 from weave_cli.base.settings import RESTARTED
 from weave_cli.daemon.plugin_options import CONTAINERS_OPTION
+from weave_cli.host.system.discovery_directory import SETTINGS_DIRECTORY
 
 if TYPE_CHECKING:
     from weave_cli.deploy.launch_options import Component, Daemon
@@ -57,8 +58,15 @@ _GIVEN: Final = "# Given: "
 UNIT_HEADER: Final = "# Written by `weave install-service`. To change options, run `weave relaunch`."
 _HEAD: Final = f"{UNIT_HEADER}\n[Unit]"
 
-#: Directories below /run into which /etc/resolv.conf may link.
-_RESOLVERS: Final = ("systemd/resolve", "NetworkManager", "resolvconf", "netconfig", "connman")
+#: Directories below /run into which /etc/resolv.conf may link, and that of Avahi's socket.
+_RESOLVERS: Final = (
+    "systemd/resolve",
+    "NetworkManager",
+    "resolvconf",
+    "netconfig",
+    "connman",
+    "avahi-daemon",
+)
 #: The router parses untrusted input, and runs as root, which owns the host's files and the sockets of Docker
 #: and systemd. So it gets a private /run and a mostly read-only file system. See systemd.exec(5).
 _ROUTER_SANDBOX: Final = f"""\
@@ -66,6 +74,7 @@ TemporaryFileSystem=/run
 RuntimeDirectory={ROUTER_DIRECTORY.removeprefix("/run/")}
 RuntimeDirectoryPreserve=yes
 StateDirectory={DISCOVERY_DIRECTORY.removeprefix("/var/lib/")}
+StateDirectory={SETTINGS_DIRECTORY.removeprefix("/var/lib/")}
 BindPaths={ROUTER_DIRECTORY} -{IPTABLES_LOCK}
 BindReadOnlyPaths={" ".join(f"-/run/{name}" for name in _RESOLVERS)}
 InaccessiblePaths=-{SERVICE_STATE}/{PLUGIN_STATE}

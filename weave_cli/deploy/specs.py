@@ -31,6 +31,7 @@ from weave_cli.base.names import (
 from weave_cli.base.settings import HOST_ROOT, Settings
 from weave_cli.daemon.plugin_options import CONTAINERS_MOUNT
 from weave_cli.deploy.extra_options import ExtraOptions, parse_extra_options
+from weave_cli.host.system.discovery_directory import SETTINGS_DIRECTORY, SETTINGS_MOUNT
 
 if TYPE_CHECKING:
     from weave_cli.deploy.launch_options import Daemon
@@ -135,8 +136,8 @@ class ContainerSpec:
         return tuple(argument for argument in ours if argument.partition("=")[0] not in given)
 
 
-def make_router_spec(router: Daemon, settings: Settings, identity_files: Sequence[str]) -> ContainerSpec:
-    """Describe the router's container. identity_files: the files from which the peer name is derived.
+def make_router_spec(router: Daemon, settings: Settings, host_paths: Sequence[str]) -> ContainerSpec:
+    """Describe the router's container. host_paths: the machine's identity files, and Avahi's directory.
 
     Docker copies /etc/resolv.conf and /etc/hosts at startup; the plugin copies later changes.
     """
@@ -165,8 +166,9 @@ def make_router_spec(router: Daemon, settings: Settings, identity_files: Sequenc
             Mount(source=settings.state_volume, target=STATE_DIRECTORY),
             Mount(source=ROUTER_DIRECTORY, target=ROUTER_DIRECTORY),
             Mount(source=DISCOVERY_DIRECTORY, target=DISCOVERY_MOUNT),
+            Mount(source=SETTINGS_DIRECTORY, target=SETTINGS_MOUNT),
             Mount(source="/proc/sys/net", target=SYSCTL_NET_MOUNT),
-            *(Mount(source=path, target=f"{HOST_FILES}{path}", is_read_only=True) for path in identity_files),
+            *(Mount(source=path, target=f"{HOST_FILES}{path}", is_read_only=True) for path in host_paths),
         ),
         hidden=(f"{STATE_DIRECTORY}/{PLUGIN_STATE}",),
         extra=extra,

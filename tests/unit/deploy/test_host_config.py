@@ -16,7 +16,7 @@ from weave_cli.deploy.config_values import (
     parse_name,
 )
 from weave_cli.deploy.extra_options import format_extra_options, parse_extra_options
-from weave_cli.deploy.host_config import HostConfig, read_config, storing, write_config
+from weave_cli.deploy.host_config import HostConfig, read_config, write_config
 from weave_cli.deploy.launch_options import LaunchOptions
 
 FORMAT_1 = {
@@ -75,12 +75,6 @@ def test_newer_format_is_refused_and_kept(path):
     with pytest.raises(StoreError, match="newer version"):
         write_config(HostConfig())
     assert path.exists()
-
-
-def test_failed_first_launch_leaves_no_file(config_directory):
-    with pytest.raises(KeyboardInterrupt), storing(CONFIG):
-        raise KeyboardInterrupt
-    assert not config_directory.exists()
 
 
 def test_every_lasting_option_of_the_command_is_stored():

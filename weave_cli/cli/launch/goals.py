@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import HostError, UsageError
 from weave_cli.base.escaping import quote_word
+from weave_cli.base.host_port import move_port
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.cli.launch.steps import Goal
@@ -121,7 +122,16 @@ def _configure_router(request: Request, *, keeps_stored: bool) -> HostConfig:
     preflight.check_peers(options.peers, config.router_settings(request.settings))
     for conflict in _list_mesh_conflicts(request, old.values("router"), config):
         request.reporter.notice(f"WARNING: {conflict}. Change it on the other hosts as well.")
-    return config
+    return config if options.peers else _move_peers(request, config)
+
+
+def _move_peers(request: Request, new: HostConfig) -> HostConfig:
+    """Give the stored peers of a member its new port, because all members have the same one."""
+    old = request.state.config
+    if not old.is_member or "router" not in old.daemons or request.enrolment.is_joining:
+        return new
+    before, after = (config.router_settings(request.settings).port for config in (old, new))
+    return replace(new, peers=tuple(move_port(peer, before, after) for peer in new.peers))
 
 
 def _list_mesh_conflicts(request: Request, values: Values, new: HostConfig) -> list[str]:
@@ -177,6 +187,7 @@ def make_relaunch_goal(request: Request, recreate: Collection[Component], *, for
     if "router" in config.daemons:
         config = enrolment.prepare(state.config, config, keeps_stored=True, is_launch=False)
         _check_stays_in_mesh(request, config, force=force)
+        config = _move_peers(request, config)
     run = frozenset(filter(config.should_run, COMPONENTS))
     # An interrupted install-service is rolled back unless it has removed the router's container.
     is_half_installed = state.has_recovery_job and "router" in state.containers

@@ -28,7 +28,7 @@ from weave_cli.cli.launch.swarm_plugin import (
 )
 from weave_cli.deploy import own_containers, services
 from weave_cli.deploy.config_migration import load_config
-from weave_cli.deploy.host_config import list_config_files, remove_config, write_config
+from weave_cli.deploy.host_config import config_path, list_config_files, remove_config, write_config
 from weave_cli.deploy.host_state import STAGED_SUFFIX
 from weave_cli.deploy.image.builder import list_outdated_images, remove_outdated_images
 from weave_cli.deploy.launch_options import COMPONENTS
@@ -41,6 +41,7 @@ from weave_cli.engine.client import Docker
 from weave_cli.engine.facts import OurContainer, RunningContainer, read_row_name
 from weave_cli.host.devices.guest import read_guest
 from weave_cli.host.system.discovery_directory import list_discovery_directory, remove_discovery_directory
+from weave_cli.router_api.discovery_settings import migrate_settings
 from weave_cli.router_api.report.connections import find_peer
 from weave_cli.router_api.report.report_states import list_owners
 from weave_cli.router_api.sync import RouterClient
@@ -174,6 +175,7 @@ def _store_peers(client: Docker, settings: Settings) -> None:
 def _clear_addresses(client: Docker, settings: Settings, reporter: Reporter) -> None:
     with using_state(client, settings, reporter):
         if (directory := find_state_directory(client, settings)) is not None:
+            migrate_settings(directory / "weave.db", config_path("discovery"))
             clear_state(directory, keep=(MEMBERS_FILE, NETWORK_FILE))
     save_state(client, settings, reporter)
 

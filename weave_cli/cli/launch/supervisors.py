@@ -34,6 +34,7 @@ from weave_cli.engine import lookup, networks
 from weave_cli.engine.client import Docker
 from weave_cli.host.netlink.interfaces import find_dns_address
 from weave_cli.host.system import systemd
+from weave_cli.host.system.avahi import list_avahi_mounts
 from weave_cli.router_api.sync import RouterClient
 
 _POLL_S: Final = 0.1
@@ -121,7 +122,7 @@ class Containers(Supervisor):
     def _make_spec(self, daemon: Daemon) -> ContainerSpec:
         if daemon.component == "router":
             files = [path for path in _IDENTITY_FILES if on_host(path).is_file()]
-            return make_router_spec(daemon, daemon.settings, files)
+            return make_router_spec(daemon, daemon.settings, [*files, *list_avahi_mounts()])
         docker_socket = real_host_path(self._settings.docker_socket)
         if daemon.component == "proxy":
             return make_proxy_spec(daemon, daemon.settings, docker_socket)

@@ -39,7 +39,8 @@ def wait_for_inviter(api: RouterClient, inviter: str, reporter: Reporter) -> Non
     reporter.progress(f"waiting for {inviter}")
     deadline = time.monotonic() + _JOIN_S
     while reason := find_missing(report := api.read_report(), [resolve(inviter, 0)]).get(inviter):
-        if any(find_failure(entry).code in _OTHER_RING for entry in report["Router"]["Connections"]):
+        failures = map(find_failure, report["Router"]["Connections"])
+        if any(failure.code in _OTHER_RING and not failure.is_merging for failure in failures):
             raise RouterError(
                 "this host has allocated addresses on its own or in another network, so it cannot join",
                 hint="Run 'weave reset' here, then join with a new token from 'weave invite'.",

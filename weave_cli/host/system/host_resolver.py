@@ -11,7 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from weave_cli.base.host_files import HOST_FILES, follow_links
+from weave_cli.base.host_files import HOST_FILES, follow_links, read_small_file
 from weave_cli.base.settings import host_root
 
 _RESOLV_CONF: Final = "/etc/resolv.conf"
@@ -70,7 +70,7 @@ def _read_text(path: str) -> str:
     # The plugin's container, which runs commands for remote users, has /etc and /run as mounts.
     root = str(HOST_FILES) if (HOST_FILES / "run").is_dir() else host_root() or "/"
     try:
-        data = Path(root, follow_links(path, root).lstrip("/")).read_bytes()
+        data = read_small_file(Path(root, follow_links(path, root).lstrip("/")))
     except OSError:
         return ""
     return data.decode(json.detect_encoding(data), "replace")

@@ -31,7 +31,10 @@ from weave_cli.router_api.sync import RouterClient
 BAD_ROUTER = {"nickname": "crash"}
 BAD_PLUGIN = {"mesh_network_name": "crash"}
 VOLUME = "/volumes/weavedb/_data"
-_CHANGES = "create_container put_archive start stop rename update_container remove_container remove_network remove_plugin"
+_CHANGES = (
+    "create_container put_archive start stop rename update_container remove_container remove_network"
+    " remove_plugin"
+)
 
 
 class Killed(BaseException):

@@ -73,7 +73,8 @@ def interrupt(machine, command, fault, position):
 
 def check_finished(machine):
     assert machine.list_pending() == []
-    assert machine.engine.containers.keys() <= {"weave", "weaveplugin", "weaveproxy", "nameless"}
+    named = {name for name in machine.engine.containers if not name.startswith("nameless")}
+    assert named <= {"weave", "weaveplugin", "weaveproxy"}
     assert "older" not in (
         container.labels[CONTENT_LABEL] for container in machine.engine.containers.values()
     )

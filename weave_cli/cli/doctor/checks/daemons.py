@@ -25,7 +25,7 @@ from weave_cli.router_api.report.report_states import (
     identify_owner,
     list_owners,
 )
-from weave_cli.router_api.report.reports import Ipam, Storage
+from weave_cli.router_api.report.reports import Ipam, PauseCode, Storage
 
 
 def check_daemons(context: CheckContext) -> Iterator[Finding]:
@@ -162,6 +162,9 @@ def check_allocator(ipam: Ipam, *, may_run: Container[str] = ()) -> Iterator[Fin
         return
     if "Refusal" in ipam:
         # This may be why other peers are unreachable, so do not suggest 'weave rmpeer'.
+        fix = "# wait a minute, or add another host with 'weave connect'"
+        if ipam["Pause"] == PauseCode.INTERRUPTED_MERGE:  # only the host that led the merge knows its outcome
+            fix = "weave status ipam  # start the unreachable host; if it is gone, run 'weave rmpeer'"
         yield failure(
             code,
             f"no addresses are allocated: {ipam['Refusal']}",
@@ -175,7 +178,7 @@ def check_allocator(ipam: Ipam, *, may_run: Container[str] = ()) -> Iterator[Fin
             code,
             f"addresses cannot be allocated yet: {describe_pause(ipam['Pause'])}",
             why="they could be duplicates",
-            fix="# wait a minute, or add another host with 'weave connect'",
+            fix=fix,
         )
         return
     if state in (RingState.PRIMING, RingState.AWAITING_CONSENSUS):
