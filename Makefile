@@ -90,7 +90,7 @@ night-bursts:
 	WEAVE_LAB_BURST=20 WEAVE_LAB_CROWD=20 WEAVE_LAB_ATTACHED=20 WEAVE_LAB_INTERRUPTS=3 $(PYTEST) -n 2 \
 	    $(patsubst %,tests/lab/test_%.py,addresses concurrent_commands reset interrupts) $(ON_ENGINE)
 night-simulations:
-	$(PYTEST) -q -n auto --dist worksteal -m night tests/sim
+	$(PYTEST) -q -n auto --dist worksteal -m night tests/sim tests/unit
 	$(PYTEST) -q -n auto --dist worksteal -m 'not night' tests/sim/test_router_cores.py --sim-seeds 1000
 
 .PHONY: pythons

@@ -11,7 +11,7 @@ from typing import Final
 import pytest
 
 from tests.lab import debian
-from tests.lab.checks import until
+from tests.lab.checks import assert_refused, until
 from tests.lab.hosts import LabHost
 from weave_cli.base.names import image_name
 
@@ -96,3 +96,17 @@ def test_the_image_follows_the_hosts_fips_mode(hosts: tuple[LabHost, LabHost], t
     two.run("weave launch-router --password-file - $HOST1", stdin="corr3ct-h0rse", timeout=180)
     wait_for_connection(one)
     one.run("docker run --rm --net=weave busybox true")
+
+
+def test_a_processor_without_a_wrapper_gets_no_proxy(host: LabHost) -> None:
+    host.stop_engine()
+    try:
+        script = f'#!/bin/sh\nexec linux32 {host.run("command -v dockerd")} "$@"\n'
+        host.run("install -D /dev/stdin /tmp/linux32/dockerd", stdin=script)
+        host.start_engine(PATH=f"/tmp/linux32:{host.environment['PATH']}")
+        assert "Launching without the proxy" in host.run("weave launch 2>&1", timeout=180)
+        host.run("docker run --rm --net=weave busybox true")
+        assert "Nothing to restart" in host.run("weave relaunch 2>&1")
+        assert_refused(host.sh("weave launch-proxy"), "no entrypoint wrapper")
+    finally:
+        host.replace()

@@ -62,7 +62,7 @@ def read_settings_file(directory: Path) -> dict[str, NetworkSettings] | None:
     try:
         return parse_settings(document.get("networks"))
     except UsageError as error:
-        raise DamagedFileError(f"{path} is damaged: {error.message}") from error
+        raise DamagedFileError(path, error.message, "Run 'weave discovery enable' again.") from error
 
 
 def write_settings_file(directory: Path, networks: Mapping[str, NetworkSettings]) -> None:

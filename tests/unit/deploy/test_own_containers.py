@@ -32,7 +32,7 @@ def test_container_restarts_and_has_only_listed_capabilities(engine: FakeEngine)
     own_containers.create_container(engine.client, _SPEC)
     host_config = engine.containers["weave"].host_config
     assert host_config["network_mode"] == "host"
-    assert host_config["restart_policy"]["Name"] == "always"
+    assert host_config["RestartPolicy"]["Name"] == "always"
     assert (host_config["cap_drop"], host_config["cap_add"]) == (["ALL"], ["NET_ADMIN"])
     assert host_config["binds"] == ["weavedb:/weavedb:rw", "/proc/sys/net:/weave/sys/net:rw"]
     assert host_config["devices"] == ["/dev/net/tun:/dev/net/tun:rwm"]
@@ -41,7 +41,7 @@ def test_container_restarts_and_has_only_listed_capabilities(engine: FakeEngine)
     assert engine.containers["weave"].stop_timeout_s == 10
     assert engine.volumes == {"weavedb"}
     own_containers.create_container(engine.client, replace(_SPEC, name="once", restarts=False))
-    assert engine.containers["once"].host_config["restart_policy"]["Name"] == "no"
+    assert engine.containers["once"].host_config["RestartPolicy"]["Name"] == "no"
 
 
 def test_container_can_read_its_files_with_userns_remap() -> None:

@@ -116,6 +116,7 @@ def test_router_mounts_only_its_state_and_identity_files() -> None:
         "weavedb": False,
         "/run/weave/router": False,
         "/var/lib/weave-discovery": False,
+        "/var/lib/weave-config/discovery": False,
         "/proc/sys/net": False,
         "/etc/machine-id": True,
     }

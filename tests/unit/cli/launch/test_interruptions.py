@@ -13,6 +13,12 @@ from weave_cli.deploy.host_config import read_config
 from weave_cli.deploy.service_units import RECOVERY_UNIT
 
 _FAULTS = ("error", "kill", "reboot")
+#: A fault at every third position from the given one. Each position gets one fault, and at night all.
+_CASES = [
+    pytest.param(fault, first, marks=() if first == index else pytest.mark.night)
+    for index, fault in enumerate(_FAULTS)
+    for first in range(len(_FAULTS))
+]
 _ALL = {"log_level": "debug", "password": "new", "ipalloc_default_subnet": "10.33.0.0/16"}
 
 
@@ -86,9 +92,9 @@ def check_finished(machine):
     assert read_whole(machine) == whole
 
 
-@pytest.mark.parametrize("fault", _FAULTS)
+@pytest.mark.parametrize(("fault", "first"), _CASES)
 @pytest.mark.parametrize("name", _CHANGES)
-def test_an_interrupted_change_leaves_the_old_or_the_new_configuration(machine, name, fault):
+def test_an_interrupted_change_leaves_the_old_or_the_new_configuration(machine, name, fault, first):
     *preparations, command = _CHANGES[name]
 
     def prepare():
@@ -103,7 +109,7 @@ def test_an_interrupted_change_leaves_the_old_or_the_new_configuration(machine, 
         command(machine)
     new = read_whole(machine)
     assert (new == old) == name.startswith("bad")
-    for position in itertools.count():
+    for position in itertools.count(first, len(_FAULTS)):
         prepare()
         if (where := interrupt(machine, command, fault, position)) is None:
             break
@@ -115,10 +121,10 @@ def test_an_interrupted_change_leaves_the_old_or_the_new_configuration(machine, 
     assert position > 15
 
 
-@pytest.mark.parametrize("fault", _FAULTS)
+@pytest.mark.parametrize(("fault", "first"), _CASES)
 @pytest.mark.parametrize("before", ["new host", "stopped", "stopped by Docker", "stopped services"])
-def test_an_interrupted_launch_is_finished_by_a_relaunch(machine, before, fault):
-    for position in itertools.count():
+def test_an_interrupted_launch_is_finished_by_a_relaunch(machine, before, fault, first):
+    for position in itertools.count(first, len(_FAULTS)):
         machine.wipe()
         if before != "new host":
             machine.launch(password="old")
@@ -141,7 +147,9 @@ def test_an_interrupted_launch_is_finished_by_a_relaunch(machine, before, fault)
     assert position > 15
 
 
-@pytest.mark.parametrize("seed", range(100))
+@pytest.mark.parametrize(
+    "seed", [pytest.param(n, marks=pytest.mark.night if n >= 20 else ()) for n in range(200)]
+)
 def test_interruptions_in_a_row(machine, seed):
     """The recovery job is interrupted too, and the next command may get the host lock before it."""
     chance = random.Random(seed)
