@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from tests.lab.checks import assert_refused, until, wait_for_ping
-from tests.lab.operations import list_problems, report, start, wait_for_connections
+from tests.lab.operations import address, list_problems, report, start, wait_for_connections
 from tests.lab.stored_config import CONFIG, read_config
 from tests.lab.systemd import boot_with_systemd
 
@@ -26,7 +26,7 @@ def list_levels(host):
     return sorted(set(re.findall(r"-m weave_cli\.(\w+) .*--log-level=(\w+)", daemons)))
 
 
-def check_recovers(host, target):
+def check_recovers(host):
     """Without any command, all daemons come to run with the stored configuration."""
     jobs = "docker ps -a --format '{{.Names}}' && ls /etc/systemd/system"
     until(lambda: not re.search("weave-recovery|-staged", host.run(jobs)), _LIMIT_S, "the change has ended")
@@ -34,6 +34,7 @@ def check_recovers(host, target):
     assert list_levels(host) == [(name, level) for name in ("plugin", "proxy", "router")]
     assert report(host)["Router"]["Encryption"]
     assert "Nothing to restart" in host.run("weave relaunch 2>&1", timeout=_LIMIT_S)
+    target = until(lambda: address(host, "web"), 60, "the container runs")
     assert start(host, "late") != target
     wait_for_ping(host, "late", target, timeout=60)
     host.run("docker rm -f late")
@@ -41,38 +42,38 @@ def check_recovers(host, target):
 
 
 @pytest.fixture(params=["containers", pytest.param("services", marks=pytest.mark.night)])
-def target(host, request):
-    """The address of a container on a launched host."""
+def launched(host, request):
+    """Launches the host, and starts the container `web`."""
     if request.param == "services":
         request.addfinalizer(host.replace)
         boot_with_systemd(host)
     host.run("weave launch --encrypt --log-level info", timeout=_LIMIT_S)
     if request.param == "services":
         host.run("weave install-service", timeout=_LIMIT_S)
-    return start(host, "web", "--net=weave --restart=always")
+    start(host, "web", "--net=weave --restart=always")
 
 
-def test_a_relaunch_is_interrupted(host, target):
+def test_a_relaunch_is_interrupted(host, launched):
     # `script` owns the terminal, as sshd does.
     terminal = "script -qc 'weave relaunch --log-level debug' /dev/null"
     host.run(f"{terminal} & {wait_for_daemon('proxy', 'debug')}; kill -9 $!", timeout=_LIMIT_S)
-    check_recovers(host, target)
+    check_recovers(host)
 
     relaunch = f"(exec env weave relaunch --log-level error {_BAD_OPTION})"
     host.run(f"{relaunch} & {wait_for_daemon('router', 'error')}; kill -9 $!", timeout=_LIMIT_S)
     failed = host.sh(relaunch, timeout=_LIMIT_S)
     assert failed.status == 1 and "192.0.2.99" in failed.stderr, failed
-    check_recovers(host, target)
+    check_recovers(host)
 
     relaunch = "(exec env weave relaunch --log-level warning) >/dev/null 2>&1"
     host.run(f"{relaunch} & {wait_for_daemon('router', 'warning')}", timeout=_LIMIT_S)
     host.power_off()
     host.boot()
-    check_recovers(host, target)
+    check_recovers(host)
 
 
 @pytest.mark.night
-def test_the_disk_fills_during_a_relaunch(host, target):
+def test_the_disk_fills_during_a_relaunch(host, launched):
     if not host.disk.is_mount():
         pytest.skip("too little memory for a disk of limited size")
     resize = "mount --options-mode ignore -o remount,size={} /var/lib/docker"
@@ -87,7 +88,7 @@ def test_the_disk_fills_during_a_relaunch(host, target):
     finally:
         host.run(f"rm -f /var/lib/docker/filler; {resize.format('50%')}")
     assert failed.status == 1 and re.search("(?i)no space|full", failed.stderr), failed
-    check_recovers(host, target)
+    check_recovers(host)
 
 
 @pytest.mark.night
@@ -95,13 +96,13 @@ def test_the_power_fails_during_install_service(host):
     boot_with_systemd(host)
     try:
         host.run("weave launch --encrypt --log-level info", timeout=_LIMIT_S)
-        target = start(host, "web", "--net=weave --restart=always")
+        start(host, "web", "--net=weave --restart=always")
         for option, loop in (("", "until"), ("--uninstall", "while")):
             moment = f"{loop} test -e /etc/systemd/system/weave-router.service; do sleep 0.05; done"
             host.run(f"weave install-service {option} >/dev/null 2>&1 & {moment}", timeout=_LIMIT_S)
             host.power_off()
             host.boot()
-            check_recovers(host, target)
+            check_recovers(host)
             host.run(f"weave install-service {option}", timeout=_LIMIT_S)
     finally:
         host.replace()

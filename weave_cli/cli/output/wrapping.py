@@ -20,7 +20,7 @@ _PROGRAMS: Final = (
 )
 #: A command in a message, either quoted or between a colon and the end of the line, counts as one word.
 _MESSAGE_WORD: Final = re.compile(
-    rf"""(?<=[^A-Z]:\ ) (?:{_PROGRAMS}|\(umask) \ .*
+    rf"""(?<=[^A-Z]:\ ) (?<!^Error:\ ) (?:{_PROGRAMS}|\(umask) \ .*
     | (?: (?<!\w)'[^']*'(?!\w) | "[^"]*" | `[^`]*` | \S )+""",
     re.VERBOSE,
 )

@@ -44,7 +44,10 @@ def find_listener(
 def describe_bind_error(protocol: Literal["tcp", "udp"], port: int, error: OSError) -> str:
     """Name the process that has the port, if there is one; otherwise give the kernel's reason."""
     owner = find_listener(protocol, port)
-    return f"in use by {owner}" if owner else str(error.strerror or error)
+    if owner:
+        return f"in use by {owner}"
+    # asyncio's message repeats the address. Resolver errors have negative numbers.
+    return os.strerror(error.errno) if error.errno and error.errno > 0 else str(error.strerror or error)
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,6 +7,7 @@ with spoofed source addresses.
 from __future__ import annotations
 
 import asyncio
+import errno
 import logging
 import os
 from collections.abc import Awaitable, Callable
@@ -203,9 +204,15 @@ class ApiServer:
             )
         except OSError as error:
             reason = describe_bind_error("tcp", port, error)
+            is_in_use = error.errno == errno.EADDRINUSE
+            remedy = (
+                "Stop that program, or choose another address"
+                if is_in_use
+                else "Choose an address of this host"
+            )
             raise HostError(
                 f"cannot listen on {self._address} for the HTTP API: {reason}",
-                hint=f"Stop that program, or choose another address with {self._setting}.",
+                hint=f"{remedy} with {self._setting}.",
             ) from error
 
     async def _listen_on_path(self) -> None:

@@ -241,3 +241,9 @@ def test_resolver_options_of_the_user_are_left_alone(host: DockerHost) -> None:
     host.arguments = ("--dns-opt=rotate",)  # dockerd would not start with both
     host.run("enable")
     assert json.loads(host.config.read_text()) == {"dns": _SERVERS}
+
+
+def test_a_huge_file_is_refused(host: DockerHost) -> None:
+    host.config.touch()
+    os.truncate(host.config, 64 << 20)
+    assert "it is larger than" in host.run("enable")["error"]["message"]

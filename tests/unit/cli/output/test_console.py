@@ -51,8 +51,8 @@ def test_messages_break_at_words_on_a_terminal_only(
     start = "This host's message is nearly as long as a line, and says what to do:"
     text = f"{start} {end}"
     monkeypatch.setenv("COLUMNS", "200")
-    for expected in (text, f"{start}\n{end}"):
+    for mark, expected in (("", text), ("Error: ", f"{start}\n{end}")):
         result.Output().fail(WeaveError(text, hint=text))
         result.Output().notice(text)
-        assert capsys.readouterr().err == f"{expected}\n" * 3
+        assert capsys.readouterr().err == mark + f"{expected}\n" * 3
         monkeypatch.setattr(sys.stderr, "isatty", lambda: True)
