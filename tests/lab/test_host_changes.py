@@ -31,6 +31,7 @@ def check_recovers(host):
     jobs = "docker ps -a --format '{{.Names}}' && ls /etc/systemd/system"
     until(lambda: not re.search("weave-recovery|-staged", host.run(jobs)), _LIMIT_S, "the change has ended")
     (level,) = {daemon["options"]["--log-level"] for daemon in read_config(host)["daemons"]}
+    assert "WEAVE_" not in host.run("weave status config")
     assert list_levels(host) == [(name, level) for name in ("plugin", "proxy", "router")]
     assert report(host)["Router"]["Encryption"]
     assert "Nothing to restart" in host.run("weave relaunch 2>&1", timeout=_LIMIT_S)

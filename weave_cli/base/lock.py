@@ -137,7 +137,8 @@ def _command_name(process: Path) -> str:
     argv = (process / "cmdline").read_text(errors="replace").split("\0")
     position = next((index for index, argument in enumerate(argv) if Path(argument).name == _PROGRAM), None)
     if position is None:
-        return (process / "comm").read_text().strip()
+        name = (process / "comm").read_text().strip()
+        return f"{name} -m {argv[2]}" if name.startswith("python") and argv[1:2] == ["-m"] else name
     command = next(
         (argument for argument in argv[position + 1 :] if argument and not argument.startswith("-")), ""
     )

@@ -15,7 +15,7 @@ from weave_cli.deploy.observation import observe_stored
 
 
 def recover_local_host(reporter: Reporter) -> None:
-    settings = read_settings()
+    settings = read_settings().with_launch_variables({})  # they would be stored as the user's
     recover(Session(wait_for_docker(settings, reporter), LOCAL_HOST, settings, reporter))
 
 

@@ -165,7 +165,10 @@ def summarize(report: Report, daemons: Iterable[str]) -> str:
     router = report["Router"]
     encryption = "encrypted" if router["Encryption"] else "not encrypted"
     hosts = format_count(len(router["Peers"]), "host")
-    is_waiting = len(router["Peers"]) == 1 and any(map(is_needed, router["Connections"]))
+    # A relaunched host that the others dial has no targets, but knows their address ranges.
+    entries = report["IPAM"]["Entries"] if "IPAM" in report else None
+    has_others = any(entry["Peer"] != router["Name"] for entry in entries or ())
+    is_waiting = len(router["Peers"]) == 1 and (has_others or any(map(is_needed, router["Connections"])))
     return f"Running {', '.join(daemons)}; {encryption}; {hosts}{', not connected yet' * is_waiting}."
 
 

@@ -162,9 +162,6 @@ def check_allocator(ipam: Ipam, *, may_run: Container[str] = ()) -> Iterator[Fin
         return
     if "Refusal" in ipam:
         # This may be why other peers are unreachable, so do not suggest 'weave rmpeer'.
-        fix = "# wait a minute, or add another host with 'weave connect'"
-        if ipam["Pause"] == PauseCode.INTERRUPTED_MERGE:  # only the host that led the merge knows its outcome
-            fix = "weave status ipam  # start the unreachable host; if it is gone, run 'weave rmpeer'"
         yield failure(
             code,
             f"no addresses are allocated: {ipam['Refusal']}",
@@ -174,6 +171,9 @@ def check_allocator(ipam: Ipam, *, may_run: Container[str] = ()) -> Iterator[Fin
         return
     if "Pause" in ipam:
         # This host's view of the owners may be outdated, so do not suggest 'weave rmpeer'.
+        fix = "# wait a minute, or add another host with 'weave connect'"
+        if ipam["Pause"] == PauseCode.INTERRUPTED_MERGE:  # only the host that led the merge knows its outcome
+            fix = "weave status ipam  # start the unreachable host; if it is gone, run 'weave rmpeer'"
         yield warning(
             code,
             f"addresses cannot be allocated yet: {describe_pause(ipam['Pause'])}",
