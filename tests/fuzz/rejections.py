@@ -16,6 +16,7 @@ def seeds() -> list[bytes]:
         {},
         {"7a:00:00:00:00:03": {"code": "clock-skew", "message": "clock skew", "skew": 7200}},
         {"::4": {"code": "unknown", "message": "\x1b[2J\ud800" * 200, "skew": None}},
+        {"::5": {"code": "", "message": "", "skew": None, "meshes": [[2, "in-use"], [0, ""], False]}},
         {"7a:00:00:00:00:03": 1},
         {"host3": "clock skew"},
     )

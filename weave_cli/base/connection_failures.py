@@ -159,7 +159,7 @@ class Failure:
     code: FailureCode = FailureCode.OTHER
     #: With CLOCK_SKEW: the peer's clock minus ours, in seconds.
     skew_s: int | None = None
-    #: With SEED_MISMATCH, unless an older router or another host reports it.
+    #: With SEED_MISMATCH, unless an older router reports it.
     sides: MeshSides | None = None
 
     def __str__(self) -> str:

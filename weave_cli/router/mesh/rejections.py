@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import Final, Self
 
-from weave_cli.base.connection_failures import Failure, FailureCode
+from weave_cli.base.connection_failures import Failure, FailureCode, MergeObstacle, MeshSide, MeshSides
 from weave_cli.base.errors import RemoteProtocolError, UsageError
 from weave_cli.base.names import PeerName, format_peer_name, parse_peer_name
 from weave_cli.router.mesh.gossip import GossipData, Gossiper
@@ -48,7 +48,12 @@ class _Update(GossipData):
 
     def encode(self, now: float) -> bytes:
         peers = {
-            format_peer_name(name): {"code": failure.code, "message": failure.message, "skew": failure.skew_s}
+            format_peer_name(name): {
+                "code": failure.code,
+                "message": failure.message,
+                "skew": failure.skew_s,
+                "meshes": failure.sides,
+            }
             for name, failure in self.failures.items()
         }
         return json.dumps({"peers": peers}).encode()
@@ -70,10 +75,27 @@ def _decode(data: bytes) -> _Update:
 
 def _decode_failure(row: object) -> Failure:
     match row:
-        case {"code": str(code), "message": str(message), "skew": int() | None as skew_s}:
+        case {"code": str(code), "message": str(message), "skew": int() | None as skew_s, **rest}:
             if abs(skew_s or 0) < 1 << 64:
-                return Failure(message[:_MAX_MESSAGE_LENGTH], FailureCode(code), skew_s)
+                sides = _decode_sides(rest.get("meshes"))
+                return Failure(message[:_MAX_MESSAGE_LENGTH], FailureCode(code), skew_s, sides)
     raise ValueError("malformed failure")
+
+
+def _decode_sides(row: object) -> MeshSides | None:
+    match row:
+        case None:
+            return None
+        case [ours, theirs, bool(is_ours_smaller)]:
+            return MeshSides(_decode_side(ours), _decode_side(theirs), is_ours_smaller)
+    raise ValueError("malformed meshes")
+
+
+def _decode_side(row: object) -> MeshSide:
+    match row:
+        case [int(addresses), str(obstacle)] if abs(addresses) < 1 << 64:
+            return MeshSide(addresses, MergeObstacle(obstacle))
+    raise ValueError("malformed mesh")
 
 
 class Rejections(Gossiper):
@@ -132,6 +154,8 @@ class Rejections(Gossiper):
         first_at = now
         if (previous := self._rejections.pop(name, None)) and now - previous.last_at < _LIFETIME_S:
             first_at, ip = previous.first_at, ip or previous.ip
+            if failure.sides is None and failure.code is previous.failure.code:  # older routers omit them
+                failure = replace(failure, sides=previous.failure.sides)
         self._rejections[name] = Rejection(failure, ip, first_at, now, now if self._is_known(name) else None)
         if len(self._rejections) > _MAX_PEERS:
             del self._rejections[next(iter(self._rejections))]

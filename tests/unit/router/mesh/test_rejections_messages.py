@@ -5,11 +5,13 @@ import json
 import pytest
 
 from tests.unit.router.mesh.node_driver import add, new_node
-from weave_cli.base.connection_failures import Failure, FailureCode
+from weave_cli.base.connection_failures import Failure, FailureCode, MergeObstacle, MeshSide, MeshSides
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName
 from weave_cli.router.mesh.rejections import CHANNEL, Rejections
 from weave_cli.router.wire.messages import Tag, decode_gossip
+
+_SIDES = MeshSides(MeshSide(2, MergeObstacle.IN_USE), MeshSide(3, MergeObstacle.IN_USE), True)
 
 
 def receive(data: bytes) -> list[Failure]:
@@ -27,6 +29,7 @@ def encode(row: object) -> bytes:
     [
         (Failure.clock_skew(-7200), True),
         (Failure("any text", FailureCode.SEED_MISMATCH), True),
+        (Failure("any text", FailureCode.SEED_MISMATCH, sides=_SIDES), True),
         (Failure("seeded by different peers", FailureCode.OTHER), False),
     ],
 )
@@ -42,6 +45,13 @@ def test_only_the_code_decides_what_is_broadcast(failure: Failure, is_broadcast:
     assert received == ([[failure]] if is_broadcast else [])
 
 
+def test_an_older_router_does_not_erase_the_sizes_of_the_meshes() -> None:
+    rejections, row = Rejections(lambda name: False), {"code": "seed-mismatch", "message": "", "skew": None}
+    for message in (row | {"meshes": _SIDES}, row):
+        rejections.on_broadcast(PeerName(1), encode(message), 0.0)
+    assert [rejection.failure.sides for rejection in rejections.current(0.0).values()] == [_SIDES]
+
+
 def test_unknown_codes_and_keys_are_accepted() -> None:
     assert receive(encode({"code": "new", "message": "text", "skew": None, "extra": 1})) == [Failure("text")]
 
@@ -53,6 +63,7 @@ def test_unknown_codes_and_keys_are_accepted() -> None:
         {"code": 1, "message": "", "skew": None},
         {"code": "clock-skew", "message": "", "skew": "1"},
         {"code": "clock-skew", "message": "", "skew": 10**400},
+        {"code": "seed-mismatch", "message": "", "skew": None, "meshes": [1, 2, True]},
     ],
 )
 def test_malformed_failure_is_a_protocol_error(row: object) -> None:
