@@ -53,7 +53,7 @@ def test_option_of_launch_reaches_the_daemon(component: Component, option: Optio
     value = _EXAMPLES.get(option.flag) or _EXAMPLES.get(option.metavar or "", "example")
     argument = option.flag if option.is_switch else f"{option.flag}={value}"
     values = launch.make_context("launch", [argument]).params
-    del values["join"], values["join_file"]  # the command reads the token itself
+    del values["join"], values["join_file"], values["dry_run"]  # the command handles these itself
     options = make_launch_options(**values)
     arguments = make_daemon(component, options, _SETTINGS).arguments
     assert len(arguments) == 1

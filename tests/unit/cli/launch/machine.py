@@ -184,7 +184,7 @@ class Machine:
 
     def _on_create(self, container, *_):
         container.id = f"{next(self._ids):064x}"
-        container.labels[CONTENT_LABEL] = content_id()
+        container.labels = {**container.labels, CONTENT_LABEL: content_id()}
 
     def _on_start(self, container):
         if not self._run_daemon(container.command, VOLUME):

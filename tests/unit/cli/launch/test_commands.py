@@ -10,6 +10,7 @@ import pytest
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli import root
 from weave_cli.cli.launch import actions as launch
+from weave_cli.cli.members.join import summarize
 from weave_cli.deploy.host_config import HostConfig, write_config
 from weave_cli.deploy.launch_options import Component, LaunchOptions, make_daemon, make_launch_options
 
@@ -205,12 +206,18 @@ def test_env_restore_fails_without_original_docker_host(
     assert capsys.readouterr().out == ""
 
 
+@pytest.mark.parametrize(("owner", "end"), [("us", "1 host."), ("other", "1 host, not connected yet.")])
+def test_summary_of_a_host_that_others_dial(owner, end):
+    router = {"Name": "us", "Encryption": True, "Peers": [{}], "Connections": []}
+    assert summarize({"Router": router, "IPAM": {"Entries": [{"Peer": owner}]}}, ["router"]).endswith(end)
+
+
 def test_first_launch_on_a_terminal_shows_how_to_join(
     launched: Launched, monkeypatch: pytest.MonkeyPatch, capsys: Output
 ) -> None:
     report = {
         "Router": {"Port": 7000, "Encryption": True, "Peers": [{}, {}]},
-        "IPAM": {"Range": "10.2.0.0/16"},
+        "IPAM": {"Range": "10.2.0.0/16", "Entries": None},
     }
     monkeypatch.setattr(launch, "read_report", lambda _: report)
     assert root.run(["launch"]) == 0
