@@ -25,8 +25,10 @@ _SECONDS: Final = float(os.environ.get("CHURN_SECONDS", "60"))
 _SEED: Final = int(os.environ.get("CHURN_SEED", "1"))
 _MAX_CUTS: Final = 3
 _MAX_NAMES: Final = 40
-#: Connections survive short cuts; after a minute without heartbeats they close.
+#: Connections to Go routers survive short cuts; after a minute without heartbeats they close.
 _CUT_S: Final = (2, 90)
+#: Our routers close the connection over a cut link early, so that another peer relays.
+_RELAYED: Final = ("although other peers reach the host", "according to other peers")
 
 
 class Churn:
@@ -124,4 +126,4 @@ def test_a_mixed_mesh_survives_churn(make_peer: MakePeer, password: str) -> None
     for one, other in itertools.combinations(containers, 2):
         wait_until_reachable(one, other)
     exchange_by_tcp(containers[0], containers[1], 1_000_000)
-    assert not find_errors(peers)
+    assert not [error for error in find_errors(peers) if not error.endswith(_RELAYED)]
