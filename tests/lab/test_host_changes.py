@@ -147,7 +147,7 @@ def test_reset_uses_the_stored_name_and_its_advice_keeps_the_secret(host):
 
 
 @pytest.mark.night
-def test_a_host_that_is_cut_off_is_told_the_way_back(two_hosts):
+def test_a_host_that_is_cut_off_is_told_how_to_revert(two_hosts):
     one, two = two_hosts
     one.run("weave launch-router --password right", timeout=_LIMIT_S)
     two.run("echo right >/tmp/old; chmod 600 /tmp/old; weave launch-router --password right $HOST1")
@@ -155,9 +155,9 @@ def test_a_host_that_is_cut_off_is_told_the_way_back(two_hosts):
     assert_refused(two.sh('weave relaunch --password ""'), "--password is empty")
     for option in ("--port 7000", "--password wrong"):
         warning = two.run(f"weave relaunch {option} 2>&1", timeout=_LIMIT_S)
-        way_back = re.search(r"(?s)is cut off.*go back: ([^\n]+)", warning)
-        assert way_back, warning
-        two.run(way_back[1].replace("OLD_PASSWORD_FILE", "/tmp/old"), timeout=_LIMIT_S)
+        revert = re.search(r"(?s)is cut off.*go back: ([^\n]+)", warning)
+        assert revert, warning
+        two.run(revert[1].replace("OLD_PASSWORD_FILE", "/tmp/old"), timeout=_LIMIT_S)
         wait_for_connections(two, 1, timeout=60)
 
 

@@ -101,7 +101,7 @@ def make_launch_goal(request: Request, only: Component | None) -> Goal:
         recreate=run,
         kept=frozenset(kept),
         managed="enable" if only is None and "plugin" in wanted else None,
-        resumes=keeps_stored and not (options.peers or enrolment.is_joining or enrolment.starts_over),
+        resumes=keeps_stored and not (options.peers or enrolment.is_joining or enrolment.starts_new_network),
     )
 
 
@@ -137,7 +137,12 @@ def _move_peers(request: Request, new: HostConfig) -> HostConfig:
 def _list_mesh_conflicts(request: Request, values: Values, new: HostConfig) -> list[str]:
     """Describe the options that a member changes although all hosts must agree on them."""
     old, enrolment = request.state.config, request.enrolment
-    if not old.is_member or "router" not in old.daemons or enrolment.is_joining or enrolment.starts_over:
+    if (
+        not old.is_member
+        or "router" not in old.daemons
+        or enrolment.is_joining
+        or enrolment.starts_new_network
+    ):
         return []
     return [
         f"{flag} must be the same on all hosts, and this network has"

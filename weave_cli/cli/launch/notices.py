@@ -52,7 +52,7 @@ def warn_about_losses(session: Session, old: HostConfig) -> None:
 
 
 def report_launch_options(request: Request, goal: Goal) -> None:
-    """Name the password and options of the last launch that this one has dropped, or kept unasked."""
+    """Name the password and options of the last launch that this one has dropped, or kept implicitly."""
     old, new, options, reporter = request.state.config, goal.config, request.options, request.reporter
     if old.password is not None and new.password is None:
         reporter.notice(

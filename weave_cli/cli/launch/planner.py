@@ -101,7 +101,8 @@ class _Planner:
         if "router" in self._new:
             yield from (Step(Action.SAVE_NAMES), Step(Action.REDEEM_TOKEN))
         if not self._replaces:
-            yield from [Step(Action.STORE_KEY)] * ("router" in self._new)
+            if "router" in self._new:
+                yield Step(Action.STORE_KEY)
             yield Step(Action.STORE_CONFIG)
         yield from self._free_staged_names()
         yield from (Step(Action.CREATE, name, self._name(name)) for name in containers)

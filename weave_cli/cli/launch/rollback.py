@@ -1,4 +1,4 @@
-"""Plans the way back after a failed change. No I/O.
+"""Plans the rollback of a failed change. No I/O.
 
 It compares two observations instead of reversing steps, because a step that fails may have taken effect.
 The target is what ran before, which is not the stored configuration if that was edited.
@@ -61,11 +61,13 @@ def _stop_new(name: Component, before: HostState, now: HostState) -> Iterator[St
 def _restore_units(goal: Goal, before: HostState, now: HostState) -> Iterator[Step]:
     # The state moves back as well: the new router may have allocated addresses.
     if before.has_units:
-        yield from [Step(Action.MOVE_TO_SERVICES)] * (not now.has_units)
+        if not now.has_units:
+            yield Step(Action.MOVE_TO_SERVICES)
         if (before.units, before.service_password) != (now.units, now.service_password):
             yield Step(Action.RESTORE_UNITS)
     elif goal.as_services:
-        yield from [Step(Action.MOVE_TO_VOLUME)] * now.has_units
+        if now.has_units:
+            yield Step(Action.MOVE_TO_VOLUME)
         yield Step(Action.REMOVE_UNITS)
 
 

@@ -78,7 +78,7 @@ class Enrolment:
         self._members: Mapping[str, Any] = {}
         self._previous_members: Mapping[str, Any] | None = None
         #: Whether a member that has lost its key leaves its network for a new one.
-        self.starts_over = False
+        self.starts_new_network = False
 
     @property
     def changes_key(self) -> bool:
@@ -168,7 +168,7 @@ class Enrolment:
             )
             return replace(new, password=password)
         new = replace(new, password=password or self._generate_secret(), peers=self._options.peers)
-        self.starts_over = True
+        self.starts_new_network = True
         self._reporter.notice(
             f"WARNING: {loss}. It now starts a new network with a secret that its former peers lack.\n"
             "To return to them instead, run 'weave reset' here, and join with a token from one of them.",
@@ -262,7 +262,9 @@ class Enrolment:
         """Write a new members.json, such that the old configuration still works if the command is killed."""
         if not self._members or config.password is None:
             return
-        if self.starts_over and (stored := read_config()):  # the old secret must never meet the new list
+        if self.starts_new_network and (
+            stored := read_config()
+        ):  # the old secret must never meet the new list
             write_config(replace(stored, password=config.password, peers=config.peers))
         document = dict(self._members)
         self._previous_members = previous = self._read_members()

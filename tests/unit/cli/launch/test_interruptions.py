@@ -48,7 +48,7 @@ _CHANGES = {
 }
 
 
-def read_whole(machine):
+def take_snapshot(machine):
     """Everything that must be entirely old or entirely new."""
     running = {
         name: ({*command} - {"--resume"}, password) for name, (command, password) in machine.running.items()
@@ -85,11 +85,11 @@ def check_finished(machine):
         container.labels[CONTENT_LABEL] for container in machine.engine.containers.values()
     )
     assert RECOVERY_UNIT not in machine.enabled
-    whole = read_whole(machine)
+    snapshot = take_snapshot(machine)
     machine.relaunch()
     assert "Nothing to restart" in machine.notices
     machine.reboot()
-    assert read_whole(machine) == whole
+    assert take_snapshot(machine) == snapshot
 
 
 @pytest.mark.parametrize(("fault", "first"), _CASES)
@@ -102,21 +102,21 @@ def test_an_interrupted_change_leaves_the_old_or_the_new_configuration(machine, 
         machine.launch(password="old")
         for preparation in preparations:
             preparation(machine)
-        return read_whole(machine)
+        return take_snapshot(machine)
 
     old = prepare()
     with suppress(WeaveError):
         command(machine)
-    new = read_whole(machine)
+    new = take_snapshot(machine)
     assert (new == old) == name.startswith("bad")
     for position in itertools.count(first, len(_FAULTS)):
         prepare()
         if (where := interrupt(machine, command, fault, position)) is None:
             break
         machine.run_recovery_job()
-        assert (whole := read_whole(machine)) in (old, new), where
+        assert (snapshot := take_snapshot(machine)) in (old, new), where
         machine.relaunch()
-        assert read_whole(machine) == whole, where
+        assert take_snapshot(machine) == snapshot, where
         check_finished(machine)
     assert position > 15
 
