@@ -41,8 +41,8 @@ from weave_cli.net.overlays import WIREGUARD_OVERHEAD
 #: are flooded to all peers, like those for unknown addresses.
 _MAX_ENTRIES: Final = 65_536
 #: Source ports that only root can bind. They distinguish the kernel's packets from forged ones
-#: (firewall/rules.py). The packet's owner cannot: after `weave expose`, it is the user who sent the inner
-#: packet.
+#: (firewall/rules.py). The packet's owner cannot: it is the sender of the inner packet, such as a user of an
+#: exposed host, or the socket with which a container's kernel sends echo replies and resets.
 _PRIVILEGED_PORTS: Final = (768, 1024)
 #: Each source port takes a connection tracking entry on both hosts. With few of them, a new connection
 #: between containers reuses an entry. These still spread traffic over queues and equal-cost routes.
@@ -84,7 +84,7 @@ def ensure_vxlan(
         # Containers started before the password was set send larger packets. With this MTU the kernel reports
         # the path MTU to them or fragments; a smaller device would drop the packets.
         mtu += WIREGUARD_OVERHEAD
-    source_ports = _PRIVILEGED_PORTS if tunnel is not None and network.is_automatic else _SOURCE_PORTS
+    source_ports = _PRIVILEGED_PORTS if tunnel is not None else _SOURCE_PORTS
     wanted = _Config(vni=network.vni, udp_port=udp_port, local=local, source_ports=source_ports)
     master = get_bridge(network.bridge)
     old = find_link(name)
