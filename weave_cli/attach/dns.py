@@ -54,7 +54,8 @@ def make_dns_arguments(run_arguments: Sequence[str], settings: Settings, reporte
     if domain is None:
         return ""
     arguments = [f"--dns={get_dns_address(settings)}"]
-    name, hostname = given.get("--name"), given.get("--hostname")
+    name = given.get("--name")
+    hostname = given.get("--hostname")
     if name and hostname is None:
         derived = f"{name}.{domain.rstrip('.')}"
         if len(derived) > _MAX_HOSTNAME_LENGTH:

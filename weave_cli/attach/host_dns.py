@@ -65,7 +65,8 @@ async def keep_resolved_current(http_address: str, root: Path) -> None:
                 wanted = list_link_dns(await router.send(list_exposures())) if has_run(root) else set()
                 if wanted or registered:
                     await asyncio.to_thread(update_resolved, root, registered, wanted)
-                registered, last_error = wanted, ""
+                registered = wanted
+                last_error = ""
             except RouterError:
                 interval_s = _RETRY_S
             except HostError as error:

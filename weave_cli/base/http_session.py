@@ -35,7 +35,8 @@ class SocketAdapter(HTTPAdapter):
 
     def close(self) -> None:
         """Close the idle connections. The adapter remains usable."""
-        pool, self._pool = self._pool, None
+        pool = self._pool
+        self._pool = None
         if pool is not None:
             pool.close()
 

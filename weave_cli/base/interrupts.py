@@ -88,7 +88,8 @@ def uninterruptible(outcome: str = NOTHING) -> Iterator[None]:
     if _state.depth == 1:
         _state.outcome = outcome
         if _state.pending is not None:
-            number, _state.pending = _state.pending, None
+            number = _state.pending
+            _state.pending = None
             _state.depth = 0
             raise Interrupted(number, outcome)
     _state.depth -= 1

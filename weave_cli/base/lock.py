@@ -24,7 +24,8 @@ _PATH: Final = Path("/run/weave.lock")
 
 _FLOCK: Final = struct.Struct("@hhqqi4x")  # struct flock: type, whence, start, length, process
 # From asm-generic/fcntl.h. A Python that was built with old headers does not have them.
-_F_OFD_SETLK, _F_OFD_SETLKW = 37, 38
+_F_OFD_SETLK = 37
+_F_OFD_SETLKW = 38
 _OWNER_BYTES: Final = 6
 
 #: After this long, the wait is also reported as a notice, which is shown without a terminal.

@@ -35,7 +35,8 @@ class _MalformedHttpFilter(logging.Filter):
         error_type, error, _ = record.exc_info or (None, None, None)
         if error_type is not None and error_type.__module__ == self._source:
             first_line = str(error).strip().partition("\n")[0]
-            record.msg, record.args = "malformed HTTP request: %.200s", (first_line,)
+            record.msg = "malformed HTTP request: %.200s"
+            record.args = (first_line,)
             record.exc_info = None
         return True
 

@@ -97,7 +97,8 @@ def parse_arguments(
                 "choices": declaration.choices,
                 "metavar": declaration.metavar,
             }
-        flags, help_text = (declaration.flag, *declaration.aliases), declaration.help.replace("%", "%%")
+        flags = (declaration.flag, *declaration.aliases)
+        help_text = declaration.help.replace("%", "%%")
         parser.add_argument(*flags, dest=item.name, default=SUPPRESS, help=help_text, **details)
     values = vars(parser.parse_intermixed_args(list(arguments)))
     return {name: tuple(value) if isinstance(value, list) else value for name, value in values.items()}

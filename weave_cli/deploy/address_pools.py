@@ -64,7 +64,8 @@ def check_pools_as_client(client: Docker) -> None:
 
     The routes of a remote host are unknown, except for those to Docker's own networks.
     """
-    info, networks = read_info(client), lookup.list_network_rows(client)
+    info = read_info(client)
+    networks = lookup.list_network_rows(client)
     check_supported(info)
     if any(network["Name"] == DOCKER_GATEWAY_BRIDGE for network in networks):
         return
@@ -99,7 +100,8 @@ def find_conflict(info: Mapping[str, Any], address_range: str, routes: Iterable[
         for row in info.get("DefaultAddressPools") or ()
         if ":" not in row["Base"]
     ]
-    ours, used = _parse(address_range), list(map(_parse, routes))
+    ours = _parse(address_range)
+    used = list(map(_parse, routes))
     subnet = _find_free(pools or _BUILT_IN, used)
     if subnet is None or not subnet.overlaps(ours):
         return None

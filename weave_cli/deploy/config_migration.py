@@ -133,7 +133,8 @@ def _read_containers(client: Docker, settings: Settings, stored: HostConfig) -> 
 
 
 def _read_container(client: Docker, component: Component, copy: ContainerCopy) -> _Launched:
-    config, host_config = copy["config"], copy["config"]["HostConfig"]
+    config = copy["config"]
+    host_config = copy["config"]["HostConfig"]
     variables = [*(config.get("Env") or ()), f"WEAVE_CONTAINER_NAME={copy['name']}"]
     values, peers = parse_command(component, config["Cmd"] or (), variables)
     if is_older(config["Labels"][LABEL], "0.2"):  # weaveDNS always listened on Docker's bridge

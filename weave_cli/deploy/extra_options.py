@@ -141,7 +141,9 @@ def parse_extra_options(variable: str, text: str) -> ExtraOptions:
     for argument in arguments:
         option, equals, value = argument.partition("=")
         if option[:2] in _SHORT and not option.startswith("--"):
-            option, value, equals = _SHORT[option[:2]], argument[2:].removeprefix("="), argument[2:]
+            option = _SHORT[option[:2]]
+            value = argument[2:].removeprefix("=")
+            equals = argument[2:]
         if not equals and (option in _OPTIONS or option in _INEFFECTIVE_WITH_VALUE):
             if (following := next(arguments, None)) is None:
                 raise _invalid_value(variable, argument, "missing value")

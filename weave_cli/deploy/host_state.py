@@ -115,7 +115,8 @@ def describe_network(config: HostConfig) -> NetworkSpec | None:
     address_range = router.get("--ipalloc-range", DEFAULT_RANGE)
     if not (address_range and config.network_name and "router" in config.daemons):
         return None
-    subnet, subnet6 = parse_cidr(router.get("--ipalloc-default-subnet") or address_range), None
+    subnet = parse_cidr(router.get("--ipalloc-default-subnet") or address_range)
+    subnet6 = None
     if "--ipv6-subnet" in router:
         subnet6 = parse_subnet6(router["--ipv6-subnet"])
     elif router.get("--ipv6"):
@@ -201,7 +202,8 @@ def list_pending(state: HostState) -> Iterator[Pending]:
 
 
 def find_pending_network(config: HostConfig, networks: Mapping[str, DefaultNetwork]) -> Pending | None:
-    name, wanted = config.network_name, describe_network(config)
+    name = config.network_name
+    wanted = describe_network(config)
     if wanted is None or (network := networks.get(name)) is None or network.spec == wanted:
         return None
     commands = network.list_required_commands(name, wanted)

@@ -87,10 +87,12 @@ def pack_plugin(config: Mapping[str, Any], exported: Iterator[bytes]) -> Iterato
     with tarfile.open(fileobj=buffer, mode="w|", format=tarfile.PAX_FORMAT) as archive:
         text = json.dumps(config).encode()
         entry = tarfile.TarInfo("config.json")
-        entry.size, entry.mode = len(text), 0o644
+        entry.size = len(text)
+        entry.mode = 0o644
         archive.addfile(entry, io.BytesIO(text))
         root = tarfile.TarInfo("rootfs")
-        root.type, root.mode = tarfile.DIRTYPE, 0o755
+        root.type = tarfile.DIRTYPE
+        root.mode = 0o755
         archive.addfile(root)
         with tarfile.open(fileobj=io.BufferedReader(_ChunkReader(exported)), mode="r|") as files:
             for member in files:

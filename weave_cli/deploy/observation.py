@@ -82,10 +82,12 @@ def observe_daemons(
 ) -> HostState:
     """Read what `list_pending` needs. Raises HostError for services in a helper container."""
     names = {component: container_name(component, settings) for component in COMPONENTS}
-    units, password = services.read_units(), services.read_password()
+    units = services.read_units()
+    password = services.read_password()
     containers: dict[Component, Instance] = {}
     staged: dict[Component, Instance] = {}
-    foreign, enabled = {}, {}
+    foreign = {}
+    enabled = {}
     for component in components:
         if service := services.find_service(names[component]):
             values = _read_unit_values(component, service, units[service.id], config)
@@ -138,7 +140,8 @@ def observe(
     client: Docker, settings: Settings, config: HostConfig, components: Collection[Component] = COMPONENTS
 ) -> HostState:
     """Read everything that the planner needs."""
-    state, image_id = observe_daemons(client, settings, config, components), None
+    state = observe_daemons(client, settings, config, components)
+    image_id = None
     with suppress(HostError):  # reported if the image is needed
         image_id = lookup.find_image_id(client, image_name()) if find_image(client) == "current" else None
 

@@ -206,7 +206,8 @@ def write_file(client: Docker, container_id: str, path: str, data: bytes) -> Non
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w") as archive:
         entry = tarfile.TarInfo(name)
-        entry.size, entry.mode = len(data), 0o600
+        entry.size = len(data)
+        entry.mode = 0o600
         archive.addfile(entry, io.BytesIO(data))
     client.api.put_archive(container_id, directory, buffer.getvalue())
 

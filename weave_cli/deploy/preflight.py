@@ -117,7 +117,8 @@ def check_host(address: str | None) -> None:
 
 def check_dns_clients(options: LaunchOptions, reporter: Reporter) -> None:
     """Report what weaveDNS exposes to other machines. Raises UsageError for IPv6 clients."""
-    address, allowed = options.get("--dns-listen-address"), options.get("--dns-allow-recursion")
+    address = options.get("--dns-listen-address")
+    allowed = options.get("--dns-allow-recursion")
     host = host_of(address or "")
     for subnet in parse_trusted_subnets(allowed or ""):
         if host != "::" and is_ipv6(str(subnet)) != is_ipv6(host):
@@ -181,7 +182,9 @@ def list_needed_ports(
 
 def check_port(needed: NeededPort) -> None:
     """Raise HostError if another program uses the port."""
-    protocol, port, address = needed.protocol, needed.port, needed.address
+    protocol = needed.protocol
+    port = needed.port
+    address = needed.address
     owner = find_listener(protocol, port, address)
     # A UDP socket without a process belongs to the VXLAN device that a stopped router leaves behind.
     if owner is not None and not (protocol == "udp" and owner == INVISIBLE_OWNER):

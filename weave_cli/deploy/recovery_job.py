@@ -43,7 +43,8 @@ def start_service(settings: Settings) -> None:
 
 
 def list_removals(client: Docker) -> list[PlannedAction]:
-    unit, container = removal("file", str(systemd.UNITS / RECOVERY_UNIT)), removal("container", CONTAINER)
+    unit = removal("file", str(systemd.UNITS / RECOVERY_UNIT))
+    container = removal("container", CONTAINER)
     return [unit] * _has_unit() + [container] * _has_container(client)
 
 

@@ -37,7 +37,8 @@ def find_state_directory(client: Docker, settings: Settings) -> Path | None:
     """Return the directory with the router's state, which is the copy if the volume was pruned."""
     if services.are_installed():
         return on_host(SERVICE_STATE)
-    volume, copy = _find_volume(client, settings), _copy_path(settings)
+    volume = _find_volume(client, settings)
+    copy = _copy_path(settings)
     if (restoring := _copy_path(settings, _RESTORING)).exists():
         return restoring
     return copy if copy.exists() and not has_state(volume) else volume
@@ -78,7 +79,8 @@ def using_state(client: Docker, settings: Settings, reporter: Reporter) -> Itera
 
 def restore_state(client: Docker, settings: Settings, reporter: Reporter) -> None:
     """Restore a pruned volume, and delete the copy, which the daemons would make outdated."""
-    source, restoring = find_state_directory(client, settings), _copy_path(settings, _RESTORING)
+    source = find_state_directory(client, settings)
+    restoring = _copy_path(settings, _RESTORING)
     try:
         if source is not None and source.parent == config_path():
             source.rename(restoring)
@@ -94,10 +96,8 @@ def restore_state(client: Docker, settings: Settings, reporter: Reporter) -> Non
 
 def transfer_state(client: Docker, settings: Settings, *, to_services: bool) -> None:
     """Copy the state of stopped daemons from their volume to the services' directory, or back."""
-    volume, directory = (
-        on_host(own_containers.ensure_volume(client, settings.state_volume)),
-        on_host(SERVICE_STATE),
-    )
+    volume = on_host(own_containers.ensure_volume(client, settings.state_volume))
+    directory = on_host(SERVICE_STATE)
     source, target = (volume, directory) if to_services else (directory, volume)
     if has_state(source):
         if has_state(target):

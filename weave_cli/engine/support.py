@@ -37,5 +37,6 @@ def check_supported(info: Mapping[str, Any]) -> None:
 
 def is_snap(info: Mapping[str, Any]) -> bool:
     # A snap reports its base as the operating system, even if its data-root has been moved.
-    root, system = str(info.get("DockerRootDir")), str(info.get("OperatingSystem"))
+    root = str(info.get("DockerRootDir"))
+    system = str(info.get("OperatingSystem"))
     return root.startswith("/var/snap/") or system.startswith("Ubuntu Core")

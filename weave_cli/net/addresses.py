@@ -157,7 +157,8 @@ def normalize_ip(text: str) -> str:
     """Return an IPv4 or IPv6 address in the kernel's canonical form. Raises UsageError."""
     if not is_ipv6(text):
         return format_address(parse_address(text))
-    address, device = parse_address6(text), text.partition("%")[2]
+    address = parse_address6(text)
+    device = text.partition("%")[2]
     if address >> 32 == 0xFFFF:  # RFC 4291, 2.5.5.2
         return format_address(address & 0xFFFFFFFF)
     if address >> 118 != 0xFE80 >> 6:

@@ -238,7 +238,8 @@ class BodyParser:
         return consumed
 
     def _feed_chunks(self, data: memoryview) -> int:
-        position, size = 0, len(data)
+        position = 0
+        size = len(data)
         while position < size and not self.is_complete:
             if self._remaining:
                 end = min(position + self._remaining, size)

@@ -81,7 +81,8 @@ def seal_response(response: Mapping[str, Any], sealed_request: bytes, inviter: H
 def open_response(sealed: bytes, sealed_request: bytes, inviter: str, key: HostKey) -> dict[str, Any] | None:
     """Decrypt the response to a join request; None unless the inviter signed it for this request."""
     message = key.unseal(sealed) or b""
-    signature, body = message[:SIGNATURE_SIZE], message[SIGNATURE_SIZE:]
+    signature = message[:SIGNATURE_SIZE]
+    body = message[SIGNATURE_SIZE:]
     if not is_signed_by(inviter, _CONTEXT + sealed_request + body, signature):
         return None
     with suppress(ValueError, RecursionError):

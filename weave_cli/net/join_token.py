@@ -61,7 +61,8 @@ def parse_token(pasted: str) -> Token:
     _, prefix, rest = text.partition(PREFIX)
     if not prefix:
         raise UsageError(f"not a token: it must start with {PREFIX}; {_COPY_AGAIN}", code=Code.BAD_TOKEN)
-    length, body = rest[:2], rest[2:]
+    length = rest[:2]
+    body = rest[2:]
     with suppress(ValueError, struct.error, UsageError):
         data = base64.b32decode(body.upper() + "=" * (-len(body) % 8))[:-4]
         inviter, secret, expires = _FIELDS.unpack_from(data)

@@ -11,7 +11,8 @@ ICMPV6: Final = 58
 ALL_NODES: Final = 0xFF02 << 112 | 1
 
 _ADVERTISEMENT: Final = 136
-_SOLICITED, _OVERRIDE = 0x40, 0x20
+_SOLICITED = 0x40
+_OVERRIDE = 0x20
 _TARGET_MAC_OPTION: Final = bytes((2, 1))
 #: Neighbour discovery accepts no other value (RFC 4861, 7.1.2).
 _HOP_LIMIT: Final = 255

@@ -98,7 +98,8 @@ class DefaultNetwork(_Networks):
         while True:
             await self._wake.wait()
             self._wake.clear()
-            may_create, self._may_create = self._may_create, False
+            may_create = self._may_create
+            self._may_create = False
             try:
                 await self._ensure(may_create=may_create)
             except Exception:
@@ -106,7 +107,8 @@ class DefaultNetwork(_Networks):
                 raise
 
     async def _ensure(self, *, may_create: bool) -> None:
-        delay_s, last_message = _RETRY_S, ""
+        delay_s = _RETRY_S
+        last_message = ""
         while True:
             try:
                 await self._ensure_once(may_create=may_create)
@@ -215,7 +217,8 @@ class MeshWideNetworks(_Networks):
             return False
 
     async def _create(self, row: Row, existing: DockerNetwork | None) -> bool:
-        name, subnet6 = row["name"], row["options"].get(IPV6_OPTION, "") if has_ipv6() else ""
+        name = row["name"]
+        subnet6 = row["options"].get(IPV6_OPTION, "") if has_ipv6() else ""
         if existing is not None:
             if existing.labels.get(SHARED_LABEL) != name:
                 self._warn_once(

@@ -129,7 +129,8 @@ class NetworkDriver:
         )
         if is_ours:
             # This is the first call that identifies the endpoint, so it decides who gets the address.
-            cidr, deadline = parse_cidr(request.cidr), monotonic() + DEADLINE_S
+            cidr = parse_cidr(request.cidr)
+            deadline = monotonic() + DEADLINE_S
             await self._addresses.request(
                 Request(deadline=deadline, required=cidr, endpoint=request.endpoint_id)
             )

@@ -134,7 +134,8 @@ def has_body(method: str) -> bool:
 
 def parse_pool_request(body: Body) -> PoolRequest:
     """Parse the body of RequestPool. Raises UsageError for an invalid subnet or range."""
-    pool, sub_pool = _text(body, "Pool"), _text(body, "SubPool")
+    pool = _text(body, "Pool")
+    sub_pool = _text(body, "SubPool")
     ipv6 = bool(body.get("V6")) or is_ipv6(pool)
     parse = parse_subnet6 if ipv6 else parse_subnet
     subnet = parse(pool) if pool else None

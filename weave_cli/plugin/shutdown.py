@@ -107,7 +107,8 @@ async def drain_endpoints(
         deleted_at = loop.time()
         while remaining and loop.time() < min(ends_at, deleted_at + _IDLE_LIMIT_S):
             await asyncio.sleep(_POLL_S)
-            before, remaining = remaining, journal.list_endpoints(is_gone=False)
+            before = remaining
+            remaining = journal.list_endpoints(is_gone=False)
             if len(remaining) < len(before):
                 deleted_at = loop.time()
         await asyncio.sleep(_LAST_RELEASE_S)

@@ -81,10 +81,13 @@ class VethPairs:
     ) -> str:
         endpoint = self._journal.read_endpoint(endpoint_id)
         config = self._journal.find_network(endpoint.network)
-        bridge, uplinks, mtu = BRIDGE, AUTOMATIC.uplinks, 0 if config is None else config.mtu
+        bridge = BRIDGE
+        uplinks = AUTOMATIC.uplinks
+        mtu = 0 if config is None else config.mtu
         if config is not None and config.isolated_network:
             isolated = derive_isolated_network(config.isolated_network)
-            bridge, uplinks = isolated.bridge, isolated.uplinks
+            bridge = isolated.bridge
+            uplinks = isolated.uplinks
             await self._ensure_isolated_network(config.isolated_network, bridge)
         loop = asyncio.get_running_loop()
         create = partial(_create, endpoint_id, mac, bridge, mtu, is_named=bool(endpoint.interface))

@@ -183,7 +183,8 @@ class Router:
         return MembersSubsystem(self._context, self._peers, self._datapath, self._ipam)
 
     def _make_inquiries(self) -> InquiryService:
-        context, whole = self._context, self._context.options.address_range
+        context = self._context
+        whole = self._context.options.address_range
         return InquiryService(
             {
                 FACTS: lambda _: report_facts([*filter(None, [whole]), *self.networks.subnets()]),
@@ -200,7 +201,9 @@ class Router:
 
     def _link_subsystems(self) -> None:
         """Register gossip channels and timers, and restore the state that spans subsystems."""
-        node, pump, contacts = self._context.node, self._context.pump, self._peers.contacts
+        node = self._context.node
+        pump = self._context.pump
+        contacts = self._peers.contacts
         contacts.restore()
         node.open_channel(CONFLICT_CHANNEL, self._peers.guard.conflicts)
         if self._ipam:
@@ -236,7 +239,8 @@ class Router:
 
         Returns early if `stopping` is set during the lookup of the peers, which may take long.
         """
-        options, resumes = self._context.options, self._context.resumes
+        options = self._context.options
+        resumes = self._context.resumes
         log.info("our name is %s(%s)", format_peer_name(self._context.name), options.nickname)
         encryption = "via untrusted networks is encrypted" if options.password_file else "is unencrypted"
         log.info("communication between peers %s", encryption)
@@ -324,7 +328,8 @@ class Router:
                 self._datapath.core.connections.expel_host(split_target(peer)[0])
 
     async def inquire(self, want: str, about: Sequence[str] = ()) -> list[Mapping[str, Any]]:
-        responses, node = await self._inquiries.ask_all(want, about), self._context.node
+        responses = await self._inquiries.ask_all(want, about)
+        node = self._context.node
         return [
             {"name": format_peer_name(name), "nickname": node.nickname_of(name), "content": content}
             for name, content in responses.items()

@@ -42,7 +42,8 @@ def keep_shared_range(options: RouterOptions, store: Store, journal: SqliteJourn
 
     A host that owns the whole range may change both, because no other host depends on them.
     """
-    us, ring = journal.peer_name(), journal.load().ring
+    us = journal.peer_name()
+    ring = journal.load().ring
     if us is None or ring is None or options.address_range is None:  # without an allocator, the ring is kept
         return options
     owners = set(ring.owners()) - {UNKNOWN_PEER}

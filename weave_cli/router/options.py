@@ -48,11 +48,9 @@ def parse_options(arguments: Sequence[str]) -> RouterOptions:
 
 def _resolve_allocation(values: dict[str, Any]) -> None:
     """Validate the --ipalloc options, and fill in their defaults."""
-    subnet, init, count = (
-        values.get("default_subnet"),
-        values.get("first_ring"),
-        values.get("init_peer_count"),
-    )
+    subnet = values.get("default_subnet")
+    init = values.get("first_ring")
+    count = values.get("init_peer_count")
     values["is_range_given"] = "address_range" in values or subnet is not None
     address_range = values.setdefault("address_range", parse_subnet(DEFAULT_RANGE))
     if count is not None and count < 0:

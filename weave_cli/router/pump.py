@@ -103,7 +103,8 @@ class Pump:
 
     def _follow_clock(self) -> None:
         """Move the timers, which are in Unix time, if the clock was set back."""
-        previous_s, self._clock_lead_s = self._clock_lead_s, self._clock() - time.monotonic()
+        previous_s = self._clock_lead_s
+        self._clock_lead_s = self._clock() - time.monotonic()
         set_back_s = previous_s - self._clock_lead_s
         if set_back_s > _CLOCK_STEP_S:
             log.warning("the clock was set back by %.0f s", set_back_s)

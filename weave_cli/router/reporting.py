@@ -56,7 +56,9 @@ def make_report(
 
 
 def _router(context: RouterContext, peers: PeersSubsystem, datapath: DataPathSubsystem) -> Router:
-    node, options, now = context.node, context.options, context.clock()
+    node = context.node
+    options = context.options
+    now = context.clock()
     overlays = datapath.core.connections
     # Formatted once, because each peer appears in the connection lists of all others.
     names = {peer.name: format_peer_name(peer.name) for peer in node.peers()}

@@ -114,7 +114,8 @@ def format_record(record: ContainerRecord) -> ContainerData:
         ],
     }
     if record.health is Health.STOPPING:  # weave 0.3.0 rejects a health that it does not know
-        data["Health"], data["Stopping"] = Health.UNHEALTHY.value, True
+        data["Health"] = Health.UNHEALTHY.value
+        data["Stopping"] = True
     return data
 
 

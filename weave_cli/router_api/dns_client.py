@@ -18,7 +18,8 @@ _PORT: Final = 53
 _HEADER: Final = struct.Struct("!6H")
 _RECORD: Final = struct.Struct("!HHIH")
 _LENGTH: Final = struct.Struct("!H")
-_TYPE_A, _TYPE_AAAA = 1, 28
+_TYPE_A = 1
+_TYPE_AAAA = 28
 _CLASS_IN: Final = 1
 _FLAG_RESPONSE: Final = 0x8000
 _FLAG_TRUNCATED: Final = 0x0200
@@ -79,7 +80,8 @@ def parse_addresses(data: bytes, query_id: int) -> list[str]:
     if _parse_header(data)[0] != query_id:
         raise InvalidResponseError("the response belongs to another query")
     _, _, questions, answers, *_ = _HEADER.unpack_from(data)
-    offset, addresses = _HEADER.size, []
+    offset = _HEADER.size
+    addresses = []
     try:
         for _ in range(questions):
             offset = _skip_name(data, offset) + 4

@@ -115,7 +115,8 @@ class UsageComparison:
                 self._compare_docker(key, self._table.get(key))
 
     def _compare_docker(self, key: Key, entry: Entry | None) -> None:
-        table, usage = self._table, self._usage
+        table = self._table
+        usage = self._usage
         is_recorded = key.address in self._owners
         if key in usage.on_interfaces and not (entry and entry.is_held):
             # If it was kept, the router has it, but would give it to another host.
@@ -140,7 +141,9 @@ class UsageComparison:
                 log.warning("releasing %s, which Docker no longer uses", format_address(key.address))
 
     def _compare_attached(self, key: Key, entry: Entry | None) -> None:
-        table, usage, container = self._table, self._usage, key.container
+        table = self._table
+        usage = self._usage
+        container = key.container
         cidr = self._recorded.get(key)
         if cidr is None:
             # An unknown address was added by the container itself, unless the router may have missed it.

@@ -289,9 +289,12 @@ class _Watch:
             return due_at
         is_full = now >= self._read_all_at
         read = self._kind(now, frozenset(self._changed), is_full, is_resync=is_full and self._needs_resync)
-        self._changed, self._read_changed_at, self._is_reading = set(), math.inf, True
+        self._changed = set()
+        self._read_changed_at = math.inf
+        self._is_reading = True
         if is_full:
-            self._read_all_at, self._needs_resync = now + self._interval_s, False
+            self._read_all_at = now + self._interval_s
+            self._needs_resync = False
         self._calls.start(read, partial(self._finish, read))
         return math.inf
 

@@ -126,7 +126,9 @@ class Grants:
         blocker = pending.blocked_by
         has_changed = blocker is not None and self._table.get(blocker.key) is not blocker
         if has_changed or (pending.unread and self.unread.isdisjoint(pending.unread)):
-            pending.not_before, pending.blocked_by, pending.unread = now, None, frozenset()
+            pending.not_before = now
+            pending.blocked_by = None
+            pending.unread = frozenset()
         return now >= pending.not_before
 
     def _on_allocated(self, ip_range: Cidr | None, outcome: Outcome) -> None:
@@ -180,13 +182,15 @@ class Grants:
     ) -> None:
         if pending not in self._pending:
             return
-        request, key = pending.request, Key(cidr.address)
+        request = pending.request
+        key = Key(cidr.address)
         entry = self._table.get(key)
         if outcome.result:
             error = AddressInUseError(cidr.address) if outcome.result is True else outcome.result
             self._fail(pending, error, outcome.now)
         elif entry and began < entry.busy_until and _competes(request, entry):
-            pending.not_before, pending.blocked_by = entry.busy_until, entry
+            pending.not_before = entry.busy_until
+            pending.blocked_by = entry
         elif is_claimed or (request.endpoint and entry and entry.state is State.GRANTED and entry.is_synced):
             self._grant(pending, cidr, outcome.now)
         else:
@@ -212,7 +216,8 @@ class Grants:
             self._table.invalidate(entry)
 
     def _grant(self, pending: _Pending, cidr: Cidr, now: float) -> None:
-        request, entry = pending.request, self._table.get(Key(cidr.address))
+        request = pending.request
+        entry = self._table.get(Key(cidr.address))
         if request.endpoint and entry and entry.state is State.GRANTED and now < entry.busy_until:
             pending.last_mac = entry.last_mac  # a later endpoint may be another container's
         self._table.apply(
@@ -234,7 +239,8 @@ class Grants:
             # Only if it is taken: a new address replaces the container's last one for good.
             if pending.cidr == pending.request.preferred:
                 log.info("a container does not get its last address %s again: %s", pending.cidr, error)
-            pending.cidr, pending.last_mac = None, ""
+            pending.cidr = None
+            pending.last_mac = ""
         else:
             self._reply(pending, error)
 

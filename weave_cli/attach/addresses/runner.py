@@ -167,7 +167,8 @@ class AddressRunner:
             self._store_error = error
 
     def _reply(self, reply: Reply) -> None:
-        future, result = self._replies.pop(reply.request), reply.result
+        future = self._replies.pop(reply.request)
+        result = reply.result
         if isinstance(result, Cidr) and (self._store_error or future.cancelled()):
             # Docker does not learn of the grant, so undo it as Docker would.
             if reply.request.endpoint:

@@ -53,7 +53,10 @@ class TransitionError(AssertionError):
     """The table does not allow a transition. This is a bug."""
 
 
-_GRANTED, _IN_USE, _KEPT, _RELEASING = State.GRANTED, State.IN_USE, State.KEPT, State.RELEASING
+_GRANTED = State.GRANTED
+_IN_USE = State.IN_USE
+_KEPT = State.KEPT
+_RELEASING = State.RELEASING
 _ANY: Final = (None, *State)
 
 #: The next state by origin, trigger and current state. None: the address has no entry.

@@ -231,7 +231,8 @@ class AddressTable:
         """Replace a container's addresses and name. Without addresses, it is forgotten."""
         before = self.containers.pop(container, None), self.names.pop(container, None)
         if addresses := frozenset(addresses):
-            self.containers[container], self.names[container] = addresses, name
+            self.containers[container] = addresses
+            self.names[container] = name
         if before != (self.containers.get(container), self.names.get(container)):
             self._unsaved_containers.add(container)
 

@@ -33,7 +33,8 @@ def make_names(
 
     domain: with trailing dot.
     """
-    suffix, hostname = f".{domain.lower()}", absolute(container.fqdn or "")
+    suffix = f".{domain.lower()}"
+    hostname = absolute(container.fqdn or "")
     return {
         DnsName(container.id, address, fqdn, local_subnet, is_hostname=fqdn == hostname)
         for fqdn in map(absolute, (*container.list_names(domain), *extra_names))

@@ -255,10 +255,12 @@ class Registrar(ABC):
         self._has_retry = self._has_resync = False
         if (domain := self._domain) is None:
             return
-        unreported, self._unreported = self._unreported, set()
+        unreported = self._unreported
+        self._unreported = set()
         for container_id in unreported:
             await self._remove_all(container_id)
-        renamed, self._renamed = self._renamed, []
+        renamed = self._renamed
+        self._renamed = []
         for container_id, old_name in renamed:
             await self._update(container_id, old_name=old_name)
         try:

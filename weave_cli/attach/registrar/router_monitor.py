@@ -50,11 +50,13 @@ class RouterMonitor:
             except RouterError as error:
                 if not is_down:
                     log.warning("router unavailable: %s", error)
-                is_down, self.contact = True, None
+                is_down = True
+                self.contact = None
             else:
                 if contact != self.contact:
                     log.info("router is available%s", " again" if is_down else "")
-                    is_down, self.contact = False, contact
+                    is_down = False
+                    self.contact = contact
                     for on_return in self._listeners:
                         on_return()
             # Poll faster while it is down: others wait for its return.

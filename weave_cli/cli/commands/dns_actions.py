@@ -62,7 +62,8 @@ def dns_add(*, arguments: tuple[str, ...], fqdn: str | None) -> int:
     targets = addresses or _list_addresses(running)
     if not targets:
         return report_no_effect(f"{container} has no weave address, so the name was not added.")
-    owner, errors = running.id if running else EXTERN_OWNER, []
+    owner = running.id if running else EXTERN_OWNER
+    errors = []
     for address in targets:
         try:
             api.add_name(owner, address, fqdn, check_alive=running is not None, keep=running is not None)

@@ -109,7 +109,8 @@ def run_on_remote_host(
 def docker_run(docker: Docker, settings: Settings, docker_args: Sequence[str]) -> Iterator[str]:
     """Run `docker run -d`, and yield the ID of the container. An interrupt removes it."""
     # WEAVE_CIDR=none tells the proxy to leave the container alone.
-    arguments, label = ["--env=WEAVE_CIDR=none", *docker_args], new_run_label()
+    arguments = ["--env=WEAVE_CIDR=none", *docker_args]
+    label = new_run_label()
     with removed_on_interrupt(docker, label):
         try:
             container_id = run_detached(arguments, label=label, options=settings.client_arguments)

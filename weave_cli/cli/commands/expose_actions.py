@@ -43,7 +43,8 @@ def expose(
     fqdn: str | None,
     without_masquerade: bool,
 ) -> None:
-    specs, sources = _parse_addresses(arguments, network), parse_sources(allow_from)
+    specs = _parse_addresses(arguments, network)
+    sources = parse_sources(allow_from)
     if network is None and sources:
         raise UsageError(
             "--allow-from needs --network",
@@ -110,7 +111,8 @@ def add_addresses(
     masquerades: bool,
 ) -> tuple[Cidr, ...]:
     """Give the host the addresses, and return them in the order of the specs."""
-    api, bridge = RouterClient(settings.http_address), HostBridge(settings)
+    api = RouterClient(settings.http_address)
+    bridge = HostBridge(settings)
 
     def undo(before: Sequence[Cidr]) -> None:
         for cidr in address_claims.find_obtained(api, EXPOSE_OWNER, specs):
@@ -146,7 +148,8 @@ def remove_addresses(
     settings: Settings, specs: Sequence[AddressSpec], reporter: Reporter
 ) -> tuple[Cidr, ...]:
     """Remove the addresses that the specs select, and return them even if the host did not have them."""
-    api, bridge = RouterClient(settings.http_address), HostBridge(settings)
+    api = RouterClient(settings.http_address)
+    bridge = HostBridge(settings)
     with lock.owner_lock(EXPOSE_OWNER, reporter):
         allocated, cidrs = address_claims.find_addresses(api, EXPOSE_OWNER, specs, settings)
         with lock.host_lock(reporter), uninterruptible(FINISHED), updating_resolved(api, reporter):

@@ -128,7 +128,8 @@ def remove(*, name: str) -> None:
 
 def _refuse_if_exposed(api: RouterClient, name: str) -> None:
     """Name the exposed hosts. Gossip says only that they use the network, as if they had containers on it."""
-    report, hosts = api.read_report(), []
+    report = api.read_report()
+    hosts = []
     if any(exposure["Network"] == name for exposure in report.get("Exposures", ())):
         hosts.append(report["Router"]["NickName"])
     with suppress(RequestRefusedError):  # routers before 0.5.0 lack this inquiry

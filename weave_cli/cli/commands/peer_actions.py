@@ -69,7 +69,8 @@ def rmpeer(*, peers: tuple[str, ...], dry_run: bool) -> int:
         print_dry_run(plan_takeover(read_settings(), peers, _report_unknown_peer))
         return ExitStatus.SUCCESS
 
-    settings, output = read_settings(), get_output()
+    settings = read_settings()
+    output = get_output()
     takeovers = []
     statuses = [ExitStatus.SUCCESS]
     for peer in peers:

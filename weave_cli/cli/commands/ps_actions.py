@@ -35,7 +35,8 @@ class AttachedInterface(NamedTuple):
 
 def ps(*, names: tuple[str, ...]) -> int:
     output = get_output()
-    interfaces, rows = [], []
+    interfaces = []
+    rows = []
     for interface in list_attached_interfaces(names, read_settings()):
         addresses = [str(cidr) for cidr in interface.addresses]
         interfaces.append(

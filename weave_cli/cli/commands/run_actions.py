@@ -71,7 +71,8 @@ def restart(*, container: str) -> None:
     with docker_session() as (docker, settings, progress):
         pid = lookup.get_running(docker, container).pid
         cidrs = None if is_in_our_namespace(pid) else read_guest(pid)
-        specs, options = tuple(map(Fixed, cidrs or ())), AttachOptions(on_failure=OnFailure.KILL)
+        specs = tuple(map(Fixed, cidrs or ()))
+        options = AttachOptions(on_failure=OnFailure.KILL)
         check_assignable(specs)
         with uninterruptible(FINISHED):
             own_containers.restart_container(docker, container)

@@ -33,7 +33,8 @@ def show() -> None:
 def enable(fallback: tuple[str, ...], *, no_fallback: bool, dry_run: bool) -> None:
     chosen = _check_fallbacks(fallback, no_fallback=no_fallback)
     with root_session() as (settings, progress), host_lock(progress):
-        state, address = read_docker_dns(settings), _get_address(settings)
+        state = read_docker_dns(settings)
+        address = _get_address(settings)
         if address in fallback:
             raise UsageError(
                 f"--fallback {address} is weaveDNS itself",
@@ -49,7 +50,8 @@ def enable(fallback: tuple[str, ...], *, no_fallback: bool, dry_run: bool) -> No
 
 def disable(*, dry_run: bool) -> None:
     with root_session() as (settings, progress), host_lock(progress):
-        state, address = read_docker_dns(settings), _find_address(settings)
+        state = read_docker_dns(settings)
+        address = _find_address(settings)
         if _apply(changes.plan_disable(state, address), "disabled", progress, dry_run=dry_run):
             _report(settings, state, address, progress)
 

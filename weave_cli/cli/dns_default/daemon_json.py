@@ -77,7 +77,8 @@ def set_value(text: str, key: str, value: str | None) -> str:
 
 
 def _list_members(text: str) -> list[_Member]:
-    decoder, members = json.JSONDecoder(), []
+    decoder = json.JSONDecoder()
+    members = []
     position = _skip_space(text, text.find("{") + 1)
     while text.startswith('"', position):
         key, key_end = decoder.raw_decode(text, position)

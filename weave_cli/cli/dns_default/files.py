@@ -115,7 +115,8 @@ def _replace(file: Path, data: bytes) -> None:
             stream.flush()
             mode = _NEW_FILE_MODE
             with suppress(FileNotFoundError):
-                before, own = file.stat(), os.fstat(descriptor)
+                before = file.stat()
+                own = os.fstat(descriptor)
                 mode = stat.S_IMODE(before.st_mode)
                 if (before.st_uid, before.st_gid) != (own.st_uid, own.st_gid):
                     os.fchown(descriptor, before.st_uid, before.st_gid)

@@ -66,7 +66,8 @@ def read_docker_dns(settings: Settings) -> DockerDns:
 
 def derive_docker_dns(dockerd: Server | None) -> DockerDns:
     record = files.read_record()
-    file, flags = record.file if record else files.DAEMON_JSON, []
+    file = record.file if record else files.DAEMON_JSON
+    flags = []
     if dockerd is not None:
         paths = [files.DAEMON_JSON, *list_option_values(dockerd.arguments, "--config-file")]
         file = os.path.join(dockerd.directory, paths[-1])

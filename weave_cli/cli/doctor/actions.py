@@ -36,7 +36,8 @@ def doctor(*, wait: float | None, verbose: bool) -> int:
         deadline = time.monotonic() + (wait or 0.0)
         while True:
             results = run_checks(settings)
-            worst, remaining_s = find_worst(results), deadline - time.monotonic()
+            worst = find_worst(results)
+            remaining_s = deadline - time.monotonic()
             if worst <= Verdict.NOTE or remaining_s <= 0:
                 break
             progress.progress("waiting for all checks to pass")

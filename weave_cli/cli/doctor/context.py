@@ -95,7 +95,8 @@ class CheckContext:
 
 def read_context(settings: Settings) -> CheckContext:
     """Collect the context; Docker and the router may be down."""
-    config, config_error = HostConfig(), None
+    config = HostConfig()
+    config_error = None
     try:
         config = read_config() or config
     except StoreError as error:
@@ -104,8 +105,12 @@ def read_context(settings: Settings) -> CheckContext:
     values = {**config.values("router"), **collect_values(LaunchOptions(), settings)}
     _, settings = expand_values(values, settings)
     # Services can be examined even if Docker is down.
-    router, plugin, proxy = _find_service(settings.router_container), _find_service(PLUGIN_CONTAINER), None
-    client, docker_error, managed = None, None, None
+    router = _find_service(settings.router_container)
+    plugin = _find_service(PLUGIN_CONTAINER)
+    proxy = None
+    client = None
+    docker_error = None
+    managed = None
     pending: Sequence[Pending] = ()
     try:
         client = open_docker(settings)
@@ -119,7 +124,8 @@ def read_context(settings: Settings) -> CheckContext:
     except StoreError as error:
         config_error = error
     except DockerError as error:
-        client, docker_error = None, error
+        client = None
+        docker_error = error
     report = _read_report(settings)
     return CheckContext(
         settings=settings,

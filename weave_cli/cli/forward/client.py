@@ -121,7 +121,8 @@ def serve(
         tunnel.open(next(numbers), sock)
 
     accepting = {listener.fileno(): partial(accept, listener) for listener in listeners}
-    is_ready, pinged_at = False, time.monotonic()
+    is_ready = False
+    pinged_at = time.monotonic()
     try:
         while True:
             watched = accepting if is_ready and len(tunnel) < MAX_CONNECTIONS else {}

@@ -93,7 +93,8 @@ def run_remotely_as_json(settings: Settings, needs: Needs, arguments: Sequence[s
     except ValueError:
         raise RemoteCommandError(arguments[0], status) from None
     # Another version may use codes that this one does not know.
-    notices, codes = {str(code): code for code in NoticeCode}, {str(code): code for code in Code}
+    notices = {str(code): code for code in NoticeCode}
+    codes = {str(code): code for code in Code}
     for text, code in zip(document["notices"], document["noticeCodes"], strict=True):
         get_output().notice(text, notices.get(code, NoticeCode.NOTE))
     error = document["error"]

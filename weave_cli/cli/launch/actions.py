@@ -82,7 +82,8 @@ def launch_plugin(*, managed: bool, **values: Any) -> None:
     if not managed:
         _run_launch(values, only="plugin")
         return
-    dry_run, options = values.pop("dry_run"), _read_options(values)
+    dry_run = values.pop("dry_run")
+    options = _read_options(values)
     for option, is_given in (
         ("--mesh-network-name", options.has("--mesh-network-name")),
         ("--no-restart", options.no_restart),
@@ -104,7 +105,8 @@ def launch_plugin(*, managed: bool, **values: Any) -> None:
 
 def _run_launch(values: dict[str, Any], only: Component | None = None) -> None:
     """Launch all enabled daemons, or `only` one. values: click's parameters."""
-    dry_run, options = values.pop("dry_run"), _read_options(values)
+    dry_run = values.pop("dry_run")
+    options = _read_options(values)
     with _open_session(dry_run=dry_run) as session:
         change = prepare_launch(session, options, only)
         if dry_run:
@@ -128,7 +130,9 @@ def _read_config() -> HostConfig:
 
 
 def _read_options(values: dict[str, Any]) -> LaunchOptions:
-    has_router, text, path = "join" in values, values.pop("join", None), values.pop("join_file", None)
+    has_router = "join" in values
+    text = values.pop("join", None)
+    path = values.pop("join_file", None)
     unset = click.get_current_context().meta[FALSE_FLAGS].union(map(parse_name, values.pop("unset", ())))
     options = make_launch_options(**values, unset=unset)
     if has_router:
@@ -146,7 +150,8 @@ def _show_summary(settings: Settings, daemons: Collection[str], *, invites: bool
     if not sys.stdout.isatty():
         return
     with suppress(WeaveError):  # the launch has succeeded, with or without these lines
-        report, config = read_report(settings), _read_config()
+        report = read_report(settings)
+        config = _read_config()
         if invites and config.is_member:
             get_output().show("To add a host, run: weave invite")
         elif invites and (line := make_join_command(report, config.get("router", "--host"))):
@@ -174,7 +179,8 @@ def install_service(*, uninstall: bool, dry_run: bool) -> None:
 
 
 def _print_units(change: Change) -> None:
-    session, goal = change.session, change.goal
+    session = change.session
+    goal = change.goal
     names = filter(goal.is_service, change.plan.list_created())
     daemons = [describe_daemon(name, goal.config, session.settings, is_service=True) for name in names]
     units = Services(session.client, session.host, session.settings, session.reporter).make_units(daemons)

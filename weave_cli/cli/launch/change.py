@@ -32,7 +32,8 @@ class Change:
         *,
         may_rename_router: bool = False,
     ) -> None:
-        client, reporter = session.client, session.reporter
+        client = session.client
+        reporter = session.reporter
         config = find_config(client, session.settings)
         if not may_rename_router or goals.keeps_stored_options(config, options, "router"):
             session = replace(session, settings=use_stored_name(session.settings, config))
@@ -66,7 +67,9 @@ class Change:
 
     def apply(self) -> dict[Component, str]:
         """Execute the plan, and return the container IDs or unit names of the goal's daemons."""
-        session, goal, request = self.session, self.goal, self._request
+        session = self.session
+        goal = self.goal
+        request = self._request
         created = self.plan.list_created()
         if "router" in goal.kept:
             request.enrolment.confirm(goal.config)
@@ -77,7 +80,8 @@ class Change:
             executor.execute(self.plan)
             if goal.upgrades:
                 notices.report_changes(self.plan, session.reporter)
-        config, running = executor.config, goal.run | goal.kept
+        config = executor.config
+        running = goal.run | goal.kept
         if goal.scope == "launch":
             notices.report_launch_options(request, replace(goal, config=config))
         if created and "router" in running:

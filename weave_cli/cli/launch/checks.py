@@ -78,7 +78,8 @@ def _make_daemon(component: Component, config: HostConfig, settings: Settings, *
 def check_values(config: HostConfig, components: Iterable[Component]) -> None:
     """Raise UsageError for an invalid value. The command line was validated, but the file can be edited."""
     for component in components:
-        values, variable = config.values(component), DOCKER_ARGS[component]
+        values = config.values(component)
+        variable = DOCKER_ARGS[component]
         parse_extra_options(variable, values.get(variable, ""))
         for option in DECLARED_OPTIONS[component]:
             if option.flag in values and not _is_valid(option, values[option.flag]):

@@ -152,7 +152,8 @@ def _replace_old_options(
             raise UsageError(f"{name} is not an option here", hint=f"Set the variable {variable} instead.")
         if (current := _RENAMED.get(name)) is not None:
             warn(f"WARNING: {name} is deprecated; use {current} instead.", NoticeCode.DEPRECATED)
-            name, argument = current, f"{current}{equals}{value}"
+            name = current
+            argument = f"{current}{equals}{value}"
         result.append(argument)
         if name in options_with_value and not equals:  # a password may look like an option
             result += rest[:1]

@@ -20,7 +20,8 @@ from weave_cli.router_api.sync import RouterClient
 
 def update_network(client: Docker, config: HostConfig, settings: Settings, reporter: Reporter) -> None:
     """Give the network the configured settings, or warn if containers prevent that."""
-    name, wanted = config.network_name, describe_network(config)
+    name = config.network_name
+    wanted = describe_network(config)
     if wanted is not None and RouterClient(config.router_settings(settings).http_address).is_ready():
         existing = read_default_networks(client)  # containers may have come or gone since the plan
         pending = find_pending_network(config, existing)

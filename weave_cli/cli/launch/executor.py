@@ -64,7 +64,10 @@ class Session:
 
 class Executor:
     def __init__(self, session: Session, goal: Goal, before: HostState, enrolment: Enrolment) -> None:
-        self._session, self._goal, self._before, self._enrolment = session, goal, before, enrolment
+        self._session = session
+        self._goal = goal
+        self._before = before
+        self._enrolment = enrolment
         self.config = goal.config
         """The new configuration, which gains the secret of a join and the range that the router kept."""
         arguments = (session.client, session.host, session.settings, session.reporter)
@@ -94,7 +97,8 @@ class Executor:
 
     def _roll_back(self) -> bool:
         """Restore as much as possible, and return whether that was everything."""
-        session, errors = self._session, list[WeaveError]()
+        session = self._session
+        errors = list[WeaveError]()
         self._is_rolling_back = True
         self._started.clear()
         try:
@@ -138,9 +142,14 @@ class Executor:
             ) from error
 
     def run_step(self, step: Step) -> None:
-        session, before = self._session, self._before
-        client, host, settings, reporter = session.client, session.host, session.settings, session.reporter
-        name, target = step.component, step.target
+        session = self._session
+        before = self._before
+        client = session.client
+        host = session.host
+        settings = session.settings
+        reporter = session.reporter
+        name = step.component
+        target = step.target
         supervisor = self._services if target == UNITS.get(name) else self._containers
         match step.action:
             case Action.STORE_OLD_CONFIG:
@@ -239,7 +248,8 @@ class Executor:
                 assert_never(step.action)
 
     def _describe_new(self, name: Component) -> Daemon:
-        session, goal = self._session, self._goal
+        session = self._session
+        goal = self._goal
         daemon = describe_daemon(
             name, self.config, session.settings, resumes=goal.resumes, is_service=goal.is_service(name)
         )
@@ -259,7 +269,9 @@ class Executor:
             self._holds_dns_socket = True
 
     def _start(self, supervisor: Supervisor, name: Component, target: str) -> None:
-        host, reporter, daemon = self._session.host, self._session.reporter, self._describe(name)
+        host = self._session.host
+        reporter = self._session.reporter
+        daemon = self._describe(name)
         if name == "router":
             if not self._is_rolling_back:
                 host.allow_bridge_traffic(reporter)
@@ -272,7 +284,8 @@ class Executor:
     def _find_restart_policy(self, name: Component) -> Values:
         if self._is_rolling_back:
             return self._before.containers[name].process.restart_policy
-        values, variable = self.config.values(name), DOCKER_ARGS[name]
+        values = self.config.values(name)
+        variable = DOCKER_ARGS[name]
         extra = parse_extra_options(variable, values.get(variable, ""))
         return own_containers.choose_restart_policy(extra, restarts=not values.get("--no-restart"))
 

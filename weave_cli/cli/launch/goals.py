@@ -66,7 +66,10 @@ def keeps_stored_options(config: HostConfig, options: LaunchOptions, only: Compo
 
 def make_launch_goal(request: Request, only: Component | None) -> Goal:
     """Start all enabled daemons, or `only` one. A running plugin or proxy is left unchanged."""
-    options, settings, state, enrolment = request.options, request.settings, request.state, request.enrolment
+    options = request.options
+    settings = request.settings
+    state = request.state
+    enrolment = request.enrolment
     config = old = state.config
     keeps_stored = keeps_stored_options(old, options, only)
     switches = options.list_switched(settings)
@@ -106,7 +109,8 @@ def make_launch_goal(request: Request, only: Component | None) -> Goal:
 
 
 def _configure_router(request: Request, *, keeps_stored: bool) -> HostConfig:
-    options, old = request.options, request.state.config
+    options = request.options
+    old = request.state.config
     kept = dict(old.values("router"))
     if (options.encrypt or options.token) and not options.has("--resume"):
         kept.pop("--trusted-subnets", None)  # an exemption from encryption must be asked for each time
@@ -136,7 +140,8 @@ def _move_peers(request: Request, new: HostConfig) -> HostConfig:
 
 def _list_mesh_conflicts(request: Request, values: Values, new: HostConfig) -> list[str]:
     """Describe the options that a member changes although all hosts must agree on them."""
-    old, enrolment = request.state.config, request.enrolment
+    old = request.state.config
+    enrolment = request.enrolment
     if (
         not old.is_member
         or "router" not in old.daemons
@@ -187,7 +192,8 @@ def make_managed_goal(request: Request) -> Goal:
 
 def make_relaunch_goal(request: Request, recreate: Collection[Component], *, force: bool) -> Goal:
     """Run the stored configuration, changed by the options, with this build."""
-    state, enrolment = request.state, request.enrolment
+    state = request.state
+    enrolment = request.enrolment
     config = _change_config(request, recreate)
     if "router" in config.daemons:
         config = enrolment.prepare(state.config, config, keeps_stored=True, is_launch=False)
@@ -210,7 +216,9 @@ def make_relaunch_goal(request: Request, recreate: Collection[Component], *, for
 
 
 def _change_config(request: Request, recreate: Collection[Component]) -> HostConfig:
-    options, settings, state = request.options, request.settings, request.state
+    options = request.options
+    settings = request.settings
+    state = request.state
     old = state.config
     if not old.daemons or ("router" in recreate and "router" not in old.daemons):
         raise HostError(
@@ -270,7 +278,8 @@ def _check_stays_in_mesh(request: Request, config: HostConfig, *, force: bool) -
 
 def make_service_goal(request: Request, *, as_services: bool) -> Goal:
     """Run router and plugin as services, or as containers again. Installed services are restarted."""
-    state, config = request.state, request.state.config
+    state = request.state
+    config = request.state.config
     if as_services and not state.has_units and not state.list_instances("router"):
         is_stopped = "router" in config.daemons
         raise HostError(

@@ -53,7 +53,10 @@ def warn_about_losses(session: Session, old: HostConfig) -> None:
 
 def report_launch_options(request: Request, goal: Goal) -> None:
     """Name the password and options of the last launch that this one has dropped, or kept implicitly."""
-    old, new, options, reporter = request.state.config, goal.config, request.options, request.reporter
+    old = request.state.config
+    new = goal.config
+    options = request.options
+    reporter = request.reporter
     if old.password is not None and new.password is None:
         reporter.notice(
             "WARNING: the password of the last launch was dropped. Traffic is NOT encrypted, and any host can"
@@ -68,7 +71,8 @@ def report_launch_options(request: Request, goal: Goal) -> None:
     if options.has("--resume"):
         return
     given = {*collect_values(options, request.settings), *options.unset}
-    dropped, kept = {}, {}
+    dropped = {}
+    kept = {}
     for section in goal.run:
         values = old.values(section)
         changed = list_changed(values, new.values(section))
@@ -111,10 +115,8 @@ def watching_connections(session: Session, state: HostState, goal: Goal) -> Iter
     if not any(map(find_peer, before)):
         return
     session.reporter.progress("waiting for the other hosts")
-    address, deadline = (
-        goal.config.router_settings(session.settings).http_address,
-        time.monotonic() + _RECONNECT_S,
-    )
+    address = goal.config.router_settings(session.settings).http_address
+    deadline = time.monotonic() + _RECONNECT_S
     while not any(map(find_peer, connections := _read_connections(address))):
         if time.monotonic() >= deadline:
             warning = _explain_cut_off(old, changed, connections, state.config, goal.config)

@@ -23,7 +23,8 @@ def plan_change(goal: Goal, state: HostState) -> Plan:
 
 class _Planner:
     def __init__(self, goal: Goal, state: HostState) -> None:
-        self._goal, self._state = goal, state
+        self._goal = goal
+        self._state = state
         self._run = [name for name in COMPONENTS if name in goal.run]
         self._usable = {name: self._find_usable(name) for name in self._run}
         self._new = [name for name in self._run if self._usable[name] is None]
@@ -40,7 +41,8 @@ class _Planner:
 
     def _find_usable(self, component: Component) -> Instance | None:
         """Return the container or service that needs no replacement."""
-        goal, state = self._goal, self._state
+        goal = self._goal
+        state = self._state
         if component in goal.recreate:
             return None
         for instance in state.list_instances(component):
@@ -56,7 +58,8 @@ class _Planner:
         return None
 
     def _must_install_managed(self) -> bool:
-        goal, managed = self._goal, self._state.managed
+        goal = self._goal
+        managed = self._state.managed
         if goal.managed != "update":
             return goal.managed == "install"
         if managed is None:  # Docker cannot keep the old one while it creates the new one
@@ -86,7 +89,8 @@ class _Planner:
 
     def _prepare(self) -> Iterator[Step]:
         """Do everything that may be slow or may fill the disk while the old daemons still run."""
-        goal, state = self._goal, self._state
+        goal = self._goal
+        state = self._state
         containers = [name for name in self._new if not goal.is_service(name)]
         yield Step(Action.STORE_OLD_CONFIG)  # an earlier release has it only in its daemons
         if containers or self._installs_managed:
@@ -140,7 +144,8 @@ class _Planner:
             yield Step(Action.REMOVE_UNITS, shown=tuple(removal("file", path) for path in files))
 
     def _switch(self) -> Iterator[Step]:
-        goal, state = self._goal, self._state
+        goal = self._goal
+        state = self._state
         for name in COMPONENTS:
             if name in goal.idle:
                 yield Step(Action.CREATE, name, UNITS[name])
@@ -156,7 +161,9 @@ class _Planner:
             yield Step(Action.INSTALL_MANAGED, shown=(action,))
 
     def _switch_daemon(self, name: Component) -> Iterator[Step]:
-        target, usable, is_service = self._name(name), self._usable[name], self._goal.is_service(name)
+        target = self._name(name)
+        usable = self._usable[name]
+        is_service = self._goal.is_service(name)
         old = self._state.services.get(name) if is_service else self._find_old_container(name)
         if is_service and usable is None:
             yield from (Step(Action.CREATE, name, target), Step(Action.STOP, name, target))
@@ -165,12 +172,14 @@ class _Planner:
         if name == "router" and usable is None and self._replaces:
             yield Step(Action.STORE_KEY)
         if usable is None or not usable.is_running:
-            act, kind = "replace" if old else "start", "service" if is_service else "container"
+            act = "replace" if old else "start"
+            kind = "service" if is_service else "container"
             shown = PlannedAction(act, kind, target if is_service else self._state.names[name])
             yield Step(Action.START, name, target, (shown,))
 
     def _finish(self) -> Iterator[Step]:
-        goal, state = self._goal, self._state
+        goal = self._goal
+        state = self._state
         for name in self._run:
             if not goal.is_service(name):
                 yield from self._promote(name)
@@ -210,7 +219,8 @@ class _Planner:
 
     def _promote(self, name: Component) -> Iterator[Step]:
         """Give a staged container its name and restart policy. Docker must never start both at boot."""
-        target, final = self._name(name), self._state.names[name]
+        target = self._name(name)
+        final = self._state.names[name]
         if self._find_old_container(name):
             yield Step(Action.REMOVE, name, final)
         if target != final or self._state.has_recovery_job:
@@ -219,8 +229,10 @@ class _Planner:
             yield Step(Action.RENAME, name, target)
 
     def _update_networks(self) -> Iterator[Step]:
-        config, networks = self._goal.config, self._state.networks
-        name, wanted = config.network_name, describe_network(config)
+        config = self._goal.config
+        networks = self._state.networks
+        name = config.network_name
+        wanted = describe_network(config)
         has_no_range = config.get("router", "--ipalloc-range") == ""
         for other, network in networks.items():
             if (other != name or has_no_range) and self._goal.scope != "launch":

@@ -145,7 +145,8 @@ def choose_tls(
     verifies = options.tlsverify
     if not has_tls and not options.no_detect_tls:
         dockerd = read(settings)
-        has_tls, verifies = dockerd.has_tls, dockerd.verifies
+        has_tls = dockerd.has_tls
+        verifies = dockerd.verifies
         defaults = dockerd.files if has_tls else defaults
     if not has_tls and not any(given.values()):
         return {}

@@ -27,7 +27,8 @@ def env(*, restore: bool) -> None:
 
     Use it as 'eval $(weave env)'. Without a proxy, it only prints a message on stderr.
     """
-    output, settings = get_output(), read_settings()
+    output = get_output()
+    settings = read_settings()
     if restore:
         _restore(settings)
         return

@@ -16,7 +16,8 @@ _MAX_RETRY_S: Final = 300.0
 
 def main() -> None:
     """Wait until the command has ended, then try until all daemons run."""
-    delay_s, progress = _FIRST_RETRY_S, Progress()
+    delay_s = _FIRST_RETRY_S
+    progress = Progress()
     while True:
         try:
             with host_lock(progress):

@@ -85,7 +85,8 @@ class Supervisor(ABC):
             self._client, self._host, daemon if is_new else replace(daemon, network="")
         )
         self._reporter.progress(f"waiting for {name}")
-        started, polls = time.monotonic(), 0
+        started = time.monotonic()
+        polls = 0
         while not is_ready():
             if polls % _POLLS_PER_CHECK == 0:
                 self._check_starting(name, time.monotonic() - started, is_new=is_new)
@@ -136,9 +137,11 @@ class Containers(Supervisor):
             hint = "Another program removed it; try again."
             raise DockerError(f"{name} was removed while starting", hint=hint, code=Code.START_FAILED)
         if not existing.is_running or existing.restart_count > 0:
-            timeout, hint = None, "It was removed, so that Docker does not restart it forever."
+            timeout = None
+            hint = "It was removed, so that Docker does not restart it forever."
         elif waited_s > self.limit_s:
-            timeout, hint = f"after {self.limit_s} s", "It was removed. Try again with --log-level=debug."
+            timeout = f"after {self.limit_s} s"
+            hint = "It was removed. Try again with --log-level=debug."
         else:
             return
         lines = lookup.read_last_log_lines(self._client, existing.id, count=_LOG_LINES)

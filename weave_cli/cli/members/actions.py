@@ -70,7 +70,8 @@ def list_invitations() -> None:
 
 
 def revoke(*, host: str, force: bool, dry_run: bool) -> None:
-    settings, output = read_settings(), get_output()
+    settings = read_settings()
+    output = get_output()
     plan = call_router(lambda api: api.send(members.revoke(host, force=force, dry_run=dry_run)), settings)
     cut_off = ", ".join(plan["cutOff"])
     if not (dry_run or plan["isDone"]):

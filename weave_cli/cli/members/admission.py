@@ -60,13 +60,15 @@ def reconnect(api: RouterClient, inviter: JoinClient, reporter: Reporter) -> Non
 
     Raises RouterError if it was revoked, which its own files may not show yet.
     """
-    state, reason = _wait(api, _FIRST_ATTEMPT_S, retries=False), "see 'weave status connections'"
+    state = _wait(api, _FIRST_ATTEMPT_S, retries=False)
+    reason = "see 'weave status connections'"
     if state is _State.ALONE:
         try:
             api.connect([inviter.locate()], replace=False)
             state = _wait(api, _RECONNECT_S, retries=True)
         except WeaveError as error:
-            state, reason = _wait(api, 0, retries=False), error.message
+            state = _wait(api, 0, retries=False)
+            reason = error.message
     if state is _State.REVOKED:
         raise RouterError("this host is no longer a member", hint=RESET_FIRST, code=Code.OTHER_NETWORK)
     if state is _State.ALONE:

@@ -100,7 +100,8 @@ class Enrolment:
         """
         if self._token is not None and not (old.is_member and self._read_members()):
             return self._ask_inviter(self._token, new)
-        options, is_unset = self._options, "--password" in self._options.unset
+        options = self._options
+        is_unset = "--password" in self._options.unset
         password = None
         if options.has_password or not is_unset:
             password = choose_password(options, self._settings, self._reporter)
@@ -247,7 +248,8 @@ class Enrolment:
         """Use the token, if this host is joining. Call this after all checks."""
         if self._token is None or self._joining is None:
             return config
-        grant, own = self._joining.redeem(), self._read_membership()
+        grant = self._joining.redeem()
+        own = self._read_membership()
         self._members = {
             **{field: own[field] for field in ("name", "invitations") if field in own},
             "key": self._joining.key.seed.hex(),
@@ -286,7 +288,8 @@ class Enrolment:
         if config.is_member and config.password is not None:
             shared = {flag: value for flag, value in config.values("router").items() if flag in INHERITED}
             network = {"password": split_passwords(config.password)[0].hex(), "options": shared}
-            path, current = self._ensure_directory() / NETWORK_FILE, {}
+            path = self._ensure_directory() / NETWORK_FILE
+            current = {}
             with suppress(DamagedFileError):
                 current = read_secret_file(path)
             if current != network:

@@ -149,7 +149,8 @@ def make_join_command(report: Report, host: str | None) -> str | None:
     address = host if host and host not in ("0.0.0.0", "::") else _choose_address()
     if address is None:
         return None
-    router, options = report["Router"], []
+    router = report["Router"]
+    options = []
     if router["Port"] != MESH_PORT:
         options.append(f"--port={router['Port']}")
     address_range = report["IPAM"]["Range"] if "IPAM" in report else ""

@@ -117,7 +117,8 @@ class JoinClient:
 
         Another host may have one of these addresses on this host's network.
         """
-        failures, other_host = [], ""
+        failures = []
+        other_host = ""
         for address in (self.address,) if self.address else self._token.addresses:
             try:
                 sealed = self._exchange_when_free(address, request)

@@ -73,7 +73,8 @@ class Output:
     def emit(self, kind: str, data: Data, *, text: str = "") -> None:
         """Set the result: print `text` verbatim, or record `data` for JSON."""
         if self.is_json:
-            self._kind, self._data = kind, data
+            self._kind = kind
+            self._data = data
         else:
             console.show_raw(text)
 

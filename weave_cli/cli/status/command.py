@@ -65,7 +65,9 @@ def status(*, topics: tuple[str, ...], watch: float | None, svg: str | None, dot
     invited it. 'config' shows the stored options, without secrets, also while weave is stopped. Exit status 1
     if the router is unreachable or not ready.
     """
-    settings, output, page = read_settings(), get_output(), "/".join(topics)
+    settings = read_settings()
+    output = get_output()
+    page = "/".join(topics)
     is_drawn = svg is not None or dot
     if web and (page or is_drawn or watch is not None or output.is_json):
         raise click.UsageError("--web takes no page and no other option")

@@ -26,7 +26,8 @@ def emit_config(output: Output) -> None:
     daemons: list[dict[str, Any]] = []
     for section in NAMES:
         if section in config.daemons or section in config.disabled:
-            values, is_enabled = config.values(section), config.should_run(section)
+            values = config.values(section)
+            is_enabled = config.should_run(section)
             daemons.append({"name": section, "enabled": is_enabled, "options": redact_values(values)})
             rows[section.capitalize()] = ["off"] * (not is_enabled) + format_values(values) or ["defaults"]
     for label, lines in rows.items():

@@ -17,7 +17,8 @@ from weave_cli.router_api.report.reports import Report
 
 def draw_page(page: str, report: Report, pending: Sequence[str]) -> str:
     """Draw the topology, the table of connections or names or, without a page, the host table."""
-    encoding, colour = sys.stdout.encoding or "ascii", has_colour()
+    encoding = sys.stdout.encoding or "ascii"
+    colour = has_colour()
     # Rich would use the size of stdin or stderr for a pipe, so that its text would depend on the window.
     width = get_terminal_size(fallback=(100, 24)).columns
     if page == "topology":

@@ -43,7 +43,8 @@ def draw_hosts(
     report: Report, pending: Sequence[str] = (), *, width: int, colour: bool = False
 ) -> Iterator[str]:
     """Yield a summary line, then hosts with problems, then healthy hosts."""
-    hosts, local = list_hosts(report), [*list_local_problems(report), *pending]
+    hosts = list_hosts(report)
+    local = [*list_local_problems(report), *pending]
     is_healthy, summary = summarize(hosts, local)
     if is_healthy:
         headline = [styled("OK", "good"), styled(summary)]
@@ -74,12 +75,15 @@ def draw_connections(report: Report, *, width: int, colour: bool = False) -> Ite
     silent = {host.key: host for host in list_hosts(report) if host.state is HostState.NOT_RESPONDING}
     rows = [("   ADDRESS", "STATE", "SINCE", "")]
     for connection in report["Router"]["Connections"]:
-        state, seconds = connection["State"], connection.get("Seconds")
+        state = connection["State"]
+        seconds = connection.get("Seconds")
         peer = find_peer(connection) if state == "established" else None
         if peer and peer["Name"] in silent:
-            state, seconds = HostState.NOT_RESPONDING, silent[peer["Name"]].seconds
+            state = HostState.NOT_RESPONDING
+            seconds = silent[peer["Name"]].seconds
         elif is_self(connection):
-            state, seconds = "this host", None
+            state = "this host"
+            seconds = None
         elif connection.get("HasLeft"):
             state = "left"
         address = f"{'->' if connection['Outbound'] else '<-'} {connection['Address']}"

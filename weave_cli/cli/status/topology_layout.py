@@ -64,14 +64,16 @@ def _relax(points: list[Point], pairs: Sequence[tuple[int, int]]) -> list[Point]
         for node in range(count):
             x, y = positions[node]
             for other in range(node):
-                dx, dy = x - positions[other][0], y - positions[other][1]
+                dx = x - positions[other][0]
+                dy = y - positions[other][1]
                 repulsion = ideal * ideal / max(dx * dx + dy * dy, 1e-9)
                 forces[node][0] += dx * repulsion
                 forces[node][1] += dy * repulsion
                 forces[other][0] -= dx * repulsion
                 forces[other][1] -= dy * repulsion
         for node, other in pairs:
-            dx, dy = positions[node][0] - positions[other][0], positions[node][1] - positions[other][1]
+            dx = positions[node][0] - positions[other][0]
+            dy = positions[node][1] - positions[other][1]
             pull = math.hypot(dx, dy) / ideal
             forces[node][0] -= dx * pull
             forces[node][1] -= dy * pull

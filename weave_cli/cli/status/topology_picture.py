@@ -52,7 +52,8 @@ def draw_svg(topology: Topology) -> str:
     topology = _with_absent_hosts(topology)
     count = len(topology.nodes)
     side = max(360.0, min(1400.0, 90.0 * math.sqrt(count) + 25.0 * min(count, _MAX_BOXES)))
-    margin, head = 110.0, 60.0
+    margin = 110.0
+    head = 60.0
     width = side + 2 * margin
     legend = list(_list_legend(topology, int((width - 60) / _CHARACTER_WIDTH)))
     height = head + side + margin + _LINE_HEIGHT * (len(legend) + 1)
@@ -173,9 +174,12 @@ def _draw_nodes(topology: Topology, points: Mapping[str, Point], center: Point) 
 def _label_beside(x: float, y: float, label: str, center: Point) -> str:
     """Draw a node's name outside the circle, rotated so that adjacent names do not overlap."""
     angle = math.degrees(math.atan2(y - center[1], x - center[0]))
-    anchor, shift = "start", 11
+    anchor = "start"
+    shift = 11
     if abs(angle) > 90:
-        angle, anchor, shift = angle + 180, "end", -11
+        angle = angle + 180
+        anchor = "end"
+        shift = -11
     return (
         f'<text class="beside" text-anchor="{anchor}" x="{shift}" y="3.5"'
         f' transform="translate({x:.1f} {y:.1f}) rotate({angle:.1f})">{escape(label)}</text>'

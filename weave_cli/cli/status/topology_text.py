@@ -254,7 +254,8 @@ class _Drawing:
             )
 
     def _matrix(self, labels: Sequence[str], digits: int, gap: str) -> Table:
-        glyphs, nodes = self._glyphs, self._topology.nodes
+        glyphs = self._glyphs
+        nodes = self._topology.nodes
         marks = {
             frozenset(link.ends): (
                 (glyphs.yes, "good") if link.state is LinkState.ESTABLISHED else (glyphs.partial, "warn")

@@ -79,7 +79,8 @@ def build_image(client: Docker, on_progress: Callable[[str], None]) -> str:
 
     The previous image of that name is removed unless it is in use. Raises HostError or DockerError.
     """
-    name, content = image_name(), content_id()
+    name = image_name()
+    content = content_id()
     if read_own_content() is not None:
         raise DockerError(
             f"the image {name} was removed while a helper container was using it", hint="Try again."

@@ -11,10 +11,16 @@ from typing import Final
 
 _MAGIC: Final = b"\x7fELF"
 _MAX_HEADER_SIZE: Final = 64
-_LOAD, _DYNAMIC, _INTERPRETER = 1, 2, 3
+_LOAD = 1
+_DYNAMIC = 2
+_INTERPRETER = 3
 #: What parsing a damaged file can raise. OverflowError means that an offset is too large.
 _PARSE_ERRORS: Final = (struct.error, ValueError, IndexError, OverflowError)
-_END, _NEEDED, _STRING_TABLE, _RPATH, _RUNPATH = 0, 1, 5, 15, 29
+_END = 0
+_NEEDED = 1
+_STRING_TABLE = 5
+_RPATH = 15
+_RUNPATH = 29
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -50,7 +56,9 @@ class _Reader:
         self.order = "<" if data[5] == 1 else ">"
         header = struct.unpack_from(self.order + ("HHIQQQIHHH" if self.is_64_bit else "HHIIIIIHHH"), data, 16)
         self.kind = (data[4], header[1])
-        start, entry_size, count = header[4], header[8], header[9]
+        start = header[4]
+        entry_size = header[8]
+        count = header[9]
         self.segments = [self._segment(start + number * entry_size) for number in range(count)]
 
     def _segment(self, position: int) -> _Segment:

@@ -41,7 +41,8 @@ def ensure_bridge(mac: str, mtu: int, network: Network = AUTOMATIC) -> Link:
     The alias of an isolated network's bridge holds its key, so that a restarted router recognizes it. Raises
     HostError if another device or network has the bridge's name, or if Weave Net's devices exist.
     """
-    name, key = network.bridge, network.key
+    name = network.bridge
+    key = network.key
     existing = find_link(name)
     if key and existing is not None and existing.alias not in ("", key):
         raise HostError(

@@ -27,7 +27,9 @@ from weave_cli.net.networks import ADMITTED_MARK
 #: The host sends its own packets with this TTL, which no routed packet can have (RFC 5082).
 OWN_HOP_LIMIT: Final = 255
 
-_IPV4, _ARP, _IPV6 = 0x0800, 0x0806, 0x86DD
+_IPV4 = 0x0800
+_ARP = 0x0806
+_IPV6 = 0x86DD
 _TCP_ACK_OR_RST: Final = 0x14
 
 DROP_ALL: Final[Program] = (Instruction(IF_EQUAL, 0, then="drop", otherwise="drop"),)

@@ -59,7 +59,8 @@ class ExposureLink:
 
 def ensure_exposure_link(wanted: ExposureLink) -> None:
     """Create or repair the pair. It comes up only after its filters are in place. Raises HostError."""
-    name, port_name = wanted.network.exposure, wanted.network.exposure_port
+    name = wanted.network.exposure
+    port_name = wanted.network.exposure_port
     bridge = get_bridge(wanted.network.bridge)
     if (old := find_link(name)) and set(list_addresses(old, with_ipv6=True)) != set(wanted.cidrs):
         remove_link(name)

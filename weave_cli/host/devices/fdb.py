@@ -50,9 +50,17 @@ from weave_cli.net.overlays import FLOOD_MAC, FdbEntry, Forwarding
 log = logging.getLogger(__name__)
 
 # From linux/neighbour.h and rtnetlink.h.
-NDA_DST, NDA_LLADDR, NDA_CACHEINFO, _NDA_IFINDEX, _NDA_MASTER = 1, 2, 3, 8, 9
-_NTF_SELF, _NTF_MASTER, _NTF_EXT_LEARNED = 0x02, 0x04, 0x10
-_NUD_REACHABLE, _NUD_NOARP, _NUD_PERMANENT = 0x02, 0x40, 0x80
+NDA_DST = 1
+NDA_LLADDR = 2
+NDA_CACHEINFO = 3
+_NDA_IFINDEX = 8
+_NDA_MASTER = 9
+_NTF_SELF = 0x02
+_NTF_MASTER = 0x04
+_NTF_EXT_LEARNED = 0x10
+_NUD_REACHABLE = 0x02
+_NUD_NOARP = 0x40
+_NUD_PERMANENT = 0x80
 _RTNLGRP_NEIGH: Final = 3
 
 #: How many learned entries to evict when a device's table is full, and how often to try.
@@ -96,7 +104,8 @@ def reconcile_fdb(wanted: Forwarding, device: str) -> None:
     HostError.
     """
     link = get_link(device)
-    index, present = link.index, _read_entries(link.index)
+    index = link.index
+    present = _read_entries(link.index)
     if wanted.entries and not any(item.is_ours for item in present):
         block_link_local(link)  # another program may have flushed the table
     changes = plan_changes(present, wanted)

@@ -113,7 +113,8 @@ def restore_guest(pid: int, before: tuple[Cidr, ...] | None) -> None:
 
 
 def _connect(pid: int, mac: str | None) -> None:
-    host_end, guest_end = f"{HOST_LINK_PREFIX}{pid}", f"{GUEST_LINK_PREFIX}{pid}"
+    host_end = f"{HOST_LINK_PREFIX}{pid}"
+    guest_end = f"{GUEST_LINK_PREFIX}{pid}"
     create_endpoint_veth(host_end, guest_end, mac=mac)
     guest = get_link(guest_end)
     with kernel_errors(f"move {guest_end} into the network namespace of process {pid}"):

@@ -18,7 +18,9 @@ from weave_cli.host.netlink.netlink_socket import encode_attributes, read_attrib
 from weave_cli.host.netlink.netns import call_in_namespace
 
 # From linux/rtnetlink.h and net_namespace.h.
-_GETNSID, _NETNSA_NSID, _NETNSA_PID = 90, 1, 2
+_GETNSID = 90
+_NETNSA_NSID = 1
+_NETNSA_PID = 2
 
 
 class LargerMtu(NamedTuple):

@@ -23,7 +23,8 @@ log = logging.getLogger(__name__)
 #: The Docker bridges on which containers of our networks have their other interface.
 DOCKER_BRIDGES: Final = (DOCKER_BRIDGE, DOCKER_GATEWAY_BRIDGE)
 
-HAIRPIN, ISOLATED = PortOption.MODE, PortOption.ISOLATED
+HAIRPIN = PortOption.MODE
+ISOLATED = PortOption.ISOLATED
 #: Everything except pause frames, which a bridge always drops.
 _FORWARD_ALL: Final = 0xFFFD
 

@@ -28,10 +28,20 @@ from weave_cli.host.netlink.netlink_socket import CREATE, EXCLUSIVE, NESTED, enc
 from weave_cli.net.networks import find_network
 
 # From linux/rtnetlink.h, pkt_sched.h, pkt_cls.h and tc_act/tc_mirred.h.
-_NEWTFILTER, _DELTFILTER, _INGRESS = 44, 45, 0xFFFFFFF2
-_TCA_KIND, _TCA_OPTIONS = 1, 2
-_HASH, _LINK, _DIVISOR, _SELECTOR, _ACTIONS = 2, 3, 4, 5, 7
-_TERMINAL, _MIRRED_PARMS, _STOLEN, _EGRESS_REDIRECT = 1, 2, 4, 1
+_NEWTFILTER = 44
+_DELTFILTER = 45
+_INGRESS = 0xFFFFFFF2
+_TCA_KIND = 1
+_TCA_OPTIONS = 2
+_HASH = 2
+_LINK = 3
+_DIVISOR = 4
+_SELECTOR = 5
+_ACTIONS = 7
+_TERMINAL = 1
+_MIRRED_PARMS = 2
+_STOLEN = 4
+_EGRESS_REDIRECT = 1
 _ETH_P_ALL: Final = 3
 _PRIORITY: Final = 65530
 

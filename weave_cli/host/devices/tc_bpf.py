@@ -11,19 +11,33 @@ from typing import Final, NamedTuple
 from weave_cli.host.netlink.netlink_socket import CREATE, EXCLUSIVE, NESTED, encode_attributes, request
 
 # From linux/rtnetlink.h, pkt_sched.h and pkt_cls.h.
-_NEWQDISC, _NEWTFILTER = 36, 44
-_TCA_KIND, _TCA_OPTIONS = 1, 2
-_TCA_BPF_OPS_LEN, _TCA_BPF_OPS, _TCA_BPF_FLAGS, _DIRECT_ACTION = 4, 5, 8, 1
-_CLSACT_HANDLE, _CLSACT_PARENT = 0xFFFF0000, 0xFFFFFFF1
-INGRESS, EGRESS = 0xFFFFFFF2, 0xFFFFFFF3
-_TC_ACT_UNSPEC, _TC_ACT_SHOT = 0xFFFFFFFF, 2
+_NEWQDISC = 36
+_NEWTFILTER = 44
+_TCA_KIND = 1
+_TCA_OPTIONS = 2
+_TCA_BPF_OPS_LEN = 4
+_TCA_BPF_OPS = 5
+_TCA_BPF_FLAGS = 8
+_DIRECT_ACTION = 1
+_CLSACT_HANDLE = 0xFFFF0000
+_CLSACT_PARENT = 0xFFFFFFF1
+INGRESS = 0xFFFFFFF2
+EGRESS = 0xFFFFFFF3
+_TC_ACT_UNSPEC = 0xFFFFFFFF
+_TC_ACT_SHOT = 2
 #: tcmsg: interface, handle, parent, priority and protocol.
 _TCMSG: Final = struct.Struct("=4xiIII")
 _ETH_P_ALL: Final = 3
 _PRIORITY: Final = 30565
 
 # From linux/filter.h.
-LOAD_WORD, LOAD_HALF, LOAD_BYTE, IF_EQUAL, IF_GREATER, IF_ANY_BIT, _RETURN = 32, 40, 48, 21, 37, 69, 6
+LOAD_WORD = 32
+LOAD_HALF = 40
+LOAD_BYTE = 48
+IF_EQUAL = 21
+IF_GREATER = 37
+IF_ANY_BIT = 69
+_RETURN = 6
 AND: Final = 84
 #: The offset from which LOAD_WORD reads the firewall mark: SKF_AD_OFF + SKF_AD_MARK.
 MARK: Final = 0xFFFFF000 + 20

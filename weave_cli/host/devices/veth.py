@@ -84,7 +84,8 @@ def join_bridges(host_name: str, guest_name: str, other: str) -> bool:
         return False
     try:
         create_endpoint_veth(host_name, guest_name)
-        host, guest = get_link(host_name), get_link(guest_name)
+        host = get_link(host_name)
+        guest = get_link(guest_name)
         mtu = max(guest.mtu, other_bridge.mtu)
         set_link(host, f"set up {host_name}", mtu=mtu)
         set_link(guest, f"add {guest_name} to {other}", mtu=mtu, master=other_bridge.index)

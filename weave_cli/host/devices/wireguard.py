@@ -191,7 +191,8 @@ def _create() -> None:
 
 
 def _ensure_address(link: Link, address: str) -> None:
-    wanted, present = Cidr(parse_address(address), 32), list_addresses(link)
+    wanted = Cidr(parse_address(address), 32)
+    present = list_addresses(link)
     for other in set(present) - {wanted}:
         remove_address(link, other)
     if wanted not in present:

@@ -19,7 +19,8 @@ from weave_cli.host.firewall.probe_results import is_iptables_table
 from weave_cli.host.system.sysctls import read_sysctl
 from weave_cli.net.networks import BRIDGE_PREFIX, Network
 
-_POSTROUTING, _INET_INGRESS = 4, 5
+_POSTROUTING = 4
+_INET_INGRESS = 5
 #: The hooks that a frame passes between two ports, with the names of their chains in iptables.
 _HOOKS: Final = {PREROUTING: "PREROUTING", FORWARD: "FORWARD", _POSTROUTING: "POSTROUTING"}
 #: Not `nat`, which sees only tracked packets.

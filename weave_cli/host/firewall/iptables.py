@@ -157,7 +157,8 @@ def remove_rules() -> None:
 
 def list_our_chains() -> list[str]:
     """Return the chains that `remove_rules` removes, as `table/name`."""
-    chains, names = removable_chains(), []
+    chains = removable_chains()
+    names = []
     for backend, table in itertools.product(_PROGRAMS, _TABLES):
         listing = list_rules(backend, table)
         names += [

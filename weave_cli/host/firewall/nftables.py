@@ -37,17 +37,27 @@ _DOCKER_TABLE: Final = "docker-bridges"
 #: That table has one chain for each bridge, named by this prefix and the bridge's name.
 DOCKER_BRIDGE_CHAIN: Final = "filter-forward-out__"
 
-NETLINK_NETFILTER, NFNLGRP_NFTABLES, _NFNLGRP_NFTRACE = 12, 7, 9
+NETLINK_NETFILTER = 12
+NFNLGRP_NFTABLES = 7
+_NFNLGRP_NFTRACE = 9
 _GET_CHAINS: Final = 10 << 8 | 4  # NFNL_SUBSYS_NFTABLES, NFT_MSG_GETCHAIN
 # From `enum nft_chain_attributes` and `enum nft_hook_attributes`.
-_CHAIN_TABLE, _CHAIN_NAME, _CHAIN_HOOK, _CHAIN_TYPE, _HOOK_NUMBER = 1, 3, 4, 7, 1
+_CHAIN_TABLE = 1
+_CHAIN_NAME = 3
+_CHAIN_HOOK = 4
+_CHAIN_TYPE = 7
+_HOOK_NUMBER = 1
 _NO_NFTABLES: Final = (errno.EPROTONOSUPPORT, errno.EINVAL, errno.EOPNOTSUPP)
 _NO_HOOK: Final = -1
 _OWN_TABLE: Final = "weave-trace"
 _TRACE_PRIORITY: Final = -450  # before everything, including defragmentation at -400
 # From `enum nft_trace_attributes`.
-_TRACE_TABLE, _TRACE_CHAIN, _TRACE_VERDICT = 1, 2, 5
-_TRACE_PACKET, _TRACE_OUTPUT_DEVICE, _TRACE_POLICY = 8, 12, 16
+_TRACE_TABLE = 1
+_TRACE_CHAIN = 2
+_TRACE_VERDICT = 5
+_TRACE_PACKET = 8
+_TRACE_OUTPUT_DEVICE = 12
+_TRACE_POLICY = 16
 _VERDICT_CODE: Final = 1
 _DROP: Final = b"\0\0\0\0"
 _META_NFTRACE: Final = 12
@@ -163,14 +173,16 @@ def tracing(source: str, destination: str) -> Iterator[socket.socket]:
 
 def find_dropping_chain(events: socket.socket) -> DroppingChain | None:
     """Return the chain that dropped one of the packets traced so far; None if none was dropped."""
-    base_chain, is_leaving = "", False
+    base_chain = ""
+    is_leaving = False
     with suppress(BlockingIOError):
         while True:
             for _, _, body in split_messages(events.recv(MAX_DATAGRAM_SIZE)):
                 family, attributes = body[0], read_attributes(body[4:])  # after struct nfgenmsg
                 table, chain = (read_text(attributes.get(kind)) for kind in (_TRACE_TABLE, _TRACE_CHAIN))
                 if _TRACE_PACKET in attributes:  # sent once per base chain, at its first rule or policy
-                    base_chain, is_leaving = chain, _TRACE_OUTPUT_DEVICE in attributes
+                    base_chain = chain
+                    is_leaving = _TRACE_OUTPUT_DEVICE in attributes
                 verdict = read_attributes(attributes.get(_TRACE_VERDICT, b"")).get(_VERDICT_CODE)
                 if _DROP in (verdict, attributes.get(_TRACE_POLICY)):
                     return DroppingChain(

@@ -44,7 +44,8 @@ from weave_cli.net.addresses import Cidr, format_address, is_ipv6, parse_any_cid
 
 #: Matches the prefix of container veth pairs, so that a reset removes what a killed process leaves behind.
 _PREFIX: Final = "vethwlt"
-_BRIDGE_TIMEOUT_S, _PORT_TIMEOUT_S = 1.0, 0.5
+_BRIDGE_TIMEOUT_S = 1.0
+_PORT_TIMEOUT_S = 0.5
 _REMOTE_DEVICE: Final = "other"  # the simulated remote host's device
 _IPTABLES_TABLES: Final = ("raw", "mangle", "filter")
 #: ipset sets are not copied, so rules that match one are skipped. They are usually ban lists.

@@ -33,7 +33,9 @@ from weave_cli.net.networks import ADMITTED_MARK
 from weave_cli.net.overlays import choose_ports, list_closed_ports
 
 DNS_PORT: Final = 53
-FILTER, NAT, RAW = "filter", "nat", "raw"
+FILTER = "filter"
+NAT = "nat"
+RAW = "raw"
 #: Common prefixes of the interfaces through which local containers send.
 _COMMON_PREFIXES: Final = ("docker", "weave", "br-")
 
@@ -391,7 +393,8 @@ def with_router_facts(
 
 def _read_isolated_exposures(listing: Sequence[str]) -> tuple[IsolatedExposure, ...]:
     """Recover the exposures on isolated networks from the output of `iptables -S`."""
-    text, exposures = "\n".join(listing), []
+    text = "\n".join(listing)
+    exposures = []
     for host, device in re.findall(r"-A WEAVE-INPUT -d (\S+) ! -i (\S+) -j WEAVE-TO-EXPOSED", text):
         cidr = parse_any_cidr(host)
         sources = re.findall(rf"-A WEAVE-TO-EXPOSED (?:-s (\S+) )?-d {re.escape(host)} -j RETURN", text)

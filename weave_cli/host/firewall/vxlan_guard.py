@@ -22,9 +22,12 @@ from weave_cli.host.netlink.netlink_socket import list_objects, request
 from weave_cli.net.addresses import Cidr, Cidr6
 
 _NETLINK_XFRM: Final = 6
-_NEW, _DELETE, _GET = 0x13, 0x14, 0x15
+_NEW = 0x13
+_DELETE = 0x14
+_GET = 0x15
 _INBOUND: Final = 0
-_ALLOW, _BLOCK = 0, 1
+_ALLOW = 0
+_BLOCK = 1
 #: Indexed by action. They also distinguish our policies from others.
 _PRIORITIES: Final = (2147476783, 2147476784)
 _UNLIMITED: Final = b"\xff" * 32
@@ -50,7 +53,8 @@ def remove_guard() -> None:
 
 
 def _select(udp_port: int, source: Cidr) -> bytes:
-    address, port = source.network.start.to_bytes(source.BITS // 8, "big"), udp_port.to_bytes(2, "big")
+    address = source.network.start.to_bytes(source.BITS // 8, "big")
+    port = udp_port.to_bytes(2, "big")
     family = socket.AF_INET6 if isinstance(source, Cidr6) else socket.AF_INET
     return _SELECTOR.pack(address, port, 0xFFFF, family, source.prefix_len, socket.IPPROTO_UDP)
 

@@ -29,11 +29,28 @@ from weave_cli.host.netlink.netlink_socket import (
 from weave_cli.net.addresses import Cidr, Cidr6
 
 # From linux/rtnetlink.h, if_link.h, if_addr.h, veth.h and if.h.
-_NEWADDR, _NEWROUTE, _GETROUTE = 20, 24, 26
-_IFLA_ADDRESS, _IFLA_IFNAME, _IFLA_MTU, _IFLA_MASTER, _IFLA_LINKINFO, _IFLA_NET_NS_PID = 1, 3, 4, 10, 18, 19
-_INFO_KIND, _INFO_DATA, _INFO_SLAVE_DATA, _VETH_INFO_PEER = 1, 2, 5, 1
-_IFA_ADDRESS, _IFA_LOCAL, _IFA_F_NODAD = 1, 2, 2
-_RTA_DST, _RTA_OIF, _MAIN_TABLE, _PROTOCOL_BOOT, _SCOPE_LINK, _UNICAST = 1, 4, 254, 3, 253, 1
+_NEWADDR = 20
+_NEWROUTE = 24
+_GETROUTE = 26
+_IFLA_ADDRESS = 1
+_IFLA_IFNAME = 3
+_IFLA_MTU = 4
+_IFLA_MASTER = 10
+_IFLA_LINKINFO = 18
+_IFLA_NET_NS_PID = 19
+_INFO_KIND = 1
+_INFO_DATA = 2
+_INFO_SLAVE_DATA = 5
+_VETH_INFO_PEER = 1
+_IFA_ADDRESS = 1
+_IFA_LOCAL = 2
+_IFA_F_NODAD = 2
+_RTA_DST = 1
+_RTA_OIF = 4
+_MAIN_TABLE = 254
+_PROTOCOL_BOOT = 3
+_SCOPE_LINK = 253
+_UNICAST = 1
 _IFF_UP: Final = 1
 
 
@@ -102,7 +119,8 @@ def create_address(index: int, cidr: Cidr) -> None:
 
 def ensure_device_route(destination: Cidr, index: int) -> None:
     """Route an IPv4 subnet through a device, unless it already has a route."""
-    packed, length = destination.address.to_bytes(4, "big"), destination.prefix_len
+    packed = destination.address.to_bytes(4, "big")
+    length = destination.prefix_len
     for body in list_objects(_GETROUTE, ROUTE.pack(socket.AF_INET, 0, 0, 0, 0, 0)):
         if (read_attributes(body[ROUTE.size :]).get(_RTA_DST), ROUTE.unpack_from(body)[1]) == (
             packed,

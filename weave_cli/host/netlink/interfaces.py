@@ -15,8 +15,13 @@ from weave_cli.host.netlink.netlink_socket import read_number
 from weave_cli.net.addresses import Cidr, Cidr6
 
 # From linux/sockios.h, ethtool.h and if.h.
-_SIOCGIFFLAGS, _SIOCGIFADDR, _SIOCGIFMTU, _SIOCSIFMTU = 0x8913, 0x8915, 0x8921, 0x8922
-_SIOCETHTOOL, _ETHTOOL_STXCSUM, _ETHTOOL_SSG = 0x8946, 0x17, 0x19
+_SIOCGIFFLAGS = 0x8913
+_SIOCGIFADDR = 0x8915
+_SIOCGIFMTU = 0x8921
+_SIOCSIFMTU = 0x8922
+_SIOCETHTOOL = 0x8946
+_ETHTOOL_STXCSUM = 0x17
+_ETHTOOL_SSG = 0x19
 _IFF_RUNNING: Final = 0x40
 
 
@@ -40,7 +45,8 @@ class Interface(NamedTuple):
 def dump_interfaces() -> list[Interface]:
     """Return all devices in the calling thread's namespace, ordered by index. Raises HostError."""
     with kernel_errors("list network devices"):
-        links, addresses = dump_links(), dump_addresses(with_ipv6=True)
+        links = dump_links()
+        addresses = dump_addresses(with_ipv6=True)
 
     def select(link: Link, kind: type[Cidr]) -> tuple[Cidr, ...]:
         return tuple(cidr for cidr in addresses.get(link.index, ()) if type(cidr) is kind)

@@ -19,7 +19,9 @@ MAPPED_PREFIX: Final = "::ffff:"
 _RESOLUTION_DELAY_S: Final = 0.5
 
 # From linux/in.h and in6.h; the socket module does not have them. The values are the same in both families.
-PMTUDISC_DONT, PMTUDISC_DO, PMTUDISC_PROBE = 0, 2, 3
+PMTUDISC_DONT = 0
+PMTUDISC_DO = 2
+PMTUDISC_PROBE = 3
 _MTU_DISCOVER: Final = {False: (socket.IPPROTO_IP, 10), True: (socket.IPPROTO_IPV6, 23)}
 _MTU: Final = {False: (socket.IPPROTO_IP, 14), True: (socket.IPPROTO_IPV6, 24)}
 

@@ -25,7 +25,9 @@ from weave_cli.net.networks import BRIDGE_PREFIX, EXPOSURE_PREFIX
 _ROUTES: Final = Path("/proc/net/route")
 
 # Columns of /proc/net/route.
-_DEVICE, _DESTINATION, _MASK = 0, 1, 7
+_DEVICE = 0
+_DESTINATION = 1
+_MASK = 7
 
 # From linux/rtnetlink.h.
 _DEFAULT_TABLE: Final = 253
@@ -66,7 +68,8 @@ def _parse_routes(lines: Iterable[str]) -> Iterator[tuple[Cidr, str]]:
 
 def read_underlay_mtu() -> int:
     """Return the MTU of the default route's device, or else the smallest MTU of any possible uplink."""
-    default, links = _default_devices(socket.AF_INET) or _default_devices(socket.AF_INET6), list_links()
+    default = _default_devices(socket.AF_INET) or _default_devices(socket.AF_INET6)
+    links = list_links()
     routed = [link for link in links if link.index in default]
     uplinks = [link for link in links if _may_be_uplink(link.name) and link.is_up and link.master is None]
     return min((link.mtu for link in routed or uplinks), default=_DEFAULT_MTU)

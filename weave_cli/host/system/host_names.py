@@ -81,7 +81,8 @@ def publish_copies(root: Path = HOST_FILES, published: Path = _COPIES, *, is_fir
     directory = os.open(published, os.O_PATH | os.O_DIRECTORY | os.O_NOFOLLOW)
     try:
         for path in (_RESOLV_CONF, _HOSTS):
-            text, copy = read_host_file(path, root), _copy_of(path, Path(f"/proc/self/fd/{directory}"))
+            text = read_host_file(path, root)
+            copy = _copy_of(path, Path(f"/proc/self/fd/{directory}"))
             if text is not None and (is_first or _read(copy) != text):
                 temporary = copy.with_suffix(".new")
                 temporary.unlink(missing_ok=True)

@@ -19,7 +19,9 @@ from weave_cli.net.addresses import is_ipv6
 INVISIBLE_OWNER: Final = "a process that is not visible from here"
 
 # Columns of /proc/net/{tcp,udp}[6], and the states of listening sockets.
-_LOCAL, _STATE, _INODE = 1, 3, 9
+_LOCAL = 1
+_STATE = 3
+_INODE = 9
 _LISTEN_STATES: Final = {"tcp": "0A", "udp": "07"}
 
 _PROC: Final = Path("/proc")

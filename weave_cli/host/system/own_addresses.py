@@ -64,7 +64,8 @@ def lacks_family(remote: str) -> bool:
     source = find_source(remote)
     if source is not None and ("%" in source) == ("%" in remote):
         return False
-    has_ipv4, has_ipv6 = bool(list_external_ipv4()), bool(list_external_ipv6())
+    has_ipv4 = bool(list_external_ipv4())
+    has_ipv6 = bool(list_external_ipv6())
     return has_ipv4 != has_ipv6 and has_ipv6 != ipv6
 
 

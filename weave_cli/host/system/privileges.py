@@ -55,7 +55,8 @@ def limit_privileges(kept: Iterable[Capability]) -> None:
     library = ctypes.CDLL(None, use_errno=True)
     allowed = sum(1 << capability for capability in kept)
     _call(library.prctl, _PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
-    header, sets = _Header(_VERSION_3, 0), (_Sets * 2)()
+    header = _Header(_VERSION_3, 0)
+    sets = (_Sets * 2)()
     _call(library.capget, ctypes.byref(header), sets)
     if sets[0].effective >> Capability.SETPCAP & 1:
         number = 0

@@ -79,7 +79,8 @@ def _serve(listener: socket.socket) -> None:
                 with suppress(OSError):
                     connection.settimeout(_TIMEOUT_S)
                     key, received, *_ = socket.recv_fds(connection, _MAX_KEY_BYTES, 1)
-                    previous, held[key] = held.get(key, []), received
+                    previous = held.get(key, [])
+                    held[key] = received
                     socket.send_fds(connection, [b"\0"], previous)
                 _close_all(previous)
     for descriptors in held.values():

@@ -28,7 +28,9 @@ _SOCKET: Final = struct.Struct("!HH16s16s4xII")
 _RESPONSE: Final = struct.Struct("=4x48x12xII")
 
 # Columns of /proc/net/tcp[6].
-_LOCAL, _UID, _INODE = 1, 7, 9
+_LOCAL = 1
+_UID = 7
+_INODE = 9
 
 
 def find_tcp_owner(client: tuple[str, int], server: tuple[str, int]) -> int | None:

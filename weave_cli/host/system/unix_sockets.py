@@ -20,7 +20,9 @@ _CREDENTIALS: Final = struct.Struct("3i")  # pid, uid, gid
 _TIMEOUT_S: Final = 5.0
 _SYSTEMD: Final = 1
 # Columns of /proc/net/unix, and the flag of listening sockets (__SO_ACCEPTCON).
-_FLAGS, _INODE, _PATH = 3, 6, 7
+_FLAGS = 3
+_INODE = 6
+_PATH = 7
 _LISTENS: Final = 1 << 16
 
 

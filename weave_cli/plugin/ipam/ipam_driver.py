@@ -202,7 +202,8 @@ def _explain_refusal(error: RequestRefusedError, required: Cidr | None) -> Weave
         )
     if required is None or not error.owner:
         return error
-    address, owner = format_address(required.address), error.owner
+    address = format_address(required.address)
+    owner = error.owner
     if owner == EXPOSE_OWNER:
         return UsageError(f"this host has address {address} itself, from 'weave expose'")
     return UsageError(f"address {address} is in use by container {owner[:12]}, from 'weave attach'")
@@ -236,7 +237,8 @@ async def _choose_ipv6(
         raise UsageError(f"address {format_address(address)} is reserved: choose another one")
     try:
         # The network driver checks the containers of this host.
-        names, own_name = await router.list_names(), await router.own_name()
+        names = await router.list_names()
+        own_name = await router.own_name()
     except RouterError as error:
         log.info("cannot check whether another host has %s: %s", format_address(address), error)
         return address

@@ -92,7 +92,8 @@ class StartGuesser:
     @contextmanager
     def expect(self, container_id: str, waiting: int = 0) -> Iterator[None]:
         """Declare that the plugin is starting this container, with `waiting` more to follow."""
-        self._expected, self._waiting = container_id, waiting
+        self._expected = container_id
+        self._waiting = waiting
         try:
             yield
         finally:

@@ -43,7 +43,8 @@ def parse_target(text: str) -> Target:
     """Parse `/v1.41/x?y` or `http://host/v1.41/x?y`; raises ValueError for an invalid host."""
     if not text.startswith("/"):
         parts = urlsplit(text)
-        path, query = parts.path or "/", parts.query
+        path = parts.path or "/"
+        query = parts.query
     else:
         path, _, query = text.partition("?")
     match = _VERSION.match(path)

@@ -23,7 +23,8 @@ class Stream:
 
     async def readable(self) -> None:
         """Wait until `receive` may return something."""
-        loop, ready = asyncio.get_running_loop(), asyncio.Event()
+        loop = asyncio.get_running_loop()
+        ready = asyncio.Event()
         loop.add_reader(self._socket.fileno(), ready.set)
         try:
             await ready.wait()

@@ -216,7 +216,8 @@ class Attacher:
             self._ensure_job(container_id, is_new=True)
 
     async def _run_job(self, container_id: str, *, is_new: bool) -> None:
-        job, delay_s = self._jobs[container_id], _MIN_BACKOFF_S
+        job = self._jobs[container_id]
+        delay_s = _MIN_BACKOFF_S
         while True:
             container = None
             try:
@@ -285,7 +286,8 @@ class Attacher:
         self, container: ProxiedContainer, attachment: Attachment, attempt: AttachAttempt
     ) -> None:
         """Wait for a late router or peer, while container and client are there. Raises WeaveError."""
-        job, began = self._jobs[container.id], monotonic()
+        job = self._jobs[container.id]
+        began = monotonic()
         task = asyncio.create_task(obtain_addresses(self._router, self._settings, attempt, attachment.specs))
         task.add_done_callback(lambda _: job.changed.set())
         try:
@@ -333,7 +335,8 @@ class Attacher:
         starts = self._client_starts.get(container_id)
         if not starts:
             raise AttachError(error.message)
-        start, job = starts[-1], self._jobs[container_id]
+        start = starts[-1]
+        job = self._jobs[container_id]
         with suppress(TimeoutError):
             async with asyncio.timeout(_EVENT_TIMEOUT_S):
                 while container_id not in self._exit_statuses and not job.is_restarted:

@@ -71,7 +71,8 @@ def hide_wrapper(details: Document) -> None:
     config["Entrypoint"] = entrypoint[1:] or None
     arguments = get_texts(details, "Args") or []
     if is_wrapper(get_text(details, "Path")) and arguments:
-        details["Path"], details["Args"] = arguments[0], arguments[1:]
+        details["Path"] = arguments[0]
+        details["Args"] = arguments[1:]
     host_config = get_object(details, "HostConfig")
     binds = get_texts(host_config, "Binds")
     if binds is not None:

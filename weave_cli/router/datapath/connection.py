@@ -105,7 +105,8 @@ class Connection:
         )
 
     def fallback(self) -> OverlayFallback | None:
-        overlay, code = self.kernel_overlay, self.fallback_code
+        overlay = self.kernel_overlay
+        code = self.fallback_code
         if not (reason := self.switch.fallback_reasons().get(overlay)):
             return None
         fallback: OverlayFallback = {"Overlay": overlay, "Reason": reason, "Code": code}
@@ -158,7 +159,8 @@ class TunnelKeys:
 
     def offer(self, conn_id: int, connection: Connection) -> None:
         """Send our public key to the neighbour."""
-        own, settings = self.tunnel, self._settings.tunnel
+        own = self.tunnel
+        settings = self._settings.tunnel
         if own is not None and settings is not None:
             connection.has_our_key = True
             body = encode_offer(KeyOffer(settings.udp_port, own.public_key))

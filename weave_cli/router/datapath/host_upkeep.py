@@ -172,7 +172,8 @@ class HostUpkeep:
                 return
             self._force_full_check()
             await self.repair(on_recreated)
-            self._checked, self._full_check_at = snapshot, now + _FULL_INTERVAL_S
+            self._checked = snapshot
+            self._full_check_at = now + _FULL_INTERVAL_S
             self._last_error = None
         except (HostError, OSError) as error:
             # Log once, but keep retrying: the cause may go away.

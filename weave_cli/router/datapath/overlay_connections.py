@@ -112,7 +112,8 @@ class OverlayConnections:
 
     def use_tunnel(self, tunnel: Tunnel | None, obstacle: Obstacle | None) -> None:
         """Set the WireGuard device for new connections, or the reason why there is none."""
-        self._keys.tunnel, self._keys.obstacle = tunnel, obstacle
+        self._keys.tunnel = tunnel
+        self._keys.obstacle = obstacle
         if tunnel is not None:
             self.overlays = (VXLAN, WIREGUARD, SLEEVE)
 
@@ -158,7 +159,9 @@ class OverlayConnections:
             session_key=session_key,
             overlays=self.overlays,
         )
-        vxlan_end, kernel_overlay, common = connection.vxlan_end, connection.kernel_overlay, connection.common
+        vxlan_end = connection.vxlan_end
+        kernel_overlay = connection.kernel_overlay
+        common = connection.common
         if SLEEVE in common:
             self.sleeve.connect(
                 connection.sleeve_end,
@@ -181,7 +184,8 @@ class OverlayConnections:
             reason = f"{kernel_overlay}: {obstacles.get(kernel_overlay)}"
             self._fail(conn_id, f"no working forwarders to {connection.label}: {reason}")
         else:
-            theirs, ours = " ".join(connection.offered) or "none", " ".join(self.overlays)
+            theirs = " ".join(connection.offered) or "none"
+            ours = " ".join(self.overlays)
             self._fail(conn_id, f"no overlays in common with peer (it offers {theirs}, we offer {ours})")
 
     def receive_control(self, conn_id: int, tag: int, payload: bytes) -> None:
@@ -383,7 +387,8 @@ class OverlayConnections:
         self._on_best_changed(conn_id, connection, event)
         connection.changed_at = time.monotonic()
         if connection.is_established:
-            before, now = event.before or "none", event.now or "none"
+            before = event.before or "none"
+            now = event.now or "none"
             why = "".join(f"; {name}: {text}" for name, text in connection.switch.fallback_reasons().items())
             log.info("%s: overlay changed from %s to %s%s", connection.label, before, now, why)
         else:

@@ -35,7 +35,8 @@ class Paths(Generic[Overlay]):
         call(overlay, loop.time())  # monotonic, so that a changed system time does not look like silence
         while conn_id in self.overlays and (event := overlay.next_event()) is not None:
             self._on_event(conn_id, event)
-        wake, timer = overlay.next_wake() if conn_id in self.overlays else None, self._timers.get(conn_id)
+        wake = overlay.next_wake() if conn_id in self.overlays else None
+        timer = self._timers.get(conn_id)
         wake = None if wake is None else align_timer(wake, loop.time())
         if timer is None or timer.when() != wake:
             self._cancel_timer(conn_id)

@@ -24,7 +24,8 @@ class DataPathSubsystem:
     """The host's network devices, the overlays, and the addresses of `weave expose`."""
 
     def __init__(self, context: RouterContext, ipv6_subnets: Ipv6Subnets) -> None:
-        options, pump = context.options, context.pump
+        options = context.options
+        pump = context.pump
         self._store = context.store
         self.ipv6 = Ipv6Notice(is_in_use=self._detect_ipv6(context), on_first_use=self._use_ipv6)
         settings = DataPathSettings(

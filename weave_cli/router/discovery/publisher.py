@@ -127,7 +127,8 @@ class Publisher:
             listing = self._listings.get(subscriber.topic)
             if listing and (listing.digest != subscriber.have or not subscriber.is_answered):
                 yield peer, Unchanged(listing.topic) if listing.digest == subscriber.have else listing
-                subscriber.have, subscriber.is_answered = listing.digest, True
+                subscriber.have = listing.digest
+                subscriber.is_answered = True
 
     def _remove_exited(self) -> None:
         """Ask the kernel about stopping containers: a Docker that is shutting down may not report an exit."""
@@ -149,7 +150,8 @@ class Publisher:
         """List each container with all of its shared labels or not at all: one may require a password."""
         containers: list[ListedContainer] = []
         stopping: list[ListedContainer] = []
-        omitted, space = [], MAX_LISTING_BYTES
+        omitted = []
+        space = MAX_LISTING_BYTES
         for _, (record, details) in sorted(self._containers.items()):
             owner, _ = self._containers.get(details.network_of if details else "", (record, None))
             is_stopping = record.id in self._stopping or owner.id in self._stopping

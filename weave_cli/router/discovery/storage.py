@@ -43,7 +43,8 @@ class Storage:
             hosts = {name: [*map(PeerName, row["hosts"])] for name, row in rows.items()}
         except (KeyError, TypeError, ValueError, UsageError) as error:
             log.error("cannot load the state of discovery: %s", error)
-            networks, hosts = {}, {}
+            networks = {}
+            hosts = {}
         try:
             if self._directory and (configured := read_settings_file(self._directory)) is not None:
                 networks = configured

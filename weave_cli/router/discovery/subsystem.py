@@ -150,7 +150,8 @@ class DiscoverySubsystem(Gossiper):
                 self._networks[name] = await self._add_network(name, settings)
             else:
                 self._save_settings(name, settings)
-                network.settings, network.served = settings, None
+                network.settings = settings
+                network.served = None
                 if network.subscription.topic != Topic(settings.network_id, settings.prefixes):
                     network.subscription = self._subscribe(settings, *network.subscription.expected)
             self._step()

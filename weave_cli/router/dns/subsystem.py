@@ -34,7 +34,9 @@ class DnsSubsystem:
 
         `redirect(address, former)` redirects queries from former addresses of weaveDNS to the current one.
         """
-        options, store, clock = context.options, context.store, context.clock
+        options = context.options
+        store = context.store
+        clock = context.clock
         self.registry = NameRegistry(
             name=context.name,
             domain=options.dns_domain,
@@ -79,7 +81,8 @@ class DnsSubsystem:
 
     def save(self) -> None:
         """Save snapshots for the next run. Call this before connections close, which removes peers' names."""
-        store, now = self._context.store, self._context.clock()
+        store = self._context.store
+        now = self._context.clock()
         missing = () if self._names.is_complete() else self._names.list_missing()
         save_name_snapshot(store, self.registry.entries(), now, missing)
         save_record_snapshot(store, self.records.export(), now)

@@ -23,10 +23,16 @@ _TCP: Final = struct.Struct(">HHIIBBHHH")
 
 _ETHERTYPE_IP: Final = 0x0800
 _ETHERTYPE_ARP: Final = 0x0806
-_ICMP, TCP_PROTOCOL, UDP_PROTOCOL = 1, 6, 17
+_ICMP = 1
+TCP_PROTOCOL = 6
+UDP_PROTOCOL = 17
 _TTL: Final = 64
 
-_FIN, _SYN, _RST, _PSH, _ACK = 1, 2, 4, 8, 16
+_FIN = 1
+_SYN = 2
+_RST = 4
+_PSH = 8
+_ACK = 16
 _INITIAL_SEQUENCE: Final = 0x57656176
 _WINDOW: Final = 8192
 
@@ -131,10 +137,14 @@ class EchoHost:
         self._count(sender, "tcp")
         options = b""
         if flags & _SYN:
-            reply_sequence, reply_ack, reply_flags = _INITIAL_SEQUENCE, sequence + 1, _SYN | _ACK
-            options, data = struct.pack(">BBH", 2, 4, self._mtu - self._HEADERS_LEN), b""
+            reply_sequence = _INITIAL_SEQUENCE
+            reply_ack = sequence + 1
+            reply_flags = _SYN | _ACK
+            options = struct.pack(">BBH", 2, 4, self._mtu - self._HEADERS_LEN)
+            data = b""
         elif data or flags & _FIN:
-            reply_sequence, reply_ack = ack, sequence + len(data) + bool(flags & _FIN)
+            reply_sequence = ack
+            reply_ack = sequence + len(data) + bool(flags & _FIN)
             reply_flags = _ACK | (_PSH if data else 0) | (flags & _FIN)
         else:
             return None

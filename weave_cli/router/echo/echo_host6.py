@@ -19,7 +19,9 @@ from weave_cli.router.echo.echo_host import TCP_PROTOCOL, UDP_PROTOCOL, EchoHost
 
 _HEADER: Final = struct.Struct(">4xHBx16s16s")
 _FRAGMENT: Final = 44
-_ECHO_REQUEST, _ECHO_REPLY, _SOLICITATION = 128, 129, 135
+_ECHO_REQUEST = 128
+_ECHO_REPLY = 129
+_SOLICITATION = 135
 
 
 class EchoHost6(EchoHost):

@@ -134,7 +134,8 @@ class Responder:
             self.close()
 
     def close(self) -> None:
-        endpoint, self._endpoint = self._endpoint, None
+        endpoint = self._endpoint
+        self._endpoint = None
         if endpoint is None:
             return
         endpoint.timer.cancel()

@@ -101,7 +101,8 @@ class ExposeSubsystem:
         """Add an exposure or replace its settings. On failure, raises WeaveError and changes nothing."""
         await self._is_started.wait()
         async with self._changing:
-            definition, before = self._check(name, allow_from), self._stored
+            definition = self._check(name, allow_from)
+            before = self._stored
             old = before.get(name)
             try:
                 exposure = StoredExposure(
@@ -193,7 +194,8 @@ class ExposeSubsystem:
         definition = self._find_definition(name)
         if definition is None or (cidr := self._addresses.find(name, definition)) is None:
             return None
-        network, subnet6 = _derive(name), self._find_subnet6(definition)
+        network = _derive(name)
+        subnet6 = self._find_subnet6(definition)
         mtu = dict(definition.options).get(MTU_OPTION, "")
         return ExposureLink(
             network=network,

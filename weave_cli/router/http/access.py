@@ -84,7 +84,8 @@ class AccessPolicy:
 
 def find_user(transport: asyncio.BaseTransport) -> int | None:
     """User ID of a TCP client; None if it is not on this host."""
-    client, server = transport.get_extra_info("peername"), transport.get_extra_info("sockname")
+    client = transport.get_extra_info("peername")
+    server = transport.get_extra_info("sockname")
     sock = transport.get_extra_info("socket")
     if client is None or server is None or sock.family not in (socket.AF_INET, socket.AF_INET6):
         return None

@@ -66,7 +66,8 @@ class ApiClients:
         name = request.match_info["name"]
         if name not in _DAEMONS:
             raise web.HTTPNotFound
-        details, finished = await read_form(request), asyncio.Event()
+        details = await read_form(request)
+        finished = asyncio.Event()
         self._daemons[name] = details
         self._open_requests.add(finished)
         try:

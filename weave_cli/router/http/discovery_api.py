@@ -94,7 +94,8 @@ class DiscoveryApi:
         Unless another router takes the socket over, new lists are refused: Traefik keeps its routes if a list
         fails, but drops each container that it cannot inspect.
         """
-        self._is_draining, self._has_successor = True, has_successor
+        self._is_draining = True
+        self._has_successor = has_successor
         if has_successor:  # a connection that was just accepted has not sent its request yet
             self._read_at = time.monotonic()
         for queue in list(self._streams):
@@ -166,7 +167,8 @@ class DiscoveryApi:
         )
 
     async def _inspect_container(self, request: web.Request) -> web.Response:
-        name, containers = request.match_info["name"], await self._read_containers()
+        name = request.match_info["name"]
+        containers = await self._read_containers()
         matches = (
             [containers[name]]
             if name in containers
@@ -183,7 +185,8 @@ class DiscoveryApi:
         return _respond(list(filter(matches, [format_network(self._network)])))
 
     async def _inspect_network(self, request: web.Request) -> web.Response:
-        name, network = request.match_info["name"], format_network(self._network)
+        name = request.match_info["name"]
+        network = format_network(self._network)
         if name != self._network and not network["Id"].startswith(name):
             raise web.HTTPNotFound(text=f"network {name} not found")
         return _respond(network)

@@ -94,7 +94,8 @@ def _address_metrics(ipam: Ipam, own_name: str) -> Iterator[Metric]:
     yield used
     lost = [owner.size for owner in list_owners(ipam, own_name) if not owner.is_reachable]
     share = sum(lost) * 100 / ipam["RangeNumIPs"]
-    allocations, claims = len(ipam["PendingAllocates"] or ()), len(ipam["PendingClaims"] or ())
+    allocations = len(ipam["PendingAllocates"] or ())
+    claims = len(ipam["PendingClaims"] or ())
     for name, description, value in (
         ("weave_max_ips", "Number of addresses in the range.", ipam["RangeNumIPs"]),
         ("weave_ipam_unreachable_count", "Number of owners of addresses that are unreachable.", len(lost)),

@@ -69,7 +69,8 @@ class NameRoutes:
     async def add(self, request: web.Request) -> web.Response:
         address = parse_any_address(request.match_info["ip"])
         form = await read_form(request)
-        fqdn, subnet = form.get("fqdn", ""), form.get("local-subnet", "")
+        fqdn = form.get("fqdn", "")
+        subnet = form.get("local-subnet", "")
         if not fqdn:
             raise UsageError("no name given: the parameter fqdn is missing")
         owner = request.match_info["container"]

@@ -66,7 +66,8 @@ def make_overview(
     networks: as `GET /network` lists them. subnet6: the IPv6 subnet of the automatic network.
     """
     router = report["Router"]
-    others, problems = list_hosts(report), list(list_local_problems(report))
+    others = list_hosts(report)
+    problems = list(list_local_problems(report))
     own = Host(key=router["Name"], label=router["NickName"], is_in_mesh=True)
     hosts = sorted([own, *others], key=lambda host: not host.needs_attention)
     is_healthy, summary = summarize(others, problems)

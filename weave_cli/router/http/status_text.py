@@ -164,7 +164,9 @@ def _connection_line(connection: LocalConnection) -> str:
     omitted = ("name", ROUND_TRIP)
     attributes = {key: value for key, value in (connection["Attrs"] or {}).items() if key not in omitted}
     text = " ".join(f"{key}={_format_attribute(value)}" for key, value in sorted(attributes.items()))
-    arrow, address, state = _arrow(connection["Outbound"]), connection["Address"], connection["State"]
+    arrow = _arrow(connection["Outbound"])
+    address = connection["Address"]
+    state = connection["State"]
     return f"{arrow} {address:<21} {state:<11} {connection['Info']} {text}\n"
 
 

@@ -205,7 +205,9 @@ class AddressPool:
         self, requests: Iterable[tuple[PeerName, Range]], jump: int
     ) -> tuple[Ring | None, list[tuple[PeerName, Range]]]:
         """Return the entries that these donations would change, and the requests that must be denied."""
-        ring, space, denied = Ring(self.whole, self.ring.entries), copy.deepcopy(self._space), []
+        ring = Ring(self.whole, self.ring.entries)
+        space = copy.deepcopy(self._space)
+        denied = []
         for requester, wanted in requests:
             if (donation := space.choose_donation(wanted)) is None:
                 denied.append((requester, wanted))
@@ -224,8 +226,10 @@ class AddressPool:
         merged = merge_rings(self.ring, theirs, self._us, self.has_allocations, accepts_loss=True)
         if merged.ring == self.ring:
             return NO_CHANGE
-        before, after = self.ring.owned_by(self._us), merged.ring.owned_by(self._us)
-        lost, gained = subtract_ranges(before, after), subtract_ranges(after, before)
+        before = self.ring.owned_by(self._us)
+        after = merged.ring.owned_by(self._us)
+        lost = subtract_ranges(before, after)
+        gained = subtract_ranges(after, before)
         if used := tuple(filter(self.has_allocations, lost)):
             self._takeover = Takeover(theirs, merged.ring.owner_of(used[0].start) or UNKNOWN_PEER, used)
             # Raises with the Go routers' message if they would have detected this conflict.
@@ -262,7 +266,8 @@ class AddressPool:
     def replace_ring(self, ring: Ring) -> list[tuple[str, Cidr, bool]]:
         """Use this ring instead of ours. Returns the addresses that were lost, like `accept_takeover`."""
         lost = []
-        self.ring, self._takeover = Ring(ring.whole, ring.entries, ring.seeds), None
+        self.ring = Ring(ring.whole, ring.entries, ring.seeds)
+        self._takeover = None
         for ident, cidrs in self.allocations.all().items():
             for cidr in cidrs:
                 if not self._may_be_used(cidr.address):

@@ -290,7 +290,8 @@ class Allocator(RingPeer):
 
     def view(self) -> AllocatorView:
         """A snapshot of the state for reports."""
-        pool, election = self._pool, self._election
+        pool = self._pool
+        election = self._election
         entries = tuple(
             RingEntryView(
                 token=part.start,

@@ -126,9 +126,11 @@ class Consensus:
         bound = max(promised, key=lambda claims: claims.accepted)
         if bound.accepted == NO_PROPOSAL:
             nodes = [self._node] if self.proposes_itself else self.knows
-            value, origin = frozenset(node.name for node in nodes), ours.promise
+            value = frozenset(node.name for node in nodes)
+            origin = ours.promise
         else:
-            value, origin = bound.value, bound.origin
+            value = bound.value
+            origin = bound.origin
         return Claims(ours.promise, ours.promise, value, origin)
 
 

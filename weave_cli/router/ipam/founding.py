@@ -175,7 +175,8 @@ class Founding(Gossiper):
         if self._review_at is None or now < self._review_at or not self._allocator.ring.is_empty:
             return
         self._review_at = now + _POLL_S if self._node.connections() else None
-        before, self._reached = self._reached, {self._us, *self._node.frame_routes}
+        before = self._reached
+        self._reached = {self._us, *self._node.frame_routes}
         self._remember(self._reached)
         is_founder = not self._node.count_hosts(self._list_targets())
         if self._is_ready():
@@ -253,9 +254,11 @@ class Founding(Gossiper):
 
         A second host takes a share of a founder's range, so that the mesh can allocate without either.
         """
-        voters, owners = self._rank_voters(), self._allocator.ring.owners()
+        voters = self._rank_voters()
+        owners = self._allocator.ring.owners()
         if len(owners) == 1 and voters[:2] == [owners[0], self._us] and owners[0] in self._reached:
             self._allocator.request_share()
-        self._is_done, self._review_at = True, None
+        self._is_done = True
+        self._review_at = None
         self._voters.clear()
         self._save()

@@ -86,7 +86,8 @@ class SqliteJournal:
         ring = Ring(Range(start, end), entries, seeds)
         if self._us is not None and self._ring is None and _find_share(ring, self._us) != self._copied_share:
             # weave 0.2.0 and earlier do not maintain the copy. The next commit writes it.
-            self._ring, self._copied_share = ring, None
+            self._ring = ring
+            self._copied_share = None
         return SavedState(ring, self._holdings())
 
     def save_ring(self, ring: Ring) -> None:
@@ -205,7 +206,8 @@ class RingOnDisk:
 
     def after(self, ring: Ring, us: PeerName | None) -> RingOnDisk:
         """The stored state after writing `ring`. Entries that are already covered stay unchanged."""
-        entries, is_same_division = {}, ring.seeds == self.seeds
+        entries = {}
+        is_same_division = ring.seeds == self.seeds
         for entry in ring.entries:
             stored = self.entries.get(entry.token) if is_same_division else None
             entries[entry.token] = stored if stored and _covers(stored, entry, us) else _to_store(entry, us)

@@ -98,7 +98,8 @@ class LeasePeer(Gossiper, ABC):
 
     def on_unicast(self, source: PeerName, data: bytes, now: float) -> None:
         response = decode_message(data)
-        host, current = response.host, self._rounds.get(response.host)
+        host = response.host
+        current = self._rounds.get(response.host)
         if response.kind is Kind.REJECT:
             self._on_rejected(response, now)
             return
@@ -109,7 +110,8 @@ class LeasePeer(Gossiper, ABC):
         if response.ring is not None:
             self._allocator.merge(response.ring, now)
         if not current.is_prepared and response.accepted > current.accepted:
-            current.accepted, current.lease = response.accepted, response.lease
+            current.accepted = response.accepted
+            current.lease = response.lease
         if current.is_prepared and response.flag and source not in self._permanent:
             self._permanent.add(source)
             self.wake(now)
@@ -120,7 +122,8 @@ class LeasePeer(Gossiper, ABC):
     # Voter
 
     def _vote(self, source: PeerName, request: Message, now: float) -> None:
-        host, table = request.host, self._table
+        host = request.host
+        table = self._table
         if request.ring is not None:
             self._allocator.merge(request.ring, now)
         record = table.open(host, request.lease)
@@ -203,7 +206,8 @@ class LeasePeer(Gossiper, ABC):
         # A change that is missing from the ring may have been chosen, so it is proposed again.
         if not self._is_pending(current.lease):
             current.lease = self._propose(host, current, now)
-        current.is_prepared, current.votes = True, {}
+        current.is_prepared = True
+        current.votes = {}
         self._table.accept(host, current.ballot, current.lease)
         self._send(host, now)
 
@@ -215,7 +219,8 @@ class LeasePeer(Gossiper, ABC):
 
     def _on_rejected(self, response: Message, now: float) -> None:
         """Learn a higher ballot. Voters also send this to a host that has stopped renewing its lease."""
-        host, current = response.host, self._rounds.get(response.host)
+        host = response.host
+        current = self._rounds.get(response.host)
         if (current.ballot >= response.ballot) if current else host != self._us:
             return
         record = self._table.open(host, Lease())

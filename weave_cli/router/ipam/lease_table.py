@@ -101,7 +101,9 @@ class LeaseTable:
         if ballot < record.promised:
             return False
         if ballot != record.accepted or (record.is_closed and lease.seconds):
-            record.promised, record.accepted, record.lease = ballot, ballot, lease
+            record.promised = ballot
+            record.accepted = ballot
+            record.lease = lease
             record.is_closed &= not lease.seconds
             self._save(host)
         return True

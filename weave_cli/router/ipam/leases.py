@@ -191,7 +191,8 @@ class Leases(LeasePeer):
         return host != self._us and host in self._table.records and self._table.records[host].is_closed
 
     def view(self) -> list[LeaseView]:
-        uptime, sees_majority = self._uptime(), self._table.sees_majority()
+        uptime = self._uptime()
+        sees_majority = self._table.sees_majority()
         return [
             LeaseView(
                 host=host,
@@ -234,7 +235,8 @@ class Leases(LeasePeer):
         is_active = self.is_ephemeral or self._rounds or self._forced or self.hosts()
         self._wake_at = now + _TICK_S if is_active else None
         self._renew(now)
-        owners, sees_majority = self._table.owners(), self._table.sees_majority()
+        owners = self._table.owners()
+        sees_majority = self._table.sees_majority()
         for host, record in list(self._table.records.items()):
             if host != self._us:
                 if not sees_majority:  # so that an outage of the whole network removes no host
@@ -257,7 +259,8 @@ class Leases(LeasePeer):
         return self._uptime() < self._valid_until and bool(self._own_lease().voters)
 
     def _renew(self, now: float) -> None:
-        current, uptime = self._rounds.get(self._us), self._uptime()
+        current = self._rounds.get(self._us)
+        uptime = self._uptime()
         if current is None and not self.is_ephemeral:
             return
         self.was_ephemeral |= self.is_ephemeral
@@ -279,7 +282,8 @@ class Leases(LeasePeer):
 
     def _follow(self, lease: Lease, *, is_chosen: bool) -> Lease:
         """Our next lease. Voters are replaced in two steps, so that any two majorities share a voter."""
-        voters, former = lease.voters, frozenset() if is_chosen else lease.former
+        voters = lease.voters
+        former = frozenset() if is_chosen else lease.former
         if not former and (wanted := self._choose_voters(voters)) != voters:
             voters, former = wanted, voters
         seconds = 0 if self._is_leaving else self._seconds
@@ -315,7 +319,8 @@ class Leases(LeasePeer):
     # The leases of other hosts
 
     def _watch(self, host: PeerName, record: Record, now: float, *, is_owner: bool) -> None:
-        uptime, lease = self._uptime(), record.lease
+        uptime = self._uptime()
+        lease = record.lease
         if self._is_reachable(host) or (self._is_refused(host) and host not in self._forced):
             self._rounds.pop(host, None)
             self._forced.discard(host)
@@ -360,10 +365,12 @@ class Leases(LeasePeer):
         return is_forced or super()._is_decided(host, current, votes)
 
     def _propose(self, host: PeerName, current: Round, now: float) -> Lease:
-        allocator, lease = self._allocator, replace(current.lease, change=None)
+        allocator = self._allocator
+        lease = replace(current.lease, change=None)
         if host == self._us:
             lease = self._follow(lease, is_chosen=current.accepted == self._chosen)
-            requests, self._requests = list(self._requests), {}
+            requests = list(self._requests)
+            self._requests = {}
             if self._is_leaving:
                 return replace(lease, change=allocator.plan_handover(_VERSION_JUMP))
             return replace(lease, change=allocator.plan_grants(requests, _VERSION_JUMP, now))
@@ -376,14 +383,17 @@ class Leases(LeasePeer):
         return replace(lease, change=change)
 
     def _on_chosen(self, host: PeerName, current: Round, sent_at: float, now: float) -> None:
-        lease, is_new, current.is_chosen = current.lease, not current.is_chosen, True
+        lease = current.lease
+        is_new = not current.is_chosen
+        current.is_chosen = True
         if host != self._us:
             del self._rounds[host]
             if lease.has_left:
                 self._forced.discard(host)
             self.wake(now)
             return
-        was_valid, self._chosen = self._is_valid(), current.ballot
+        was_valid = self._is_valid()
+        self._chosen = current.ballot
         valid_until = sent_at + lease.seconds / 2
         self._valid_until = valid_until if is_new else max(self._valid_until, valid_until)
         if not lease.seconds and (self._is_leaving or not self._seconds):

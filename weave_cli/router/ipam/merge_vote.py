@@ -106,7 +106,8 @@ class MergeVote(Gossiper):
 
     def on_unicast(self, source: PeerName, data: bytes, now: float) -> None:
         message = decode_message(data)
-        ring, current = message.ring, self._round
+        ring = message.ring
+        current = self._round
         if self._seeds and message.seeds != self._seeds:
             return
         if message.kind is Kind.COMMIT:
@@ -242,7 +243,10 @@ class MergeVote(Gossiper):
     def _adopt(self, other: OtherMesh, now: float) -> None:
         log.info("no address is in use here: adopting another mesh's division of the range")
         self._former.add(self._seeds)
-        self._level, self._promise, self._round, self._adopted_at = other.level, None, None, now
+        self._level = other.level
+        self._promise = None
+        self._round = None
+        self._adopted_at = now
         self._allocator.replace_ring(other.ring, now)
         self._save()
         self._redial_soon(now)

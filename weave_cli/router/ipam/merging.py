@@ -109,18 +109,18 @@ class Merging(MergeVote):
         if ring.seeds in self._former:
             return
         contact = self._open_contact(check_complete(ring).seeds)
-        status, contact.status = contact.status, None
+        status = contact.status
+        contact.status = None
         if sender and any(link.remote == sender and not link.can_merge for link in self._node.connections()):
             # Such a router never gives up its ring, so it always ranks higher.
             other = OtherMesh(ring, min(self._level + 1, MAX_LEVEL), frozenset({sender}))
             obstacle = MergeObstacle.OLDER_ROUTER
         elif status is not None:
-            other, obstacle = (
-                OtherMesh(ring, status.level, status.members, status.is_offered),
-                status.obstacle,
-            )
+            other = OtherMesh(ring, status.level, status.members, status.is_offered)
+            obstacle = status.obstacle
         else:  # the sender got its ring after it connected, and sends its status at the next attempt
-            other, obstacle = OtherMesh(ring, 0, is_offered=False), MergeObstacle.NONE
+            other = OtherMesh(ring, 0, is_offered=False)
+            obstacle = MergeObstacle.NONE
         self._on_contact(other, now)
         if ring.seeds == self._seeds:
             return

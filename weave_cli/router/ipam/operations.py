@@ -221,7 +221,9 @@ class Operations:
         for request in (*self._ring_waits, *claims, *allocations):
             if request is not None:
                 self.abort(request)
-        self._ring_waits, self.claims, self.allocations = [], [], []
+        self._ring_waits = []
+        self.claims = []
+        self.allocations = []
 
     def tick(self, now: float) -> None:
         """Called every few seconds: repeat space requests that were denied or not answered."""
@@ -263,9 +265,11 @@ class Operations:
     def retry(self, now: float) -> None:
         """Try all pending operations again, oldest first within each kind."""
         self._finish_ring_waits()
-        claims, self.claims = self.claims, []
+        claims = self.claims
+        self.claims = []
         self.claims[:0] = [claim for claim in claims if not self._try_claim(claim, now)]
-        allocations, self.allocations = self.allocations, []
+        allocations = self.allocations
+        self.allocations = []
         self.allocations[:0] = [pending for pending in allocations if not self._try_allocation(pending, now)]
 
     def _forget_space_requests(self) -> None:
@@ -329,7 +333,8 @@ class Operations:
 
     def _try_claim(self, pending: PendingClaim, now: float) -> bool:
         """Try to grant or refuse a pending claim, and return whether it is finished."""
-        pool, cidr = self._pool, pending.cidr
+        pool = self._pool
+        cidr = pending.cidr
         is_inside = cidr.address in pool.whole
         holder = pool.allocations.owner_of(cidr.address)
         if is_inside and pool.has_ring and pending.starts_use and not self._messenger.may_allocate():
@@ -355,7 +360,8 @@ class Operations:
         if pending.is_local_only:
             return self._refuse_owned_by_peer(pending, owner)
         address = pending.cidr.address
-        pending.asked, pending.denied_by = owner, None
+        pending.asked = owner
+        pending.denied_by = None
         if self._messenger.ask_for_space(owner, Range(address, address + 1)):
             pending.failed_attempts = 0
             return False

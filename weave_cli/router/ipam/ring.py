@@ -124,7 +124,8 @@ class Ring:
         """Give a range that is entirely ours to another peer. Go routers raise versions by 1 only."""
         start, end = granted.start, granted.end
         index = self._index_at(start)
-        owner, next_token = self.entries[index].peer, self._next_token(index)
+        owner = self.entries[index].peer
+        next_token = self._next_token(index)
         size = min(granted.size, (next_token - start) % self.whole.size or self.whole.size)
         if self.entries[index].token == start:
             self._change(index, peer=to, free=size, jump=jump)
@@ -295,7 +296,8 @@ def merge_rings(
 
 def _check_compatible(ours: Ring, theirs: Ring) -> None:
     if ours.whole != theirs.whole:
-        received_range, our_range = as_cidr(theirs.whole), as_cidr(ours.whole)
+        received_range = as_cidr(theirs.whole)
+        our_range = as_cidr(ours.whole)
         message = f"Incompatible IP allocation ranges (received: {received_range}, ours: {our_range})"
         raise PeerRejectedError(Failure(message, FailureCode.RANGE_MISMATCH))
     theirs.check()
@@ -331,7 +333,8 @@ class _Merger:
         self._previous: PeerName | None = None
 
     def run(self, theirs: list[Entry]) -> tuple[list[Entry], bool]:
-        own, other = 0, 0
+        own = 0
+        other = 0
         while own < len(self._ours) or other < len(theirs):
             ours_token = self._ours[own].token if own < len(self._ours) else None
             theirs_token = theirs[other].token if other < len(theirs) else None

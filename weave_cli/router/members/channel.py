@@ -113,7 +113,8 @@ class MemberChannel(Gossiper):
 
     def _receive(self, update: Update) -> Update | None:
         """Merge a received update, and return the records that were new."""
-        new, received = self._roster.merge(update.records), set(update.records)
+        new = self._roster.merge(update.records)
+        received = set(update.records)
         self.publish([record for record in new if record not in received])  # a secret that we have issued
         if update.summary and update.summary[1] != self._roster.digest():
             everything = Update(records=tuple(self._roster.texts()), wants_reply=True)

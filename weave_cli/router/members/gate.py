@@ -83,7 +83,8 @@ class MemberGate:
         self._exchanges = RequestLimit()
 
     def prepare(self, link: PeerLink, secret: Secret) -> tuple[Secret, Mapping[str, str]]:
-        roster, check = self._roster, ""
+        roster = self._roster
+        check = ""
         if roster.generation and roster.secret and roster.is_member:
             secret = replace(secret, password=roster.secret, old_password=secret.password)
             check = roster.generation.check
@@ -92,7 +93,9 @@ class MemberGate:
         return secret, {_KEY_FEATURE: proof, _SECRET_FEATURE: check}
 
     def admit(self, link: PeerLink, introduced: Introduced) -> bool:
-        connection, extra, roster = self._connections[link], introduced.features.extra, self._roster
+        connection = self._connections[link]
+        extra = introduced.features.extra
+        roster = self._roster
         proof = _PROOF.fullmatch(extra.get(_KEY_FEATURE, ""))
         if proof and is_signed_by(proof[1], _CONTEXT + introduced.public_key, bytes.fromhex(proof[2])):
             connection.key = proof[1]
@@ -117,7 +120,8 @@ class MemberGate:
         return False
 
     def receive(self, link: PeerLink, payload: bytes) -> None:
-        connection, roster = self._connections[link], self._roster
+        connection = self._connections[link]
+        roster = self._roster
         connection.received += 1
         is_expected = (connection.is_admitted or connection.has_started) and connection.received <= 2
         if connection.key is None or not is_expected:
@@ -183,6 +187,7 @@ class MemberGate:
             records = roster.list_credentials(connection.key)
         else:
             records = [] if connection.has_sent_records else roster.texts()
-        connection.has_started, connection.has_sent_records = True, is_accepted
+        connection.has_started = True
+        connection.has_sent_records = is_accepted
         update = Update(records=tuple(records), wants_reply=wants_reply, accepted=is_accepted)
         link.send((Tag.MEMBERS, update.encode()))

@@ -102,7 +102,8 @@ class RequestLimit:
 
     def allows(self, address: str, now: float) -> bool:
         if int(now) != self._second:
-            self._second, self._counts = int(now), Counter()
+            self._second = int(now)
+            self._counts = Counter()
         if self._counts[address] >= _ADDRESS_RATE or self._counts.total() >= _TOTAL_RATE:
             return False
         self._counts[address] += 1

@@ -81,7 +81,8 @@ def plan_revocation(
     addresses. absent: the hosts for which the reclaiming of addresses waits. present: see
     `Roster.list_active`. connected: the neighbours' keys. responding: the peers that respond, ours first.
     """
-    active, replaced = roster.list_active(present), _list_replaced(roster, connected)
+    active = roster.list_active(present)
+    replaced = _list_replaced(roster, connected)
     hosts = [_describe(roster, key)._replace(has_left=key not in active) for key in sorted(roster.members)]
     revoked = {name for revocation in roster.revocations for name in revocation.names}
     keyless = peers.keys() - {host.name for host in hosts if not host.has_left} - revoked - {UNKNOWN_PEER}
@@ -101,7 +102,8 @@ def plan_revocation(
     if matches[0].key[:_ID_LENGTH] != text:
         matches += (host for host in hosts if host.name in names)
     elif matches[0].key in replaced:  # the name and its addresses belong to the new key
-        names, label = set(), f"{label} (former key {text})"
+        names = set()
+        label = f"{label} (former key {text})"
     keys = {host.key for host in matches} - {""}
     if roster.key.public in keys:
         raise RouterError("a host cannot revoke itself; run this on another host, or 'weave reset' to leave")

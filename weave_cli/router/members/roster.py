@@ -163,7 +163,8 @@ class Roster:
         is_ephemeral: bool = False,
     ) -> list[str]:
         """Add a new profile of this host unless the current one says the same and needs no renewal."""
-        old, nickname = self.profiles.get(self.key.public), nickname[:MAX_NICKNAME]
+        old = self.profiles.get(self.key.public)
+        nickname = nickname[:MAX_NICKNAME]
         described = old and (old.name, old.nickname, old.addresses, old.has_left, old.is_ephemeral)
         is_due = old and old.renewed is not None and abs(now - old.renewed) >= _RENEWAL_S
         if described == (name, nickname, tuple(addresses), has_left, is_ephemeral) and not is_due:
@@ -272,7 +273,8 @@ class Roster:
         """
         if not self.revocations:
             return frozenset((*self.profiles, *self.admissions))
-        invited, limits = defaultdict(list), defaultdict(list)
+        invited = defaultdict(list)
+        limits = defaultdict(list)
         for admissions in (*self.admissions.values(), extra):
             for admission in admissions:
                 if all(admission.time >= r.horizon or admission.key in r.known for r in self.revocations):

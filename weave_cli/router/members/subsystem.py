@@ -66,7 +66,8 @@ class MembersSubsystem:
         path = Path(options.state_directory) / MEMBERS_FILE
         self._file = file = MemberFile(path, self._passwords, context.name, options.nickname, context.clock())
         context.store.add_commit_hook(file)
-        self._roster, self._invitations = file.roster, file.invitations
+        self._roster = file.roster
+        self._invitations = file.invitations
         self._channel = MemberChannel(context.name, self._roster)
         context.node.open_channel(CHANNEL, self._channel)
         self._upkeep = Upkeep(context, self._roster, peers, allocator)
@@ -95,7 +96,8 @@ class MembersSubsystem:
 
     def settle(self) -> None:
         """Act on changes of the roster and the topology, and once an hour."""
-        roster, node = self._roster, self._context.node
+        roster = self._roster
+        node = self._context.node
         roster.set_time(self._context.clock())
         if self._seen_changes == (changes := (roster.changes, node.topology_changes)):
             return
@@ -132,7 +134,8 @@ class MembersSubsystem:
         self._check_member()
         if self._roster.is_full:
             raise RouterError("the list of members is full: this network can admit no more hosts")
-        options, now = self._context.options, self._context.clock()
+        options = self._context.options
+        now = self._context.clock()
         hosts = [*map(split_target, addresses)] or [(ip, None) for ip in _list_own_addresses(options.host)]
         if not hosts:
             raise RouterError("this host has no address that other hosts can reach; give one with --address")
@@ -159,7 +162,8 @@ class MembersSubsystem:
         self._context.pump.run_for_caller()
 
     def _answer_join(self, sealed: bytes, source: str) -> bytes:
-        now, key = self._context.clock(), self._roster.key
+        now = self._context.clock()
+        key = self._roster.key
         if not self._joins.allows(source, now):
             return BUSY
         if (request := open_request(sealed, key)) is None:

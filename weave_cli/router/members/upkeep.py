@@ -73,7 +73,8 @@ class Upkeep:
 
     def found(self, address: str) -> None:
         """Connect to the member that has responded at this address."""
-        node, clock = self._context.node, self._context.clock
+        node = self._context.node
+        clock = self._context.clock
         if address not in node.direct_targets():
             asyncio.get_running_loop().call_later(_TARGET_S, self._peers.targets.forget, [address])
         node.connect([DirectTarget(text=address, address=address)], replace=False, now=clock())
@@ -96,7 +97,8 @@ class Upkeep:
     def _review(self, waited_s: float) -> None:
         if not self._roster.is_member:
             return
-        is_reclaiming, is_probing = self._reclaim(), self._probe()
+        is_reclaiming = self._reclaim()
+        is_probing = self._probe()
         if is_reclaiming or is_probing:
             self._schedule(min(2 * waited_s, _MAX_INTERVAL_S))
         self._context.pump.run()
@@ -110,7 +112,8 @@ class Upkeep:
 
     def _list_active(self) -> list[Profile]:
         """The members that have not left or been removed."""
-        profiles, keys = self._roster.profiles, self._roster.list_active(self.list_present())
+        profiles = self._roster.profiles
+        keys = self._roster.list_active(self.list_present())
         return [profiles[key] for key in keys if key in profiles]
 
     def _list_revoked(self) -> set[PeerName]:
@@ -127,7 +130,8 @@ class Upkeep:
         An absent host may have received a part of them, or be on the other side of a partition and decide
         the same. So this waits for such hosts, and then the owner with the lowest name acts.
         """
-        node, allocator = self._context.node, self._allocator
+        node = self._context.node
+        allocator = self._allocator
         if allocator is None or not (revoked := self._list_revoked() & self._list_owners()):
             return False
         candidates = {entry.peer for entry in allocator.view().entries if entry.peer} - revoked
@@ -147,7 +151,8 @@ class Upkeep:
         context = self._context
         if not context.options.discovery:
             return False
-        is_alone, awaited = not context.node.connections(), self.list_awaited()
+        is_alone = not context.node.connections()
+        awaited = self.list_awaited()
         dialled = {target.address for target in context.node.targets()}
         addresses = {
             join_host_port(ip, context.options.port)

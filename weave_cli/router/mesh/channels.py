@@ -100,7 +100,8 @@ class Channels:
 
     def few_neighbours(self) -> list[LocalConnection]:
         """Choose random neighbours for non-urgent gossip."""
-        chosen, our_link_count = self._random_neighbours(None), len(self._local_peer.peer.links)
+        chosen = self._random_neighbours(None)
+        our_link_count = len(self._local_peer.peer.links)
         well_supplied = [
             connection
             for connection in chosen
@@ -111,7 +112,8 @@ class Channels:
 
     def _receive_unicast(self, payload: bytes, now: float) -> None:
         message = decode_unicast(payload)
-        source, destination = message.source, message.destination
+        source = message.source
+        destination = message.destination
         if destination == self._local_peer.name:
             if gossiper := self._gossipers.get(message.channel):
                 gossiper.on_unicast(source, message.data, now)

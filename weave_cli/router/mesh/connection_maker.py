@@ -201,7 +201,8 @@ class ConnectionMaker:
             if not (
                 address in wanted or address in direct or self._local_peer.is_connected_to(candidate.name)
             ):
-                wanted[address], expected[address] = candidate.name, candidate
+                wanted[address] = candidate.name
+                expected[address] = candidate
         # An address gets another chance when its peer has restarted, or another one is expected there.
         changed = [
             address
@@ -263,7 +264,8 @@ class ConnectionMaker:
         While many hosts join, connections between them can wait. The host that they all dialled must first
         work through its queue, and may share a machine with them.
         """
-        before, self._peer_count = self._peer_count, len(self._peers)
+        before = self._peer_count
+        self._peer_count = len(self._peers)
         if self._peer_count - before >= _JOIN_BURST:
             self._grew_at = now
         neighbours = filter(None, map(self._peers.get, self._local_peer.peer.linked))
@@ -324,7 +326,8 @@ class ConnectionMaker:
 
     def _identify(self, target: DirectTarget) -> PeerName | str:
         """The name of the peer found at a direct target, or its address if that is unknown."""
-        us, addresses = self._local_peer.name, target.all_dialled(self._port)
+        us = self._local_peer.name
+        addresses = target.all_dialled(self._port)
         if target.is_this_host and addresses[0].endswith(f":{self._port}"):
             return us
         # A host's name may also resolve to an address that every host has, such as that of Docker's bridge.

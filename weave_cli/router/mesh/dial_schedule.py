@@ -212,7 +212,9 @@ class Targets:
         due.sort(key=lambda target: target.next_try or 0.0)
         dialled = due[: max(0, self.pace.max_concurrent - len(self._list_attempts(now)))]
         for target in dialled:
-            target.state, target.tried_at, target.round_trip_s = _State.ATTEMPTING, now, None
+            target.state = _State.ATTEMPTING
+            target.tried_at = now
+            target.round_trip_s = None
             del tries[target]
             self.pace.began(now)
         for fallback, first in self._fallbacks.items():

@@ -75,7 +75,8 @@ class Outbox:
         messages = list(self._raw)
         self._raw.clear()
         self._raw_bytes = self._dropped = 0
-        channels, self._channels = self._channels, {}
+        channels = self._channels
+        self._channels = {}
         for channel, items in channels.items():
             # A channel's gossip goes before its broadcasts.
             for (tag, source), data in sorted(items.items(), key=lambda item: item[0][0] != Tag.GOSSIP):

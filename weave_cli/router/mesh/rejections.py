@@ -153,7 +153,8 @@ class Rejections(Gossiper):
     def _record(self, name: PeerName, ip: str, failure: Failure, now: float) -> None:
         first_at = now
         if (previous := self._rejections.pop(name, None)) and now - previous.last_at < _LIFETIME_S:
-            first_at, ip = previous.first_at, ip or previous.ip
+            first_at = previous.first_at
+            ip = ip or previous.ip
             if failure.sides is None and failure.code is previous.failure.code:  # older routers omit them
                 failure = replace(failure, sides=previous.failure.sides)
         self._rejections[name] = Rejection(failure, ip, first_at, now, now if self._is_known(name) else None)

@@ -112,7 +112,8 @@ def _encoder() -> tuple[GobEncoder, bytes, bytes]:
     encoder = GobEncoder()
     definitions = []
     for kind, zero in ((_SUMMARY, {}), (_LINKS, [])):
-        with_definitions, alone = encoder.encode(kind, zero), encoder.encode(kind, zero)
+        with_definitions = encoder.encode(kind, zero)
+        alone = encoder.encode(kind, zero)
         definitions.append(with_definitions.removesuffix(alone))
     return encoder, definitions[0], definitions[1]
 

@@ -157,5 +157,6 @@ class Whereabouts(Gossiper):
         self.channel.gossip(update)  # a new neighbour may have no broadcast route for us yet
 
     def _learn(self, update: _Update) -> None:
-        before, self._known = self._known, self._known.merge(update)
+        before = self._known
+        self._known = self._known.merge(update)
         self.changes += self._known != before

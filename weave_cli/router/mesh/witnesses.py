@@ -35,7 +35,8 @@ class Witnesses(Gossiper):
         self.channel.unicast(witness, _ASK + _pack(names))
 
     def on_unicast(self, source: PeerName, data: bytes, now: float) -> None:
-        kind, body = data[:1], data[1:]
+        kind = data[:1]
+        body = data[1:]
         if kind == _HEARD:
             self._on_heard(source, _unpack(body))
         elif kind == _ASK and (heard := self._select_heard(_unpack(body))):

@@ -24,10 +24,14 @@ _ARP: Final = struct.Struct(">HHBBH6sI6sI")
 _IP: Final = struct.Struct(">BBHHHBBHII")
 _UDP: Final = struct.Struct(">HHHH")
 _ARP_FOR_IP: Final = (1, ETHERTYPE_IP, 6, 4)
-_ARP_REQUEST, _ARP_REPLY = 1, 2
+_ARP_REQUEST = 1
+_ARP_REPLY = 2
 _VERSION_AND_LENGTH: Final = 0x45
-_DONT_FRAGMENT, _FRAGMENT_BITS = 0x4000, 0x3FFF
-_TTL, _UDP_PROTOCOL, _DNS_PORT = 64, 17, 53
+_DONT_FRAGMENT = 0x4000
+_FRAGMENT_BITS = 0x3FFF
+_TTL = 64
+_UDP_PROTOCOL = 17
+_DNS_PORT = 53
 #: Responses are not fragmented.
 _MAX_RESPONSE: Final = 1232
 

@@ -50,7 +50,8 @@ def list_blocks(whole: Cidr) -> tuple[Cidr, ...]:
     """Blocks of private addresses, as large as the range and outside it; the same on all hosts."""
     if whole.prefix_len < _PRIVATE.prefix_len:
         return ()
-    size, private = whole.network.size, _PRIVATE.network
+    size = whole.network.size
+    private = _PRIVATE.network
     first = whole.network.end if whole.address in private else _FIRST_BLOCK.address
     start = first // size * size - private.start
     blocks = (
@@ -66,7 +67,8 @@ def find_free_parts(whole: Cidr, prefix_len: int, seed: str, taken: Collection[C
     """
     if whole.prefix_len > prefix_len:
         return
-    count, size = 1 << (prefix_len - whole.prefix_len), 1 << (32 - prefix_len)
+    count = 1 << (prefix_len - whole.prefix_len)
+    size = 1 << (32 - prefix_len)
     start = int.from_bytes(hashlib.sha256(seed.encode()).digest()[:4], "big")
     ranges = [cidr.network for cidr in taken]
     for number in range(count):

@@ -37,7 +37,8 @@ async def goes_down(host: str, port: int, *, source: str | None, within_s: float
 
     # Probes overlap, so that a long round trip does not look like silence. They are counted instead of timed,
     # so that a stall of this process does not either.
-    probes, unanswered = [], 0
+    probes = []
+    unanswered = 0
     try:
         while loop.time() < ends_at:
             if unanswered * _INTERVAL_S >= _SILENCE_S:

@@ -302,7 +302,8 @@ class MeshRunner:
 
     def send_all(self) -> None:
         """Send pending messages on every writable link."""
-        pending, self._pending = self._pending, {}
+        pending = self._pending
+        self._pending = {}
         for number in pending:
             # For a link that is not writable, link_writable queues it again.
             if (link := self._links.get(number)) and link.writable:

@@ -43,7 +43,8 @@ class NatDetector:
         own = self._list_own() if public or self._public else ()
         if not public and own == self._own:  # the NAT is still there while the uplink is down
             return
-        self._public, self._own = public, own
+        self._public = public
+        self._own = own
         # A host that is only ever dialled at its public address is as reachable as any other.
         sources = tuple(sorted(ip for ip in public if (ip, False) in seen))[:MAX_ADDRESSES]
         self._channel.announce(self._options.port, sources, own if self._options.discovery else ())
@@ -78,6 +79,7 @@ class NatDetector:
 
         IPv4 only, because one IPv6 connection lowers the MTU of the whole mesh.
         """
-        host, default = self._options.host, find_default_source(ipv6=False)
+        host = self._options.host
+        default = find_default_source(ipv6=False)
         ips = list_external_ipv4() if host is None or host in ("0.0.0.0", "::") else [host]
         return tuple(sorted(filter(is_remote_ipv4, ips), key=lambda ip: ip != default))[:MAX_ADDRESSES]

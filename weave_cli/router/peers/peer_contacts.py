@@ -117,14 +117,16 @@ class PeerContacts:
         }
         contact = self._contacts.setdefault(name, _Contact())
         if (contact.nickname, contact.address) != (nickname, ip):
-            contact.nickname, contact.address = nickname, ip
+            contact.nickname = nickname
+            contact.address = ip
             self._saves.gap_s = _SAVE_GAP_PER_HOST_S * len(self._contacts)
             self._saves.request(self.clock())
             self.on_wake(self.clock())
 
     def refused(self, ip: str, failure: Failure) -> None:
         """Record that the router at this address does not have our password."""
-        now, previous = self.monotonic(), self._find_recent_refusal(ip)
+        now = self.monotonic()
+        previous = self._find_recent_refusal(ip)
         self._refusals.pop(ip, None)
         self._refusals[ip] = _Refusal(failure, previous.first_at if previous else now, now)
         if len(self._refusals) > _MAX_REFUSALS:
@@ -132,7 +134,8 @@ class PeerContacts:
 
     def set_silent(self, names: frozenset[PeerName]) -> None:
         """Replace the set of neighbours that do not respond."""
-        owners, since = set(self.owners()), self.monotonic() - SILENCE_LIMIT_S
+        owners = set(self.owners())
+        since = self.monotonic() - SILENCE_LIMIT_S
         for name in names - self._silent_neighbours:
             self._silences[name] = _Silence(self._contacts.get(name, _Contact()), since, name in owners)
         self._silent_neighbours = names
@@ -149,7 +152,8 @@ class PeerContacts:
                 continue
             contact = self._contacts.setdefault(name, _Contact())
             if contact.since is None:
-                contact.since, contact.is_recent = self.clock(), True
+                contact.since = self.clock()
+                contact.is_recent = True
             self._unreachable.add(name)
         self._save()
 
@@ -260,7 +264,8 @@ class PeerContacts:
         A clock that is set after the router has started must not change the reported durations.
         """
         lead_s = self.clock() - self.monotonic()
-        step_s, self._clock_lead_s = lead_s - self._clock_lead_s, lead_s
+        step_s = lead_s - self._clock_lead_s
+        self._clock_lead_s = lead_s
         if abs(step_s) < _CLOCK_STEP_S:
             return
         for contact in self._contacts.values():

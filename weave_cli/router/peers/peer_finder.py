@@ -54,7 +54,8 @@ class PeerFinder:
 
     def forget(self, texts: Collection[str]) -> None:
         """Drop what is known about these hosts, which the user has just connected or forgotten."""
-        book, hosts = self._book, {*map(host_of, texts)}
+        book = self._book
+        hosts = {*map(host_of, texts)}
         hosts |= {host_of(book.targets.pop(text).address) for text in book.targets.keys() & texts}
         book.neighbours = {
             name: entry for name, entry in book.neighbours.items() if host_of(entry.address) not in hosts
@@ -85,7 +86,8 @@ class PeerFinder:
         self._reviews.set_back(by_s)
 
     def _review(self, now: float) -> None:
-        book, uids = self._book, self._node.map_uids()
+        book = self._book
+        uids = self._node.map_uids()
         self._reviews.gap_s = _GAP_PER_PAIR_S * len(uids) ** 2 / 2
         self.nat.update()
         candidates = self.nat.list_candidates()
@@ -117,7 +119,8 @@ class PeerFinder:
         }
 
     def _review_targets(self, now: float) -> None:
-        book, wanted = self._book, set(self._targets.wanted())
+        book = self._book
+        wanted = set(self._targets.wanted())
         for text, (address, name) in self._node.identify_targets().items():
             if (uid := self._node.uid_of(name)) and (
                 text not in book.targets or book.targets[text].uid != uid

@@ -237,7 +237,8 @@ class PeerLink(asyncio.Protocol):
             if self._closed:
                 return
         introduction = self._introduction
-        features, self.own_features = introduction.features(host), self._runner.link_features(self)
+        features = introduction.features(host)
+        self.own_features = self._runner.link_features(self)
         extra = {**features.extra, **self.own_features}
         secret = None if introduction.make_secret is None else introduction.make_secret()
         if secret is not None and (gate := self._runner.gate) is not None:
@@ -285,7 +286,8 @@ class PeerLink(asyncio.Protocol):
                     self.uses_old_password = event.uses_old_password
                     self._runner.link_introduced(self, event)
                 case JoinRequested(request=request):
-                    self.is_join, gate = True, self._runner.gate
+                    self.is_join = True
+                    gate = self._runner.gate
                     self._wire.answer_join(b"" if gate is None else gate.answer_join(self, request))
                 case Received(tag=tag, payload=payload):
                     self._runner.link_received(self, tag, payload)

@@ -25,7 +25,9 @@ _KEY: Final = "port"
 
 def follow_port_change(store: Store, options: RouterOptions) -> None:
     """Call this before the targets and the address book are loaded. Raises StoreError."""
-    old, new, targets = store.find_number(_KEY), options.port, store.targets()
+    old = store.find_number(_KEY)
+    new = options.port
+    targets = store.targets()
     if old == new:
         return
     store.save_text(_KEY, str(new))

@@ -58,10 +58,8 @@ class ReachabilityMonitor:
         if self._is_stopped or self._version == self._node.local_peer.version:
             return
         self._version = self._node.local_peer.version
-        before, self._connections = (
-            self._connections,
-            {entry.remote: entry for entry in self._node.connections()},
-        )
+        before = self._connections
+        self._connections = {entry.remote: entry for entry in self._node.connections()}
         for name in self._probes.keys() & self._connections.keys():
             self._probes.pop(name).cancel()
         for name in (before.keys() & self.followed) - self._connections.keys() - self._reported:
@@ -89,7 +87,8 @@ class ReachabilityMonitor:
                 )
 
     def _check(self) -> None:
-        loop, overlays = asyncio.get_running_loop(), self._datapath.connections
+        loop = asyncio.get_running_loop()
+        overlays = self._datapath.connections
         echo, bypass, delay_s = self._core.check(loop.time())
         self._timer = None if delay_s is None else loop.call_later(delay_s, self._check)
         self._report()
@@ -107,7 +106,8 @@ class ReachabilityMonitor:
         self._context.pump.run()
 
     def _report(self) -> None:
-        before, self._reported = self._reported, self._core.unreachable
+        before = self._reported
+        self._reported = self._core.unreachable
         if self._reported != before:
             self._on_change(self._reported)
         if lost := self._reported - before:

@@ -71,7 +71,10 @@ class PeersSubsystem:
         """list_owners: the other peers that own addresses. on_forgotten: peers have left the mesh.
         on_silence_change: called with all hosts that cannot be reached. is_invited: see PeerFinder.
         """
-        options, node, store, clock = context.options, context.node, context.store, context.clock
+        options = context.options
+        node = context.node
+        store = context.store
+        clock = context.clock
         self._context = context
         self._datapath = datapath
         self._rng = random.SystemRandom()
@@ -152,7 +155,8 @@ class PeersSubsystem:
 
     def make_features(self, remote_ip: str) -> Features:
         """Our introduction for a new connection."""
-        context, datapath = self._context, self._datapath.core
+        context = self._context
+        datapath = self._datapath.core
         return Features(
             name=context.name,
             nickname=context.options.nickname,

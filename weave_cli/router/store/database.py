@@ -218,7 +218,8 @@ def find_storage_warning(file: Path, error: str) -> Storage | None:
 
 def find_disk(file: Path, *, mounts: Path = _MOUNTS) -> str:
     """The device of the file system that holds the file, or its type if it has no device (tmpfs)."""
-    disk_name, longest = "", -1
+    disk_name = ""
+    longest = -1
     try:
         lines = mounts.read_text().splitlines()
     except OSError:
@@ -229,5 +230,6 @@ def find_disk(file: Path, *, mounts: Path = _MOUNTS) -> str:
         target = _OCTAL.sub(lambda code: chr(int(code[1], 8)), mount.split()[4])
         if len(target) >= longest and file.is_relative_to(target):
             fs_type, device, *_ = source.split()
-            disk_name, longest = device if "/" in device else fs_type, len(target)
+            disk_name = device if "/" in device else fs_type
+            longest = len(target)
     return disk_name

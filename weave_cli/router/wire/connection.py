@@ -172,7 +172,8 @@ class WireConnection:
 
     def receive_eof(self, now: float) -> None:
         """Handle a close or reset by the peer."""
-        reason, code = "connection closed by peer", FailureCode.OTHER
+        reason = "connection closed by peer"
+        code = FailureCode.OTHER
         if self._stage is not _Stage.MESSAGES:
             reason += f" while waiting for the {self._stage.value}"
         # A Go router that disagrees about encryption may close before it has sent its own part.
@@ -353,7 +354,8 @@ class WireConnection:
         self._stage = _Stage.MESSAGES
         self._heartbeat_at = now + HEARTBEAT_INTERVAL_S
         self._common_overlays = count_common_overlays(self._features, remote)
-        uid, cipher = self._features.conn_id ^ remote.conn_id, self._cipher
+        uid = self._features.conn_id ^ remote.conn_id
+        cipher = self._cipher
         if cipher is None:
             self._events.append(Introduced(remote, uid))
         else:

@@ -93,7 +93,8 @@ class GobDecoder:
             if not size or end > len(self._data):
                 raise GobError("gob: message length exceeds the data")
             self._end = end
-            type_id, value = self._int(), None
+            type_id = self._int()
+            value = None
             if type_id < 0:
                 self._read_definition(-type_id)
             elif kind is None:
@@ -125,7 +126,8 @@ class GobDecoder:
         count = 256 - first
         if count > 8:
             raise GobError(f"gob: number of {count} bytes")
-        start, self.offset = self.offset, self.offset + count
+        start = self.offset
+        self.offset = self.offset + count
         if self.offset > self._end:
             raise GobError("gob: message ends too early")
         return int.from_bytes(self._data[start : self.offset], "big")
@@ -135,7 +137,8 @@ class GobDecoder:
         return ~(value >> 1) if value & 1 else value >> 1
 
     def _take(self, count: int) -> bytes:
-        start, self.offset = self.offset, self.offset + count
+        start = self.offset
+        self.offset = self.offset + count
         if self.offset > self._end:
             raise GobError("gob: message ends too early")
         return self._data[start : self.offset]

@@ -121,7 +121,8 @@ class Seal:
 
     def __init__(self, session_key: bytes, *, initiator: bool) -> None:
         self.session_key = session_key
-        ours, theirs = _FROM_INITIATOR, _FROM_ACCEPTOR
+        ours = _FROM_INITIATOR
+        theirs = _FROM_ACCEPTOR
         self._ours, self._theirs = (ours, theirs) if initiator else (theirs, ours)
         self._sealed = 0
         self._opened = 0

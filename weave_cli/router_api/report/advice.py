@@ -141,7 +141,8 @@ def _advise_on_smaller_mesh(sides: MeshSides, router: Router) -> str:
 def _describe_sides(sides: MeshSides | None) -> str:
     if sides is None:
         return ""
-    ours, theirs = _describe_side(sides.ours), _describe_side(sides.theirs)
+    ours = _describe_side(sides.ours)
+    theirs = _describe_side(sides.theirs)
     return f" and cannot be merged: this one has {ours}, and the other has {theirs}"
 
 

@@ -56,7 +56,8 @@ def find_refusal(host: RefusedHost | UnreachablePeer) -> Failure:
 
 
 def _read_failure(message: str, fields: FailureFields) -> Failure:
-    code, sides = FailureCode(fields.get("ErrorCode", FailureCode.OTHER)), None
+    code = FailureCode(fields.get("ErrorCode", FailureCode.OTHER))
+    sides = None
     if meshes := fields.get("Meshes"):
         uses = (meshes["Ours"], meshes["Theirs"])
         ours, theirs = (MeshSide(use["Addresses"], MergeObstacle(use["Obstacle"])) for use in uses)

@@ -245,7 +245,8 @@ def _list_peers(report: Report) -> list[_Evidence]:
     addresses |= {name: connection["Address"] for name, connection in live.items()}
     entries = []
     for name in sorted({*members, *owners, *silent} - {router["Name"]}):
-        owner, known = owners.get(name), silent.get(name) or absent.get(name)
+        owner = owners.get(name)
+        known = silent.get(name) or absent.get(name)
         host = Host(
             key=name,
             label=members.get(name)
@@ -295,7 +296,8 @@ def _add_addresses(router: Router, entries: list[_Evidence]) -> None:
 
     for target in router["Connections"]:
         if target["State"] not in ("established", "pending") and is_needed(target):
-            ip, code = host_of(target["Address"]), find_failure(target).code
+            ip = host_of(target["Address"])
+            code = find_failure(target).code
             is_refused = ip in refusals and (code in _REFUSALS or code in INCOMPATIBILITIES)
             evidence = find(ip, target["Address"], is_refused=is_refused)
             if evidence.target is None or code not in NO_ADDRESS_FAMILY:
@@ -343,7 +345,8 @@ def _assess(evidence: _Evidence, router: Router) -> Host:
 
 
 def _assess_connected(host: Host, connection: LocalConnection, router: Router) -> Host:
-    attributes, port = connection["Attrs"] or {}, router["Port"]
+    attributes = connection["Attrs"] or {}
+    port = router["Port"]
     host = replace(host, seconds=connection.get("Seconds"))
     if "name" not in attributes:
         if (host.seconds or 0) < _CONNECT_S:
@@ -370,12 +373,14 @@ def _assess_connected(host: Host, connection: LocalConnection, router: Router) -
 
 
 def _assess_absent(host: Host, evidence: _Evidence, router: Router) -> Host:
-    failure, target = evidence.refusal, evidence.target
+    failure = evidence.refusal
+    target = evidence.target
     if not failure.message and target:
         failure = find_failure(target)
     known_s = [seconds for seconds in (evidence.silent_s, evidence.absent_s) if seconds is not None]
     seconds = max(known_s, default=target.get("Seconds") if target else None)
-    state, reason = HostState.NOT_RESPONDING, _FAILURES.get(failure.code, "")
+    state = HostState.NOT_RESPONDING
+    reason = _FAILURES.get(failure.code, "")
     advice = explain_failure(failure, target["Address"] if target else host.address, router)
     fix = advice.fix if advice else "# check its power and network, then run 'weave doctor' there"
     skew = advice.meaning if advice and failure.skew_s is not None else ""

@@ -70,7 +70,8 @@ def describe_pause(code: str) -> str:
 
 def describe_conflict(conflict: NameConflict) -> str:
     """Describe a peer name conflict and its fix."""
-    copy, original = conflict["Copy"], conflict["Original"]
+    copy = conflict["Copy"]
+    original = conflict["Original"]
     return f"{copy} is a copy of {conflict['NickName']} ({original}): run 'weave rejoin' on {copy}"
 
 

@@ -25,10 +25,13 @@ def explain_relay(router: Router, name: str, label: str, relay: str) -> NatEffec
 
     None unless both hosts are behind NAT; otherwise one of them should be able to dial the other.
     """
-    ours, theirs, port = find_nat(router, router["Name"]), find_nat(router, name), router["Port"]
+    ours = find_nat(router, router["Name"])
+    theirs = find_nat(router, name)
+    port = router["Port"]
     if ours is None or theirs is None:
         return None
-    hosts, effect = f"{label} and this host", f"so {relay} relays their traffic"
+    hosts = f"{label} and this host"
+    effect = f"so {relay} relays their traffic"
     ports = f"TCP port {port} and UDP ports {port} and {port + 1}"
     if set(ours["Public"]).isdisjoint(theirs["Public"]):
         fix = f"# for a direct path, forward {ports} to one of the two hosts"
@@ -49,20 +52,24 @@ def explain_sleeve(router: Router, connection: LocalConnection) -> NatEffect | N
 
     None unless NAT keeps VXLAN from working. WireGuard passes through NAT, so its failures are real.
     """
-    slowdown, peer = find_slowdown(connection), find_peer(connection)
+    slowdown = find_slowdown(connection)
+    peer = find_peer(connection)
     if not (slowdown and peer) or (slowdown["Overlay"], slowdown["Code"]) != (
         "vxlan",
         FallbackCode.NO_HEARTBEATS,
     ):
         return None
     if connection["Outbound"]:
-        nat, label = find_nat(router, router["Name"]), "this host"
+        nat = find_nat(router, router["Name"])
+        label = "this host"
         links = next(
             (other["Connections"] for other in router["Peers"] if other["Name"] == peer["Name"]), None
         )
         source = next((link["Address"] for link in links or () if link["Name"] == router["Name"]), "")
     else:
-        nat, label, source = find_nat(router, peer["Name"]), peer["NickName"], connection["Address"]
+        nat = find_nat(router, peer["Name"])
+        label = peer["NickName"]
+        source = connection["Address"]
     if nat is None or host_of(source) not in nat["Public"]:
         return None
     return NatEffect(
@@ -74,7 +81,8 @@ def explain_sleeve(router: Router, connection: LocalConnection) -> NatEffect | N
 
 def explain_missing_wireguard(router: Router, connection: LocalConnection) -> str:
     """Name the host because of which an encrypted connection cannot use WireGuard; empty if there is none."""
-    fallback, peer = find_fallback(connection), find_peer(connection)
+    fallback = find_fallback(connection)
+    peer = find_peer(connection)
     effect = "so its traffic is encrypted by sleeve, which is slower"
     if fallback and fallback["Code"] == FallbackCode.NO_WIREGUARD:
         return f"the kernel of this host ({router['NickName']}) has no WireGuard, {effect}"

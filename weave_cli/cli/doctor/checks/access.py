@@ -51,7 +51,8 @@ def explain_refusal(client: RefusedProgram, process: str, socket: str) -> Findin
 
 
 def _check_proxy(command: Sequence[str], stored_listeners: Sequence[str]) -> Finding:
-    code, exposed = "access.proxy", []
+    code = "access.proxy"
+    exposed = []
     for text in list_option_values(command, "-H"):
         with suppress(UsageError):
             listener = parse_listen_address(text)

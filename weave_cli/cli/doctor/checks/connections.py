@@ -113,9 +113,11 @@ def _find_nickname(connection: LocalConnection) -> str:
 
 def _check_established(connection: LocalConnection, router: Router) -> Iterator[Finding]:
     attributes = connection["Attrs"] or {}
-    overlay, mtu = attributes.get("name"), attributes.get("mtu")
+    overlay = attributes.get("name")
+    mtu = attributes.get("mtu")
     peer = f"{_find_nickname(connection)} ({connection['Address']})"
-    fallback, slowdown = find_fallback(connection), find_slowdown(connection)
+    fallback = find_fallback(connection)
+    slowdown = find_slowdown(connection)
     data_port = router["Port"] + 1
     if overlay in KERNEL_OVERLAYS:
         yield ok("connections.state", f"{peer}: {overlay}, in the kernel, MTU {mtu}")
@@ -162,7 +164,9 @@ def _explain_departure(address: str, router: Router) -> Finding:
 
 
 def _explain_target(connection: LocalConnection, router: Router) -> Finding:
-    address, state, error = connection["Address"], connection["State"], find_failure(connection)
+    address = connection["Address"]
+    state = connection["State"]
+    error = find_failure(connection)
     message = f"{address}: {state}" + (f": {error}" if error.message else "")
     if advice := explain_failure(error, address, router):
         verdict = warning if error.code in NO_ADDRESS_FAMILY else failure

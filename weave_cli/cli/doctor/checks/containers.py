@@ -48,7 +48,8 @@ def check_containers(context: CheckContext) -> Iterator[Finding]:
     yield from check_interfaces(with_network)
     unrecorded: Sequence[UnrecordedAddress] = ()
     if context.ipam:
-        used, api = list_used(client), RouterClient(context.settings.http_address)
+        used = list_used(client)
+        api = RouterClient(context.settings.http_address)
         unrecorded = list_unrecorded(client, api, used)
         yield from check_addresses(sort_owners_first(api, used), unrecorded)
     explained = {entry.used.container for entry in unrecorded}
@@ -97,7 +98,8 @@ def _explain_mtu(container: str | None, larger: LargerMtu) -> Finding:
 
 
 def check_interfaces(containers: Sequence[RunningContainer]) -> Iterable[Finding]:
-    count, findings = 0, list[Finding]()
+    count = 0
+    findings = list[Finding]()
     for container in containers:
         with suppress(ProcessLookupError):
             weave_links = {
@@ -122,7 +124,8 @@ def check_interfaces(containers: Sequence[RunningContainer]) -> Iterable[Finding
 def check_addresses(
     used: Sequence[UsedAddress], unrecorded: Sequence[UnrecordedAddress]
 ) -> Iterator[Finding]:
-    code, shared = "containers.address", tuple(find_shared(used))
+    code = "containers.address"
+    shared = tuple(find_shared(used))
     for address, other in shared:
         yield failure(
             code,
@@ -195,7 +198,8 @@ def _check_networks(client: Docker) -> Iterator[Finding]:
             for entry in details["NetworkSettings"]["Networks"].values()
             if entry.get("NetworkID") in networks
         ]
-        is_running, created_on = details["State"]["Running"], details["HostConfig"]["NetworkMode"]
+        is_running = details["State"]["Running"]
+        created_on = details["HostConfig"]["NetworkMode"]
         if is_running:
             connected = {name for name, ids in members.items() if details["Id"] in ids}
         else:

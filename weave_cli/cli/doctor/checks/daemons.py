@@ -81,7 +81,9 @@ def _check_daemon(
 
     `is_ready` means that the daemon responds and has finished starting.
     """
-    code, daemon, name = f"daemons.{component}", f"the {component}", container.name
+    code = f"daemons.{component}"
+    daemon = f"the {component}"
+    name = container.name
     if not container.is_ours:
         yield failure(
             code,
@@ -91,7 +93,8 @@ def _check_daemon(
         )
         return
     supervisor, kind = ("systemd", "service") if container.is_service else ("Docker", "container")
-    log, restart = format_log(container), format_restart(container)
+    log = format_log(container)
+    restart = format_restart(container)
     if not container.is_running:
         yield failure(
             code,
@@ -120,7 +123,8 @@ def _check_daemon(
 
 
 def check_managed(plugin: ManagedPlugin, *, is_ready: bool) -> Iterator[Finding]:
-    code, name = "daemons.swarm-plugin", plugin.name.removesuffix(":latest")
+    code = "daemons.swarm-plugin"
+    name = plugin.name.removesuffix(":latest")
     if plugin.version is None:
         yield warning(
             code,
@@ -151,7 +155,8 @@ def check_allocator(ipam: Ipam, *, may_run: Container[str] = ()) -> Iterator[Fin
 
     `may_run` names peers that are unreachable because of a refusal, which connections.py reports.
     """
-    state, code = find_ring_state(ipam), "daemons.addresses"
+    state = find_ring_state(ipam)
+    code = "daemons.addresses"
     if "Refusal" in ipam and ipam.get("HasLapsed"):
         yield failure(
             code,

@@ -107,7 +107,8 @@ def check_mounts(row: Facts, enabled: Collection[str]) -> Iterator[Finding]:
     """Check the mounts in a row of `docker ps`."""
     root = PurePosixPath(DISCOVERY_DIRECTORY)
     for mount in row.get("Mounts") or ():
-        source, name = PurePosixPath(mount.get("Source") or ""), (row["Names"] or [""])[0].removeprefix("/")
+        source = PurePosixPath(mount.get("Source") or "")
+        name = (row["Names"] or [""])[0].removeprefix("/")
         if source.parent == root and source.name not in enabled:
             yield warning(
                 "discovery.disabled",

@@ -99,7 +99,8 @@ def _check_range(client: Docker, weave_range: Cidr) -> Iterator[Finding]:
 
 
 def check_image(context: CheckContext) -> Iterator[Finding]:
-    name, state = image_name(), find_image(context.docker)
+    name = image_name()
+    state = find_image(context.docker)
     if state == "current":
         yield ok("image.current", f"{name} matches this installation")
     elif state == "missing":

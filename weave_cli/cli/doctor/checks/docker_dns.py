@@ -25,7 +25,8 @@ _NDOTS_EFFECT: Final = "Docker then does not forward names without a dot, such a
 def check_published_port(containers: Iterable[Facts], address: str, port: int) -> Iterator[Finding]:
     """Find containers that have the address and port of weaveDNS, or failed to start for lack of them."""
     for details in containers:
-        state, name = details["State"], details["Name"].removeprefix("/")
+        state = details["State"]
+        name = details["Name"].removeprefix("/")
         # Only a running container shows the address that Docker's default stands for.
         published = details["NetworkSettings"].get("Ports") or details["HostConfig"].get("PortBindings") or {}
         if (state["Running"] or f":{port}:" in state["Error"] or f":{port}/" in state["Error"]) and any(

@@ -39,7 +39,8 @@ def check_exposures(context: CheckContext) -> Iterator[Finding]:
 
 
 def _check_names(exposure: ExposureStatus) -> Finding:
-    code, why = "expose.names", "programs on this host cannot resolve the names of containers"
+    code = "expose.names"
+    why = "programs on this host cannot resolve the names of containers"
     target = f"{exposure['Domain']} at {exposure['DNSServer']}"
     with open_resolved(on_host("/")) as resolved:
         if resolved is None:
@@ -61,7 +62,8 @@ def _check_names(exposure: ExposureStatus) -> Finding:
 
 
 def _format_registration(exposure: ExposureStatus) -> str:
-    device, domain = exposure["Device"], shlex.quote(f"~{exposure['Domain']}")
+    device = exposure["Device"]
+    domain = shlex.quote(f"~{exposure['Domain']}")
     return (
         f"resolvectl domain {device} {domain} && resolvectl dns {device} {exposure['DNSServer']}"
         "  # plugin and proxy should do this: see their logs"

@@ -222,7 +222,8 @@ def _describe_blocked(
     named = ", ".join(f"{number}/{protocol}" for protocol, number in ports)
     has_ufw = any(line.startswith(("-N ufw-", "-N ufw6-")) for line in state.listing)
     if has_ufw and (dropping_chain is None or dropping_chain.is_iptables):
-        culprit, fix = "ufw", "; ".join(f"ufw allow {number}/{protocol}" for protocol, number in ports)
+        culprit = "ufw"
+        fix = "; ".join(f"ufw allow {number}/{protocol}" for protocol, number in ports)
     else:
         # If nftables did not drop the packet, iptables-legacy did.
         culprit = "an iptables-legacy rule" if dropping_chain is None else str(dropping_chain)

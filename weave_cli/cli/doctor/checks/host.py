@@ -161,7 +161,8 @@ def _find_overlaps(context: CheckContext, ip_range: Cidr) -> Iterator[Finding]:
                 fix=_advise_on_removal(host, device) or change,
             )
     for connection in context.connections:
-        name, address = connection["Address"], host_of(connection["Address"])
+        name = connection["Address"]
+        address = host_of(connection["Address"])
         with suppress(UsageError):  # a host name
             if is_in_subnets(address, [ip_range]):
                 yield failure(
@@ -172,7 +173,8 @@ def _find_overlaps(context: CheckContext, ip_range: Cidr) -> Iterator[Finding]:
                 )
     # Networks with a subnet outside the range, which overlapped with no route when they were created.
     for shared in RouterClient(context.settings.http_address).list_networks() if context.ipam else ():
-        name, subnet = shared.name, parse_cidr(shared.subnet)
+        name = shared.name
+        subnet = parse_cidr(shared.subnet)
         for host, route, device in routes:
             if route.network.overlaps(subnet.network) and not subnet.network.overlaps(ip_range.network):
                 yield warning(

@@ -23,7 +23,8 @@ _OUR_SOCKETS: Final = (f"{MESH_DRIVER}.sock", f"{GLOBAL_DRIVER}.sock")
 
 
 def check_plugin(context: CheckContext) -> Iterator[Finding]:
-    client, plugin = context.docker, context.plugin
+    client = context.docker
+    plugin = context.plugin
     is_running = plugin is not None and plugin.is_ours and plugin.is_running
     states = {path: state for path in sorted(DIRECTORY.glob("*.sock")) if (state := find_socket_state(path))}
     for path, state in states.items():

@@ -84,7 +84,8 @@ def check_resolvers(context: CheckContext) -> Iterator[Finding]:
     if report is None or dns is None:
         return
     remote = _list_remote_names(dns, report["Router"]["Name"])
-    servers, clients = defaults or list_name_servers(), list(_list_clients(context, containers))
+    servers = defaults or list_name_servers()
+    clients = list(_list_clients(context, containers))
     yield from check_clients(clients, address, servers, remote, cache(_resolves))
     users = (client.name for client in clients if address in (client.servers or servers))
     yield from docker_dns.check_container_ndots({name: resolv_confs[name] for name in users}, dns["Domain"])
@@ -106,7 +107,8 @@ def check_default(state: DockerDns, address: str | None, *, sees_host: bool) -> 
     `address` is that of weaveDNS, or None if it is off. `sees_host` means that the router can read the host's
     resolv.conf.
     """
-    code, listed = "dns.default", state.find_weave_dns(address)
+    code = "dns.default"
+    listed = state.find_weave_dns(address)
     if listed is None and state.record is None:
         return
     if state.flags and state.configured:
@@ -176,7 +178,8 @@ def check_clients(
 
     defaults: the servers of a container that has none of its own. resolves: whether a server knows a name.
     """
-    code, others = "dns.containers", []
+    code = "dns.containers"
+    others = []
     fix = f"# Recreate the container with $(weave dns-args), or with 'dns: {address}' in its Compose file."
     if address not in defaults:
         fix += f" For all containers without --dns: {_format_enable()}"
@@ -222,7 +225,8 @@ def check_clients(
 
 
 def read_client(details: Facts, *, has_musl: bool, is_internal: bool) -> Client:
-    config, host_config = details["Config"], details["HostConfig"]
+    config = details["Config"]
+    host_config = details["HostConfig"]
     words = [word for key in ("Entrypoint", "Cmd", "Env") for word in config.get(key) or ()]
     in_hosts_file = _NAME.findall(" ".join(host_config.get("ExtraHosts") or ()).lower())
     return Client(
@@ -240,7 +244,8 @@ def read_client(details: Facts, *, has_musl: bool, is_internal: bool) -> Client:
 
 def _list_remote_names(dns: Dns, own_peer: str) -> set[str]:
     """Return the names without a container on this host; Docker's own DNS server may know the others."""
-    names, local = set(), set()
+    names = set()
+    local = set()
     for entry in list_live_names(dns):
         name = entry["Hostname"].lower().rstrip(".")
         names.add(name)

@@ -86,7 +86,8 @@ def two_containers(
             try:
                 pair = start("a", network), start("b", network)
             except WeaveError as error:
-                network, plugin_error = None, error.message
+                network = None
+                plugin_error = error.message
                 remove_test_containers(client)
         if network is None:
             pair = start("c", None), start("d", None)

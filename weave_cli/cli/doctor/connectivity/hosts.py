@@ -42,7 +42,9 @@ def choose_hosts(report: Report, requested: Sequence[str]) -> Hosts:
         return Hosts(names=frozenset(others), down=down)
     own_addresses = [connection["Address"] for connection in router["Connections"] if is_self(connection)]
     own = {router["Name"], router["NickName"], *own_addresses, *map(host_of, own_addresses)}
-    names, addresses, unknown = set[str](), set[str](), []
+    names = set[str]()
+    addresses = set[str]()
+    unknown = []
     for host in requested:
         named = {name for name, nickname in others.items() if host.lower() == name or host == nickname}
         dialled = {address for address in down if host in (address, host_of(address))}

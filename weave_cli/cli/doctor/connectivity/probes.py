@@ -114,7 +114,8 @@ class Prober:
 
     def multicast(self, expected: Sequence[str]) -> dict[str, ProbeResult]:
         """Send a datagram to the group and collect the responses of the expected hosts."""
-        started, results = time.monotonic(), dict[str, ProbeResult]()
+        started = time.monotonic()
+        results = dict[str, ProbeResult]()
         with self._socket(socket.SOCK_DGRAM) as sock:
             group = self._prepare_multicast(sock)
             detail = "no response"
@@ -180,7 +181,8 @@ def _run_probe(
 ) -> ProbeResult:
     detail = "no response"
     for _ in range(_ATTEMPTS):
-        started, payload = time.monotonic(), os.urandom(12)
+        started = time.monotonic()
+        payload = os.urandom(12)
         try:
             send(payload)
             deadline = started + _TIMEOUT_S

@@ -68,9 +68,11 @@ def run_test(
         image = router.image_id
     else:  # a service has no image
         image = lookup.find_image_id(client, image_name()) or build_image(client, reporter.progress)
-    domain, dns = "", None
+    domain = ""
+    dns = None
     if "DNS" in report:
-        domain, dns = report["DNS"]["Domain"], host_of(report["DNS"]["Address"])
+        domain = report["DNS"]["Domain"]
+        dns = host_of(report["DNS"]["Address"])
     with owner_lock(_LOCK, reporter):
         leftovers = remove_test_containers(client)
         if leftovers:
@@ -114,7 +116,9 @@ def _test_family(
     settings: Settings, reporter: Reporter, pid: int, own: str, targets: Sequence[_Target], server: str | None
 ) -> Iterator[TargetResult]:
     """Probe from the container with this PID and address. The first target is on this host."""
-    api, prober, has_others = RouterClient(settings.http_address), Prober(pid, own), len(targets) > 1
+    api = RouterClient(settings.http_address)
+    prober = Prober(pid, own)
+    has_others = len(targets) > 1
     before = _read_counters(api, own) if has_others else {}
     groups = prober.multicast([target.address for target in targets])
     probed = [(target, tuple(_probe(prober, target, groups, server, reporter))) for target in targets]
@@ -164,7 +168,8 @@ def _read_offers(response: Mapping[str, Any]) -> Sequence[_Target | TargetResult
     else:
         try:
             texts = (content["address"], *filter(None, [content.get("address6")]))
-            cidrs, fqdn = [parse_any_cidr(str(text)) for text in texts], str(content.get("fqdn", ""))
+            cidrs = [parse_any_cidr(str(text)) for text in texts]
+            fqdn = str(content.get("fqdn", ""))
             try:
                 encode_query(fqdn, 0)
             except InvalidNameError:
@@ -209,7 +214,8 @@ def _find_link(report: Report, host: str) -> Link | None:
     for connection in report["Router"]["Connections"]:
         peer = find_peer(connection)
         if peer is not None and host == (peer["NickName"] or peer["Name"]):
-            attributes, fallback = connection["Attrs"] or {}, find_fallback(connection)
+            attributes = connection["Attrs"] or {}
+            fallback = find_fallback(connection)
             return Link(
                 state=connection["State"],
                 overlay=str(attributes["name"]) if "name" in attributes else None,

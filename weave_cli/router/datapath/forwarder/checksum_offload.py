@@ -128,7 +128,8 @@ def _locate_checksum(frame: bytes) -> tuple[int, int] | None:
     """Start of the checksummed part and offset of the checksum in it; None unless TCP or UDP over IPv4."""
     if frame[12:14] != IPV4_ETHERTYPE or len(frame) < _IP + 20:
         return None
-    start, offset = _IP + (frame[_IP] & 0x0F) * 4, _CHECKSUM_OFFSETS.get(frame[_IP + 9])
+    start = _IP + (frame[_IP] & 0x0F) * 4
+    offset = _CHECKSUM_OFFSETS.get(frame[_IP + 9])
     return None if offset is None or start + offset + 2 > len(frame) else (start, offset)
 
 

@@ -127,7 +127,8 @@ class ReplayWindow:
 
     def admit(self, number: int) -> bool:
         """Record the number and return whether it is new."""
-        window, offset = number >> _WINDOW_BITS, number & _OFFSET_MASK
+        window = number >> _WINDOW_BITS
+        offset = number & _OFFSET_MASK
         if window == self._window:
             used = self._used
         elif window > self._window:
@@ -138,7 +139,8 @@ class ReplayWindow:
             used = self._used_before
         else:
             return False
-        at, bit = offset >> 3, 1 << (offset & 7)
+        at = offset >> 3
+        bit = 1 << (offset & 7)
         if at >= len(used):
             # Grows on demand: most connections never need all 131,072 bytes.
             used.extend(bytes(at - len(used) + 512))

@@ -171,7 +171,8 @@ class FrameForwarder:
 
     def receive(self, now: float) -> None:
         """Read packets from the UDP socket, and deliver or relay their frames."""
-        count, self._bulk = 0, b""
+        count = 0
+        self._bulk = b""
         while count < BATCH:
             try:
                 received = self._packets.receive()
@@ -180,7 +181,8 @@ class FrameForwarder:
             except OSError as error:
                 self._drops.count("a packet after a socket error", now, error.strerror or "")
                 break
-            data, size = received.data, received.size or 1
+            data = received.data
+            size = received.size or 1
             count += max(1, len(data) // size)
             for start in range(0, len(data), size):
                 self._handle_packet(data[start : start + size], received, now)
@@ -227,7 +229,8 @@ class FrameForwarder:
             port.tap.close()
 
     def _apply_neighbours(self) -> None:
-        vxlan_mode, has_offload = self._neighbours.vxlan_mode, self._neighbours.complete_checksums
+        vxlan_mode = self._neighbours.vxlan_mode
+        has_offload = self._neighbours.complete_checksums
         for port in self.ports.values():
             port.switch.set_vxlan_mode(vxlan_mode)
             port.clear_plans()
@@ -236,7 +239,8 @@ class FrameForwarder:
         self._has_offload = has_offload
 
     def _handle_packet(self, payload: bytes, received: Received, now: float) -> None:
-        link, origin = self._neighbours.by_name.get(payload[:NAME_LEN]), received.address
+        link = self._neighbours.by_name.get(payload[:NAME_LEN])
+        origin = received.address
         if link is None:
             self._drops.count("a packet from an unknown neighbour", now, f"from {origin[0]}")
             return
@@ -260,15 +264,19 @@ class FrameForwarder:
         self, link: Link, frames: bytes, address: UdpAddress, is_verified: bool, now: float
     ) -> None:
         """Handle the frames of one packet. As in Go routers, frames before a parse error are delivered."""
-        at, end = 0, len(frames)
+        at = 0
+        end = len(frames)
         self._bulk = b""
         while end - at >= FRAME_HEADER_LEN:
             start = at + FRAME_HEADER_LEN
             stop = start + (frames[start - 2] << 8 | frames[start - 1])
             if stop > end:
                 raise RemoteProtocolError(f"frame of {stop - start} bytes, {end - start} left")
-            port, peers, frame = self._automatic, frames[at : at + 12], frames[start:stop]
-            is_alone, at = stop - at == end, stop
+            port = self._automatic
+            peers = frames[at : at + 12]
+            frame = frames[start:stop]
+            is_alone = stop - at == end
+            at = stop
             if frame[12:14] == VNI_ETHERTYPE:
                 if (unmarked := self._handle_marked(peers, frame, now)) is None:
                     continue
@@ -286,7 +294,8 @@ class FrameForwarder:
             verdict = plan.verdict
             if verdict.injects:
                 if plan.is_unfinished and is_alone and not verdict.is_flooded and not port.mark:
-                    self._bulk, self._bulk_link = frames[:_BULK_LEN], link
+                    self._bulk = frames[:_BULK_LEN]
+                    self._bulk_link = link
                 if len(frame) <= port.bridge_mtu + ETHERNET_HEADER_LEN:
                     port.inject(frame, now, is_verified, is_unfinished=plan.is_unfinished)
                 else:
@@ -318,7 +327,8 @@ class FrameForwarder:
 
     def _relay_marked(self, peers: bytes, mark: bytes, frame: bytes, now: float) -> None:
         """Relay a frame to another peer, whether or not this host has the frame's network."""
-        source, destination = unpack_peer_name(peers[:6]), unpack_peer_name(peers[6:])
+        source = unpack_peer_name(peers[:6])
+        destination = unpack_peer_name(peers[6:])
         link = self._neighbours.link_towards(destination)
         if link is None or link.name == source:
             self._drops.count("a frame of an isolated network with no route to its peer", now)

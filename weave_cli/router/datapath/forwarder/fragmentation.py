@@ -123,7 +123,8 @@ def packet_too_big(frame: bytes, mtu: int) -> bytes | None:
     ip = frame[ETHERNET_HEADER_LEN:]
     if frame[0] & 1 or mtu < _MIN_IPV6_MTU or len(ip) <= _IPV6_HEADER_LEN:
         return None
-    source, target = int.from_bytes(ip[8:24], "big"), int.from_bytes(ip[24:40], "big")
+    source = int.from_bytes(ip[8:24], "big")
+    target = int.from_bytes(ip[24:40], "big")
     if not source or 0xFF in (ip[8], ip[24]) or (ip[6] == ICMPV6 and ip[40] < _FIRST_INFORMATIONAL):
         return None
     body = mtu.to_bytes(4, "big") + ip[: _MIN_IPV6_MTU - _IPV6_HEADER_LEN - 8]

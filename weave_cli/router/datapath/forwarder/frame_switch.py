@@ -148,7 +148,8 @@ class FrameSwitch:
 
     def _flood(self) -> Verdict:
         """Flood a local frame to the peers that the kernel does not flood it to."""
-        us, modes = self._us, self._vxlan_mode
+        us = self._us
+        modes = self._vxlan_mode
         if self.relays:
             hops = (hop for hop in self._broadcast[us] if modes.get(hop) is not VxlanMode.EVERYTHING)
             return Verdict(copies=tuple(Copy(hop, us, hop) for hop in hops), is_flooded=True)

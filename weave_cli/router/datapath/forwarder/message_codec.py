@@ -41,7 +41,8 @@ def encode_message(message: Message) -> bytes:
 def decode_message(packet: bytes) -> Message:
     """Decode a packet. A ValueError indicates a bug, because both ends run the same code."""
     try:
-        number, rest = packet[0], packet[1:]
+        number = packet[0]
+        rest = packet[1:]
         values = {}
         for name in _FIELD_NAMES[number]:
             values[name], rest = _CODECS[name].take(rest)

@@ -79,7 +79,8 @@ class Stream:
     def take(self) -> list[bytes]:
         if self._parts:
             self._close_packet()
-        packets, self._packets = self._packets, []
+        packets = self._packets
+        self._packets = []
         return packets
 
     def _close_packet(self) -> None:
@@ -163,7 +164,8 @@ class Link:
         self._for_vxlan += [VXLAN_HEADER + frame for frame in frames]
 
     def take_for_vxlan(self) -> list[bytes]:
-        datagrams, self._for_vxlan = self._for_vxlan, []
+        datagrams = self._for_vxlan
+        self._for_vxlan = []
         return datagrams
 
     def open(self, payload: bytes) -> bytes | None:

@@ -144,7 +144,8 @@ class NetworkPort:
 
     def capture(self, now: float) -> None:
         """Forward frames from the bridge to other hosts. Raises OSError if the TAP device is gone."""
-        count, mark_len = 0, len(self.mark)
+        count = 0
+        mark_len = len(self.mark)
         while count < BATCH:
             try:
                 frames, is_unfinished = self.tap.read()
@@ -186,7 +187,8 @@ class NetworkPort:
 
     def plan_received(self, link: Link, peers: bytes, frame: bytes, now: float) -> Plan | None:
         """Plan a received frame; None for a broadcast that is held until its source has a route."""
-        source, destination = unpack_peer_name(peers[:6]), unpack_peer_name(peers[6:])
+        source = unpack_peer_name(peers[:6])
+        destination = unpack_peer_name(peers[6:])
         if is_unfinished := peers[:6] == UNFINISHED and destination == self._us:
             source = link.name
         if (
@@ -254,7 +256,8 @@ class NetworkPort:
 
     def _send_icmp_reply(self, peers: bytes, reply: bytes, now: float) -> None:
         """Deliver an ICMP reply as if it came from the frame's destination peer."""
-        source, destination = unpack_peer_name(peers[6:]), unpack_peer_name(peers[:6])
+        source = unpack_peer_name(peers[6:])
+        destination = unpack_peer_name(peers[:6])
         if destination == self._us:
             self.inject(reply, now)
         elif source == self._us:

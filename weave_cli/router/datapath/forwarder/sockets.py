@@ -104,7 +104,8 @@ class PacketSocket:
     def receive(self) -> Received:
         """The next packets. Raises BlockingIOError if there are none."""
         count, ancillary, _, address = self._udp.recvmsg_into([self._buffer], 64)
-        size, is_joined = count, False
+        size = count
+        is_joined = False
         for level, kind, data in ancillary:
             if level == socket.IPPROTO_UDP and kind == _UDP_GRO:
                 (size,) = struct.unpack_from("=i", data)
@@ -137,7 +138,9 @@ class PacketSocket:
 
     def _send_joined(self, packets: Sequence[bytes], address: tuple[str, int]) -> SendError | None:
         """Send each run of equally long packets, plus a shorter last one, in one system call."""
-        send_error, start, count = None, 0, len(packets)
+        send_error = None
+        start = 0
+        count = len(packets)
         while start < count:
             size = total = len(packets[start])
             end = start + 1

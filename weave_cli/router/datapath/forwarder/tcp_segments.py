@@ -110,12 +110,14 @@ class SegmentJoiner:
         self._latest = None
         if not self._runs:
             return []
-        runs, self._runs = self._runs, {}
+        runs = self._runs
+        self._runs = {}
         return [_join(run) for run in runs.values()]
 
     def _extend(self, run: _Run, frame: bytes) -> bool:
         """Append the frame if it continues the run, and return whether it did."""
-        first, header_len = run.first, run.header_len
+        first = run.first
+        header_len = run.header_len
         if int.from_bytes(frame[38:42], "big") != run.next_sequence:
             return False
         # Segments that our sleeve process split differ only in their sequence number, except for the last.

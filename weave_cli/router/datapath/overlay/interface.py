@@ -27,7 +27,8 @@ PORT_FEATURE: Final = "VxlanPort"
 
 def negotiate(ours: Iterable[str], theirs: Iterable[str]) -> tuple[str, ...]:
     """The overlays that both announce, best first; positions are the indexes in control messages."""
-    known, offered = set(ours), set(theirs)
+    known = set(ours)
+    offered = set(theirs)
     return tuple(name for name in OVERLAY_ORDER if name in known and name in offered)
 
 

@@ -37,8 +37,11 @@ LIFETIME_S: Final = 100.0
 #: The ports of the plugin and of `weave attach`. Other ports may lead to switches or have their own filters.
 _CONTAINER_PORTS: Final = ("vethwl", HOST_LINK_PREFIX)
 # From linux/neighbour.h, if_link.h and if_bridge.h.
-_NDA_LLADDR, _NDA_MASTER, _NUD_REACHABLE = 2, 9, 2
-_PORT_STATE, _FORWARDING = 1, b"\3"
+_NDA_LLADDR = 2
+_NDA_MASTER = 9
+_NUD_REACHABLE = 2
+_PORT_STATE = 1
+_FORWARDING = b"\3"
 
 
 class _Device(NamedTuple):
@@ -105,7 +108,8 @@ class FlowCache:
 
     def invalidate(self, datagrams: Iterable[bytes]) -> None:
         """Remove the flows that these link and neighbour events have outdated."""
-        links, macs = set(), set()
+        links = set()
+        macs = set()
         for kind, _, body in (message for datagram in datagrams for message in split_messages(datagram)):
             if kind in (NEWLINK, DELLINK):
                 links.add(LINK.unpack_from(body)[2])
@@ -127,11 +131,13 @@ class FlowCache:
 
     def _add(self, vxlan: int, macs: bytes) -> None:
         uplink = _read_device(vxlan)
-        port, target = _find_port(uplink.master, macs[6:]), _find_port(uplink.master, macs[:6])
+        port = _find_port(uplink.master, macs[6:])
+        target = _find_port(uplink.master, macs[:6])
         if not port or not target or port == target or vxlan not in (port, target):
             return
         local = target if port == vxlan else port
-        container, bridge = _read_device(local), _read_device(uplink.master)
+        container = _read_device(local)
+        bridge = _read_device(uplink.master)
         if not container.name.startswith(_CONTAINER_PORTS) or container.is_isolated or bridge.is_promiscuous:
             return
         if not all(device.forwards and device.mtu >= bridge.mtu for device in (container, uplink)):

@@ -26,7 +26,8 @@ _MACS_SIZE: Final = 12
 #: The filter compares a hash of the last four bytes of both addresses. A collision only delays a shortcut.
 _HASH_FACTOR, _HASH_MASK = 0x61C88647, 0x7FFFFFFF
 _MAX_JUMP: Final = 255
-_ACCEPT, _REJECT = (0x06, 0, 0, _MACS_SIZE), (0x06, 0, 0, 0)
+_ACCEPT = (0x06, 0, 0, _MACS_SIZE)
+_REJECT = (0x06, 0, 0, 0)
 _HASH_UNICAST_IP: Final = (
     (0x30, 0, 0, 0),  # load the first byte
     (0x45, 3, 0, 1),  # reject a group address

@@ -152,7 +152,8 @@ class SleeveConnection:
 
     def slow_down(self, factor: float, now: float) -> None:
         """Scale intervals and timeouts by a factor that both ends have agreed on."""
-        before, self._slowdown = self._slowdown, factor
+        before = self._slowdown
+        self._slowdown = factor
         if self._has_heard:
             deadline = now + SILENCE_TIMEOUT_S * factor
             self._deadline = deadline if factor > before else min(self._deadline, deadline)

@@ -53,14 +53,16 @@ class PathMtuSearch:
         if self._candidate is not None and mtu >= self._candidate and not self._is_verifying:
             return
         self._is_verifying = False
-        self._highest_good, self._lowest_bad = SAFE_MTU, mtu + 1
+        self._highest_good = SAFE_MTU
+        self._lowest_bad = mtu + 1
         self.mtu = mtu
         self._try(mtu, now)
 
     def verify(self, now: float) -> None:
         """Probe the current MTU again, unless a search is running or has yet to start."""
         if not self.is_searching and self.mtu < self._assumed:
-            self._highest_good, self._lowest_bad = min(SAFE_MTU, self.mtu), self.mtu + 1
+            self._highest_good = min(SAFE_MTU, self.mtu)
+            self._lowest_bad = self.mtu + 1
             self._is_verifying = True
             self._try(self.mtu, now)
 

@@ -80,7 +80,8 @@ class SleeveProcess:
             await cancel(self._supervisor)
             self._supervisor = None
         self._close_control()
-        process, self._process = self._process, None
+        process = self._process
+        self._process = None
         if process is None:
             return
         try:
@@ -137,7 +138,8 @@ class SleeveProcess:
 
     async def _supervise(self, tap: int, udp: socket.socket) -> None:
         loop = asyncio.get_running_loop()
-        backoff_s, started_at = _MIN_BACKOFF_S, loop.time()
+        backoff_s = _MIN_BACKOFF_S
+        started_at = loop.time()
         while True:
             if self._process is not None:
                 status = await self._process.wait()
@@ -149,7 +151,8 @@ class SleeveProcess:
             if loop.time() - started_at > _STABLE_S:
                 backoff_s = _MIN_BACKOFF_S
             await asyncio.sleep(backoff_s)
-            backoff_s, started_at = min(2 * backoff_s, _MAX_BACKOFF_S), loop.time()
+            backoff_s = min(2 * backoff_s, _MAX_BACKOFF_S)
+            started_at = loop.time()
             try:
                 await self._spawn(tap, udp)
             except OSError as error:

@@ -52,7 +52,8 @@ class TapPort:
         self.apply(MacChange(put=self.fdb.wanted()))
 
     def _ensure_port(self, mtu: int) -> int:
-        name, bridge = self.network.tap, self.network.bridge
+        name = self.network.tap
+        bridge = self.network.bridge
         ensure_sysctls(self.network)
         port = ensure_tap_port(find_port_mtu(bridge, mtu), name=name, bridge=bridge)
         if port is None:
@@ -103,7 +104,8 @@ class TapPorts:
 
     def set_members(self, members: Mapping[int, frozenset[PeerName]]) -> None:
         """Set which other peers have each isolated network, by VNI."""
-        before, self._members = self._members, members
+        before = self._members
+        self._members = members
         for vni in self._ports:
             if members.get(vni) != before.get(vni):
                 self._send_network(vni)

@@ -279,8 +279,10 @@ class VxlanConnection:
             self._set_intervals(ours_s, self._theirs_s, now)
 
     def _set_intervals(self, ours_s: int, theirs_s: int, now: float) -> None:
-        before_s, deadline = self._interval_s, self._deadline
-        self._ours_s, self._theirs_s = ours_s, theirs_s
+        before_s = self._interval_s
+        deadline = self._deadline
+        self._ours_s = ours_s
+        self._theirs_s = theirs_s
         if self._interval_s != before_s:
             self._monitor.heartbeat_interval_s = self._interval_s
             self._events.append(IntervalChanged(self._interval_s / MIN_INTERVAL_S))

@@ -83,7 +83,8 @@ class VxlanFdb:
 
     async def open(self, *, has_tunnel: bool, has_vxlan6: bool = False) -> None:
         """Adopt the entries of the previous run for `linger_s`."""
-        self._has_tunnel, self._has_vxlan6 = has_tunnel, has_vxlan6
+        self._has_tunnel = has_tunnel
+        self._has_vxlan6 = has_vxlan6
         devices = self._list_devices(AUTOMATIC)
         present = [entry for device in devices for entry in await self._in_thread(read_fdb, device)]
         hosts = await self._in_thread(read_endpoints) if has_tunnel else {}
@@ -177,7 +178,8 @@ class VxlanFdb:
 
     async def resume(self, *, has_tunnel: bool, has_vxlan6: bool = False) -> None:
         """Apply everything again after the devices were recreated."""
-        self._has_tunnel, self._has_vxlan6 = has_tunnel, has_vxlan6
+        self._has_tunnel = has_tunnel
+        self._has_vxlan6 = has_vxlan6
         self._admitted = {}
         await self.apply()
 
@@ -202,7 +204,8 @@ class VxlanFdb:
 
     def modes(self) -> dict[int, VxlanMode]:
         """What the kernel should carry, by connection ID."""
-        modes, nothing = self._plan.vxlan_modes(), VxlanMode.NOTHING
+        modes = self._plan.vxlan_modes()
+        nothing = VxlanMode.NOTHING
         return {
             conn_id: modes.get(neighbour.address, nothing) for conn_id, neighbour in self._neighbours.items()
         }

@@ -143,14 +143,16 @@ class PathMtuStatus:
 
     def take_changes(self) -> list[PathMtuChanged | ControlReady]:
         """The events for conclusions that changed since the last call."""
-        is_lower, loses_large = self._monitor.has_lower_mtu, self._monitor.loses_large
+        is_lower = self._monitor.has_lower_mtu
+        loses_large = self._monitor.loses_large
         events: list[PathMtuChanged | ControlReady] = []
         if is_lower != self._reported_lower_mtu:
             text = describe_path_mtu(self._neighbour, self.mtu, self._path_mtu, is_lower=is_lower)
             events.append(PathMtuChanged(text, is_lower))
         if loses_large != self._reported_black_hole:
             events.append(ControlReady(SUB_TAG_LOSES_LARGE, bytes([loses_large])))
-        self._reported_lower_mtu, self._reported_black_hole = is_lower, loses_large
+        self._reported_lower_mtu = is_lower
+        self._reported_black_hole = loses_large
         return events
 
     def attributes(self) -> dict[str, str | int]:

@@ -86,7 +86,8 @@ class VxlanPaths(Paths[CheckedConnection]):
 
     def connect(self, connection: Connection, mtu: int) -> None:
         """Prepare a connection for `start`. Raises HostError if there is no route."""
-        end, source = connection.vxlan_end, connection.tunnel.address if connection.tunnel else self.source
+        end = connection.vxlan_end
+        source = connection.tunnel.address if connection.tunnel else self.source
         self._mtu = mtu
         self._probes[end.conn_id] = PathProbe(end.address, end.udp_port, source=source)
         self.overlays[end.conn_id] = CheckedConnection(
@@ -109,7 +110,8 @@ class VxlanPaths(Paths[CheckedConnection]):
 
     def set_relays(self, names: frozenset[PeerName]) -> None:
         """Set the relays, which need faster heartbeats because sleeve is in active use on their paths."""
-        changed, self._relays = names.symmetric_difference(self._relays), names
+        changed = names.symmetric_difference(self._relays)
+        self._relays = names
         for conn_id, overlay in list(self.overlays.items()):
             if overlay.neighbour.name in changed:
                 self._ask_for_interval(conn_id)

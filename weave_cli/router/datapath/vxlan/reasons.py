@@ -56,7 +56,8 @@ def describe_loss(
     neighbour: Neighbour, silence_s: float, error: str | None = None, *, is_outbound: bool = False
 ) -> str:
     """Why a path is held, if the direction is known."""
-    address, port = neighbour.address, neighbour.udp_port
+    address = neighbour.address
+    port = neighbour.udp_port
     silence_s = max(silence_s, 1)  # not "for 0 s"
     detail = f" ({address} answered: {error})" if error else ""
     if is_outbound:

@@ -44,7 +44,8 @@ class PathSelector:
         """
         # On older kernels, receiving a heartbeat also marks the entry of its source as used.
         ours = {mac(end.name) for end in neighbours.values() for mac in (overlay_mac, heartbeat_mac)}
-        addresses, flooded = set[str](), set[str]()
+        addresses = set[str]()
+        flooded = set[str]()
         for mac_address, address in used:
             if mac_address not in ours:
                 (flooded if mac_address == FLOOD_MAC else addresses).add(address)
@@ -102,7 +103,8 @@ class TrafficMonitor:
 
     async def _poll(self) -> bool:
         """Check the paths that were used since the last poll, and pause. Returns whether there were any."""
-        since, self._polled_at = self._polled_at, time.monotonic()
+        since = self._polled_at
+        self._polled_at = time.monotonic()
         used, cpu_s = await asyncio.to_thread(_read, self._list_devices(), since)
         selected = self._selector.select(used, self._neighbours, self._polled_at)
         for conn_id in selected:

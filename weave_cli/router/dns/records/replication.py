@@ -112,7 +112,8 @@ class RecordReplicator(Gossiper):
 
     def _announce(self, container: str, record: ContainerRecord | None, now: float) -> None:
         since = self._stamp.version
-        self._stamp, self._snapshot = Stamp(self._stamp.uid, since + 1), None
+        self._stamp = Stamp(self._stamp.uid, since + 1)
+        self._snapshot = None
         self.channel.broadcast(Update(self._stamp, since, {container: record}))
         # A broadcast can get lost while routes change. The repeated stamp reveals that.
         if self._repeat_at is None:
@@ -273,7 +274,8 @@ class RecordReplicator(Gossiper):
     def _follow_topology(self, now: float) -> None:
         """Retire the records of routers that are gone, and request those of new ones."""
         self._seen_changes = self._topology.topology_changes
-        previous, self._uids = self._uids, self._topology.map_uids()
+        previous = self._uids
+        self._uids = self._topology.map_uids()
         for origin, stamp in list(self._stamps.items()):
             if self._uids.get(origin) != stamp.uid:
                 self._retire(origin, now)

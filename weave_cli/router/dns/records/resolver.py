@@ -105,7 +105,8 @@ class NameResolver:
 
     def resolve(self, question: Question, find_client: Callable[[], Client]) -> Resolution:
         """Resolve a question from explicit names, then network-scoped names, then wildcards."""
-        client, name = _LazyClient(find_client, self._records), fold_relative(question.name)
+        client = _LazyClient(find_client, self._records)
+        name = fold_relative(question.name)
         if question.is_in_domain:
             name = name.removesuffix(self._suffix)
             entries = self._names.find(question.name)

@@ -27,7 +27,8 @@ def save_record_snapshot(store: Store, hosts: Iterable[FormerRecords], now: floa
 
     Hosts whose records no longer fit are left out.
     """
-    rows, space = [], _MAX_RECORDS
+    rows = []
+    space = _MAX_RECORDS
     for origin, uid, records in hosts:
         if 0 < len(records) <= space:
             space -= len(records)

@@ -168,7 +168,8 @@ def fold_name(name: str) -> str:
 
 def is_in_domain(name: str, domain: str) -> bool:
     """Whether an absolute name is the domain or below it, ignoring case."""
-    folded, suffix = fold_name(name), fold_name(domain)
+    folded = fold_name(name)
+    suffix = fold_name(domain)
     return folded == suffix or folded.endswith("." + suffix)
 
 

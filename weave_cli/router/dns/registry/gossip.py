@@ -43,7 +43,8 @@ class NameGossip(GossipData):
 
     def merge(self, other: Self) -> Self:
         """Merge two messages, keeping the newest state of each entry and the later timestamp."""
-        ours, theirs = self._timestamp, other._timestamp
+        ours = self._timestamp
+        theirs = other._timestamp
         later = None if ours is None or theirs is None else max(ours, theirs)
         return type(self)([*self.entries.values(), *other.entries.values()], later)
 
@@ -73,7 +74,8 @@ def _split_entries(entries: Iterable[Entry]) -> Iterator[list[Entry]]:
     for entry in without_case_duplicates(entries):
         if part and _max_size(entry) > space:
             yield part
-            part, space = [], _PART_BYTES
+            part = []
+            space = _PART_BYTES
         part.append(entry)
         space -= _max_size(entry)
     yield part

@@ -90,16 +90,19 @@ class ClientFinder:
         link = previous.link if previous is not None else None
         links = None
         if link is None or not self._links.is_index_present(link.index):
-            previous, links = None, self._links.list_container_links()
+            previous = None
+            links = self._links.list_container_links()
             link = self._find_link(address, links)
         if link is None:
             return self._unknown()
         inner = self._links.read_container_addresses(link.namespace)
         if all(cidr.address != address for cidr in inner.get(link.inner_index, ())):
             return self._unknown()
-        now, indices = self._clock(), frozenset(inner)
+        now = self._clock()
+        indices = frozenset(inner)
         if previous is not None and previous.inner_indices == indices:
-            interfaces, new_until = previous.client.interfaces, previous.new_until
+            interfaces = previous.client.interfaces
+            new_until = previous.new_until
         else:
             interfaces = _list_interfaces(links or self._links.list_container_links(), link.namespace)
             new_until = now + _NEW_S
@@ -145,7 +148,8 @@ _LOOPBACK6: Final = Cidr6(1, Cidr6.BITS)
 
 def list_local_clients(docker_bridge: str) -> list[Cidr]:
     """This host's own addresses, and the subnets of its bridges for containers. Raises OSError."""
-    links, addresses = dump_links(), dump_addresses(with_ipv6=True)
+    links = dump_links()
+    addresses = dump_addresses(with_ipv6=True)
     # Users choose the names of Docker's bridges. A bridge with any other port may lead to other machines.
     with_uplink = {link.master for link in links if not link.name.startswith("veth")}
     with_containers = {link.master for link in links} - with_uplink

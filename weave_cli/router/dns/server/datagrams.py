@@ -89,8 +89,11 @@ class DatagramLoop:
                 log.exception("weaveDNS failed on a query")
 
     def _serve(self) -> None:
-        receive, send = self._udp.recvfrom, self._udp.sendto
-        find, find_by_client, names = self._cache.get, self._cache_by_client.get, self._names
+        receive = self._udp.recvfrom
+        send = self._udp.sendto
+        find = self._cache.get
+        find_by_client = self._cache_by_client.get
+        names = self._names
         find_client = self._find_client
         generation: int | None = None
         while True:

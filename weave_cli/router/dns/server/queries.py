@@ -115,7 +115,9 @@ def parse_query(packet: bytes) -> Query:
     """Parse a packet of at least HEADER_LENGTH bytes; raises MalformedQueryError."""
     try:
         questions, answers, authorities, additionals = _COUNTS.unpack_from(packet, 4)
-        offset, question, record_type = HEADER_LENGTH, b"", 0
+        offset = HEADER_LENGTH
+        question = b""
+        record_type = 0
         labels: tuple[bytes, ...] = ()
         if questions:
             labels, end = _read_labels(packet, offset)
@@ -242,7 +244,8 @@ def _find_opts(packet: bytes, offset: int, records: int) -> list[Edns]:
         if record_type == TYPE_OPT:
             if packet[start]:
                 raise MalformedQueryError("OPT record with a name")
-            limit, span = max(record_class, MIN_UDP_LIMIT), slice(start, offset)
+            limit = max(record_class, MIN_UDP_LIMIT)
+            span = slice(start, offset)
             opts.append(Edns(udp_limit=limit, version=ttl >> 16 & 0xFF, flags=ttl & 0xFFFF, span=span))
     return opts
 

@@ -100,7 +100,8 @@ class DnsServer:
 
     def stop(self) -> None:
         """Close the sockets and join the threads, without waiting for pending queries."""
-        running, self._running = self._running, None
+        running = self._running
+        self._running = None
         if running is not None:
             running.stop()
 

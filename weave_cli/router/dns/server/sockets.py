@@ -109,7 +109,8 @@ def _bind_sockets(address: str, port: int, *, freebind: bool) -> Sockets:
                 opened.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
         tcp.bind(make_socket_address(address, port))
         tcp.listen(_BACKLOG)
-        protocol, port = "udp", tcp.getsockname()[1]
+        protocol = "udp"
+        port = tcp.getsockname()[1]
         if inherited := collect_socket():
             if inherited.getsockname() == tcp.getsockname():
                 udp.close()

@@ -169,7 +169,9 @@ class _Run:
         items = sorted(values.items()) if isinstance(values, Mapping) else list(enumerate(values or ()))
         if not items:
             return self.text(node.otherwise)
-        outer, names, parts = self._dot, node.pipeline.variables, []
+        outer = self._dot
+        names = node.pipeline.variables
+        parts = []
         for key, item in items:
             self._scopes.append(dict(zip(names, (key, item) if len(names) == 2 else (item,), strict=False)))
             self._dot = item

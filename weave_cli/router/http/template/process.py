@@ -55,9 +55,11 @@ def _main() -> int:
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
     source, data = json.load(sys.stdin.buffer)
     try:
-        text, status = render_template(source, data), 0
+        text = render_template(source, data)
+        status = 0
     except TemplateSyntaxError as error:
-        text, status = str(error), _MALFORMED
+        text = str(error)
+        status = _MALFORMED
     except (TemplateRunError, MemoryError):
         return 1
     if len(text) > _MAX_TEXT:

@@ -96,7 +96,8 @@ def parse_template(source: str) -> tuple[Node, ...]:
 
 def _split(source: str) -> Iterator[str | list[_Token]]:
     """Texts and the tokens of actions, with trim markers applied."""
-    position, trim = 0, False
+    position = 0
+    trim = False
     if source.rfind("{{") > source.rfind("}}"):
         # Checked first, because the search below would rescan to the end from each `{{`.
         raise TemplateSyntaxError("unclosed action")
@@ -104,7 +105,8 @@ def _split(source: str) -> Iterator[str | list[_Token]]:
         text = source[position : match.start()]
         text = text.lstrip() if trim else text
         yield text.rstrip() if match["left"] else text
-        position, trim = match.end(), bool(match["right"])
+        position = match.end()
+        trim = bool(match["right"])
         body = match["body"].strip()
         if not (body.startswith("/*") and body.endswith("*/")):
             yield _tokens(body)
@@ -114,7 +116,8 @@ def _split(source: str) -> Iterator[str | list[_Token]]:
 
 def _tokens(body: str) -> list[_Token]:
     tokens: list[_Token] = []
-    position, spaced = 0, True
+    position = 0
+    spaced = True
     while position < len(body):
         match = _TOKEN.match(body, position)
         if not match or not match.lastgroup:
