@@ -81,14 +81,14 @@ night: bytecode needs ## run the long tests: more engines, 1000 simulations, the
 .PHONY: random-steps night-tests night-matrix night-bursts night-simulations
 random-steps:
 	WEAVE_LAB_STEPS=$(STEPS) WEAVE_LAB_MINUTES=$(MINUTES) WEAVE_LAB_SEED=$(SEED) \
-	    $(PYTEST) -s tests/lab/test_random_steps.py $(ON_ENGINE)
+	    $(PYTEST) -s tests/lab/addresses/test_random_steps.py $(ON_ENGINE)
 night-tests:
 	$(PYTEST) -n $(NIGHT_WORKERS) --dist loadgroup -m night tests/kernel tests/lab $(ON_ENGINE)
 night-matrix:
 	WEAVE_LAB_COMBINATIONS=all $(PYTEST) -n $(NIGHT_WORKERS) tests/lab/test_combinations.py
 night-bursts:
 	WEAVE_LAB_BURST=20 WEAVE_LAB_CROWD=20 WEAVE_LAB_ATTACHED=20 WEAVE_LAB_INTERRUPTS=3 $(PYTEST) -n 2 \
-	    $(patsubst %,tests/lab/test_%.py,addresses concurrent_commands reset interrupts) $(ON_ENGINE)
+	    $(patsubst %,tests/lab/*/test_%.py,addresses concurrent_commands reset interrupts) $(ON_ENGINE)
 night-simulations:
 	$(PYTEST) -q -n auto --dist worksteal -m night tests/sim tests/unit
 	$(PYTEST) -q -n auto --dist worksteal -m 'not night' tests/sim/test_router_cores.py --sim-seeds 1000

@@ -10,7 +10,7 @@ import pytest
 from tests.kernel.members import report
 from tests.kernel.programs import eventually
 from tests.kernel.routers import Router
-from tests.releases import RELEASES, read_git
+from tests.releases import read_git
 from weave_cli import __version__
 
 Make = Callable[[], Router]
@@ -54,7 +54,7 @@ def test_unused_pairs_merge_and_store_the_result(router: Make) -> None:
     assert one.log().count("adopting another mesh") == 1
 
 
-@pytest.mark.parametrize("commit", [RELEASES[-1], pytest.param("509b180b", marks=pytest.mark.night)])
+@pytest.mark.parametrize("commit", ["ec73f0df", pytest.param("509b180b", marks=pytest.mark.night)])
 @pytest.mark.parametrize("is_founder", [True, pytest.param(False, marks=pytest.mark.night)])
 def test_unused_pair_joins_a_mesh_with_an_earlier_release(
     router: Make, commit: str, is_founder: bool

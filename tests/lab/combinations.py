@@ -27,7 +27,7 @@ class Configuration(NamedTuple):
     mtu: Literal["default", "option", "underlay"]
     """What lowers the MTU: WEAVE_MTU, or the link between the hosts."""
     attach: Literal["plugin", "proxy", "attach"]
-    release: Literal["509b180b", "ec73f0df"]
+    release: Literal["ec73f0df", "cd061dc1"]
     """The commit from which the upgrade test starts."""
     ipv6: bool = False
     """Containers have IPv6 addresses."""
@@ -71,7 +71,7 @@ class Configuration(NamedTuple):
         return "-".join([self.engine, *(changed or ["default"])])
 
 
-DEFAULT: Final = Configuration("20.10", "ipv4", "none", "automatic", "all", "default", "plugin", "ec73f0df")
+DEFAULT: Final = Configuration("20.10", "ipv4", "none", "automatic", "all", "default", "plugin", "cd061dc1")
 
 
 def _parse(table: str) -> tuple[Configuration, ...]:
@@ -84,41 +84,41 @@ def _parse(table: str) -> tuple[Configuration, ...]:
 
 #: `make test-all` runs this one.
 QUICK: Final = _parse("""
-20.10 ipv6 password isolated  all     default  plugin ec73f0df
+20.10 ipv6 password isolated  all     default  plugin cd061dc1
       ipv6 expose dns_default forward discovery expose_network
 """)
 
 #: `make night` runs these.
 ALL: Final = QUICK + _parse("""
-28.5  dual none     internal  family  default  proxy  ec73f0df
+28.5  dual none     internal  family  default  proxy  cd061dc1
       ipv6 expose ephemeral
-20.10 ipv4 none     automatic all     default  plugin 509b180b
-20.10 ipv4 password internal  all     underlay attach ec73f0df
+20.10 ipv4 none     automatic all     default  plugin ec73f0df
+20.10 ipv4 password internal  all     underlay attach cd061dc1
       expose dns_default forward services
-20.10 dual password isolated  all     option   proxy  ec73f0df
+20.10 dual password isolated  all     option   proxy  cd061dc1
       forward expose_network
-20.10 ipv6 password internal  address option   plugin ec73f0df
+20.10 ipv6 password internal  address option   plugin cd061dc1
       ipv6 ephemeral no_shortcut discovery
-20.10 ipv6 trusted  automatic family  underlay proxy  ec73f0df
+20.10 ipv6 trusted  automatic family  underlay proxy  cd061dc1
       ipv6 dns_default forward ephemeral
-28.5  dual trusted  internal  all     default  attach ec73f0df
+28.5  dual trusted  internal  all     default  attach cd061dc1
       ipv6 ephemeral no_shortcut
-28.5  ipv4 trusted  automatic address default  proxy  509b180b
+28.5  ipv4 trusted  automatic address default  proxy  ec73f0df
       expose dns_default no_shortcut discovery services
-28.5  ipv6 none     automatic family  option   attach ec73f0df
+28.5  ipv6 none     automatic family  option   attach cd061dc1
       dns_default forward no_shortcut discovery expose_network
-28.5  ipv4 trusted  isolated  family  option   plugin 509b180b
+28.5  ipv4 trusted  isolated  family  option   plugin ec73f0df
       ipv6 expose expose_network services
-28.5  dual none     isolated  address underlay attach 509b180b
+28.5  dual none     isolated  address underlay attach ec73f0df
       ipv6 forward expose_network
-28.5  dual password automatic family  underlay plugin 509b180b
+28.5  dual password automatic family  underlay plugin ec73f0df
       ipv6 expose dns_default ephemeral discovery expose_network
-28.5  ipv4 none     automatic all     default  plugin ec73f0df
+28.5  ipv4 none     automatic all     default  plugin cd061dc1
       services
-20.10 ipv4 invited  isolated  address underlay proxy  ec73f0df
+20.10 ipv4 invited  isolated  address underlay proxy  cd061dc1
       ipv6 forward ephemeral no_shortcut
-28.5  ipv6 invited  automatic all     option   plugin 509b180b
+28.5  ipv6 invited  automatic all     option   plugin ec73f0df
       ipv6 dns_default discovery expose_network services
-28.5  dual invited  internal  family  default  attach 509b180b
+28.5  dual invited  internal  family  default  attach ec73f0df
       expose ephemeral discovery expose_network services
 """)

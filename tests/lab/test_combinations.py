@@ -20,7 +20,7 @@ from tests.lab import security_checks
 from tests.lab.checks import until, wait_for_ping
 from tests.lab.combinations import ALL, QUICK, Configuration
 from tests.lab.deployment import ALIAS, LOW_MTU, LOW_UNDERLAY_MTU, NETWORK, Address, Container, Deployment
-from tests.lab.discovery_client import list_containers, wait_for_containers
+from tests.lab.discovery.discovery_client import list_containers, wait_for_containers
 from tests.lab.host_snapshot import take_snapshot
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.lookups import look_up, wait_for_answer

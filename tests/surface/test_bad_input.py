@@ -1,6 +1,6 @@
 """Bad input: the first line of the error, its stream, the exit status and the JSON error code.
 
-Cases that need containers or a kernel are in tests/lab/test_bad_input.py.
+Cases that need containers or a kernel are in tests/lab/cli/test_bad_input.py.
 """
 
 from __future__ import annotations

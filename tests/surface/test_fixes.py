@@ -117,10 +117,10 @@ def test_fixes_are_shell_commands() -> None:
 
 
 def test_each_finding_whose_fix_is_a_weave_command_has_a_lab_case() -> None:
-    """To add a case, call `follow` in tests/lab/test_fixes.py with a phrase that only this finding has."""
+    """To add a case, call `follow` in the lab's test_fixes.py with a phrase that only this finding has."""
     phrases = {
         argument.value
-        for name in ("test_fixes.py", "test_discovery.py")
+        for name in ("doctor/test_fixes.py", "discovery/test_discovery.py")
         for call in ast.walk(parse(ROOT / "tests/lab" / name))
         if isinstance(call, ast.Call) and ast.unparse(call.func) in ("follow", "find_fix")
         for argument in call.args

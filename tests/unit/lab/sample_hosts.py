@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from tests.lab.consistency import Container, Endpoint, Host, Interface, RingPart
+from tests.lab.addresses.consistency import Container, Endpoint, Host, Interface, RingPart
 
 RANGE = "10.32.0.0/26"
 FIRST = 10 << 24 | 32 << 16

@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from tests.lab.consistency import Container, Fault, Host, RingPart, find_faults
-from tests.lab.restarts import find_down, find_moved, list_started_together
+from tests.lab.addresses.consistency import Container, Fault, Host, RingPart, find_faults
+from tests.lab.addresses.restarts import find_down, find_moved, list_started_together
 from tests.unit.lab.sample_hosts import DB, FAR, FIRST, WEB, make_host, running, stopped
 
 

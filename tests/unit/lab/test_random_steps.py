@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.lab.random_steps import (
+from tests.lab.addresses.random_steps import (
     Chooser,
     Round,
     Step,

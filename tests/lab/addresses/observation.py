@@ -1,0 +1,237 @@
+"""Reads the state of Docker, kernel and router in milliseconds, without starting a process on the host.
+
+Docker and the router are queried through their sockets, which are visible from outside the host. A thread
+enters the containers' network namespaces.
+"""
+
+from __future__ import annotations
+
+import http.client
+import json
+import os
+import socket
+from collections.abc import Callable, Collection, Mapping, Sequence
+from typing import Any, Final, TypeVar
+
+from tests.lab.addresses.consistency import PROXIED, Container, Endpoint, Host, Interface, RingPart
+from tests.lab.hosts import LabHost
+from weave_cli.base.errors import HostError
+from weave_cli.base.host_files import resolve_plugin_socket
+from weave_cli.base.names import BRIDGE, GUEST_LINK
+from weave_cli.host.netlink.interfaces import dump_interfaces, read_mtu
+from weave_cli.host.netlink.netns import call_in_namespace_fd
+from weave_cli.host.system.unix_sockets import has_listener
+from weave_cli.net.addresses import format_address
+
+T = TypeVar("T")
+
+_OWN_CONTAINERS: Final = frozenset({"/weave", "/weaveplugin", "/weaveproxy"})
+_DRIVERS: Final = frozenset({"weavemesh", "weave"})
+_TIMEOUT_S: Final = 5.0
+#: Docker's start time of a container that has not run.
+_NEVER: Final = "0001-01-01T00:00:00Z"
+
+
+class ObservationError(Exception):
+    """The engine, the router or a container was starting or stopping. Try again."""
+
+
+class _UnixConnection(http.client.HTTPConnection):
+    def __init__(self, path: str) -> None:
+        super().__init__("localhost", timeout=_TIMEOUT_S)
+        self._path = path
+
+    def connect(self) -> None:
+        self.sock = socket.socket(socket.AF_UNIX)
+        self.sock.settimeout(_TIMEOUT_S)
+        self.sock.connect(self._path)
+
+    def read(self, path: str) -> Any:
+        self.request("GET", path, headers={"Accept": "application/json"})
+        response = self.getresponse()
+        text = response.read()
+        if response.status != 200:
+            raise ObservationError(f"GET {path}: {response.status} {text.decode()}")
+        return json.loads(text)
+
+
+def _list_endpoints(docker: _UnixConnection, networks: Collection[str]) -> set[str]:
+    return {
+        entry["EndpointID"]
+        for name in networks
+        for entry in docker.read(f"/networks/{name}")["Containers"].values()
+    }
+
+
+class Observer:
+    """Observes one host, and remembers which addresses its containers have had."""
+
+    def __init__(self, host: LabHost) -> None:
+        self._host = host
+        self._former: dict[tuple[str, str], str] = {}
+        """Addresses that containers last had on a network."""
+        self._starts = {_NEVER}
+        """Start times of the containers that were observed while running."""
+
+    def observe(self) -> Host:
+        """Raises ObservationError."""
+        if not self._host.is_on:
+            raise ObservationError(f"{self._host.name} is off")
+        try:
+            return self._observe()
+        except (OSError, http.client.HTTPException, HostError) as error:
+            raise ObservationError(f"{self._host.name}: {error!r}") from error
+
+    def forget_taken(self, users: Mapping[str, str]) -> None:
+        """A stopped container has lost its address if another one uses it; users: containers by address."""
+        self._former = {
+            (container, network): address
+            for (container, network), address in self._former.items()
+            if users.get(address, container) == container
+        }
+
+    def forget_all(self) -> None:
+        """Forget the addresses of stopped containers, after the host has lost or released them."""
+        self._former.clear()
+
+    def _observe(self) -> Host:
+        for driver in _DRIVERS:  # a plugin that was killed takes a second to listen again
+            link = self._host.outside(f"/run/docker/plugins/{driver}.sock")
+            os.stat(resolve_plugin_socket(link, str(self._host.outside("/proc"))))
+        if not has_listener(self._host.outside("/run/weave/weave.sock")):
+            raise ObservationError(f"{self._host.name}: the proxy does not listen")
+        docker = _UnixConnection(str(self._host.outside("/run/docker.sock")))
+        router = _UnixConnection(str(self._host.outside("/run/weave/router/router.sock")))
+        try:
+            owned = router.read("/ip")["owned"] or ()
+            report = router.read("/report")
+            networks = {
+                network["Name"] for network in docker.read("/networks") if network["Driver"] in _DRIVERS
+            }
+            endpoints = _list_endpoints(docker, networks)
+            rows = docker.read("/containers/json?all=1")
+            inspected = [
+                docker.read(f"/containers/{row['Id']}/json")
+                for row in rows
+                if not _OWN_CONTAINERS.intersection(row["Names"])
+            ]
+            containers = [self._container(details, networks, endpoints) for details in inspected]
+            # `inspect` waits for a starting container, whose endpoint is then missing from the first list.
+            if _list_endpoints(docker, networks) != endpoints:
+                raise ObservationError(
+                    f"{self._host.name}: a container started or stopped during the observation"
+                )
+        finally:
+            docker.close()
+            router.close()
+        self._remember(containers)
+        self._starts |= {details["State"]["StartedAt"] for details in inspected if details["State"]["Pid"]}
+        devices, bridge_mtu = self._inside("/proc/1/ns/net", lambda: (dump_interfaces(), read_mtu(BRIDGE)))
+        peer = report["Router"]["Name"]
+        named: dict[str, frozenset[str]] = {}
+        for entry in report["DNS"]["Entries"] or ():
+            if entry["Origin"] == peer and not entry["Tombstone"]:
+                owner = entry["ContainerID"]
+                named[owner] = named.get(owner, frozenset()) | {entry["Address"]}
+        return Host(
+            name=self._host.name,
+            containers=tuple(sorted(containers, key=lambda host1: host1.name)),
+            devices=frozenset(
+                interface.name
+                for interface in devices
+                if interface.name.startswith("vethw") and interface.name != "vethwe-bridge"
+            ),
+            bridge_mtu=bridge_mtu,
+            exposed=frozenset(
+                format_address(cidr.address)
+                for interface in devices
+                if interface.name == BRIDGE
+                for cidr in interface.addresses
+            ),
+            peer=peer,
+            allocation_range=report["IPAM"]["Range"],
+            ring=_ring(report["IPAM"]["Entries"] or ()),
+            owned={
+                entry["containerid"]: frozenset(cidr.partition("/")[0] for cidr in entry["addrs"])
+                for entry in owned
+            },
+            named=named,
+        )
+
+    def _remember(self, containers: Sequence[Container]) -> None:
+        """A stopped container keeps its address until it leaves the network, or another one takes it."""
+        self._former = {
+            (container.id, endpoint.network): endpoint.former
+            for container in containers
+            for endpoint in container.endpoints
+        }
+
+    def _container(
+        self, details: Mapping[str, Any], networks: Collection[str], endpoints: Collection[str]
+    ) -> Container:
+        """endpoints: the IDs that exist. Docker 20.10 also remembers those of failed connects."""
+        state, container_id = details["State"], details["Id"]
+        known = {
+            name: item if item["EndpointID"] in endpoints else {**item, "EndpointID": "", "IPAddress": ""}
+            for name, item in details["NetworkSettings"]["Networks"].items()
+        }
+        pid = state["Pid"] if state["Running"] else 0
+        interfaces = self._inside(f"/proc/{pid}/ns/net", _read_weave_interfaces) if pid else ()
+        return Container(
+            name=details["Name"].removeprefix("/"),
+            id=container_id,
+            is_running=bool(pid),
+            pid=pid,
+            always_restarts=details["HostConfig"]["RestartPolicy"]["Name"] == "always",
+            is_proxied=PROXIED in (details["Config"]["Labels"] or ()),
+            ran_unobserved=not pid and state["StartedAt"] not in self._starts,
+            network_count=len(known),
+            endpoints=tuple(
+                Endpoint(
+                    id=entry["EndpointID"],
+                    network=name,
+                    address=entry["IPAddress"],
+                    mac=entry["MacAddress"],
+                    wanted=(entry["IPAMConfig"] or {}).get("IPv4Address") or "",
+                    # While it is being started, it may still fail on its next network.
+                    former=(entry["IPAddress"] if pid else "") or self._former.get((container_id, name), ""),
+                )
+                for name, entry in known.items()
+                if name in networks  # a container that has not been started has no id of it
+            ),
+            interfaces=interfaces,
+        )
+
+    def _inside(self, namespace: str, function: Callable[[], T]) -> T:
+        opened = os.open(self._host.outside(namespace), os.O_RDONLY | os.O_CLOEXEC)
+        try:
+            return call_in_namespace_fd(opened, function)
+        finally:
+            os.close(opened)
+
+
+def _read_weave_interfaces() -> tuple[Interface, ...]:
+    return tuple(
+        Interface(
+            name=interface.name,
+            mac=interface.mac,
+            mtu=read_mtu(interface.name),
+            addresses=tuple(format_address(cidr.address) for cidr in interface.addresses),
+        )
+        for interface in dump_interfaces()
+        if interface.name.startswith(GUEST_LINK)
+    )
+
+
+def _ring(entries: Any) -> tuple[RingPart, ...]:
+    """Merge adjacent segments of one owner, since routers may split them differently."""
+    parts: list[RingPart] = []
+    for entry in entries:
+        first = int.from_bytes(socket.inet_aton(entry["Token"]), "big")
+        if parts and parts[-1].peer == entry["Peer"] and parts[-1].first + parts[-1].size == first:
+            parts[-1] = RingPart(
+                first=parts[-1].first, size=parts[-1].size + entry["Size"], peer=entry["Peer"]
+            )
+        else:
+            parts.append(RingPart(first=first, size=entry["Size"], peer=entry["Peer"]))
+    return tuple(parts)

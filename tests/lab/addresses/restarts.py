@@ -1,0 +1,113 @@
+"""Rules for restarted containers, which compare the hosts before and after a round."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from ipaddress import IPv4Address
+
+from tests.lab.addresses.consistency import Container, Fault, Host
+from tests.lab.addresses.random_steps import Round
+
+
+def list_started_together(before: Iterable[Host], after: Sequence[Host], steps: Round) -> set[str]:
+    """Containers that may get new addresses, because Docker does not identify concurrent requesters.
+
+    The plugin also starts some after a restart of the engine, and keeps trying those whose --ip is taken.
+    """
+    pids = {container.id: container.pid for host in before for container in host.containers}
+    together: set[str] = set()
+    for host in after:
+        started = {
+            container.name
+            for container in host.containers
+            if container.pid not in (0, pids.get(container.id))
+        }
+        started |= {step.container for step in steps if host.name == f"host{step.host}"} - {""}
+        started |= {container.name for container in host.containers if _fails_to_restart(container, after)}
+        if len(started) > 1:
+            together |= started
+    return together
+
+
+def _fails_to_restart(container: Container, hosts: Iterable[Host]) -> bool:
+    others = (other for host in hosts for other in host.containers if other.id != container.id)
+    return (
+        container.always_restarts
+        and not container.is_running
+        and any(container.wanted & (other.addresses | other.wanted) for other in others)
+    )
+
+
+def find_moved(before: Iterable[Host], after: Sequence[Host], excused: Collection[str]) -> Iterator[Fault]:
+    """Containers that restarted with another address although their previous one is free."""
+    used = {
+        address
+        for host in after
+        for container in host.containers
+        for address in container.addresses | container.wanted
+    }
+    former = {
+        (container.id, endpoint.network): endpoint.former
+        for host in before
+        for container in host.containers
+        for endpoint in container.endpoints
+        if endpoint.former and container.name not in excused
+    }
+    for host in after:
+        for container in host.containers:
+            for endpoint in container.endpoints:
+                old = former.get((container.id, endpoint.network))
+                if (
+                    old
+                    and endpoint.address not in ("", endpoint.wanted, old)
+                    and old not in used
+                    and not _is_elsewhere(old, host)
+                ):
+                    yield Fault(
+                        rule="moved",
+                        host=host.name,
+                        about=container.name,
+                        text=f"{container.name} had {old} and came back with {endpoint.address}",
+                    )
+
+
+def find_readdressed(before: Iterable[Host], after: Sequence[Host], steps: Round) -> Iterator[Fault]:
+    """Containers of the proxy that run with another address than before, although no records were lost."""
+    if any(step.command in ("lose-volume", "expire-off", "expire-cut") for step in steps):
+        return
+    former = {container.id: container.addresses for host in before for container in host.containers}
+    for host in after:
+        for container in host.containers:
+            old, new = former.get(container.id), container.addresses
+            if container.is_proxied and old and new and old != new:
+                text = f"{container.name} had {sorted(old)} and came back with {sorted(new)}"
+                yield Fault(rule="moved", host=host.name, about=container.name, text=text)
+
+
+def _is_elsewhere(address: str, host: Host) -> bool:
+    """Whether the address is now in another host's segment, for example after --ip there."""
+    number = int(IPv4Address(address))
+    return any(part.first <= number < part.first + part.size for part in host.ring if part.peer != host.peer)
+
+
+def find_down(before: Iterable[Host], after: Sequence[Host], touched: Collection[str]) -> Iterator[Fault]:
+    """Containers with restart policy `always` that have stopped although no step touched them."""
+    now = {container.id: container for host in after for container in host.containers}
+    used = {address for host in after for container in host.containers for address in container.addresses}
+    for host in before:
+        for container in host.containers:
+            later = now.get(container.id)
+            if (
+                later is not None
+                and container.is_running
+                and container.always_restarts
+                and container.name not in touched
+                and not later.is_running
+                and not later.wanted & used
+            ):
+                yield Fault(
+                    rule="down",
+                    host=host.name,
+                    about=container.name,
+                    text=f"{container.name} does not run any more",
+                )

@@ -1,0 +1,356 @@
+"""Runs random steps on a lab's hosts, and waits after each round until Docker, kernel and router agree."""
+
+from __future__ import annotations
+
+import re
+import time
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from itertools import chain
+from typing import Any, Final
+
+from tests.lab.addresses.consistency import EVENTUAL, Fault, Host, find_faults
+from tests.lab.addresses.observation import ObservationError, Observer
+from tests.lab.addresses.random_steps import (
+    ISOLATED_NETWORK,
+    LAUNCH_OPTIONS,
+    Round,
+    Step,
+    format_rounds,
+    is_failure_expected,
+)
+from tests.lab.addresses.restarts import find_down, find_moved, find_readdressed, list_started_together
+from tests.lab.box import BoxError
+from tests.lab.checks import until
+from tests.lab.copies import copy_host
+from tests.lab.fault_points import plugin_hooks
+from tests.lab.hosts import Lab, LabHost
+from tests.lab.leftovers import state_of
+from tests.lab.operations import at_once, networks, report, wait_for_connections
+from tests.lab.recreate import RECREATE
+from tests.lab.shell import CommandError, Result
+from tests.lab.stored_config import LOSE_VOLUME
+
+#: The plugin reconciles every 12 s instead of every minute. That is also how long it waits before it removes
+#: an orphan, so it must exceed the 10 s that one of Docker's calls may take.
+_LAUNCH: Final = f"{plugin_hooks(reconcile_interval_s=12)} weave launch {LAUNCH_OPTIONS}"
+#: How long hosts may take to settle: after commands, after a disruption, and until leftovers are removed.
+_SETTLE_S: Final = 15.0
+_DISRUPTED_S: Final = 120.0
+_EVENTUAL_S: Final = 150.0
+_COMMAND_S: Final = 60.0
+_SHOWN_ROUNDS: Final = 40
+#: The last host is always ephemeral, with a lease that no isolation outlasts. Any host may get the short one.
+_LONG_LEASE: Final = "--ephemeral=1h"
+_SHORT_LEASE_S: Final = 10
+
+
+class Runner:
+    """Runs rounds of steps on hosts where weave has not been launched yet."""
+
+    def __init__(self, lab: Lab, hosts: Sequence[LabHost]) -> None:
+        self._lab = lab
+        self._hosts = hosts
+        self._observers = [Observer(host) for host in hosts]
+        self._rest: Sequence[Mapping[str, Any]] = ()
+        """The state of each host without containers."""
+        self._cut: set[int] = set()
+        self._shortages: set[str] = set()
+        """The log lines in which a plugin has released the addresses of stopped containers."""
+        self._since: dict[Fault, float] = {}
+        """When each fault was first seen, for those that are there now."""
+        self.rounds: list[Round] = []
+        self.seen: Sequence[Host] = ()
+        """The state of the hosts when they last settled."""
+
+    def launch(self) -> None:
+        """Launch weave on all hosts, and wait until they are connected."""
+        at_once(*(lambda host=host: host.run("weave setup", timeout=300) for host in self._hosts))
+        at_once(*(lambda host=host: self._launch_on(host) for host in self._hosts))
+        for host in self._hosts:
+            wait_for_connections(host, len(self._hosts) - 1, timeout=60)
+        self._hosts[0].run(f"weave network create {ISOLATED_NETWORK}")
+        for host in self._hosts:
+            until(
+                lambda: ISOLATED_NETWORK in networks(host),  # noqa: B023
+                30,
+                f"{host.name} has network {ISOLATED_NETWORK}",
+            )
+        # Docker creates docker_gwbridge for the first container, and keeps it.
+        at_once(*(lambda host=host: host.run("docker run --rm --net weave busybox") for host in self._hosts))
+        self.seen = self._settle((), self.seen, _DISRUPTED_S)
+        self._rest = [state_of(host) for host in self._hosts]
+
+    def run(self, steps: Round) -> None:
+        """Run the steps concurrently. Raises AssertionError if the hosts do not become consistent."""
+        self.rounds.append(steps)
+        is_disrupted = any(step.is_disruption for step in steps)
+        before = self.seen
+        results = at_once(*(lambda step=step: self._carry_out(step) for step in steps))
+        if is_disrupted or self._cut:
+            self._accept_shortages()
+        self.seen = self._settle(steps, before, _DISRUPTED_S if is_disrupted else _SETTLE_S)
+        if readdressed := list(find_readdressed(before, self.seen, steps)):
+            raise AssertionError(self._explain(map(str, readdressed)))
+        if is_disrupted or self._cut:
+            return
+        if moved := list(find_moved(before, self.seen, list_started_together(before, self.seen, steps))):
+            raise AssertionError(self._explain(map(str, moved)))
+        for step, result in zip(steps, results, strict=True):
+            if result and not is_failure_expected(step, before, self.seen):
+                raise AssertionError(self._explain([f"refused without a reason: {result}"]))
+
+    def finish(self) -> None:
+        """Wait until nothing is left over, with the containers of the last step and then without them."""
+        self._heal(self._hosts[0])
+        until(self._has_settled, _EVENTUAL_S, "nothing is left over")
+        for host in self._hosts:
+            host.run("weave hide; docker ps -aq --filter ancestor=busybox | xargs -r docker rm -f")
+        for host, baseline in zip(self._hosts, self._rest, strict=True):
+            _wait_for_baseline(host, baseline)
+
+    def _accept_shortages(self) -> None:
+        """A host that cannot get more addresses from another one uses those of its stopped containers."""
+        for host, observer in zip(self._hosts, self._observers, strict=True):
+            log = host.sh("docker logs weaveplugin 2>&1 | grep 'no free addresses: released'").stdout
+            if new := set(log.splitlines()) - self._shortages:
+                self._shortages |= new
+                observer.forget_all()
+
+    def _accept_takeovers(self, seen: Sequence[Host]) -> None:
+        """A stopped container loses its address to one that uses it, or reserves it on another host."""
+        for host, observer in zip(seen, self._observers, strict=True):
+            for other in seen:
+                held = set() if other is host else set(chain.from_iterable(other.owned.values()))
+                for container in other.containers:
+                    taken = container.addresses | (container.wanted & held)
+                    observer.forget_taken(dict.fromkeys(taken, container.id))
+
+    def _has_settled(self) -> bool:
+        self.seen = self._settle((), self.seen, _DISRUPTED_S)
+        return not self._since
+
+    def _carry_out(self, step: Step) -> str:
+        """Run a step. Returns an error message, or "" on success."""
+        host = self._hosts[step.host - 1]
+        if step.is_action:
+            _ACTIONS[step.command](self, host)
+            return ""
+        try:
+            result: Result = host.sh(step.command.replace("$RECREATE", RECREATE), timeout=_COMMAND_S)
+        except (BoxError, CommandError) as error:  # the host may just be switched off
+            return str(error)
+        return "" if result.status == 0 else str(result)
+
+    def _settle(self, steps: Round, before: Sequence[Host], limit: float) -> Sequence[Host]:
+        """Wait until only EVENTUAL faults remain, and return the observed hosts."""
+        began = time.monotonic()
+        while True:
+            try:
+                seen = [observer.observe() for observer in self._observers]
+                faults = [*find_faults(seen), *find_down(before, seen, {step.container for step in steps})]
+                problems = list(map(str, self._overdue(faults, began, limit)))
+            except ObservationError as error:
+                seen, faults = [], []
+                problems = [str(error)] if time.monotonic() - began > limit else []
+            if problems:
+                raise AssertionError(self._explain(problems))
+            if seen and all(fault.rule in EVENTUAL for fault in faults):
+                self._accept_takeovers(seen)
+                return seen
+            time.sleep(0.1)
+
+    def _overdue(self, faults: Iterable[Fault], began: float, limit: float) -> Iterable[Fault]:
+        now = time.monotonic()
+        self._since = {fault: self._since.get(fault, now) for fault in faults}
+        for fault, since in self._since.items():
+            if fault.rule in EVENTUAL:
+                if fault.rule == "ring" and self._cut:
+                    self._since[fault] = now
+                if now - since > _EVENTUAL_S:
+                    yield fault
+            elif now - max(since, began) > limit:
+                yield fault
+
+    def _explain(self, problems: Iterable[str]) -> str:
+        shown = self.rounds[-_SHOWN_ROUNDS:]
+        left_out = len(self.rounds) - len(shown)
+        return "\n".join(
+            [
+                *problems,
+                f"after these steps{f' and {left_out} rounds before them' if left_out else ''}:",
+                format_rounds(shown),
+            ]
+        )
+
+    def _kill_engine(self, host: LabHost) -> None:
+        host.kill_engine()
+        host.start_engine()
+
+    def _restart_engine(self, host: LabHost) -> None:
+        host.restart_engine()
+
+    def _reboot(self, host: LabHost) -> None:
+        host.power_off()
+        host.boot()
+
+    def _copy(self, host: LabHost) -> None:
+        """Boot the host and a clone of it. The clone rejoins under a new name and is then removed."""
+        # The copy's containers have the same `--ip`, so they take over the reservations of stopped ones.
+        fixed = {
+            address for container in self.seen[host.number - 1].containers for address in container.wanted
+        }
+        host.power_off()
+        copy = copy_host(self._lab, host, len(self._hosts) + 1)
+        try:
+            host.boot()
+            copy.boot()
+            message = f"{copy.ip} is a copy of {host.name}"
+            until(
+                lambda: message in copy.run("weave status"),
+                _DISRUPTED_S,
+                f"{copy.name} reports that it is a copy",
+            )
+            self._follow_advice(copy, copy.run("weave rejoin 2>&1", timeout=_DISRUPTED_S))
+            observers = [*self._observers, Observer(copy)]
+            until(lambda: _is_consistent(observers), _DISRUPTED_S, f"{copy.name} has its own addresses")
+            copy.run("docker ps -aq --filter ancestor=busybox | xargs -r docker rm -f")
+            copy.run("weave reset", timeout=_DISRUPTED_S)
+            self._observers[host.number - 1].forget_taken(dict.fromkeys(fixed, "the copy's container"))
+        finally:
+            copy.replace()  # it has the source's machine ID
+
+    def _relaunch(self, host: LabHost) -> None:
+        host.run("weave stop", timeout=_DISRUPTED_S)
+        self._launch_on(host)
+
+    def _lose_volume(self, host: LabHost) -> None:
+        host.run(f"weave stop && {LOSE_VOLUME}", timeout=_DISRUPTED_S)
+        self._observers[host.number - 1].forget_all()
+        # Other hosts may have allocated addresses that this host's containers still use.
+        self._follow_advice(host, self._launch_on(host))
+
+    def _expire_off(self, host: LabHost) -> None:
+        self._expire(host, host.power_off, host.boot)
+
+    def _expire_cut(self, host: LabHost) -> None:
+        self._expire(host, lambda: self._cut_off(host), lambda: self._heal(host))
+
+    def _expire(self, host: LabHost, leave: Callable[[], None], come_back: Callable[[], None]) -> None:
+        """Let the others remove the host and use half of its addresses; then it returns."""
+        other = next(other for other in self._hosts if other is not host)
+        before = self.seen[host.number - 1]
+        used = {ip for entry in before.containers for ip in entry.addresses if ip.startswith("10.32.0.")}
+        host.run("weave stop", timeout=_DISRUPTED_S)
+        self._launch_on(host, f"--ephemeral={_SHORT_LEASE_S}s")
+        until(lambda: _find_lease_s(other, before.peer) == _SHORT_LEASE_S, _DISRUPTED_S, "the lease is known")
+        host.run("weave prime", timeout=_DISRUPTED_S)
+        leave()
+        until(lambda: not _is_owner(other, before.peer), _DISRUPTED_S, f"{host.name} is removed")
+        given = sorted(used | before.exposed)[::2]
+        for address in given:
+            other.sh(f"docker run -d --init --label heir --net weave --ip {address} busybox sleep 1d")
+        come_back()
+        until(lambda: "Refusal" not in report(host)["IPAM"], _DISRUPTED_S, f"{host.name} has rejoined")
+        until(lambda: not report(host)["IPAM"]["PendingClaims"], _DISRUPTED_S, "its claims are settled")
+        seen = until(self._observe_without_duplicates, _DISRUPTED_S, "no address is used twice")
+        other.run("docker ps -aq --filter label=heir | xargs -r docker rm -f")
+        # Containers with --ip, and those of the proxy, have lost their interface or have failed to start.
+        running = {container.id for container in before.containers if container.is_running}
+        for container in seen[host.number - 1].containers:
+            if (container.is_running or container.id in running) and (
+                container.wanted - container.addresses or container.is_proxied
+            ):
+                host.sh(f"docker restart -t 1 {container.name}")
+        for observer in self._observers:
+            observer.forget_taken(dict.fromkeys(given, "the heir's container"))
+        self._relaunch(host)
+        # The others have stopped dialling it.
+        for peer in self._hosts:
+            if peer is not host:
+                peer.run(f"weave connect {host.ip}")
+
+    def _observe_without_duplicates(self) -> list[Host]:
+        try:
+            seen = [observer.observe() for observer in self._observers]
+        except ObservationError:
+            return []
+        rules = {fault.rule for fault in find_faults(seen)}
+        return seen if rules.isdisjoint({"shared IP address", "granted twice"}) else []
+
+    def _follow_advice(self, host: LabHost, output: str) -> None:
+        """Run the commands that weave suggested for giving containers new addresses."""
+        for command in re.findall(r"another one: (.+)", output):
+            host.sh(command)
+
+    def _launch_on(self, host: LabHost, lease: str = "") -> str:
+        """Launch weave and return its output."""
+        lease = lease or (_LONG_LEASE if host is self._hosts[-1] else "")
+        others = " ".join(other.ip for other in self._hosts if other is not host)
+        return host.run(f"{_LAUNCH} {lease} {others} 2>&1", timeout=_DISRUPTED_S)
+
+    def _cut_off(self, host: LabHost) -> None:
+        self._cut.add(host.number)
+        self._lab.partition([host], [other for other in self._hosts if other is not host])
+
+    def _heal(self, _: LabHost) -> None:
+        self._cut.clear()
+        self._lab.unblock()
+        # TCP retransmission backs off, so a connection can stall for as long again as the partition lasted.
+        until(self._do_all_respond, _DISRUPTED_S, "all hosts respond again")
+
+    def _do_all_respond(self) -> bool:
+        ips = {host.ip for host in self._hosts}
+        return all(_is_in_contact(report(host), ips) for host in self._hosts)
+
+
+_ACTIONS: Final[Mapping[str, Callable[[Runner, LabHost], None]]] = {
+    "kill-engine": Runner._kill_engine,
+    "restart-engine": Runner._restart_engine,
+    "reboot": Runner._reboot,
+    "copy": Runner._copy,
+    "relaunch": Runner._relaunch,
+    "lose-volume": Runner._lose_volume,
+    "isolate": Runner._cut_off,
+    "heal": Runner._heal,
+    "expire-off": Runner._expire_off,
+    "expire-cut": Runner._expire_cut,
+}
+
+
+def _is_in_contact(state: Mapping[str, Any], ips: set[str]) -> bool:
+    """A router that started during a partition has no silent peers. If ephemeral, it refuses containers."""
+    router = state["Router"]
+    return (
+        ips.isdisjoint(peer["Address"] for peer in router.get("SilentPeers", ()))
+        and any(connection["State"] == "established" for connection in router["Connections"] or ())
+        and not state["IPAM"].get("HasLapsed")
+    )
+
+
+def _find_lease_s(host: LabHost, peer: str) -> int:
+    leases = report(host)["IPAM"].get("Leases", ())
+    return next((lease["Seconds"] for lease in leases if lease["Name"] == peer), 0)
+
+
+def _is_owner(host: LabHost, peer: str) -> bool:
+    return any(entry["Peer"] == peer for entry in report(host)["IPAM"]["Entries"] or ())
+
+
+def _is_consistent(observers: Iterable[Observer]) -> bool:
+    try:
+        faults = find_faults([observer.observe() for observer in observers])
+    except ObservationError:
+        return False
+    assert not (lasting := [str(fault) for fault in faults if fault.rule not in EVENTUAL]), lasting
+    return True
+
+
+def _wait_for_baseline(host: LabHost, baseline: Mapping[str, Any]) -> None:
+    """Wait until the host's state equals the baseline; on timeout, show the differences."""
+
+    def is_at_baseline() -> bool:
+        state = state_of(host)
+        assert {kind: state[kind] for kind in baseline if state[kind] != baseline[kind]} == {}
+        return True
+
+    until(is_at_baseline, _EVENTUAL_S, f"nothing is left on {host.name}")

@@ -1,0 +1,60 @@
+"""Compose's `dns`, `aliases`, `links` and `external_links` across hosts, without `weave dns-default`."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import pytest
+
+from tests.lab.checks import until
+from tests.lab.compose import compose_plugin
+from tests.lab.hosts import LabHost
+from tests.lab.lookups import look_up, wait_for_answer
+from tests.lab.operations import address, networks
+
+_FILE: Final = """
+services:
+  app:
+    image: busybox
+    init: true
+    command: sleep 1d
+    container_name: app
+    dns: 172.17.0.1
+    links: [db, "db:database"]
+    external_links: ["db:sql"]
+  db:
+    image: busybox
+    init: true
+    command: sleep 1d
+    networks:
+      default:
+        aliases: [store, store.example.com]
+networks:
+  default:
+    external: true
+    name: shop
+"""
+
+
+@pytest.mark.parametrize(
+    ("engine", "compose"),
+    [("28.5", "docker compose"), pytest.param("20.10", "docker-compose", marks=pytest.mark.night)],
+    indirect=["engine"],
+)
+def test_names_from_a_compose_file(launched_pair: tuple[LabHost, LabHost], compose: str) -> None:
+    near, far = launched_pair
+    near.run("weave network create shop")
+    until(lambda: "shop" in networks(far), 30, "both hosts have the network")
+    for host in launched_pair:
+        compose_plugin.install(host)
+        host.run("mkdir -p /tmp/keys && cat >/tmp/keys/docker-compose.yml", stdin=_FILE)
+    project = f"cd /tmp/keys && {compose}"
+    far.run(f"{project} up -d --no-deps db")
+    near.run(f"{project} up -d --no-deps app")
+    db = address(far, far.run(f"{project} ps -q db"))
+    for name in ("db", "store", "store.example.com", "sql"):
+        wait_for_answer(near, "app", f"{name}.", db)
+    assert not look_up(near, "app", "database."), "Compose links only to containers on its own host"
+    if compose == "docker compose":  # Compose 1.29 also requires that they run
+        near.run(f"{project} create db && {compose} up -d --no-deps --force-recreate app")
+        wait_for_answer(near, "app", "database.", db)

@@ -1,0 +1,210 @@
+"""The shop of docs/guides/compose.md on three hosts, with that page's commands and docs/examples/shop.
+
+`-s` shows how long each failover took.
+"""
+
+from __future__ import annotations
+
+import re
+import shutil
+import sys
+import time
+from collections.abc import Iterator
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+import pytest
+
+from tests.lab.checks import until
+from tests.lab.compose import compose_plugin, shop_images
+from tests.lab.hosts import Lab, LabHost
+from tests.lab.operations import address, at_once, launch_joined, networks
+
+DOCS: Final = Path(__file__).parents[3] / "docs"
+PAGE: Final = (DOCS / "guides/compose.md").read_text()
+FULL_NAME: Final = "api.shop.weave.local"
+COMMANDS: Final = {"5": "docker compose", "1.29": "docker-compose"}
+IMAGES: Final = (("busybox:1.37", "nginx", "redis:7"), ("busybox:1.37", "postgres:15"), ("busybox:1.37",))
+#: If three replicas get equal shares, this many requests miss one with a probability below 1e-7.
+ENOUGH_REQUESTS: Final = 45
+
+Hosts = tuple[LabHost, LabHost, LabHost]
+
+
+@dataclass(frozen=True, slots=True)
+class Container:
+    """A service's container. Its host name is the short form of its ID."""
+
+    host: LabHost
+    hostname: str
+    ip: str
+
+
+@pytest.fixture
+def hosts(three_hosts: Hosts) -> Iterator[Hosts]:
+    """Hosts that are replaced afterwards, because the test adds images and changes Docker's settings."""
+    yield three_hosts
+    for host in three_hosts:
+        host.replace()
+
+
+@pytest.mark.parametrize(
+    ("engine", "compose"),
+    [
+        ("28.5", "5"),
+        pytest.param("26.1", "5", marks=pytest.mark.night),
+        pytest.param("20.10", "5", marks=pytest.mark.night),
+        pytest.param("20.10", "1.29", marks=pytest.mark.night),
+    ],
+    indirect=["engine"],
+)
+def test_the_shop_runs_on_three_hosts(lab: Lab, hosts: Hosts, compose: str) -> None:
+    host1, host2, _ = hosts
+    at_once(*(partial(prepare_host, host, compose) for host in hosts))
+    launch_joined(hosts)
+    host1.run("weave network create shop")
+    until(lambda: all("shop" in networks(host) for host in hosts), 30, "all hosts have the network")
+    for number, arguments in re.findall(r"^host(\d)\$ docker compose (up .*)$", PAGE, re.MULTILINE):
+        hosts[int(number) - 1].run(f"cd /tmp/shop && {COMMANDS[compose]} {arguments}", timeout=180)
+
+    replicas = [find_container(host, "api") for host in hosts]
+    db = find_container(host2, "db")
+    wait_for_spread(host1, replicas)
+    check_backends(host1, db)
+    check_resolvers(replicas, db)
+    check_unhealthy_replica(host1, replicas)
+    check_power_loss(lab, host1, replicas)
+
+    # A stopped service's name goes away on the other hosts.
+    host2.run(f"cd /tmp/shop && {COMMANDS[compose]} down", timeout=120)
+    if asks_fallback(host1):
+        host1.run("python -m tests.lab.dns_client serve $HOST1 NXDOMAIN >/run/fallback.log 2>&1 &")
+    for resolver in shop_images.RESOLVERS:
+        wait_for_answer(replicas[0], resolver, "db", {"not found"})
+    assert "shop" in networks(host2)
+
+
+def show(measurement: str) -> None:
+    sys.stdout.write(f"\n{measurement}")
+
+
+def asks_fallback(host: LabHost) -> bool:
+    """Docker 20.10 passes an unknown short name on to the next name server, which must then respond."""
+    return host.engine.version == "20.10"
+
+
+def prepare_host(host: LabHost, compose: str) -> None:
+    """Give the host its images, Compose and the files, and make weaveDNS its default."""
+    host.run("weave dns-default enable" + (" --fallback $HOST1" if asks_fallback(host) else ""))
+    host.restart_engine()
+    shop_images.load(host, *IMAGES[host.number - 1])
+    if compose == "5":
+        compose_plugin.install(host)
+    shutil.copytree(DOCS / "examples/shop", host.outside("/tmp/shop"))
+
+
+def find_container(host: LabHost, service: str) -> Container:
+    """The service's only container on this host."""
+    (hostname,) = host.run(f"docker ps -q --filter label=com.docker.compose.service={service}").split()
+    return Container(host, hostname, address(host, hostname))
+
+
+def request(host: LabHost) -> dict[str, str]:
+    """Fetch a page through nginx's published port, and return its fields. Fails on an HTTP error."""
+    page = host.run("curl -sS --fail-with-body -m 30 http://127.0.0.1:8080/")
+    match = re.fullmatch(r"replica=(?P<replica>\w+) db=(?P<db>[\d.]+) visits=(?P<visits>\d+)", page)
+    assert match, page
+    return match.groupdict()
+
+
+def wait_for_spread(host: LabHost, replicas: list[Container]) -> None:
+    """Wait until each of the replicas has served a request."""
+    waiting = {replica.hostname for replica in replicas}
+
+    def all_served() -> bool:
+        for _ in replicas:
+            waiting.discard(request(host)["replica"])
+        return not waiting
+
+    until(all_served, 120, "requests reach all replicas")
+
+
+def check_backends(host: LabHost, db: Container) -> None:
+    """All replicas get requests, and share one database and one counter in redis."""
+    pages = [request(host) for _ in range(ENOUGH_REQUESTS)]
+    served = [page["replica"] for page in pages]
+    show(f"requests per replica: {[served.count(name) for name in set(served)]}")
+    assert len(set(served)) == 3
+    assert {page["db"] for page in pages} == {db.ip}
+    first = int(pages[0]["visits"])
+    assert [int(page["visits"]) for page in pages] == list(range(first, first + len(pages)))
+
+
+def look_up(client: Container, resolver: str, name: str) -> set[str]:
+    """The addresses that this resolver library returns in the container."""
+    return set(client.host.run(f"docker exec {client.hostname} lookup-{resolver} {name}").splitlines())
+
+
+def wait_for_answer(client: Container, resolver: str, name: str, expected: set[str]) -> None:
+    """Wait until the resolver returns exactly these addresses."""
+
+    def matches() -> bool:
+        answer = look_up(client, resolver, name)
+        assert answer == expected, answer
+        return True
+
+    until(matches, 60, f"{resolver} on {client.host.name} resolves {name} to {expected}")
+
+
+def check_resolvers(replicas: list[Container], db: Container) -> None:
+    """The table of names on the page holds for each resolver library."""
+    client = replicas[2]
+    for resolver in shop_images.RESOLVERS:
+        assert look_up(client, resolver, "db") == {db.ip}, resolver
+        assert look_up(client, resolver, "api") == {client.ip}, resolver
+        wait_for_answer(client, resolver, FULL_NAME, {replica.ip for replica in replicas})
+
+
+def check_unhealthy_replica(host: LabHost, replicas: list[Container]) -> None:
+    """The replica fails only its health check and still serves pages, so only DNS can divert requests."""
+    sick = replicas[1]
+    sick.host.run(f"docker exec {sick.hostname} mv /shop/health /tmp")
+    began = last_served = time.time()
+    in_a_row = 0
+    while in_a_row < ENOUGH_REQUESTS:
+        assert time.time() < began + 120, "the unhealthy replica still gets requests"
+        sent = time.time()
+        in_a_row += 1
+        if request(host)["replica"] == sick.hostname:
+            last_served, in_a_row = sent, 0
+    events = sick.host.run(
+        f"docker events --since {began} --until {time.time()} --filter container={sick.hostname}"
+        " --format '{{.TimeNano}} {{.Action}}'"
+    )
+    (unhealthy_ns,) = re.findall(r"(\d+) health_status: unhealthy", events)
+    show(f"unhealthy: last request {last_served - int(unhealthy_ns) / 1e9:.1f} s after Docker's event")
+
+    sick.host.run(f"docker exec {sick.hostname} mv /tmp/health /shop")
+    wait_for_spread(host, replicas)
+
+
+def check_power_loss(lab: Lab, host: LabHost, replicas: list[Container]) -> None:
+    """No request fails: nginx tries another replica until weaveDNS leaves the lost one out."""
+    *survivors, lost = replicas
+    began = time.monotonic()
+    lab.cut(lost.host)  # or the kernel would close the router's connections, and so notify its peers
+    lost.host.power_off()
+    slowest = 0.0
+    is_in_dns = True
+    while is_in_dns:
+        assert time.monotonic() < began + 120, "the lost replica is still in DNS"
+        for _ in replicas:
+            sent = time.monotonic()
+            request(host)
+            slowest = max(slowest, time.monotonic() - sent)
+        is_in_dns = lost.ip in look_up(survivors[0], "musl", FULL_NAME)
+    show(f"power loss: slowest request {slowest:.1f} s, out of DNS after {time.monotonic() - began:.1f} s")
+    wait_for_answer(survivors[0], "musl", FULL_NAME, {replica.ip for replica in survivors})
+    wait_for_spread(host, survivors)

@@ -1,0 +1,114 @@
+"""Types the commands of docs/tutorial.md into a terminal on each of two hosts, and compares their output."""
+
+from __future__ import annotations
+
+import re
+import shutil
+from collections.abc import Iterator
+from contextlib import ExitStack
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+import pytest
+
+from tests.lab import conda_forge
+from tests.lab.checks import until
+from tests.lab.compose import compose_plugin, shop_images
+from tests.lab.hosts import LabHost
+from tests.lab.matrix import on_engines
+from tests.lab.needs import CACHE
+from tests.lab.operations import at_once
+from tests.lab.systemd import boot_with_systemd
+from tests.lab.terminal import Terminal
+
+_ROOT: Final = Path(__file__).parents[3]
+_TOKEN: Final = "weave1_..."
+#: Tokens, container IDs and addresses differ between runs.
+_VARYING: Final = re.compile(r"weave1_\S+|\b[0-9a-f]{12}\b|\b(?:10|172)(?:\.\d+){3}")
+_SHELL: Final = "cd /tmp/weave && PS1='<status $?>' COMPOSE_PROGRESS=plain bash --norc --noediting +o history"
+_PROMPT: Final = r"<status \d+>"
+
+
+def _read_steps() -> Iterator[tuple[str, str, str]]:
+    """The host, the text and the expected output of each command."""
+    for block in re.findall(r"```console\n(.*?)```", (_ROOT / "docs/tutorial.md").read_text(), re.DOTALL):
+        _, *parts = re.split(r"^(\S+)\$ (.+)\n", block, flags=re.MULTILINE)
+        for prompt, command, output in zip(parts[::3], parts[1::3], parts[2::3], strict=True):
+            for host in ("host1", "host2") if prompt == "every-host" else (prompt,):
+                yield host, command, output
+
+
+def _normalize(output: str) -> list[str]:
+    return [" ".join(line.split()) + "\n" for line in _VARYING.sub("X", output).strip().splitlines()]
+
+
+def _compare(output: str, expected: str) -> None:
+    """A line `...` stands for any number of lines."""
+    actual, wanted = _normalize(output), _normalize(expected)
+    if expected.startswith("CONTAINER"):  # the order of replicas depends on their IDs and addresses
+        actual, wanted = sorted(actual), sorted(wanted)
+    pattern = "".join("(?:.*\n)*" if line == "...\n" else re.escape(line) for line in wanted)
+    assert re.fullmatch(pattern, "".join(actual)), f"the tutorial shows:\n{expected}\nbut got:\n{output}"
+
+
+def _run(shell: Terminal, command: str) -> str:
+    shell.type(command)
+    _echo, _, output = shell.wait_for(_PROMPT, within_s=240).partition("\n")
+    assert output.endswith("<status 0>"), f"{command}\n{output}"
+    return output.removesuffix("<status 0>")
+
+
+def _prepare(host: LabHost) -> None:
+    """Provide the tutorial's prerequisites, and the images that Docker would pull."""
+    boot_with_systemd(host)
+    compose_plugin.install(host)
+    shutil.copytree(_ROOT / "docs/examples", host.outside("/tmp/weave/docs/examples"))
+    shop_images.load(host, "busybox:1.37", "redis:7" if host.number == 1 else "postgres:15")
+    if host.number == 1:
+        traefik = conda_forge.prepare("traefik=3", CACHE / "traefik-3/traefik")
+        host.run(
+            "docker create --name base --entrypoint /traefik busybox:1.37"
+            f" && docker cp {traefik} base:/traefik && docker commit base traefik:3.7 && docker rm base",
+            timeout=240,
+        )
+
+
+@pytest.fixture
+def shells(two_hosts: tuple[LabHost, LabHost]) -> Iterator[dict[str, Terminal]]:
+    with ExitStack() as stack:
+        for host in two_hosts:
+            stack.callback(host.replace)
+        at_once(*(partial(_prepare, host) for host in two_hosts))
+        terminals = {host.name: stack.enter_context(host.terminal(_SHELL)) for host in two_hosts}
+        for terminal in terminals.values():
+            terminal.wait_for(_PROMPT)
+            terminal.resize(rows=50, columns=120)
+        yield terminals
+
+
+@pytest.mark.timeout(900)
+@on_engines("28.5", night=("20.10",))
+def test_the_tutorial_works_as_written(
+    two_hosts: tuple[LabHost, LabHost], shells: dict[str, Terminal]
+) -> None:
+    transcript = ""
+    for name, command, expected in _read_steps():
+        if "pipx install" in command:
+            # Lab hosts have weave already. tests/packaging/test_pipx.py runs this line of the README.
+            assert f"sudo {command}\n" in (_ROOT / "README.md").read_text()
+            continue
+        token = "".join(re.findall(r"weave1_\w+", transcript))
+        output = _run(shells[name], command.replace(_TOKEN, token))
+        transcript += output
+        if expected:
+            _compare(output, expected)
+        if command.endswith("up -d traefik"):  # the reader is told to wait here
+            until(lambda: two_hosts[0].run("curl -fs localhost:8080/health"), 60, "Traefik has started")
+
+    hosts_by_id = dict(re.findall(r"^(\w{12}) +(host\d) ", transcript, re.MULTILINE))
+    served_by = [hosts_by_id[replica] for replica in re.findall(r"replica=(\w+)", transcript)]
+    assert sorted(served_by[:2]) == ["host1", "host2"]
+    assert served_by[2:] == ["host2", "host2"]
+    for host in two_hosts:
+        assert host.run("docker ps -aq; docker volume ls -q; docker network ls -qf name=shop") == ""
