@@ -1,7 +1,24 @@
 """The two-phase commit in which the owners of an unused ring replace it with that of another mesh. No I/O.
 
-An owner that has promised neither allocates nor grants addresses until it learns the result, even after a
-restart. `Merging` decides when to vote. See docs/protocol/merging.md#the-vote.
+`Merging` decides when to vote, and passes messages and timer ticks on. A host is in one of three states:
+
+    idle      allocates and grants addresses as usual.
+              -> leading   `begin`
+              -> promised  PREPARE, if it uses no address and has no older neighbour; otherwise it refuses
+    leading   has sent PREPARE to every owner. Not stored, so a restart aborts the vote.
+              -> idle, with the other ring  every owner has promised; it sends COMMIT
+              -> idle, with its own ring    REFUSE, the deadline or `abort`; it sends ABORT
+    promised  repeats PROMISE until it learns the result. Stored, and without a deadline, because the leader
+              may have committed.
+              -> idle, with the other ring  COMMIT, or the leader is seen in the other mesh
+              -> idle, with its own ring    ABORT, or the leader was reset or removed
+
+An idle host follows a COMMIT only if it neither owns nor uses an address.
+
+Invariant: once an owner has given up a ring, no host uses an address from it. Only idle hosts allocate or
+grant. Each PROMISE carries the sender's ring, so the leader also asks the owners that earlier grants created.
+
+See docs/protocol/merging.md#the-vote.
 """
 
 from __future__ import annotations
@@ -9,7 +26,7 @@ from __future__ import annotations
 import json
 import logging
 import random
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
@@ -26,17 +43,14 @@ from weave_cli.router.ipam.merge_messages import (
     encode_message,
 )
 from weave_cli.router.ipam.ring import Ring
-from weave_cli.router.mesh.gossip import Gossiper
+from weave_cli.router.mesh.gossip import Channel
 from weave_cli.router.mesh.node import MeshNode
 
 log = logging.getLogger(__name__)
 
 _KEY: Final = "merging"
-_TICK_S: Final = 0.5
 #: Address requests wait during a vote, and the plugin's time limit is a little longer.
 _VOTE_S: Final = 5.0
-#: After an adoption, messages with the former ring may arrive for this long.
-_TRANSITION_S: Final = 10.0
 
 
 class OtherMesh(NamedTuple):
@@ -64,44 +78,57 @@ class _Round:
     promised: set[PeerName] = field(default_factory=set)
 
 
-class MergeVote(Gossiper):
-    """Leads and takes part in votes, and stores the ring's level."""
+class MergeVote:
+    """Leads and takes part in votes, and stores the ring's level.
 
-    def __init__(self, node: MeshNode, allocator: Allocator, store: TextStore, rng: random.Random) -> None:
+    before_adoption: called with the time, just before the allocator's ring is replaced.
+    """
+
+    def __init__(
+        self,
+        node: MeshNode,
+        allocator: Allocator,
+        store: TextStore,
+        rng: random.Random,
+        *,
+        get_channel: Callable[[], Channel],
+        before_adoption: Callable[[float], None],
+    ) -> None:
         self._node = node
         self._us = node.local_peer.name
         self._allocator = allocator
         self._store = store
         self._rng = rng
+        self._get_channel = get_channel
+        self._before_adoption = before_adoption
         self._level = 0
         self._promise: _Promise | None = None
         self._round: _Round | None = None
-        #: The seeds of the rings that this host has just given up.
-        self._former: set[tuple[PeerName, ...]] = set()
-        self._adopted_at = float("-inf")
-        self._is_redial_due = False
         with suppress(ValueError, TypeError, KeyError):
             saved = json.loads(store.find_text(_KEY) or "")
             if tuple(saved["seeds"]) == self._seeds:
                 self._level = int(saved["level"])
                 self._promise = _Promise(*saved["promise"]) if saved["promise"] else None
-        self._wake_at = 0.0 if self._promise else None
+
+    @property
+    def level(self) -> int:
+        return self._level
+
+    @property
+    def promised_to(self) -> PeerName | None:
+        """The leader whose result this host waits for."""
+        return self._promise.leader if self._promise else None
 
     @property
     def is_voting(self) -> bool:
         return self._promise is not None or self._round is not None
-
-    @property
-    def is_leader_away(self) -> bool:
-        """Whether this host waits for the result of a vote whose leader is not in the mesh."""
-        return self._promise is not None and not self._node.is_known(self._promise.leader)
 
     def abort(self, now: float) -> None:
         """End the vote that this host leads, if any, and let the other mesh give up its ring instead."""
         if (current := self._round) is not None:
             self._round = None
             self._send(current.asked, Kind.ABORT, current.number)
-            self._outrank(current.other)
+            self.outrank(current.other)
             self._allocator.resume(now)
 
     def on_unicast(self, source: PeerName, data: bytes, now: float) -> None:
@@ -111,14 +138,14 @@ class MergeVote(Gossiper):
         if self._seeds and message.seeds != self._seeds:
             return
         if message.kind is Kind.COMMIT:
-            if ring and self._allocator.ring.is_rival(ring) and (self._promise or self._is_bystander()):
-                self._commit(OtherMesh(ring, message.level), (), now)
+            if ring and self._allocator.ring.is_rival(ring) and (self._promise or self.is_bystander()):
+                self.commit(OtherMesh(ring, message.level), (), now)
             return
         if ring is not None:  # it has all of the sender's grants, so no owner is overlooked
             self._allocator.merge(ring, now)
         if message.seeds != self._seeds:
             return
-        self._raise_level(message.level)
+        self.raise_level(message.level)
         match message.kind:
             case Kind.PREPARE:
                 self._vote(_Promise(source, message.round), now)
@@ -135,41 +162,18 @@ class MergeVote(Gossiper):
 
     # Timers
 
-    def next_wake(self) -> float | None:
-        return self._wake_at
-
     def set_back(self, by_s: float) -> None:
-        self._adopted_at -= by_s
-        if self._wake_at is not None:
-            self._wake_at -= by_s
         if self._round is not None:
             self._round.deadline -= by_s
 
-    def on_wake(self, now: float) -> None:
-        if self._wake_at is None or now < self._wake_at:
-            return
+    def tick(self, now: float) -> None:
+        """Enforce the deadline, or repeat the promise."""
         if self._round and now >= self._round.deadline:
             self.abort(now)
         if self._promise and self._promise.leader in self._allocator.other_owners():
             self._send([self._promise.leader], Kind.PROMISE, self._promise.round)
         elif self._promise:  # the leader was reset or removed
             self._release(now)
-        if self._is_redial_due:
-            self._is_redial_due = False
-            self._node.retry(now)
-        if self._former:  # pending requests can continue as soon as there are routes to and from a new owner
-            self._allocator.repeat_space_requests(now)
-        if now >= self._adopted_at + _TRANSITION_S:
-            self._former.clear()
-        self._wake_at = now + _TICK_S if self.is_voting or self._former else None
-
-    def _wake_soon(self, now: float) -> None:
-        if self._wake_at is None:
-            self._wake_at = now + _TICK_S
-
-    def _redial_soon(self, now: float) -> None:
-        self._is_redial_due = True
-        self._wake_soon(now)
 
     # Ranks
 
@@ -177,53 +181,54 @@ class MergeVote(Gossiper):
     def _seeds(self) -> tuple[PeerName, ...]:
         return self._allocator.ring.seeds
 
-    def _is_outranked(self, other: OtherMesh) -> bool:
+    def is_outranked(self, other: OtherMesh) -> bool:
         """Rings are replaced only by higher-ranking ones, so two meshes cannot swap theirs."""
         return (other.level, other.ring.seeds) > (self._level, self._seeds)
 
-    def _outrank(self, other: OtherMesh) -> None:
-        if self._is_outranked(other):
-            self._raise_level(min(other.level + 1, MAX_LEVEL))
-        self._announce()
+    def outrank(self, other: OtherMesh) -> None:
+        """Keep our ring, and let the other mesh vote at the next attempt to connect."""
+        if self.is_outranked(other):
+            self.raise_level(min(other.level + 1, MAX_LEVEL))
+        self.announce()
 
-    def _raise_level(self, level: int) -> None:
+    def raise_level(self, level: int) -> None:
         if level > self._level and self._promise is None:  # the leader relies on the promised level
             self._level = level
             self._save()
 
-    def _announce(self) -> None:
-        self.channel.broadcast(Latest.of(Message(kind=Kind.STATUS, seeds=self._seeds, level=self._level)))
+    def announce(self) -> None:
+        self._get_channel().broadcast(
+            Latest.of(Message(kind=Kind.STATUS, seeds=self._seeds, level=self._level))
+        )
 
     # The vote
 
-    def _has_older_neighbour(self) -> bool:
+    def has_older_neighbour(self) -> bool:
         """Whether a router in this mesh would be left behind with the old ring."""
         return any(link.established and not link.can_merge for link in self._node.connections())
 
-    def _is_bystander(self) -> bool:
+    def is_bystander(self) -> bool:
         """Whether this host neither owns nor uses any address of the range."""
         return not self._allocator.count_owned() and self._allocator.is_unused()
 
-    def _begin(self, other: OtherMesh, now: float) -> None:
+    def begin(self, other: OtherMesh, now: float) -> None:
         self._round = _Round(self._rng.getrandbits(63), other, now + _VOTE_S)
-        self._wake_soon(now)
         self._advance(self._round, now)
 
     def _advance(self, current: _Round, now: float) -> None:
         missing = self._allocator.other_owners() - current.other.members - current.promised
-        if not (self._allocator.is_unused() and self._is_outranked(current.other)):
+        if not (self._allocator.is_unused() and self.is_outranked(current.other)):
             self.abort(now)
         elif missing:
             self._send(missing - current.asked, Kind.PREPARE, current.number)
             current.asked |= missing
         else:
-            self._commit(current.other, self._node.frame_routes, now)
+            self.commit(current.other, self._node.frame_routes, now)
 
     def _vote(self, promise: _Promise, now: float) -> None:
-        if not self.is_voting and self._allocator.is_unused() and not self._has_older_neighbour():
+        if not self.is_voting and self._allocator.is_unused() and not self.has_older_neighbour():
             self._promise = promise
             self._save()
-            self._wake_soon(now)
         self._send([promise.leader], Kind.PROMISE if self._promise == promise else Kind.REFUSE, promise.round)
 
     def _release(self, now: float) -> None:
@@ -231,31 +236,29 @@ class MergeVote(Gossiper):
         self._save()
         self._allocator.resume(now)
 
-    def _commit(self, other: OtherMesh, recipients: Iterable[PeerName], now: float) -> None:
+    def commit(self, other: OtherMesh, recipients: Iterable[PeerName], now: float) -> None:
         """Adopt the ring. Each neighbour gets the result before that ring, so it stays connected."""
         data = encode_message(
             Message(kind=Kind.COMMIT, seeds=self._seeds, level=other.level, ring=other.ring)
         )
         for name in sorted({*recipients, *self._node.local_peer.linked}):
-            self.channel.unicast(name, data)
-        self._adopt(other, now)
+            self._get_channel().unicast(name, data)
+        self.adopt(other, now)
 
-    def _adopt(self, other: OtherMesh, now: float) -> None:
+    def adopt(self, other: OtherMesh, now: float) -> None:
         log.info("no address is in use here: adopting another mesh's division of the range")
-        self._former.add(self._seeds)
+        self._before_adoption(now)
         self._level = other.level
         self._promise = None
         self._round = None
-        self._adopted_at = now
         self._allocator.replace_ring(other.ring, now)
         self._save()
-        self._redial_soon(now)
 
     def _send(self, recipients: Iterable[PeerName], kind: Kind, number: int) -> None:
         ring = None if kind is Kind.ABORT else self._allocator.ring
         message = Message(kind=kind, seeds=self._seeds, level=self._level, round=number, ring=ring)
         for name in sorted(recipients):
-            self.channel.unicast(name, encode_message(message))
+            self._get_channel().unicast(name, encode_message(message))
 
     def _save(self) -> None:
         saved = {"seeds": self._seeds, "level": self._level, "promise": self._promise}
