@@ -16,12 +16,20 @@ from docker.errors import APIError, NotFound
 from docker.types import IPAMConfig, IPAMPool
 
 from weave_cli import __version__
-from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, GLOBAL_DRIVER, LABEL, MESH_DRIVER, SWARM_DRIVER
+from weave_cli.base.names import (
+    DOCKER_GATEWAY_BRIDGE,
+    GLOBAL_DRIVER,
+    ISOLATED_OPTION,
+    LABEL,
+    MESH_DRIVER,
+    SWARM_DRIVER,
+)
 from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker, docker_errors
 from weave_cli.engine.errors import QueryError
 from weave_cli.engine.facts import STOPPED_STATUSES, read_endpoints
 from weave_cli.engine.lookup import list_container_rows, list_network_rows
+from weave_cli.net.container_isolation import ISOLATE_CONTAINERS, isolates_containers
 
 #: Docker has no error codes for these cases, only these texts.
 _AMBIGUOUS: Final = "ambiguous"
@@ -136,12 +144,13 @@ def create_network(
     The subnet is explicit, because newer engines may otherwise ask the plugin for pools forever.
     """
     pools = [IPAMPool(subnet=cidr) for cidr in (subnet, subnet6) if cidr]
+    ipam_options = {ISOLATED_OPTION: ISOLATE_CONTAINERS} if isolates_containers(options) else None
     with docker_errors(f"create network {name}"):
         try:
             client.api.create_network(
                 name,
                 driver=driver,
-                ipam=IPAMConfig(driver=driver, pool_configs=pools),
+                ipam=IPAMConfig(driver=driver, pool_configs=pools, options=ipam_options),
                 options=dict(options),
                 labels={LABEL: __version__, **labels},
                 internal=is_internal,

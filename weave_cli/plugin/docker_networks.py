@@ -224,7 +224,11 @@ class MeshWideNetworks(_Networks):
                 self._warn_once(
                     f"cannot create shared network {name}: this host has a different network of that name"
                 )
-            elif (existing.subnet, existing.subnet6) != (row["subnet"], subnet6):
+            elif (existing.subnet, existing.subnet6, existing.options.get(SHARED_KEY_OPTION)) != (
+                row["subnet"],
+                subnet6,
+                row["key"],
+            ):
                 # Recreated while this host was offline, or created by a release without IPv6.
                 await self._remove(row, existing)
                 return False

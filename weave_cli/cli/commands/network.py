@@ -27,6 +27,7 @@ def network() -> None:
 )
 @click.option("--ipv6", is_flag=True, help="Also give containers IPv6 addresses")
 @click.option("--internal", is_flag=True, help="Block access from its containers to other networks")
+@click.option("--isolate-containers", is_flag=True, help="Let its containers talk only with hubs")
 @click.option("--opt", multiple=True, metavar="KEY=VALUE", help="Driver option; repeatable")
 @click.argument("name")
 def create() -> None:
@@ -35,6 +36,9 @@ def create() -> None:
     Containers on an --internal network cannot reach the host, so they query weaveDNS at the first address of
     the subnet: for 10.48.0.0/24, run them with --dns 10.48.0.0. It answers only with addresses on that
     network, and forwards nothing. This needs Linux 5.14 or later.
+
+    With --isolate-containers, a hub is a container that is connected with the driver option
+    works.weave.hub=true, or an exposed host. Hosts with weave 0.5.0 or earlier cannot use such a network.
     """
 
 

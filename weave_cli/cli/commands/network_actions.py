@@ -13,7 +13,7 @@ from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import DockerError, RouterError, UsageError
 from weave_cli.base.escaping import escape_line
 from weave_cli.base.interrupts import FINISHED, uninterruptible
-from weave_cli.base.names import IPV6_OPTION, MESH_NETWORK, PLUGIN_CONTAINER, SHARED_LABEL
+from weave_cli.base.names import IPV6_OPTION, ISOLATED_OPTION, MESH_NETWORK, PLUGIN_CONTAINER, SHARED_LABEL
 from weave_cli.base.settings import read_settings
 from weave_cli.cli.framework.output_options import get_output
 from weave_cli.cli.framework.session import docker_session
@@ -22,6 +22,7 @@ from weave_cli.deploy.router_call import call_router
 from weave_cli.engine.attachments import list_driver_networks
 from weave_cli.engine.client import Docker, read_engine_facts
 from weave_cli.net.addresses import is_ipv6, parse_subnet
+from weave_cli.net.container_isolation import ISOLATE_CONTAINERS
 from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
 from weave_cli.router_api.exposures import EXPOSED
 from weave_cli.router_api.responses import MeshWideNetwork
@@ -33,10 +34,25 @@ _POLL_S: Final = 0.2
 _REMOVE_RETRY_S: Final = 8.0
 
 
-def create(*, name: str, subnet: tuple[str, ...], ipv6: bool, internal: bool, opt: tuple[str, ...]) -> None:
+def create(
+    *,
+    name: str,
+    subnet: tuple[str, ...],
+    ipv6: bool,
+    internal: bool,
+    isolate_containers: bool,
+    opt: tuple[str, ...],
+) -> None:
     by_family = {6 if is_ipv6(cidr) else 4: cidr for cidr in subnet}  # the last one wins
     if ipv6 or 6 in by_family:
         opt = (*opt, f"{IPV6_OPTION}={by_family.get(6, '')}")
+    if isolate_containers:
+        if any(option.startswith(f"{ISOLATED_OPTION}=") for option in opt):
+            raise UsageError(
+                f"--isolate-containers cannot be combined with option {ISOLATED_OPTION}",
+                hint="Remove the option.",
+            )
+        opt = (*opt, f"{ISOLATED_OPTION}={ISOLATE_CONTAINERS}")
     _create(name, by_family.get(4), opt, is_internal=internal)
 
 

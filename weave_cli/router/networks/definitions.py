@@ -22,6 +22,7 @@ from typing import Any, Final
 
 from weave_cli.base.errors import UsageError
 from weave_cli.net.addresses import Cidr, parse_subnet
+from weave_cli.net.container_isolation import KEY_PREFIX, isolates_containers
 
 MAX_VERSION: Final = (1 << 63) - 1
 #: Limit for known names and for names in a message, including tombstones. weave 0.2.0 and earlier close the
@@ -66,6 +67,10 @@ class Definition:
         """The part of the allocation range that its addresses come from."""
         return read_subnet(self.allocated_from or self.subnet)
 
+    @property
+    def isolates_containers(self) -> bool:
+        return isolates_containers(dict(self.options))
+
     def overrides(self, other: Definition) -> bool:
         """Whether this definition takes precedence over another.
 
@@ -98,9 +103,9 @@ def check_name(name: str) -> None:
         )
 
 
-def network_key(name: str) -> str:
+def network_key(name: str, definition: Definition | None) -> str:
     """The key of this network's isolated network."""
-    return f"name:{name}"
+    return f"{KEY_PREFIX}{name}" if definition and definition.isolates_containers else f"name:{name}"
 
 
 def merge_definitions(

@@ -99,7 +99,7 @@ class NetworkDirectory:
         """All networks by name, with their options for Docker and the hosts that have containers on them."""
         rows = encode_definitions(self._channel.networks)
         return [
-            {"name": name, "key": network_key(name), **row, "hosts": self._hosts(name)}
+            {"name": name, "key": self._key(name), **row, "hosts": self._hosts(name)}
             for name, row in rows.items()
         ]
 
@@ -192,8 +192,11 @@ class NetworkDirectory:
         self._channel.define(name, removed, self._clock())
         self._pump()
 
+    def _key(self, name: str) -> str:
+        return network_key(name, self._channel.networks[name])
+
     def _hosts(self, name: str) -> list[str]:
-        holders = self._channel.holders(derive_isolated_network(network_key(name)).vni)
+        holders = self._channel.holders(derive_isolated_network(self._key(name)).vni)
         return sorted(self._nickname_of(holder) or format_peer_name(holder) for holder in holders)
 
     def _place(self, subnet: Cidr, whole: Cidr, survey: SubnetSurvey) -> Placement:

@@ -124,7 +124,7 @@ def test_creation_fails_without_an_allocator_or_with_a_small_range() -> None:
 
 def test_a_network_with_containers_is_not_removed_and_the_hosts_are_named(router: Router) -> None:
     router.create("shop")
-    vni = derive_isolated_network(network_key("shop")).vni
+    vni = derive_isolated_network(network_key("shop", None)).vni
     router.channel.set_ours([vni], 1000.0)
     router.channel.on_gossip(encode_update(a=(1, {vni})), 1000.0)
     with pytest.raises(RequestRefusedError, match="network shop has containers on host1, host2") as caught:

@@ -1,0 +1,28 @@
+"""How a network of `weave network create --isolate-containers` is marked. No I/O.
+
+weave 0.5.0 and earlier attach no filters and ignore unknown options. Three marks keep their containers off:
+
+- Their plugins reject the value of the driver option, so they cannot create the Docker network. Their routers
+  still store and relay the definition.
+- The key differs from that of an ordinary network with this name, so an outdated copy has another VNI.
+- They reject the ID of the address pool, which Docker stores. After a downgrade no container gets an address.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from weave_cli.base.names import ISOLATED_OPTION
+
+#: The value of ISOLATED_OPTION, among both the driver's and the IPAM driver's options.
+ISOLATE_CONTAINERS: Final = "containers"
+#: Followed by the network's name.
+KEY_PREFIX: Final = "isolate-containers:"
+#: Earlier releases quote it in their error.
+POOL_ID_SUFFIX: Final = "-needs-weave-0.6.0-or-later"
+
+
+def isolates_containers(options: Mapping[str, object]) -> bool:
+    """Whether the network with these options lets ordinary containers talk only with hubs."""
+    return options.get(ISOLATED_OPTION) == ISOLATE_CONTAINERS
