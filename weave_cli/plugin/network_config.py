@@ -2,6 +2,7 @@
 
     works.weave.multicast            true: containers get a route for 224.0.0.0/4
     works.weave.isolated             false: join the network that all `weavemesh` networks share
+                                     containers: set by `weave network create --isolate-containers`
     works.weave.network              networks with the same value are one network, regardless of their IDs
     com.docker.network.driver.mtu    MTU of the containers' interfaces, in bytes
 
@@ -23,6 +24,7 @@ from weave_cli.base.names import (
     SHARED_KEY_OPTION,
     SWARM_DRIVER,
 )
+from weave_cli.net.container_isolation import KEY_PREFIX, isolates_containers
 from weave_cli.net.networks import FALSE_VALUES, derive_isolated_network
 
 _ISOLATED_DRIVERS: Final = frozenset({GLOBAL_DRIVER, SWARM_DRIVER})
@@ -49,6 +51,10 @@ class NetworkConfig(NamedTuple):
     mtu: int = 0
     is_guess: bool = False
 
+    @property
+    def isolates_containers(self) -> bool:
+        return self.isolated_network.startswith(KEY_PREFIX)
+
 
 def parse_config(driver: str, network_id: str, options: Mapping[str, object]) -> NetworkConfig:
     """Parse the driver options of a network.
@@ -57,8 +63,9 @@ def parse_config(driver: str, network_id: str, options: Mapping[str, object]) ->
     """
     strings = {key: value for key, value in options.items() if isinstance(value, str)}
     supports_isolation = driver in _ISOLATED_DRIVERS
-    is_isolated = _parse_flag(strings, ISOLATED_OPTION, default=supports_isolation)
     text = strings.get(SHARED_KEY_OPTION, "")
+    has_hubs = isolates_containers(strings) and text.startswith(KEY_PREFIX)
+    is_isolated = has_hubs or _parse_flag(strings, ISOLATED_OPTION, default=supports_isolation)
     if not supports_isolation and (is_isolated or text):
         option = SHARED_KEY_OPTION if text else ISOLATED_OPTION
         raise UsageError(

@@ -24,6 +24,7 @@ from weave_cli.net.addresses import (
     parse_cidr,
     parse_subnet,
 )
+from weave_cli.net.container_isolation import POOL_ID_SUFFIX, isolates_containers
 from weave_cli.net.ipv6 import parse_subnet6
 
 Body = Mapping[str, Any]
@@ -74,6 +75,7 @@ class PoolRequest(NamedTuple):
     subnet: Cidr | None
     ip_range: Cidr | None
     is_ipv6: bool = False
+    isolates_containers: bool = False
 
 
 class AddressRequest(NamedTuple):
@@ -146,7 +148,7 @@ def parse_pool_request(body: Body) -> PoolRequest:
         ip_range = parse(sub_pool)
         if ip_range.prefix_len < subnet.prefix_len or ip_range.address not in subnet.network:
             raise UsageError(f"address range {ip_range} is not within subnet {subnet}")
-    return PoolRequest(subnet=subnet, ip_range=ip_range, is_ipv6=ipv6)
+    return PoolRequest(subnet, ip_range, ipv6, isolates_containers(_object(body, "Options")))
 
 
 def parse_address_request(body: Body) -> AddressRequest:
@@ -169,7 +171,7 @@ def parse_pool_id(text: str) -> Pool | None:
     """Parse a pool ID; None for that of weave 1.4. Raises UsageError for an unknown ID."""
     if text == OLD_POOL_ID:
         return None
-    match = _POOL_ID.fullmatch(text)
+    match = _POOL_ID.fullmatch(text.removesuffix(POOL_ID_SUFFIX))
     if not match:
         raise UsageError(f"unknown pool id: {text!r}")
     parse = parse_subnet6 if is_ipv6(text) else parse_cidr
@@ -232,12 +234,12 @@ def read_release(body: Body) -> tuple[str, str]:
     return _text(body, "PoolID"), _text(body, "Address")
 
 
-def pool_reply(pool: Pool) -> Reply:
+def pool_reply(pool: Pool, id_suffix: str = "") -> Reply:
     """Build the reply to RequestPool.
 
     The gateway is a placeholder, the network address: a real one would cost an address on each host.
     """
-    return {"PoolID": pool.id, "Pool": str(pool.subnet), "Data": {_GATEWAY: str(pool.subnet)}}
+    return {"PoolID": pool.id + id_suffix, "Pool": str(pool.subnet), "Data": {_GATEWAY: str(pool.subnet)}}
 
 
 def address_reply(address: int, prefix_len: int) -> Reply:

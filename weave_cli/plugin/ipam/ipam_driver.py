@@ -17,6 +17,7 @@ from weave_cli.attach.addresses.runner import AddressRunner
 from weave_cli.base.errors import RouterError, UsageError, WeaveError
 from weave_cli.base.names import EXPOSE_OWNER
 from weave_cli.net.addresses import Cidr, format_address, is_ipv6, parse_address
+from weave_cli.net.container_isolation import POOL_ID_SUFFIX
 from weave_cli.net.ipv6 import choose_address6, derive_address6, derive_subnet6, find_ipv4
 from weave_cli.plugin import protocol
 from weave_cli.plugin.ipam.last_address import StartGuesser
@@ -81,7 +82,8 @@ class IpamDriver:
                 _find_default_subnet6(self._router) if request.is_ipv6 else self._router.default_subnet()
             )
             self._check_pool_accepted(subnet)
-        return protocol.pool_reply(Pool(subnet=subnet, ip_range=request.ip_range or subnet))
+        pool = Pool(subnet=subnet, ip_range=request.ip_range or subnet)
+        return protocol.pool_reply(pool, POOL_ID_SUFFIX if request.isolates_containers else "")
 
     async def release_pool(self, _body: Mapping[str, Any]) -> Reply:
         self._default_pools.clear()

@@ -143,7 +143,7 @@ class ExposeSubsystem:
         for name, exposure in sorted(self._stored.items()):
             link = self._links.get(name)
             row = self._describe(
-                _derive(name).exposure, link.cidrs if link else (), wants_dns=exposure.wants_dns
+                self._derive(name).exposure, link.cidrs if link else (), wants_dns=exposure.wants_dns
             )
             row["Network"] = name
             row["AllowFrom"] = list(map(str, exposure.allow_from))
@@ -183,6 +183,9 @@ class ExposeSubsystem:
         definition = self._networks.networks.get(name)
         return None if definition is None or definition.is_removed else definition
 
+    def _derive(self, name: str) -> Network:
+        return derive_isolated_network(network_key(name, self._find_definition(name)))
+
     def _find_subnet6(self, definition: Definition) -> Cidr | None:
         with suppress(UsageError):  # the network has no IPv6
             if not self._datapath.ipv6_error:
@@ -194,7 +197,7 @@ class ExposeSubsystem:
         definition = self._find_definition(name)
         if definition is None or (cidr := self._addresses.find(name, definition)) is None:
             return None
-        network = _derive(name)
+        network = self._derive(name)
         subnet6 = self._find_subnet6(definition)
         mtu = dict(definition.options).get(MTU_OPTION, "")
         return ExposureLink(
@@ -274,7 +277,7 @@ class ExposeSubsystem:
             self._add_names(name)
 
     async def _disconnect(self, name: str) -> None:
-        network = _derive(name)
+        network = self._links[name].network if name in self._links else self._derive(name)
         await asyncio.to_thread(remove_link, network.exposure)
         if (link := self._links.pop(name, None)) and self._dns:
             for cidr in link.cidrs:
@@ -305,10 +308,6 @@ class ExposeSubsystem:
                     wanted.append(self._automatic.cidrs())
                     self._is_used.set()
                 await self._listeners.update(wanted)
-
-
-def _derive(name: str) -> Network:
-    return derive_isolated_network(network_key(name))
 
 
 def _check_routes(subnet: Cidr) -> None:

@@ -115,7 +115,7 @@ class InternalDnsSockets:
 def _find_binding(name: str, definition: Definition) -> _Binding | None:
     if definition.is_removed or not definition.is_internal:
         return None
-    bridge = derive_isolated_network(network_key(name)).bridge
+    bridge = derive_isolated_network(network_key(name, definition)).bridge
     try:
         index = socket.if_nametoindex(bridge)
     except OSError:
