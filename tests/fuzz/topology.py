@@ -5,7 +5,7 @@ from __future__ import annotations
 from tests.fuzz.seeds import recorded
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName
-from weave_cli.router.mesh.peers import Link, Peer, PeerTable
+from weave_cli.router.mesh.peers import Peer, PeerTable, TopologyLink
 from weave_cli.router.mesh.topology_codec import (
     _LINKS,
     _SUMMARY,
@@ -16,7 +16,9 @@ from weave_cli.router.mesh.topology_codec import (
 )
 from weave_cli.router.wire.gob_decode import GobDecoder
 
-_LINK = Link(remote=PeerName(0x7A0000000002), address="10.0.0.2:6783", outbound=True, established=True)
+_LINK = TopologyLink(
+    remote=PeerName(0x7A0000000002), address="10.0.0.2:6783", outbound=True, established=True
+)
 
 
 def seeds() -> list[bytes]:

@@ -65,7 +65,7 @@ def _cannot_listen(address: str, port: int, error: OSError) -> HostError:
 
 
 class _AttachStream:
-    """Implements Link on Docker's attach stream, and keeps the end of the relay's stderr."""
+    """Implements TunnelLink on Docker's attach stream, and keeps the end of the relay's stderr."""
 
     def __init__(self, sock: socket.socket) -> None:
         sock.setblocking(False)

@@ -35,7 +35,7 @@ from weave_cli.cli.forward.frames import (
     encode_error,
 )
 from weave_cli.cli.forward.targets import Directory, find_destination, is_address
-from weave_cli.cli.forward.tunnel import Link, LinkClosedError, Tunnel
+from weave_cli.cli.forward.tunnel import LinkClosedError, Tunnel, TunnelLink
 from weave_cli.cli.output.console import BUG_HINT, describe_bug, print_stderr
 from weave_cli.deploy.helper_request import read_request
 from weave_cli.deploy.status import read_report
@@ -53,7 +53,7 @@ Action = Callable[[], None]
 
 
 class _StandardStreams:
-    """A Link over the standard input and output of this process."""
+    """A TunnelLink over the standard input and output of this process."""
 
     def __init__(self) -> None:
         self.descriptors = 0, os.dup(1)
@@ -125,7 +125,7 @@ class _Relay:
     Blocking work runs in threads, each of which returns an action for the loop.
     """
 
-    def __init__(self, link: Link, settings: Settings, request: RelayRequest) -> None:
+    def __init__(self, link: TunnelLink, settings: Settings, request: RelayRequest) -> None:
         self._request = request
         self._tunnel = Tunnel(link)
         self._resolver = _Resolver(settings, request)

@@ -35,7 +35,7 @@ class LinkClosedError(Exception):
     """The other end of the tunnel is gone."""
 
 
-class Link(Protocol):
+class TunnelLink(Protocol):
     """A non-blocking byte stream. Both methods raise LinkClosedError."""
 
     @property
@@ -64,9 +64,9 @@ class _Connection:
 
 
 class Tunnel:
-    """Carries many TCP connections over one Link. Call `step` in a loop."""
+    """Carries many TCP connections over one TunnelLink. Call `step` in a loop."""
 
-    def __init__(self, link: Link) -> None:
+    def __init__(self, link: TunnelLink) -> None:
         self._link = link
         self._decoder = FrameDecoder()
         self._outgoing = bytearray()

@@ -12,7 +12,7 @@ from weave_cli.base.names import MESH_NETWORK, SWARM_DRIVER
 from weave_cli.base.settings import Settings
 from weave_cli.cli.members.table import members_as_data
 from weave_cli.cli.output.result import Data, Output
-from weave_cli.cli.status.topology import Link, read_topology
+from weave_cli.cli.status.topology import HostLink, read_topology
 from weave_cli.deploy.status import DaemonStatus, read_daemon_status, read_report
 from weave_cli.router_api.container_records import Health
 from weave_cli.router_api.report.exposures import ExposureStatus
@@ -217,7 +217,7 @@ def topology(report: Report) -> dict[str, Any]:
     }
 
 
-def _link(link: Link) -> dict[str, Any]:
+def _link(link: HostLink) -> dict[str, Any]:
     return {
         "ends": list(link.ends),
         "state": link.state.value,

@@ -38,7 +38,7 @@ class Node:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Link:
+class HostLink:
     """A TCP connection between two hosts. `ends` are names, ours first, otherwise sorted."""
 
     ends: tuple[str, str]
@@ -70,7 +70,7 @@ class Topology:
     """The nodes (this host first, then by nickname) and the links (ours first)."""
 
     nodes: tuple[Node, ...]
-    links: tuple[Link, ...]
+    links: tuple[HostLink, ...]
     absent: tuple[MissingPeer, ...]
     hosts: Mapping[str, Host]
     """The states of all other hosts, by key."""
@@ -85,7 +85,7 @@ class Topology:
         """Number of links in a full mesh of these nodes."""
         return len(self.nodes) * (len(self.nodes) - 1) // 2
 
-    def own_links(self) -> Mapping[str, Link]:
+    def own_links(self) -> Mapping[str, HostLink]:
         """Return this host's links, keyed by the name of the other end."""
         return {link.ends[1]: link for link in self.links if link.ends[0] == self.own.name}
 
@@ -128,7 +128,7 @@ def missing_links(topology: Topology) -> Iterable[tuple[str, str]]:
     return (pair for pair in combinations(names, 2) if frozenset(pair) not in established)
 
 
-def _links(report: Report, names: Iterable[str]) -> list[Link]:
+def _links(report: Report, names: Iterable[str]) -> list[HostLink]:
     router = report["Router"]
     own_name = router["Name"]
     order = {
@@ -151,12 +151,12 @@ def _links(report: Report, names: Iterable[str]) -> list[Link]:
         detail = details.get(ends[1]) if ends[0] == own_name else None
         address = by_end[ends[0] if ends[0] in by_end else ends[1]][1]
         links.append(
-            _own_link(ends, state, detail) if detail else Link(ends=ends, state=state, address=address)
+            _own_link(ends, state, detail) if detail else HostLink(ends=ends, state=state, address=address)
         )
     return links
 
 
-def _own_link(ends: tuple[str, str], state: LinkState, connection: LocalConnection) -> Link:
+def _own_link(ends: tuple[str, str], state: LinkState, connection: LocalConnection) -> HostLink:
     attributes = connection["Attrs"] or {}
     overlay = attributes.get("name")
     round_trip_us = attributes.get(ROUND_TRIP)
@@ -164,7 +164,7 @@ def _own_link(ends: tuple[str, str], state: LinkState, connection: LocalConnecti
     path_mtu = attributes.get("path_mtu")
     known_keys = {"name", "mtu", "path_mtu", "encrypted", ROUND_TRIP}
     reasons = [f"{key}: {value}" for key, value in attributes.items() if key not in known_keys]
-    return Link(
+    return HostLink(
         ends=ends,
         state=state,
         address=connection["Address"],
@@ -177,7 +177,7 @@ def _own_link(ends: tuple[str, str], state: LinkState, connection: LocalConnecti
     )
 
 
-def _count_hops(own_name: str, links: Iterable[Link]) -> dict[str, int]:
+def _count_hops(own_name: str, links: Iterable[HostLink]) -> dict[str, int]:
     """Count the hops to each host, over links that at least one end reports as established."""
     neighbors: dict[str, list[str]] = {}
     for link in links:

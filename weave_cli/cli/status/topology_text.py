@@ -20,7 +20,7 @@ from rich.tree import Tree
 
 from weave_cli.base.durations import describe_duration, format_milliseconds
 from weave_cli.cli.output.rendering import make_table, render, styled
-from weave_cli.cli.status.topology import Link, LinkState, Node, Topology, missing_links
+from weave_cli.cli.status.topology import HostLink, LinkState, Node, Topology, missing_links
 from weave_cli.router_api.report.host_states import HostState, natural_key
 
 #: Larger sets of neighbors with similar links are shown as a group.
@@ -72,7 +72,7 @@ def label_nodes(topology: Topology) -> Mapping[str, str]:
     }
 
 
-def describe_link(link: Link, *, is_mixed: bool) -> str:
+def describe_link(link: HostLink, *, is_mixed: bool) -> str:
     """Describe overlay and encryption briefly. With is_mixed, also mark unencrypted links."""
     if link.state is LinkState.PENDING:
         return "pending"
@@ -80,7 +80,7 @@ def describe_link(link: Link, *, is_mixed: bool) -> str:
     return (link.overlay or "none") + encryption
 
 
-def describe_round_trip(link: Link) -> str:
+def describe_round_trip(link: HostLink) -> str:
     """Format the round-trip time; empty if unknown."""
     return "" if link.round_trip_ms is None else f"{format_milliseconds(link.round_trip_ms)} ms"
 
@@ -157,13 +157,13 @@ class _Drawing:
                 tree.add(Text.assemble(self._labels[node.name], "  ", ("cannot be reached", "bad")))
         return tree
 
-    def _group_neighbors(self) -> tuple[list[Link], dict[tuple[str, ...], list[Link]]]:
+    def _group_neighbors(self) -> tuple[list[HostLink], dict[tuple[str, ...], list[HostLink]]]:
         """Return the neighbors that get their own lines (problems first), and groups of similar neighbors.
 
         Neighbors are similar if their links have the same properties and problems, so that a problem that
         all hosts share is shown once.
         """
-        by_kind: dict[tuple[str, ...], list[Link]] = {}
+        by_kind: dict[tuple[str, ...], list[HostLink]] = {}
         for link in sorted(
             self._own_links.values(), key=lambda link: natural_key(self._labels[link.ends[1]])
         ):
@@ -175,7 +175,7 @@ class _Drawing:
         singles.sort(key=self._is_fine)
         return singles, groups
 
-    def _neighbor(self, link: Link, width: int) -> Table:
+    def _neighbor(self, link: HostLink, width: int) -> Table:
         kind = self._describe(link)
         columns: list[str | Text] = [
             set_cell_size(self._labels[link.ends[1]], width),
@@ -187,14 +187,14 @@ class _Drawing:
             columns.append(link.address)
         return make_table([columns])
 
-    def _describe(self, link: Link) -> str:
+    def _describe(self, link: HostLink) -> str:
         is_silent = link.ends[1] in self._silent
         return HostState.NOT_RESPONDING if is_silent else describe_link(link, is_mixed=self._is_mixed)
 
-    def _is_fine(self, link: Link) -> bool:
+    def _is_fine(self, link: HostLink) -> bool:
         return link.state is LinkState.ESTABLISHED and not any(self._remarks(link))
 
-    def _remarks(self, link: Link) -> Iterator[str]:
+    def _remarks(self, link: HostLink) -> Iterator[str]:
         if host := self._silent.get(link.ends[1]):
             yield f"{host.reason} for {describe_duration(host.seconds or 0)}"
             return
@@ -211,7 +211,7 @@ class _Drawing:
             for line in textwrap.wrap(f"! {remark}", self._width - 6):
                 yield Text.assemble("   ", styled(line, "warn"))
 
-    def _group(self, kind: tuple[str, ...], links: Sequence[Link]) -> Iterator[Text]:
+    def _group(self, kind: tuple[str, ...], links: Sequence[HostLink]) -> Iterator[Text]:
         rtts = [link.round_trip_ms for link in links if link.round_trip_ms is not None]
         span = f", {format_milliseconds(min(rtts))} to {format_milliseconds(max(rtts))} ms" if rtts else ""
         if len(f"{len(links)} hosts via {kind[0]}{span}:") + 3 > self._width:

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 
 from weave_cli.base.names import PeerName
 from weave_cli.router.mesh.outbox import Outbox
-from weave_cli.router.mesh.peers import Link, Peer, PeerTable
+from weave_cli.router.mesh.peers import Peer, PeerTable, TopologyLink
 
 _log = logging.getLogger(__name__)
 
@@ -44,10 +44,10 @@ class LocalConnection:
     #: Whether the remote's description has ever listed it.
     was_announced: bool = False
     #: The connection as described to other peers.
-    link: Link = field(init=False)
+    link: TopologyLink = field(init=False)
 
     def __post_init__(self) -> None:
-        self.link = Link(self.remote, self.address, self.outbound, self.established)
+        self.link = TopologyLink(self.remote, self.address, self.outbound, self.established)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

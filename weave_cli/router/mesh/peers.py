@@ -20,7 +20,7 @@ SHORT_IDS: Final = 4096
 MAX_PEERS: Final = 1 << 14
 
 
-class Link(NamedTuple):
+class TopologyLink(NamedTuple):
     """A connection in a peer's own list; `address` is the other end as that peer sees it."""
 
     remote: PeerName
@@ -38,7 +38,7 @@ class Peer:
     uid: int = 0
     version: int = 0
     short_id: int | None = None
-    links: tuple[Link, ...] = ()
+    links: tuple[TopologyLink, ...] = ()
 
     @cached_property
     def linked(self) -> frozenset[PeerName]:

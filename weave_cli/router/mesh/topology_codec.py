@@ -16,7 +16,7 @@ from weakref import WeakKeyDictionary, WeakValueDictionary
 
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName, pack_peer_name, unpack_peer_name
-from weave_cli.router.mesh.peers import Link, Peer
+from weave_cli.router.mesh.peers import Peer, TopologyLink
 from weave_cli.router.wire.gob_decode import (
     MAX_ELEMENTS,
     GobDecoder,
@@ -151,7 +151,7 @@ def _decoder_for(definitions: bytes) -> GobDecoder:
     return decoder
 
 
-def _read_links(decoder: GobDecoder, message: bytes) -> tuple[Link, ...] | None:
+def _read_links(decoder: GobDecoder, message: bytes) -> tuple[TopologyLink, ...] | None:
     """Decode a list of links in the common form; None for any other form."""
     size, offset = read_uint(message, 0)
     if offset + size != len(message):
@@ -183,14 +183,16 @@ def _summary_of(peer: Peer) -> dict[str, Any]:
     }
 
 
-def _links_from(links: list[dict[str, Any]]) -> tuple[Link, ...]:
+def _links_from(links: list[dict[str, Any]]) -> tuple[TopologyLink, ...]:
     return tuple(
-        Link(_name_from(link["NameByte"]), link["RemoteTCPAddr"], link["Outbound"], link["Established"])
+        TopologyLink(
+            _name_from(link["NameByte"]), link["RemoteTCPAddr"], link["Outbound"], link["Established"]
+        )
         for link in links
     )
 
 
-def _peer_from(summary: dict[str, Any], links: tuple[Link, ...]) -> Peer:
+def _peer_from(summary: dict[str, Any], links: tuple[TopologyLink, ...]) -> Peer:
     short_id = summary["ShortID"]
     if short_id > _MAX_SHORT_ID:
         raise RemoteProtocolError(f"short peer ID {short_id} exceeds 16 bits")
@@ -214,18 +216,20 @@ class _UncommonEntryError(Exception):
     """An entry that is not in the common form, but may still be valid."""
 
 
-def write_entries(links: Iterable[Link]) -> bytes:
+def write_entries(links: Iterable[TopologyLink]) -> bytes:
     return b"".join(map(_write_entry, links))
 
 
 @functools.lru_cache(_CACHED_LINKS)
-def _read_entry(data: bytes) -> Link:
+def _read_entry(data: bytes) -> TopologyLink:
     end = _ADDRESS_AT + data[_SIZE_AT]
     flags = _FLAGS.get(data[end:])
     if flags is None:
         # Some bytes of the address look like flags, or its length is wrong.
         raise _UncommonEntryError
-    return Link(_read_name(data[_NAME_AT : _SIZE_AT - 1]), data[_ADDRESS_AT:end].decode("ascii"), *flags)
+    return TopologyLink(
+        _read_name(data[_NAME_AT : _SIZE_AT - 1]), data[_ADDRESS_AT:end].decode("ascii"), *flags
+    )
 
 
 #: Interning names saves memory and lets sets match them by identity.
@@ -233,7 +237,7 @@ _read_name = functools.lru_cache(_CACHED_NAMES)(unpack_peer_name)
 
 
 @functools.lru_cache(_CACHED_NAMES)  # sized for our own links, which are written most often
-def _write_entry(link: Link) -> bytes:
+def _write_entry(link: TopologyLink) -> bytes:
     address = link.address.encode("utf-8", "surrogateescape")
     data = bytearray(b"\1\6" + pack_peer_name(link.remote))
     field = 0

@@ -14,7 +14,7 @@ import pytest
 from tests.fakes.api_router import THEM, US, ApiRouter, running
 from tests.vectors.load import load
 from weave_cli import __version__
-from weave_cli.router.mesh.peers import Link, Peer
+from weave_cli.router.mesh.peers import Peer, TopologyLink
 from weave_cli.router.mesh.topology_codec import encode_peers
 from weave_cli.router_api.endpoints import INSTANCE_HEADER
 
@@ -29,7 +29,7 @@ TOPOLOGY = encode_peers(
             uid=17964041198233665175,
             version=2,
             short_id=692,
-            links=(Link(remote=US, address="10.198.0.1:6783", outbound=True, established=True),),
+            links=(TopologyLink(remote=US, address="10.198.0.1:6783", outbound=True, established=True),),
         )
     ]
 )

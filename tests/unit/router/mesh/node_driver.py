@@ -8,7 +8,7 @@ from tests.fakes.mesh_nodes import features_of, make_node
 from weave_cli.base.names import PeerName
 from weave_cli.router.mesh.events import MeshEvent
 from weave_cli.router.mesh.node import MeshNode
-from weave_cli.router.mesh.peers import Link, Peer
+from weave_cli.router.mesh.peers import Peer, TopologyLink
 from weave_cli.router.mesh.topology_codec import decode_peers, encode_peers
 from weave_cli.router.wire.messages import Gossip, Tag, decode_gossip, encode_gossip
 
@@ -54,7 +54,9 @@ def add(
 
 def make_peer(name: int, *remotes: int, version: int = 1, established: bool = True) -> Peer:
     links = tuple(
-        Link(remote=PeerName(r), address=f"10.0.0.{r % 256}:6783", outbound=True, established=established)
+        TopologyLink(
+            remote=PeerName(r), address=f"10.0.0.{r % 256}:6783", outbound=True, established=established
+        )
         for r in remotes
     )
     return Peer(name=PeerName(name), nickname=f"n{name}", uid=name, version=version, links=links)

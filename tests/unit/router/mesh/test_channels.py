@@ -10,7 +10,7 @@ from weave_cli.base.names import PeerName
 from weave_cli.router.mesh.channels import Channels
 from weave_cli.router.mesh.local_peer import LocalConnection, LocalPeer
 from weave_cli.router.mesh.outbox import Outbox
-from weave_cli.router.mesh.peers import Link, Peer, PeerTable
+from weave_cli.router.mesh.peers import Peer, PeerTable, TopologyLink
 from weave_cli.router.mesh.routes import Routes
 from weave_cli.router.wire.messages import Gossip, Tag, Unicast, encode_gossip, encode_unicast
 
@@ -50,8 +50,8 @@ class Hub:
         self.channels.open("words", self.words)
 
     @staticmethod
-    def link(remote: int) -> Link:
-        return Link(remote=PeerName(remote), address="", outbound=True, established=True)
+    def link(remote: int) -> TopologyLink:
+        return TopologyLink(remote=PeerName(remote), address="", outbound=True, established=True)
 
     def sent(self) -> dict[int, list[tuple[int, bytes]]]:
         taken = {name: outbox.take(0.0) for name, outbox in self.outboxes.items()}

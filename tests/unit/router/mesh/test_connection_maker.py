@@ -11,7 +11,7 @@ from weave_cli.base.names import PeerName
 from weave_cli.router.mesh.dial_schedule import DirectTarget
 from weave_cli.router.mesh.events import Dial
 from weave_cli.router.mesh.node import MeshNode
-from weave_cli.router.mesh.peers import Link, Peer
+from weave_cli.router.mesh.peers import Peer, TopologyLink
 from weave_cli.router.mesh.topology_codec import encode_peers
 from weave_cli.router.wire.messages import Gossip, Tag, encode_gossip
 
@@ -104,7 +104,7 @@ def test_own_public_address_behind_nat_is_learned_from_peers(node: MeshNode) -> 
     node.dial_failed("192.0.2.1:6783", Failure("i/o timeout", FailureCode.DIAL_TIMEOUT), 0)
     assert node.count_hosts(["us", "host2"]) == 2
     connect_to_host2(node, 1, "192.0.2.2:40000", outbound=False)
-    to_us = Link(remote=US, address="192.0.2.1:6783", outbound=True, established=True)
+    to_us = TopologyLink(remote=US, address="192.0.2.1:6783", outbound=True, established=True)
     update = encode_peers([Peer(name=HOST2, nickname="host2", uid=2, version=5, links=(to_us,))])
     node.receive(1, Tag.GOSSIP, encode_gossip(Gossip(channel="topology", source=HOST2, data=update)), 1)
     dials(node, 5)
@@ -181,8 +181,8 @@ def test_discovered_ipv6_addresses_are_dialled_unless_link_local(
 ) -> None:
     connect_to_host2(node, 1, "10.0.0.2:40000", outbound=False)
     links = (
-        Link(remote=US, address="10.0.0.1:6783", outbound=True, established=True),
-        Link(remote=PeerName(3), address=address, outbound=True, established=True),
+        TopologyLink(remote=US, address="10.0.0.1:6783", outbound=True, established=True),
+        TopologyLink(remote=PeerName(3), address=address, outbound=True, established=True),
     )
     update = encode_peers([Peer(name=HOST2, nickname="host2", uid=2, version=5, links=links)])
     node.receive(1, Tag.GOSSIP, encode_gossip(Gossip(channel="topology", source=HOST2, data=update)), 1)

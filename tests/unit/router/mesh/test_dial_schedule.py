@@ -11,7 +11,7 @@ from weave_cli.router.mesh.connection_maker import Discovery, find_unconnected
 from weave_cli.router.mesh.dial_schedule import DirectTarget, Targets
 from weave_cli.router.mesh.local_peer import LocalConnection
 from weave_cli.router.mesh.outbox import Outbox
-from weave_cli.router.mesh.peers import Link, Peer, PeerTable
+from weave_cli.router.mesh.peers import Peer, PeerTable, TopologyLink
 
 A = "10.0.0.1:6783"
 B = "10.0.0.2:6783"
@@ -224,7 +224,7 @@ def test_direct_peer_without_port_is_not_dialled_while_connected_inbound() -> No
     assert [target.text for target in find_unconnected(direct, connections, 6783)] == ["b"]
 
 
-def discover(links: list[Link], *, connected: tuple[int, ...] = ()) -> list[tuple[str, int]]:
+def discover(links: list[TopologyLink], *, connected: tuple[int, ...] = ()) -> list[tuple[str, int]]:
     table = PeerTable(Peer(name=PeerName(1)))
     table.apply([Peer(name=PeerName(2), version=1, links=tuple(links))])
     return sorted(Discovery(table, 7000).find(table.names - {1, *connected}))
@@ -232,10 +232,10 @@ def discover(links: list[Link], *, connected: tuple[int, ...] = ()) -> list[tupl
 
 def test_discovery_uses_dialled_addresses_and_inbound_hosts() -> None:
     links = [
-        Link(remote=PeerName(3), address="10.0.0.3:6000", outbound=True, established=True),
-        Link(remote=PeerName(4), address="10.0.0.4:41234", outbound=False, established=False),
-        Link(remote=PeerName(1), address="10.0.0.5:6783", outbound=True, established=True),
-        Link(remote=PeerName(6), address="10.0.0.6:6783", outbound=True, established=True),
+        TopologyLink(remote=PeerName(3), address="10.0.0.3:6000", outbound=True, established=True),
+        TopologyLink(remote=PeerName(4), address="10.0.0.4:41234", outbound=False, established=False),
+        TopologyLink(remote=PeerName(1), address="10.0.0.5:6783", outbound=True, established=True),
+        TopologyLink(remote=PeerName(6), address="10.0.0.6:6783", outbound=True, established=True),
     ]
     assert discover(links, connected=(2, 6)) == [("10.0.0.3:6000", 3), ("10.0.0.4:7000", 4)]
 
@@ -245,14 +245,16 @@ def test_discovery_uses_dialled_addresses_and_inbound_hosts() -> None:
     ["", "10.0.0.3", ":1", "10.0.0.3:", "10.0.0.3:x", "a b:1", "x\n:1", "h:123456", "[fe80::1%eth0]:6783"],
 )
 def test_discovery_ignores_invalid_addresses(address: str) -> None:
-    assert discover([Link(remote=PeerName(3), address=address, outbound=True, established=True)]) == []
+    assert (
+        discover([TopologyLink(remote=PeerName(3), address=address, outbound=True, established=True)]) == []
+    )
 
 
 def test_discovery_follows_changes_of_descriptions() -> None:
     table = PeerTable(Peer(name=PeerName(1)))
     discovery = Discovery(table, 6783)
     for version, address in enumerate((A, B), 1):
-        link = Link(remote=PeerName(3), address=address, outbound=True, established=True)
+        link = TopologyLink(remote=PeerName(3), address=address, outbound=True, established=True)
         table.apply([Peer(name=PeerName(2), version=version, links=(link,))])
         assert discovery.find({PeerName(3)}) == [(address, 3)]
     table.collect()

@@ -9,14 +9,14 @@ from tests.vectors.load import load
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName, format_peer_name, parse_peer_name
 from weave_cli.router.mesh.local_peer import LocalPeer
-from weave_cli.router.mesh.peers import MAX_PEERS, MAX_VERSION, Link, Peer, PeerTable
+from weave_cli.router.mesh.peers import MAX_PEERS, MAX_VERSION, Peer, PeerTable, TopologyLink
 from weave_cli.router.mesh.topology_codec import decode_peers
 
 VECTORS = load("topology-apply")["vectors"]
 
 
-def link_to(remote: int) -> Link:
-    return Link(remote=PeerName(remote), address="10.0.0.9:6783", outbound=True, established=True)
+def link_to(remote: int) -> TopologyLink:
+    return TopologyLink(remote=PeerName(remote), address="10.0.0.9:6783", outbound=True, established=True)
 
 
 def rows_of(table: PeerTable) -> list[dict[str, Any]]:
@@ -57,7 +57,7 @@ class Replay:
     def step(self, step: dict[str, Any]) -> None:
         if added := step.get("local_connection_added"):
             us = self.local_peer.peer
-            link = Link(
+            link = TopologyLink(
                 remote=parse_peer_name(added["to"]),
                 address="10.0.0.2:6783",
                 outbound=added["outbound"],
@@ -147,7 +147,7 @@ def test_oversized_update_is_refused() -> None:
 
     def peer_with_links(first: int, count: int) -> Peer:
         links = tuple(
-            Link(remote=PeerName(name), address="", outbound=True, established=True)
+            TopologyLink(remote=PeerName(name), address="", outbound=True, established=True)
             for name in range(first, first + count)
         )
         return Peer(name=PeerName(2), uid=2, version=first, links=links)

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from weave_cli.base.names import PeerName
-from weave_cli.router.mesh.peers import MAX_VERSION, Link, Peer, PeerTable
+from weave_cli.router.mesh.peers import MAX_VERSION, Peer, PeerTable, TopologyLink
 from weave_cli.router.mesh.topology_codec import decode_peers, encode_peers
 
 US = PeerName(9)
@@ -17,7 +17,7 @@ OURSELVES = Peer(name=US, nickname="us", uid=50, version=3)
 def make_peer(name: int, version: int, uid: int, *, has_short_id: bool = True) -> Peer:
     """A peer's description, which is fully determined by its version and UID."""
     links = tuple(
-        Link(
+        TopologyLink(
             remote=PeerName(remote), address=f"10.0.0.{remote}:6783", outbound=True, established=bool(uid & 1)
         )
         for remote in range(1, 9)

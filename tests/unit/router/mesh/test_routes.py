@@ -8,17 +8,19 @@ import pytest
 
 from tests.vectors.load import load
 from weave_cli.base.names import PeerName, format_peer_name, parse_peer_name
-from weave_cli.router.mesh.peers import Link, Peer, PeerTable
+from weave_cli.router.mesh.peers import Peer, PeerTable, TopologyLink
 from weave_cli.router.mesh.routes import Routes
 
 VECTORS = load("routes")["vectors"]
 
 
-def link_to(remote: int, *, established: bool = True) -> Link:
-    return Link(remote=PeerName(remote), address="10.0.0.9:6783", outbound=True, established=established)
+def link_to(remote: int, *, established: bool = True) -> TopologyLink:
+    return TopologyLink(
+        remote=PeerName(remote), address="10.0.0.9:6783", outbound=True, established=established
+    )
 
 
-def table_of(links: dict[int, list[Link]], us: int) -> PeerTable:
+def table_of(links: dict[int, list[TopologyLink]], us: int) -> PeerTable:
     """A table with every peer that has an entry in `links`."""
     peers = {name: Peer(name=PeerName(name), links=tuple(own)) for name, own in links.items()}
     table = PeerTable(peers[us])
@@ -35,7 +37,7 @@ def star(us: int, others: range) -> Routes:
 
 
 def table_of_vector(vector: dict[str, Any]) -> PeerTable:
-    links: dict[int, list[Link]] = defaultdict(list)
+    links: dict[int, list[TopologyLink]] = defaultdict(list)
     for number in range(1, vector["peers"] + 1):
         links[parse_peer_name(f"7a::{number:x}")] = []
     for edge in vector["edges"]:

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from weave_cli.base.names import UNKNOWN_PEER, PeerName
-from weave_cli.router.mesh.peers import Link, Peer, PeerTable
+from weave_cli.router.mesh.peers import Peer, PeerTable, TopologyLink
 from weave_cli.router.mesh.routes import Routes
 
 Edges = frozenset[tuple[int, int]]
@@ -34,7 +34,7 @@ def routes_of_all(count: int, edges: Edges, established: Edges) -> dict[int, Rou
             uid=name,
             version=1,
             links=tuple(
-                Link(
+                TopologyLink(
                     remote=PeerName(low + high - name),
                     address="10.0.0.1:6783",
                     outbound=name == low,

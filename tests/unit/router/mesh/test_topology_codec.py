@@ -11,7 +11,7 @@ from tests.fakes.mesh_nodes import make_node
 from tests.vectors.load import load
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName, format_peer_name, pack_peer_name, unpack_peer_name
-from weave_cli.router.mesh.peers import Link, Peer, PeerTable
+from weave_cli.router.mesh.peers import Peer, PeerTable, TopologyLink
 from weave_cli.router.mesh.topology import TopologyData, topology_features
 from weave_cli.router.mesh.topology_codec import decode_peers, encode_peers, write_entries
 from weave_cli.router.wire.gob_decode import decode_stream
@@ -22,7 +22,11 @@ VECTORS = load("topology")["vectors"]
 
 NAMES = st.integers(0, 2**48 - 1).map(PeerName)
 LINKS = st.builds(
-    Link, remote=NAMES, address=st.text(max_size=30), outbound=st.booleans(), established=st.booleans()
+    TopologyLink,
+    remote=NAMES,
+    address=st.text(max_size=30),
+    outbound=st.booleans(),
+    established=st.booleans(),
 )
 PEERS = st.builds(
     Peer,
@@ -44,7 +48,7 @@ def peer_of(fields: dict[str, Any]) -> Peer:
         version=fields["Version"],
         short_id=fields["ShortID"] if fields["HasShortID"] else None,
         links=tuple(
-            Link(
+            TopologyLink(
                 remote=unpack_peer_name(bytes.fromhex(link["NameByte"])),
                 address=link["RemoteTCPAddr"],
                 outbound=link["Outbound"],
@@ -94,7 +98,7 @@ def custom_update(
 
 
 def test_types_with_fewer_fields_and_other_names_are_decoded() -> None:
-    link = Link(remote=PeerName(2), address="x", outbound=False, established=False)
+    link = TopologyLink(remote=PeerName(2), address="x", outbound=False, established=False)
     assert decode_peers(custom_update()) == [Peer(name=PeerName(1), short_id=1, links=(link,))]
 
 
@@ -110,7 +114,7 @@ def test_value_before_its_definition_is_refused() -> None:
 
 def test_very_long_lists_of_connections_are_decoded() -> None:
     links = tuple(
-        Link(remote=PeerName(n), address=f"10.0.0.1:{n}", outbound=True, established=False)
+        TopologyLink(remote=PeerName(n), address=f"10.0.0.1:{n}", outbound=True, established=False)
         for n in range(1, 2000)
     )
     peers = [Peer(name=PeerName(1), links=links), Peer(name=PeerName(2), version=1)]
@@ -129,7 +133,10 @@ def test_updates_describe_peers_as_of_sending() -> None:
     data = TopologyData(table, frozenset({PeerName(2)})).merge(TopologyData(table, frozenset({PeerName(3)})))
     table.apply([Peer(name=PeerName(2), version=5)])
     table.put(
-        Peer(name=PeerName(1), links=(Link(remote=PeerName(2), address="", outbound=True, established=True),))
+        Peer(
+            name=PeerName(1),
+            links=(TopologyLink(remote=PeerName(2), address="", outbound=True, established=True),),
+        )
     )
     assert [peer.name for peer in table.collect()] == [3]
     assert decode_peers(data.encode(0.0)) == [Peer(name=PeerName(2), version=5)]
@@ -184,7 +191,7 @@ def test_fast_link_encoding_matches_the_gob_encoder(peers: list[Peer]) -> None:
 
 @settings(max_examples=300)
 @given(st.lists(LINKS, min_size=1, max_size=4), st.data())
-def test_fast_link_decoding_matches_the_gob_decoder(links: list[Link], data: st.DataObject) -> None:
+def test_fast_link_decoding_matches_the_gob_decoder(links: list[TopologyLink], data: st.DataObject) -> None:
     """However the entries are corrupted, the fast path accepts exactly what the generic decoder does."""
     peer = Peer(name=PeerName(1), links=tuple(links))
     raw = bytearray(encode_peers([peer]))
@@ -204,7 +211,7 @@ def test_fast_link_decoding_matches_the_gob_decoder(links: list[Link], data: st.
         assert expected is None
 
 
-def decode_links_generically(data: bytes) -> tuple[Link, ...]:
+def decode_links_generically(data: bytes) -> tuple[TopologyLink, ...]:
     """Decode the links of an update's only peer with the generic gob decoder."""
     summary = StructOf("S", (("NameByte", BYTES),))
     links = SliceOf(
@@ -214,7 +221,7 @@ def decode_links_generically(data: bytes) -> tuple[Link, ...]:
     )
     _, raw = decode_stream(data, summary, links)
     return tuple(
-        Link(
+        TopologyLink(
             remote=unpack_peer_name(entry["NameByte"]),
             address=entry["RemoteTCPAddr"],
             outbound=entry["Outbound"],

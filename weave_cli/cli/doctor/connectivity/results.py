@@ -28,7 +28,7 @@ class ProbeResult:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Link:
+class RouterLink:
     """Our router's connection to a peer; overlay is None while none works."""
 
     state: str
@@ -46,7 +46,7 @@ class Evidence:
     """The target's MAC address was resolved."""
     local_passed: bool
     """Packets pass between containers on this host."""
-    link: Link | None = None
+    link: RouterLink | None = None
     """Our connection to the peer; None for a peer without a direct connection."""
     received: Mapping[str, int] | None = None
     """How many of our packets arrived at the peer, by kind; None if it does not report that."""
@@ -126,7 +126,7 @@ def _diagnose_peer(host: str, failed: set[Probe], evidence: Evidence) -> Loss:
     return Loss(leg="router-router", reason=f"{reason}, via {path}", fix="weave doctor  # on both hosts")
 
 
-def _describe_path(link: Link | None) -> str:
+def _describe_path(link: RouterLink | None) -> str:
     if link is None or link.overlay is None:
         return "other hosts"
     return f"overlay {link.overlay}" + (f" ({link.reason})" if link.reason else "")
@@ -159,7 +159,7 @@ def _diagnose_from_counters(host: str, path: str, evidence: Evidence) -> Loss:
     )
 
 
-def find_notice(link: Link | None) -> str:
+def find_notice(link: RouterLink | None) -> str:
     """Return a warning for a path that works but is slow, or an empty string."""
     if (
         link is None

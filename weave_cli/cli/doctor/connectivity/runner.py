@@ -21,9 +21,9 @@ from weave_cli.cli.doctor.connectivity.probes import Prober
 from weave_cli.cli.doctor.connectivity.results import (
     Evidence,
     Leg,
-    Link,
     Loss,
     ProbeResult,
+    RouterLink,
     TargetResult,
     diagnose,
     find_notice,
@@ -209,14 +209,14 @@ def _subtract(after: Mapping[str, int] | None, before: Mapping[str, int]) -> dic
     return {kind: count - before.get(kind, 0) for kind, count in after.items()}
 
 
-def _find_link(report: Report, host: str) -> Link | None:
+def _find_link(report: Report, host: str) -> RouterLink | None:
     """Return our direct connection to the host with this nickname or name, if any."""
     for connection in report["Router"]["Connections"]:
         peer = find_peer(connection)
         if peer is not None and host == (peer["NickName"] or peer["Name"]):
             attributes = connection["Attrs"] or {}
             fallback = find_fallback(connection)
-            return Link(
+            return RouterLink(
                 state=connection["State"],
                 overlay=str(attributes["name"]) if "name" in attributes else None,
                 reason=f"{fallback['Overlay']}: {fallback['Reason']}" if fallback else "",

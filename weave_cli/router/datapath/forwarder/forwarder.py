@@ -27,7 +27,7 @@ from weave_cli.router.datapath.forwarder.messages import (
     SpecialReceived,
     UdpAddress,
 )
-from weave_cli.router.datapath.forwarder.neighbour_link import Link
+from weave_cli.router.datapath.forwarder.neighbour_link import NeighbourLink
 from weave_cli.router.datapath.forwarder.neighbours import Neighbours
 from weave_cli.router.datapath.forwarder.network_port import (
     SUMMARY_CHECK_S,
@@ -110,7 +110,7 @@ class FrameForwarder:
         self._has_offload = False
         #: The prefix of packets that continue the TCP transfer of the previous packet in this batch.
         self._bulk = b""
-        self._bulk_link: Link | None = None
+        self._bulk_link: NeighbourLink | None = None
         self._drops = DropCounter()
         self._next_summary: float | None = None
         self._automatic = NetworkPort(AUTOMATIC, us, tap, self._neighbours, self._drops)
@@ -261,7 +261,7 @@ class FrameForwarder:
             self._drops.count("a malformed packet", now, f"{error} from {origin[0]}")
 
     def _handle_frames(
-        self, link: Link, frames: bytes, address: UdpAddress, is_verified: bool, now: float
+        self, link: NeighbourLink, frames: bytes, address: UdpAddress, is_verified: bool, now: float
     ) -> None:
         """Handle the frames of one packet. As in Go routers, frames before a parse error are delivered."""
         at = 0

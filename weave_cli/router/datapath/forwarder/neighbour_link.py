@@ -96,7 +96,7 @@ class Stream:
         self._packets.append(packet)
 
 
-class Link:
+class NeighbourLink:
     """The connection to a neighbour."""
 
     def __init__(self, us: bytes, settings: SetNeighbour) -> None:

@@ -7,7 +7,7 @@ from typing import Final
 
 from weave_cli.base.names import PeerName, pack_peer_name
 from weave_cli.router.datapath.forwarder.messages import PathMtuFound, SendFailed, SendSpecial, SetNeighbour
-from weave_cli.router.datapath.forwarder.neighbour_link import Link
+from weave_cli.router.datapath.forwarder.neighbour_link import NeighbourLink
 from weave_cli.router.datapath.forwarder.sockets import Outbox, PacketSocket
 from weave_cli.router.datapath.overlay.interface import VxlanMode
 
@@ -21,21 +21,21 @@ class Neighbours:
         self._packed_us = pack_peer_name(us)
         self._packets = packets
         self._outbox = outbox
-        self._links: dict[int, Link] = {}
+        self._links: dict[int, NeighbourLink] = {}
         #: By packed peer name.
-        self.by_name: dict[bytes, Link] = {}
+        self.by_name: dict[bytes, NeighbourLink] = {}
         self._unicast: Mapping[PeerName, PeerName] = {}
         #: Peers that have a route.
         self.reachable: frozenset[PeerName] = frozenset()
         #: Links with queued frames.
-        self.busy: set[Link] = set()
+        self.busy: set[NeighbourLink] = set()
         self._next_error_report: dict[int, float] = {}
 
     def change(self, message: SetNeighbour) -> None:
         """Add a connection, or update its settings."""
         link = self._links.get(message.conn_id)
         if link is None:
-            link = self._links[message.conn_id] = Link(self._packed_us, message)
+            link = self._links[message.conn_id] = NeighbourLink(self._packed_us, message)
         else:
             link.change(message)
         self.by_name[link.packed_name] = link
@@ -64,12 +64,12 @@ class Neighbours:
         """Whether any neighbour accepts unfinished frames."""
         return any(link.completes_checksums for link in self.by_name.values())
 
-    def link_to(self, neighbour: PeerName) -> Link | None:
+    def link_to(self, neighbour: PeerName) -> NeighbourLink | None:
         """The link to a neighbour; None until its address is known."""
         link = self.by_name.get(pack_peer_name(neighbour))
         return link if link is not None and link.address is not None else None
 
-    def link_towards(self, peer: PeerName) -> Link | None:
+    def link_towards(self, peer: PeerName) -> NeighbourLink | None:
         hop = self._unicast.get(peer)
         return None if hop is None else self.link_to(hop)
 
@@ -97,7 +97,7 @@ class Neighbours:
                 if send_error is not None:
                     self._report_send_error(link, send_error.reason, send_error.path_mtu, now)
 
-    def _report_send_error(self, link: Link, reason: str, path_mtu: int | None, now: float) -> None:
+    def _report_send_error(self, link: NeighbourLink, reason: str, path_mtu: int | None, now: float) -> None:
         if path_mtu is not None:
             if path_mtu != link.reported_path_mtu:
                 link.reported_path_mtu = path_mtu

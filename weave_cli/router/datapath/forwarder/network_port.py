@@ -18,7 +18,7 @@ from weave_cli.net.networks import Network
 from weave_cli.router.datapath.forwarder.checksum_offload import complete_checksum
 from weave_cli.router.datapath.forwarder.fragmentation import fit_frame
 from weave_cli.router.datapath.forwarder.frame_switch import FrameSwitch, Verdict
-from weave_cli.router.datapath.forwarder.neighbour_link import Link
+from weave_cli.router.datapath.forwarder.neighbour_link import NeighbourLink
 from weave_cli.router.datapath.forwarder.neighbours import Neighbours
 from weave_cli.router.datapath.forwarder.sleeve_packets import ETHERNET_HEADER_LEN, UNFINISHED
 from weave_cli.router.datapath.forwarder.tap import BATCH, Tap
@@ -51,8 +51,8 @@ class Plan:
     """
 
     verdict: Verdict
-    sends: tuple[tuple[Link, bytes], ...] = ()
-    to_neighbour: Link | None = None
+    sends: tuple[tuple[NeighbourLink, bytes], ...] = ()
+    to_neighbour: NeighbourLink | None = None
     is_unfinished: bool = False
 
 
@@ -185,7 +185,7 @@ class NetworkPort:
         plan = self._make_plan(self.switch.captured(frame[:6], frame[6:12], now))
         return self._cache_plan(self._captured_plans, frame[:12], plan, now)
 
-    def plan_received(self, link: Link, peers: bytes, frame: bytes, now: float) -> Plan | None:
+    def plan_received(self, link: NeighbourLink, peers: bytes, frame: bytes, now: float) -> Plan | None:
         """Plan a received frame; None for a broadcast that is held until its source has a route."""
         source = unpack_peer_name(peers[:6])
         destination = unpack_peer_name(peers[6:])
@@ -231,7 +231,7 @@ class NetworkPort:
 
     def send(
         self,
-        sends: Iterable[tuple[Link, bytes]],
+        sends: Iterable[tuple[NeighbourLink, bytes]],
         frames: Sequence[bytes],
         now: float,
         *,

@@ -8,17 +8,17 @@ import pytest
 from weave_cli.cli.doctor.actions import format_results
 from weave_cli.cli.doctor.connectivity.results import (
     Evidence,
-    Link,
     Loss,
     Probe,
     ProbeResult,
+    RouterLink,
     TargetResult,
     diagnose,
     find_notice,
 )
 from weave_cli.router_api.report.reports import FallbackCode
 
-_UP = Link(state="established", overlay="vxlan")
+_UP = RouterLink(state="established", overlay="vxlan")
 _FINE = Evidence(arp=True, local_passed=True, link=_UP, received={"arp": 1, "icmp": 3, "udp": 3, "tcp": 3})
 
 
@@ -55,8 +55,8 @@ def test_leg_between_containers_of_this_host(failed: str, evidence: Evidence, ex
         ("", _FINE, None),
         ("name", _FINE, "dns"),
         (_ALL, replace(_FINE, local_passed=False), "container-bridge"),
-        (_ALL, replace(_FINE, link=Link(state="failed", overlay=None)), "router-router"),
-        (_ALL, replace(_FINE, link=Link(state="established", overlay=None)), "router-router"),
+        (_ALL, replace(_FINE, link=RouterLink(state="failed", overlay=None)), "router-router"),
+        (_ALL, replace(_FINE, link=RouterLink(state="established", overlay=None)), "router-router"),
         (_ALL, replace(_FINE, received=None), "peer-router"),
         (_ALL, replace(_FINE, arp=False, received={}), "router-router"),
         (_ALL, replace(_FINE, link=None, arp=False, received={}), "router-router"),
@@ -72,7 +72,7 @@ def test_leg_to_another_host(failed: str, evidence: Evidence, expected: str | No
 
 
 def test_reason_names_the_host_and_why_vxlan_is_not_used() -> None:
-    link = Link(state="established", overlay="sleeve", reason="no heartbeats through UDP port 6784")
+    link = RouterLink(state="established", overlay="sleeve", reason="no heartbeats through UDP port 6784")
     loss = diagnose("host2", probes("multicast"), replace(_FINE, link=link))
     assert loss is not None
     assert "host2" in loss.reason and "UDP port 6784" in loss.reason
@@ -83,14 +83,16 @@ def test_reason_names_the_host_and_why_vxlan_is_not_used() -> None:
     [
         (None, False),
         (_UP, False),
-        (Link(state="established", overlay="sleeve", reason="no heartbeats"), True),
+        (RouterLink(state="established", overlay="sleeve", reason="no heartbeats"), True),
         (
-            Link(state="established", overlay="sleeve", reason="x", fallback_code=FallbackCode.NOT_OFFERED),
+            RouterLink(
+                state="established", overlay="sleeve", reason="x", fallback_code=FallbackCode.NOT_OFFERED
+            ),
             False,
         ),
     ],
 )
-def test_slow_path_is_reported_unless_it_is_the_only_one(link: Link | None, has_notice: bool) -> None:
+def test_slow_path_is_reported_unless_it_is_the_only_one(link: RouterLink | None, has_notice: bool) -> None:
     assert bool(find_notice(link)) == has_notice
 
 
