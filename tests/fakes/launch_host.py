@@ -8,7 +8,7 @@ from pathlib import Path
 
 from tests.fakes.docker_engine import FakeEngine
 from weave_cli.base.plan import removal
-from weave_cli.cli.launch.local_host import Host
+from weave_cli.lifecycle.local_host import Host
 
 
 def make_fake_host(engine: FakeEngine) -> Host:
@@ -43,7 +43,6 @@ def make_fake_host(engine: FakeEngine) -> Host:
         serve_handover=nullcontext,
         discard_saved_names=lambda: None,
         uninstall_services=lambda: engine.calls.append("uninstall services"),
-        plan_dns_reset=lambda _: (),
         is_proxy_listening=lambda: is_running("weaveproxy"),
         is_plugin_listening=lambda: is_running("weaveplugin"),
         list_sockets=lambda: [Path("/run/docker/plugins/weave.sock")],

@@ -9,7 +9,6 @@ from tests.fakes.docker_engine import FakeEngine
 from tests.fakes.launch_host import make_fake_host
 from tests.fakes.reporter import FakeReporter
 from weave_cli.base.settings import read_settings
-from weave_cli.cli.launch.supervisors import Services
 from weave_cli.deploy.launch_options import Daemon
 from weave_cli.deploy.service_units import (
     DROP_IN,
@@ -19,6 +18,7 @@ from weave_cli.deploy.service_units import (
     make_units,
     read_command,
 )
+from weave_cli.lifecycle.operations.supervisors import Services
 
 _SETTINGS = read_settings({"WEAVE_HTTP_ADDR": "127.0.0.1:7784", "DOCKER_BRIDGE": "lo"})
 ROUTER = Daemon(

@@ -15,20 +15,7 @@ from weave_cli.base.plan import PlannedAction
 from weave_cli.base.settings import Settings
 from weave_cli.cli.framework.output_options import emit_launched, get_output, print_dry_run
 from weave_cli.cli.framework.session import docker_session, exclusive_session
-from weave_cli.cli.launch.change import (
-    Change,
-    prepare_launch,
-    prepare_managed,
-    prepare_relaunch,
-    prepare_services,
-)
-from weave_cli.cli.launch.checks import check_systemd, describe_daemon
 from weave_cli.cli.launch.command_class import FALSE_FLAGS
-from weave_cli.cli.launch.executor import Session
-from weave_cli.cli.launch.local_host import LOCAL_HOST
-from weave_cli.cli.launch.supervisors import Services
-from weave_cli.cli.launch.swarm_plugin import get_managed_id
-from weave_cli.cli.members.join import make_join_command, summarize, wait_until_joined
 from weave_cli.cli.members.tokens import add_token
 from weave_cli.cli.output.progress import Progress
 from weave_cli.deploy import services
@@ -38,6 +25,19 @@ from weave_cli.deploy.host_config import HostConfig, read_config
 from weave_cli.deploy.launch_options import Component, LaunchOptions, make_launch_options
 from weave_cli.deploy.status import read_report
 from weave_cli.host.system import systemd
+from weave_cli.lifecycle.change import (
+    Change,
+    prepare_launch,
+    prepare_managed,
+    prepare_relaunch,
+    prepare_services,
+)
+from weave_cli.lifecycle.checks.daemons import check_systemd, describe_daemon
+from weave_cli.lifecycle.executor import Session
+from weave_cli.lifecycle.local_host import LOCAL_HOST
+from weave_cli.lifecycle.membership.join import make_join_command, summarize, wait_until_joined
+from weave_cli.lifecycle.operations.supervisors import Services
+from weave_cli.lifecycle.operations.swarm_plugin import get_managed_id
 from weave_cli.net.addresses import split_target
 from weave_cli.router_api.sync import RouterClient
 

@@ -22,7 +22,7 @@ def main() -> None:
         try:
             with host_lock(progress):
                 # Imported late: the job is normally removed while it waits.
-                from weave_cli.cli.launch.recovery import recover_local_host
+                from weave_cli.lifecycle.recovery import recover_local_host
 
                 recover_local_host(progress)
                 return

@@ -11,12 +11,12 @@ from weave_cli.base.names import CONTENT_LABEL
 from weave_cli.base.settings import Settings
 from weave_cli.cli.framework.command import replace_file
 from weave_cli.cli.framework.location import RemoteCommand
-from weave_cli.cli.members.passwords import read_passwords_for_remote
 from weave_cli.cli.members.tokens import read_token_file
 from weave_cli.deploy.address_pools import check_pools_as_client
 from weave_cli.deploy.own_containers import has_volume
 from weave_cli.engine.client import open_docker
 from weave_cli.engine.lookup import list_image_ids
+from weave_cli.lifecycle.membership.passwords import read_passwords_for_remote
 
 
 def inline_files(arguments: Sequence[str], parameters: Mapping[str, Any]) -> RemoteCommand:

@@ -9,10 +9,6 @@ from weave_cli.base.interrupts import undone_by
 from weave_cli.base.lock import host_lock
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings, read_settings
-from weave_cli.cli.launch.change import prepare_relaunch
-from weave_cli.cli.launch.executor import Session
-from weave_cli.cli.launch.local_host import LOCAL_HOST, Host
-from weave_cli.cli.launch.swarm_plugin import enable_managed_plugin
 from weave_cli.cli.output.console import print_error
 from weave_cli.cli.output.progress import Progress
 from weave_cli.deploy.container_copies import ContainerCopy, find_copied_image, start_copy
@@ -22,6 +18,10 @@ from weave_cli.deploy.resumer import ACTIVE_SUFFIX, put_back, read_record
 from weave_cli.deploy.state_files import using_state
 from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker, open_docker
+from weave_cli.lifecycle.change import prepare_relaunch
+from weave_cli.lifecycle.executor import Session
+from weave_cli.lifecycle.local_host import LOCAL_HOST, Host
+from weave_cli.lifecycle.operations.swarm_plugin import enable_managed_plugin
 
 
 def resume(client: Docker, host: Host, settings: Settings, reporter: Reporter) -> None:

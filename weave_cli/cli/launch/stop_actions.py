@@ -7,11 +7,18 @@ from functools import partial
 
 from weave_cli.base.plan import Step, execute_plan
 from weave_cli.base.settings import Settings
+from weave_cli.cli.dns_default import changes as dns_default
 from weave_cli.cli.framework.output_options import get_output, print_dry_run
 from weave_cli.cli.framework.session import docker_session, exclusive_session
-from weave_cli.cli.launch.local_host import LOCAL_HOST, Host
-from weave_cli.cli.launch.reset import plan_reset
-from weave_cli.cli.launch.stop import (
+from weave_cli.cli.output.progress import Progress
+from weave_cli.deploy.launch_options import COMPONENTS, Component
+from weave_cli.deploy.observation import read_stored_settings
+from weave_cli.deploy.proxy_beacon import points_to_proxy
+from weave_cli.deploy.state_files import save_state
+from weave_cli.engine.client import Docker
+from weave_cli.lifecycle.local_host import LOCAL_HOST, Host
+from weave_cli.lifecycle.reset import plan_reset
+from weave_cli.lifecycle.stop import (
     plan_leftover_removal,
     plan_resumable_stop,
     plan_stop_plugin,
@@ -20,12 +27,6 @@ from weave_cli.cli.launch.stop import (
     prepare_next_launch,
     record_stop,
 )
-from weave_cli.cli.output.progress import Progress
-from weave_cli.deploy.launch_options import COMPONENTS, Component
-from weave_cli.deploy.observation import read_stored_settings
-from weave_cli.deploy.proxy_beacon import points_to_proxy
-from weave_cli.deploy.state_files import save_state
-from weave_cli.engine.client import Docker
 
 
 def stop(*, dry_run: bool) -> None:
@@ -45,7 +46,11 @@ def stop_proxy(*, dry_run: bool) -> None:
 
 
 def reset(*, force: bool, keep_config: bool, dry_run: bool) -> None:
-    _apply(partial(plan_reset, force=force, keep_config=keep_config), dry_run=dry_run, is_reset=True)
+    _apply(
+        partial(plan_reset, force=force, keep_config=keep_config, plan_dns_reset=dns_default.plan_reset),
+        dry_run=dry_run,
+        is_reset=True,
+    )
 
 
 def _apply(

@@ -1,0 +1,264 @@
+from __future__ import annotations
+
+import itertools
+import json
+import time
+from collections.abc import Iterator
+from dataclasses import replace
+
+import pytest
+
+from tests.fakes.docker_engine import FakeEngine
+from tests.fakes.mesh_reports import mesh_report, name_of
+from tests.fakes.reporter import FakeReporter
+from tests.fakes.router_http import CannedRouterApi, serving
+from tests.unit.lifecycle.plans import apply, dry_run
+from weave_cli.base.error_codes import Code
+from weave_cli.base.errors import DockerError, RouterError
+from weave_cli.base.names import COMPONENT_LABEL, LABEL
+from weave_cli.base.settings import Settings, read_settings
+from weave_cli.deploy import own_containers
+from weave_cli.deploy.own_containers import NameInUseError
+from weave_cli.engine import docker_retry
+from weave_cli.engine.client import Docker
+from weave_cli.engine.docker_retry import DockerRetry
+from weave_cli.lifecycle import reset
+from weave_cli.lifecycle.reset import plan_reset
+from weave_cli.net.addresses import parse_cidr
+
+
+@pytest.fixture
+def api() -> Iterator[CannedRouterApi]:
+    with serving({"DELETE /peer": (204, "")}) as served:
+        yield served
+
+
+@pytest.fixture
+def settings(api: CannedRouterApi) -> Settings:
+    return read_settings({"WEAVE_HTTP_ADDR": api.address})
+
+
+def test_reset_leaves_the_mesh_then_removes_networks(
+    engine: FakeEngine, settings: Settings, api: CannedRouterApi
+) -> None:
+    engine.add_ours("weave")
+    engine.add_ours("weaveplugin")
+    engine.add_network("weave", "weavemesh")
+    engine.add_network("bridge", "bridge")
+    engine.volumes.add("weavedb")
+    reporter = apply(plan_reset, engine, settings, force=False)
+    assert api.asked == [("DELETE /peer", "")]
+    assert engine.calls == [
+        "stop weaveplugin",
+        "remove weaveplugin",
+        "start fallback",
+        "remove network weave",
+        "stop fallback",
+        "remove sockets",
+        "stop weave",
+        "remove weave",
+        "remove volume weavedb",
+        "remove spec",
+        "tear down",
+        "uninstall services",
+    ]
+    assert reporter.notices == []
+    assert [network.name for network in engine.networks.values()] == ["bridge"]
+    assert engine.volumes == set()
+
+
+def test_dry_run_of_reset_lists_everything(
+    engine: FakeEngine, settings: Settings, api: CannedRouterApi
+) -> None:
+    report = mesh_report(2, gone=["host9"])
+    ours = {"Peer": name_of(1), "Nickname": "host1", "IsKnownPeer": True, "Size": 700}
+    (report["IPAM"]["Entries"] or [])[0].update(ours)  # type: ignore[typeddict-item]
+    api.answers["GET /report"] = (200, json.dumps(report))
+    engine.add_ours("weave")
+    engine.add_ours("weaveplugin")
+    network = engine.add_network("weave", "weavemesh")
+    engine.add_network("mine", "bridge")
+    engine.add_container("weavehelper-lost", labels={COMPONENT_LABEL: "helper"})
+    engine.volumes.add("weavedb")
+    everything = [
+        "hand over 700 addresses to another host",
+        "remove container weaveplugin",
+        "remove network weave",
+        "remove socket /run/docker/plugins/weave.sock",
+        "remove container weave",
+        "remove container weavehelper-lost",
+        "remove volume weavedb",
+        "remove image sha256:0",
+        "remove file /etc/docker/plugins/weave.json",
+        "remove device weave",
+    ]
+    assert dry_run(plan_reset, engine, settings, force=False) == everything
+    network.attached["1"] = "web"
+    engine.add_container("db", status="exited", member_of=network.id)
+    with pytest.raises(DockerError, match="network weave: web, db "):
+        dry_run(plan_reset, engine, settings, force=False)
+    assert dry_run(plan_reset, engine, settings, force=True) == [
+        "remove container weaveplugin",
+        "cut off container web from network weave",
+        "cut off stopped container db from network weave",
+        *everything[2:],
+    ]
+    assert {request for request, _ in api.asked} == {"GET /report"}
+
+
+def test_reset_removes_lost_helper_containers(engine: FakeEngine, settings: Settings) -> None:
+    labels = {LABEL: "0.1.0", COMPONENT_LABEL: "helper"}
+    engine.add_container("weavehelper-lost", labels=labels)
+    engine.add_container("weavehelper-being-started", labels=labels, created_at=time.time())
+    engine.add_container("weavehelper-running", labels=labels, status="running")
+    engine.add_container("web")
+    apply(plan_reset, engine, settings, force=False)
+    assert list(engine.containers) == ["weavehelper-being-started", "weavehelper-running", "web"]
+
+
+def test_reset_names_attached_containers(
+    engine: FakeEngine, settings: Settings, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for pid, (name, mode) in enumerate((("web", ""), ("db", ""), ("other", ""), ("on-host", "host")), 1):
+        engine.add_container(name, status="running", pid=pid, host_config={"NetworkMode": mode})
+    guests = {1: (parse_cidr("10.32.0.1/12"),), 2: (parse_cidr("10.2.0.1/16"),), 3: None}
+    monkeypatch.setattr(reset, "read_guest", guests.__getitem__)
+    reporter = apply(plan_reset, engine, settings, force=False)
+    assert "Disconnected until 'weave attach': db, web." in reporter.notices
+
+
+def test_reset_without_daemons_is_silent(
+    engine: FakeEngine, settings: Settings, api: CannedRouterApi
+) -> None:
+    reporter = apply(plan_reset, engine, settings, force=False)
+    assert reporter.notices == []
+    assert engine.calls == [
+        "remove sockets",
+        "remove volume weavedb",
+        "remove spec",
+        "tear down",
+        "uninstall services",
+    ]
+    assert api.asked == []
+
+
+def test_reset_with_a_stopped_router_needs_force(engine: FakeEngine, settings: Settings) -> None:
+    engine.add_ours("weave", status="exited")
+    with pytest.raises(RouterError, match="cannot leave"):
+        apply(plan_reset, engine, settings, force=False)
+    assert engine.calls == []
+    apply(plan_reset, engine, settings, force=True)
+    assert engine.containers == {}
+
+
+def test_forced_reset_does_not_hand_addresses_over(
+    engine: FakeEngine, settings: Settings, api: CannedRouterApi
+) -> None:
+    engine.add_ours("weave")
+    apply(plan_reset, engine, settings, force=True)
+    assert api.asked == []
+    assert engine.containers == {}
+
+
+def test_reset_refuses_a_foreign_plugin_before_the_router_has_left(
+    engine: FakeEngine, settings: Settings, api: CannedRouterApi
+) -> None:
+    engine.add_ours("weave")
+    engine.add_container("weaveplugin", status="running")
+    with pytest.raises(NameInUseError):
+        apply(plan_reset, engine, settings, force=False)
+    assert (api.asked, engine.calls) == ([], [])
+
+
+def test_reset_continues_if_the_router_cannot_leave(
+    engine: FakeEngine, settings: Settings, api: CannedRouterApi
+) -> None:
+    engine.add_ours("weave")
+    api.answers["DELETE /peer"] = (500, "no")
+    reporter = apply(plan_reset, engine, settings, force=False)
+    assert "no" in reporter.notices[0]
+    assert engine.containers == {}
+
+
+def test_reset_after_stop_says_that_addresses_stay_reserved(engine: FakeEngine, settings: Settings) -> None:
+    engine.volumes.add("weavedb")
+    reporter = apply(plan_reset, engine, settings, force=False)
+    assert "not handed over" in reporter.notices[0]
+
+
+def test_weave_no_plugin_keeps_the_plugin(engine: FakeEngine, settings: Settings) -> None:
+    engine.add_ours("weaveplugin")
+    engine.add_network("weave", "weavemesh")
+    apply(plan_reset, engine, replace(settings, wants_plugin=False), force=True)
+    assert list(engine.containers) == ["weaveplugin"]
+    assert len(engine.networks) == 1
+
+
+def test_reset_refuses_while_containers_are_attached_and_names_them_by_network(
+    engine: FakeEngine, settings: Settings, api: CannedRouterApi
+) -> None:
+    engine.add_ours("weave")
+    engine.add_ours("weaveplugin")
+    engine.add_network("weave", "weavemesh", {"abc": "web"})
+    red = engine.add_network("red", "weave")
+    engine.add_container("db", status="exited", member_of=red.id)
+    with pytest.raises(DockerError) as caught:
+        apply(plan_reset, engine, settings, force=False)
+    assert caught.value.code == Code.CONTAINERS_ATTACHED
+    assert caught.value.message.splitlines()[1:] == ["  network weave: web", "  network red: db (stopped)"]
+    assert (api.asked, engine.calls) == ([], [])
+    reporter = apply(plan_reset, engine, settings, force=True)
+    assert reporter.notices == [
+        "Disconnected from network weave: web.",
+        "Disconnected from network red: db (stopped).",
+    ]
+    assert engine.networks == {} and "disconnect abc" in engine.calls
+
+
+def test_reset_continues_after_a_docker_restart(
+    engine: FakeEngine, settings: Settings, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    engine.add_ours("weave")
+    engine.add_ours("weaveplugin")
+    engine.pings = iter([False, False, False])
+    failures = iter([DockerError("cannot stop container: connection refused")])
+    stop_container = own_containers.stop_container
+
+    def stop(client: Docker, name: str) -> None:
+        for failure in failures:
+            raise failure
+        stop_container(client, name)
+
+    monkeypatch.setattr(own_containers, "stop_container", stop)
+    reporter = apply(plan_reset, engine, settings, force=True)
+    assert reporter.notices == ["Cannot connect to the Docker daemon. Waiting for it to come back."]
+    assert engine.containers == {} and engine.calls[-1] == "uninstall services"
+
+
+def test_reset_fails_if_docker_stays_down(engine: FakeEngine) -> None:
+    engine.pings = itertools.repeat(False)
+    retry = DockerRetry(engine.client, FakeReporter(), limit_s=0.3)
+
+    def fail() -> None:
+        raise DockerError("cannot remove volume: connection refused")
+
+    with pytest.raises(DockerError, match="connection refused"):
+        retry.run(fail)
+
+
+def test_hanging_docker_uses_up_the_time_limit(engine: FakeEngine, monkeypatch: pytest.MonkeyPatch) -> None:
+    pings = []
+
+    def hang(_: Docker) -> bool:
+        pings.append(1)
+        time.sleep(0.1)
+        return False
+
+    def fail() -> None:
+        raise DockerError("cannot remove volume: Docker did not answer")
+
+    monkeypatch.setattr(docker_retry, "is_reachable", hang)
+    monkeypatch.setattr(docker_retry, "_POLL_S", 0)
+    with pytest.raises(DockerError, match="did not answer"):
+        DockerRetry(engine.client, FakeReporter(), limit_s=0.05).run(fail)
+    assert len(pings) == 2

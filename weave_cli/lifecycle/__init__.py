@@ -1,0 +1,1 @@
+"""Changes which daemons run on a host: launch, relaunch, stop, reset and recovery. Start at change.py."""

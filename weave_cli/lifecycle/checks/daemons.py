@@ -1,0 +1,269 @@
+"""Derives daemons from the configuration, and checks that the host can run them. Changes nothing."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
+from typing import Any, Final
+
+from weave_cli.base.control_socket import TcpChanges
+from weave_cli.base.error_codes import Code, NoticeCode
+from weave_cli.base.errors import DockerError, HostError, UsageError
+from weave_cli.base.names import GLOBAL_DRIVER, MESH_DRIVER, PLUGIN_CONTAINER, PROXY_CONTAINER, SWARM_DRIVER
+from weave_cli.base.reporter import Reporter
+from weave_cli.base.settings import Settings, is_older
+from weave_cli.daemon.options import Option
+from weave_cli.deploy import own_containers, services
+from weave_cli.deploy.config_values import DOCKER_ARGS, Values, expand_values
+from weave_cli.deploy.extra_options import parse_extra_options
+from weave_cli.deploy.host_config import CONFIG_FILE, HostConfig
+from weave_cli.deploy.host_state import HostState, select_applied
+from weave_cli.deploy.launch_options import (
+    DECLARED_OPTIONS,
+    Component,
+    Daemon,
+    LaunchOptions,
+    make_daemon,
+    make_proxy,
+    make_router,
+)
+from weave_cli.engine import lookup
+from weave_cli.engine.client import Docker, docker_errors, read_engine_facts
+from weave_cli.host.netlink.interfaces import find_dns_address
+from weave_cli.host.system import systemd
+from weave_cli.lifecycle.checks.ports import NeededPort, list_needed_ports
+from weave_cli.lifecycle.checks.proxy import list_proxy_ports, resolve_proxy
+from weave_cli.lifecycle.checks.router import (
+    check_dns_clients,
+    check_host,
+    check_ipalloc_init,
+    check_ipv6,
+    check_subnet,
+)
+from weave_cli.lifecycle.local_host import Host
+
+_DOCKER_UNIT: Final = "docker.service"
+_USE_LAUNCH_HINT: Final = "Use 'weave launch' instead, whose containers Docker starts at boot"
+#: The first version that uses the router's unix socket.
+_FIRST_WITH_SOCKET: Final = "0.2"
+
+
+def describe_daemon(
+    component: Component,
+    config: HostConfig,
+    settings: Settings,
+    *,
+    resumes: bool = True,
+    is_service: bool = False,
+) -> Daemon:
+    """Describe how to run a daemon with this configuration.
+
+    With `resumes`, the router prefers its most recent peers to those of the launch.
+    """
+    daemon = _make_daemon(component, config, settings, resumes=resumes)
+    return replace(daemon, values=select_applied(component, config, is_service=is_service))
+
+
+def _make_daemon(component: Component, config: HostConfig, settings: Settings, *, resumes: bool) -> Daemon:
+    options, settings = expand_values({**config.values(component), "--resume": resumes}, settings)
+    if component == "proxy":
+        mtu = settings.mtu_bytes or config.get("router", "--mtu")  # the router may have it from its inviter
+        return make_proxy(options, replace(settings, mtu_bytes=mtu))
+    if component == "plugin":
+        return make_daemon(component, options, settings)
+    bridge_address = find_dns_address(settings.docker_bridge)
+    if bridge_address is None and not (options.has("--no-dns") or options.has("--dns-listen-address")):
+        raise UsageError(
+            f"the bridge {settings.docker_bridge} has no address for weaveDNS to listen on",
+            hint="Set DOCKER_BRIDGE to Docker's bridge, or launch with --no-dns.",
+            code=Code.BRIDGE_MISSING,
+        )
+    router = make_router(options, settings, hostname=socket.gethostname(), bridge_address=bridge_address)
+    return replace(router, peers=config.peers, password=config.password)
+
+
+def check_values(config: HostConfig, components: Iterable[Component]) -> None:
+    """Raise UsageError for an invalid value. The command line was validated, but the file can be edited."""
+    for component in components:
+        values = config.values(component)
+        variable = DOCKER_ARGS[component]
+        parse_extra_options(variable, values.get(variable, ""))
+        for option in DECLARED_OPTIONS[component]:
+            if option.flag in values and not _is_valid(option, values[option.flag]):
+                raise UsageError(
+                    f"{CONFIG_FILE} has an invalid value at daemons.{component}.{option.flag}:"
+                    f" {values[option.flag]!r}",
+                    hint=f"Correct it, or remove it: weave relaunch --unset {option.flag.removeprefix('--')}",
+                    code=Code.BAD_SETTING,
+                )
+
+
+def _is_valid(option: Option, value: Any) -> bool:
+    if option.limits:
+        lowest, highest = option.limits
+        return bool(lowest <= value and (highest is None or value <= highest))
+    try:
+        option.parse(value)
+    except (UsageError, ValueError):
+        return False
+    return option.choices is None or value in option.choices
+
+
+def check_name(state: HostState, component: Component, *, is_service: bool) -> None:
+    if not is_service and (other := state.foreign.get(component)):
+        kind = "another running container" if other.is_running else "another container"
+        raise own_containers.NameInUseError(
+            f"cannot launch the {component}: there is {kind} named {other.name} (image {other.image})",
+            hint=f"Rename or remove it: docker rm -f {other.name}",
+        )
+
+
+def check_daemon(
+    client: Docker,
+    host: Host,
+    settings: Settings,
+    reporter: Reporter,
+    component: Component,
+    config: HostConfig,
+    state: HostState,
+) -> HostConfig:
+    """Raise WeaveError if the daemon cannot start. Returns the configuration with the proxy's defaults."""
+    active = [instance.values for instance in state.list_instances(component) if not instance.is_stopped]
+    options, effective = expand_values(config.values(component), settings)
+    if component == "plugin":
+        _check_network(client, config.network_name)
+    elif component == "proxy":
+        config = config.with_values(
+            "proxy", resolve_proxy(client, config.values("proxy"), settings, reporter)
+        )
+    else:
+        _check_router(host, options, effective, config.password is not None, reporter)
+        ranges = [instance.values.get("--ipalloc-range") for instance in state.list_instances("router")]
+        if options.get("--ipalloc-range") not in ranges:
+            host.check_range(options.get("--ipalloc-range"), reporter)
+    describe_daemon(component, config, settings)
+    own = {
+        (port.protocol, port.port) for values in active for port in _list_ports(component, values, settings)
+    }
+    for needed in _list_ports(component, config.values(component), settings):
+        if (needed.protocol, needed.port) not in own:
+            host.check_port(needed)
+    return config
+
+
+def _check_router(
+    host: Host, options: LaunchOptions, settings: Settings, is_encrypted: bool, reporter: Reporter
+) -> None:
+    check_subnet(options.get("--ipalloc-range"), options.get("--ipalloc-default-subnet"))
+    host.check_tun()
+    if options.has("--ipv6") or options.get("--ipv6-subnet"):
+        check_ipv6(settings, has_password=is_encrypted)
+    check_ipalloc_init(options.get("--ipalloc-range"), options.get("--ipalloc-init"))
+    for variable in settings.ignored:
+        reporter.notice(f"WARNING: {variable} is set, but has no effect.", NoticeCode.IGNORED)
+    if options.get("--trusted-subnets") and not is_encrypted:
+        reporter.notice("WARNING: --trusted-subnets has no effect without a password.", NoticeCode.IGNORED)
+    check_host(options.get("--host"))
+    check_dns_clients(options, reporter)
+
+
+def _list_ports(component: Component, values: Values, settings: Settings) -> Iterator[NeededPort]:
+    options, settings = expand_values(values, settings)
+    if component == "proxy":
+        yield from list_proxy_ports(options)
+    elif component == "router":
+        dns_address = options.get("--dns-listen-address") or find_dns_address(settings.docker_bridge)
+        yield from list_needed_ports(
+            settings.port,
+            settings.http_address,
+            None if options.has("--no-dns") else dns_address,
+            mesh_address=options.get("--host"),
+        )
+
+
+def allow_older_clients(client: Docker, router: Daemon, reporter: Reporter) -> Daemon:
+    """Let root change the router over TCP if a plugin or proxy of version 0.1.0 is running."""
+    if router.settings.http_changes is not None:
+        return router
+    versions = {
+        container.name: container.version
+        for name in (PLUGIN_CONTAINER, PROXY_CONTAINER)
+        if (container := lookup.find_our_container(client, name)) is not None and container.is_running
+    }
+    managed = lookup.find_managed(client)
+    if managed is not None and managed.is_enabled:
+        versions[SWARM_DRIVER] = managed.version
+    older = [name for name, version in versions.items() if version and is_older(version, _FIRST_WITH_SOCKET)]
+    if not older:
+        return router
+    reporter.notice(
+        f"Still running version 0.1: {', '.join(older)}. So that they can use the router, root"
+        " may change it over TCP until the next launch, including from containers on the host network.\n"
+        "To disable that: weave relaunch --recreate router",
+        NoticeCode.NOTE,
+    )
+    return replace(router, arguments=(*router.arguments, f"--http-changes={TcpChanges.ROOT}"))
+
+
+def _check_network(client: Docker, name: str) -> None:
+    """Refuse a network name that another driver uses: the plugin would wait for it forever."""
+    network = lookup.inspect_network(client, name) if name else None
+    if (
+        network is not None
+        and network["Name"] == name
+        and network["Driver"] not in (MESH_DRIVER, GLOBAL_DRIVER)
+    ):
+        raise own_containers.NameInUseError(
+            f"cannot launch the plugin: a network named {name} already exists (driver {network['Driver']})",
+            hint=f"Remove it: docker network rm {name}. Or choose another name with --mesh-network-name.",
+        )
+
+
+def check_swarm(client: Docker) -> None:
+    """Raise DockerError if the managed plugin cannot be installed."""
+    if not read_engine_facts(client).is_in_swarm:
+        raise DockerError(
+            "cannot launch the managed plugin: this host is not part of a swarm",
+            hint="First run 'docker swarm init', or the 'docker swarm join' command from a manager.\n"
+            "Without a swarm: 'weave launch', then 'weave network create'.",
+        )
+    existing = lookup.find_managed(client)
+    if existing is not None and existing.version is None:
+        raise own_containers.NameInUseError(
+            f"plugin {SWARM_DRIVER} already exists and was not created by weave",
+            hint=f"Remove it: docker plugin rm -f {SWARM_DRIVER}",
+        )
+
+
+def check_systemd(client: Docker) -> None:
+    """Raise HostError unless systemd runs Docker as docker.service, before which our units start."""
+    services.check_not_in_container()
+    systemd.check_systemd()
+    with docker_errors("read Docker's system information"):
+        info: dict[str, Any] = client.api.info()
+    state = systemd.read_properties(_DOCKER_UNIT, "ActiveState").get("ActiveState", "")
+    if error := find_obstacle(info, state):
+        raise error
+
+
+def find_obstacle(info: dict[str, Any], state: str) -> HostError | None:
+    """Return why services cannot be used, or None. state: the ActiveState of Docker's unit."""
+    if any("rootless" in option for option in info.get("SecurityOptions") or ()):
+        return HostError(
+            "Docker runs rootless here, in its own network namespace",
+            hint="Run Docker as root (docker.service): other hosts cannot reach that namespace.",
+        )
+    if state in ("active", "activating", "reloading"):
+        return None
+    root = str(info.get("DockerRootDir") or "")
+    if root.startswith("/var/snap/"):
+        return HostError(
+            "Docker is a snap here, with another service name and its own view of the host's files",
+            hint=f"{_USE_LAUNCH_HINT}; or install Docker as a package of your distribution.",
+        )
+    return HostError(
+        f"{_DOCKER_UNIT} does not run this host's Docker ({_DOCKER_UNIT} is {state or 'unknown'})",
+        hint=f"{_USE_LAUNCH_HINT}; or run the commands from 'weave install-service --dry-run'"
+        " before Docker starts.",
+    )

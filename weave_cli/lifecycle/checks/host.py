@@ -1,0 +1,71 @@
+"""Checks the host itself: root, Linux, the kernel and routes. Does not use Docker."""
+
+from __future__ import annotations
+
+import os
+import platform
+
+from weave_cli.attach.route_overlap import find_overlap
+from weave_cli.base.error_codes import Code, NoticeCode
+from weave_cli.base.errors import HostError
+from weave_cli.base.host_files import on_host
+from weave_cli.base.names import DEFAULT_RANGE, TUN_CONTROL, find_network_id
+from weave_cli.base.reporter import Reporter
+from weave_cli.base.settings import MIN_KERNEL_VERSION, is_older
+from weave_cli.host.devices.tap import is_tun_present
+from weave_cli.net.addresses import parse_cidr
+
+
+def check_machine(reporter: Reporter) -> None:
+    """Raise HostError unless running as root on Linux; warn about an old kernel."""
+    if platform.system() != "Linux":
+        raise HostError(
+            f"weave cannot run on {platform.system()}",
+            hint="Run it on the Linux host that Docker runs on.",
+            code=Code.NOT_LINUX,
+        )
+    if os.geteuid() != 0:
+        raise HostError("weave must be run as root", hint="Try again with sudo.", code=Code.NOT_ROOT)
+    release = platform.release()
+    if is_older(release, MIN_KERNEL_VERSION):
+        reporter.notice(
+            f"WARNING: kernel {release} is older than {MIN_KERNEL_VERSION}; weave may not work.",
+            NoticeCode.KERNEL_OLD,
+        )
+
+
+def check_tun() -> None:
+    """Raise HostError without /dev/net/tun; Docker's own error would be hard to understand."""
+    if not is_tun_present(str(on_host(TUN_CONTROL))):
+        raise HostError(
+            f"this host has no {TUN_CONTROL}, which the router needs for the sleeve overlay",
+            hint="Load the kernel module with `modprobe tun`, then launch again.",
+            code=Code.KERNEL_FEATURE,
+        )
+
+
+def check_range(address_range: str | None, reporter: Reporter) -> None:
+    """Compare the allocation range with the host's routes.
+
+    An overlap is an error for the default range, and a warning for one that the user chose.
+    """
+    if address_range == "":
+        return
+    cidr = parse_cidr(DEFAULT_RANGE if address_range is None else address_range)
+    overlap = find_overlap(cidr)
+    if overlap is None:
+        return
+    route, device = overlap
+    if address_range is None:
+        network = find_network_id(device)
+        removal = f" Or remove that Docker network: docker network rm {network}" if network else ""
+        raise HostError(
+            f"the default address range {cidr} overlaps with the route {route} of this host ({device})",
+            hint=f"Choose another range with --ipalloc-range, the same one on all hosts.{removal}",
+            code=Code.RANGE_OVERLAP,
+        )
+    reporter.notice(
+        f"WARNING: the address range {cidr} overlaps with the route {route} of this host ({device}).\n"
+        "Containers may be unable to reach the machines behind that route.",
+        NoticeCode.RANGE_OVERLAP,
+    )

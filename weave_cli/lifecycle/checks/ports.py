@@ -1,0 +1,85 @@
+"""Lists the router's ports, and checks that they are free."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final, Literal, NamedTuple
+
+from weave_cli.base.error_codes import Code
+from weave_cli.base.errors import HostError
+from weave_cli.base.host_port import join_host_port, parse_host_port
+from weave_cli.host.system.listeners import INVISIBLE_OWNER, find_listener
+from weave_cli.net.addresses import Cidr
+from weave_cli.net.overlays import choose_ports, list_kernel_ports
+
+Protocol = Literal["tcp", "udp"]
+_PROTOCOLS: Final[tuple[Protocol, ...]] = ("tcp", "udp")
+#: The processes that hold published ports, with and without Docker's userland proxy.
+PORT_PUBLISHERS: Final = ("docker-proxy ", "dockerd ")
+_OTHER_PORT: Final = "choose another port with WEAVE_PORT, the same on all hosts"
+
+
+class NeededPort(NamedTuple):
+    """A port that the router listens on; address: None for all addresses.
+
+    remedy: what the user can do if the port is in use. is_optional: the router works without it.
+    """
+
+    protocol: Protocol
+    port: int
+    address: str | None
+    purpose: str
+    remedy: str
+    is_optional: bool = False
+
+
+def list_needed_ports(
+    port: int,
+    http_address: str,
+    dns_address: str | None,
+    clear_sources: Sequence[Cidr] | None = None,
+    *,
+    mesh_address: str | None = None,
+) -> Iterator[NeededPort]:
+    """Yield all ports of the router. mesh_address: the address for peer connections; None for all.
+
+    dns_address: where weaveDNS listens, with `:PORT` if that is not 53; None if it is disabled.
+    clear_sources: networks of hosts that send unencrypted frames; None for all hosts.
+    """
+    wireguard = choose_ports(port, clear_sources).wireguard
+    http_host, http_port = parse_host_port(http_address)
+    yield NeededPort("tcp", port, mesh_address, "the mesh", _OTHER_PORT)
+    yield NeededPort("udp", port, mesh_address, "the sleeve overlay", _OTHER_PORT)
+    for kernel_port in list_kernel_ports(port, clear_sources):
+        purpose = "WireGuard" if kernel_port == wireguard else "VXLAN"
+        yield NeededPort("udp", kernel_port, None, purpose, _OTHER_PORT, is_optional=kernel_port == wireguard)
+    remedy = "choose another address with WEAVE_HTTP_ADDR"
+    yield NeededPort("tcp", http_port, http_host, "the HTTP API", remedy)
+    if dns_address is not None:
+        dns_host, dns_port = parse_host_port(dns_address, default_port=53)
+        for protocol in _PROTOCOLS:
+            yield NeededPort(protocol, dns_port, dns_host, "weaveDNS", "launch with --no-dns")
+
+
+def check_port(needed: NeededPort) -> None:
+    """Raise HostError if another program uses the port."""
+    protocol = needed.protocol
+    port = needed.port
+    address = needed.address
+    owner = find_listener(protocol, port, address)
+    # A UDP socket without a process belongs to the VXLAN device that a stopped router leaves behind.
+    if owner is not None and not (protocol == "udp" and owner == INVISIBLE_OWNER):
+        endpoint = (
+            f"port {port}/{protocol}" if address is None else f"{join_host_port(address, port)}/{protocol}"
+        )
+        hint = f"Stop that program, or {needed.remedy}."
+        if needed.purpose == "weaveDNS" and owner.startswith(PORT_PUBLISHERS):
+            hint = (
+                f"A container publishes port {port}; 'weave doctor' names it. Publish the port on one other"
+                f" address of this host (-p ADDRESS:{port}:53/{protocol}), or {needed.remedy}."
+            )
+        raise HostError(
+            f"cannot use {endpoint} for {needed.purpose}: in use by {owner}",
+            hint=hint,
+            code=Code.PORT_IN_USE,
+        )

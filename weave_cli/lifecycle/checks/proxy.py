@@ -1,0 +1,169 @@
+"""Chooses the addresses and certificates of the Docker API proxy. By default they match Docker's own."""
+
+from __future__ import annotations
+
+import ipaddress
+import os
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import Final
+from urllib.parse import urlsplit
+
+from weave_cli.base.errors import UsageError
+from weave_cli.base.host_files import on_host
+from weave_cli.base.host_port import WILDCARDS
+from weave_cli.base.names import PROXY_PORT, PROXY_SOCKET
+from weave_cli.base.reporter import Reporter
+from weave_cli.base.settings import Settings, host_root
+from weave_cli.deploy.config_values import Values, expand_values
+from weave_cli.deploy.launch_options import LaunchOptions
+from weave_cli.engine.client import Docker
+from weave_cli.lifecycle.checks.dockerd_config import CERTIFICATE_FILES, DockerdConfig, read_dockerd_config
+from weave_cli.lifecycle.checks.ports import NeededPort
+from weave_cli.net.addresses import is_ipv6, is_loopback
+from weave_cli.net.proxy_listeners import ANY_ADDRESS, ListenAddress, parse_listen_address
+
+_LOOPBACK: Final = "127.0.0.1"
+#: The processors for which proxy/wrapper has a binary.
+PROCESSORS: Final = ("x86_64", "aarch64")
+
+
+def find_proxy_obstacle(client: Docker) -> str | None:
+    """Return why the proxy cannot run on this engine, or None."""
+    if (processor := client.facts.architecture) and processor not in PROCESSORS:
+        return f"the proxy has no entrypoint wrapper for {processor} processors"
+    return None
+
+
+def resolve_proxy(client: Docker, values: Values, settings: Settings, reporter: Reporter) -> Values:
+    """Return the proxy's values with its addresses and certificates. Raises UsageError or HostError.
+
+    The defaults depend on how the user reaches Docker, so they are stored like options.
+    """
+    options, settings = expand_values(values, settings)
+    listeners = _choose_listeners(client, options, settings, reporter)
+    files = choose_tls(options, settings) if any(listener.path is None for listener in listeners) else {}
+    return {
+        **{name: value for name, value in values.items() if name[2:] not in CERTIFICATE_FILES},
+        **{f"--{option}": path for option, path in files.items()},
+        "-H": [*map(str, listeners)],
+    }
+
+
+def list_proxy_ports(options: LaunchOptions) -> Iterator[NeededPort]:
+    for listener in map(parse_listen_address, options.listen):
+        if listener.path is None:
+            address = listener.address or ANY_ADDRESS
+            yield NeededPort("tcp", listener.port, address, "the proxy", "choose another port with -H")
+
+
+def _choose_listeners(
+    client: Docker, options: LaunchOptions, settings: Settings, reporter: Reporter
+) -> list[ListenAddress]:
+    listeners = [parse_listen_address(text) for text in options.listen]
+    wants_port = (
+        any(listener.path is None for listener in listeners) if listeners else not _uses_socket(settings)
+    )
+    if wants_port and (plugins := client.facts.authorization_plugins):
+        # Docker takes a user's name from the TLS certificate only, and the proxy uses Docker's socket.
+        reason = f"Docker's authorization plugin {plugins[0]} cannot identify the proxy's clients"
+        if not listeners:
+            reporter.notice(
+                f"The proxy listens at unix://{PROXY_SOCKET} only, as {reason}."
+                f" To open a port anyway: weave relaunch -H tcp://{ANY_ADDRESS}:{PROXY_PORT}"
+            )
+            return [ListenAddress(path=PROXY_SOCKET)]
+        reporter.notice(f"WARNING: {reason}: they get the same access as users of Docker's socket.")
+    return listeners or find_default_listeners(settings, reporter)
+
+
+def find_default_listeners(
+    settings: Settings, reporter: Reporter, *, read: Callable[[Settings], DockerdConfig] = read_dockerd_config
+) -> list[ListenAddress]:
+    """Choose where the proxy listens by default. Raises HostError.
+
+    It listens the way the user reaches Docker, but on no more addresses than Docker.
+    """
+    if _uses_socket(settings):
+        return [ListenAddress(path=PROXY_SOCKET)]
+    docker = read(settings).addresses
+    if not docker:
+        reporter.notice(
+            f"The proxy listens at unix://{PROXY_SOCKET} only, as Docker has no TCP port of its own."
+            f" To open one: weave relaunch -H tcp://{_LOOPBACK}:{PROXY_PORT}"
+        )
+        return [ListenAddress(path=PROXY_SOCKET)]
+    listeners = [
+        ListenAddress(address=address, port=PROXY_PORT)
+        for address in choose_addresses(urlsplit(settings.client_host).hostname or "", docker)
+    ]
+    if listeners[0].address not in WILDCARDS:
+        reporter.notice(
+            f"The proxy listens at {' and '.join(map(str, listeners))} only, to match how you reach"
+            f" Docker. For all addresses of the host: weave relaunch -H tcp://{ANY_ADDRESS}:{PROXY_PORT}"
+        )
+    return listeners
+
+
+def _uses_socket(settings: Settings) -> bool:
+    """Return whether the user reaches Docker through a unix socket."""
+    return settings.endpoint.is_socket and settings.client_host.partition("://")[0] in ("", "unix")
+
+
+def choose_addresses(client: str, docker: Sequence[str]) -> list[str]:
+    """Choose the proxy's TCP addresses. client: the address that the user connects to; docker: Docker's."""
+    if is_loopback(client):  # on this host, or through a tunnel
+        return [_LOOPBACK]
+    if any(_is_any(address) for address in docker):
+        return ["::" if is_ipv6(client) else ANY_ADDRESS]
+    return sorted(dict.fromkeys(docker), key=is_loopback)  # the first one is shown to clients
+
+
+def _is_any(address: str) -> bool:
+    try:
+        return ipaddress.ip_address(address).is_unspecified
+    except ValueError:
+        return False
+
+
+def choose_tls(
+    options: LaunchOptions,
+    settings: Settings,
+    *,
+    read: Callable[[Settings], DockerdConfig] = read_dockerd_config,
+) -> dict[str, str]:
+    """Return the given certificates, or else those of Docker's own ports; empty for no TLS.
+
+    If Docker requires client certificates, so does the proxy. Raises UsageError for missing files, and
+    HostError if Docker's configuration is unknown.
+    """
+    given = {"tlscert": options.tlscert, "tlskey": options.tlskey, "tlscacert": options.tlscacert}
+    directory = settings.certificate_directory
+    defaults: Mapping[str, str | None] = {
+        option: directory and f"{directory}/{name}" for option, name in CERTIFICATE_FILES.items()
+    }
+    has_tls = options.tls or options.tlsverify
+    verifies = options.tlsverify
+    if not has_tls and not options.no_detect_tls:
+        dockerd = read(settings)
+        has_tls = dockerd.has_tls
+        verifies = dockerd.verifies
+        defaults = dockerd.files if has_tls else defaults
+    if not has_tls and not any(given.values()):
+        return {}
+    # --tlscacert alone means that client certificates are to be checked.
+    if not verifies and (options.tlscacert is None or options.tls):
+        del given["tlscacert"]
+    return {option: _check_file(option, path or defaults[option]) for option, path in given.items()}
+
+
+def _check_file(option: str, path: str | None) -> str:
+    """Return the absolute path; raises UsageError if there is no file."""
+    if path is None:
+        raise UsageError(f"TLS needs a file for --{option}", hint=f"Give --{option}.")
+    absolute = path if host_root() is not None else os.path.abspath(path)
+    if not absolute.startswith("/") or not on_host(absolute).is_file():
+        raise UsageError(
+            f"there is no file {absolute}, which TLS needs as --{option}",
+            hint=f"Give it with --{option}, as a path on the Docker host.",
+        )
+    return absolute

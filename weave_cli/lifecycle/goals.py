@@ -1,0 +1,302 @@
+"""Turns the options of each launch command into a goal, or refuses them. Changes nothing."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Sequence
+from dataclasses import dataclass, replace
+
+from weave_cli.base.error_codes import Code, NoticeCode
+from weave_cli.base.errors import HostError, UsageError
+from weave_cli.base.escaping import quote_word
+from weave_cli.base.host_port import move_port
+from weave_cli.base.reporter import Reporter
+from weave_cli.base.settings import Settings
+from weave_cli.deploy.config_values import (
+    DOCKER_ARGS,
+    MESH_WIDE,
+    Section,
+    Values,
+    collect_values,
+    describe_value,
+    find_effective,
+    list_changed,
+    select_values,
+)
+from weave_cli.deploy.extra_options import parse_extra_options
+from weave_cli.deploy.host_config import CONFIG_FILE, HostConfig
+from weave_cli.deploy.host_state import PASSWORD, HostState, Instance
+from weave_cli.deploy.launch_options import COMPONENTS, Component, LaunchOptions
+from weave_cli.deploy.own_containers import AlreadyRunningError, RestartingError
+from weave_cli.deploy.service_units import UNITS
+from weave_cli.lifecycle.checks.router import check_peers
+from weave_cli.lifecycle.membership.enrolment import Enrolment
+from weave_cli.lifecycle.steps import Goal
+
+
+@dataclass(frozen=True)
+class Request:
+    """A command's options and variables, and the host to which they apply."""
+
+    options: LaunchOptions
+    settings: Settings
+    state: HostState
+    enrolment: Enrolment
+    reporter: Reporter
+
+
+def apply_options(
+    config: HostConfig,
+    sections: Iterable[Section],
+    options: LaunchOptions,
+    settings: Settings,
+    *,
+    keeps_stored: bool,
+) -> HostConfig:
+    """Return the configuration in which these daemons run with the command's options and variables."""
+    given = collect_values(options, settings)
+    for section in sections:
+        values = {**(config.values(section) if keeps_stored else {}), **select_values(section, given)}
+        config = config.with_values(section, {name: values[name] for name in values.keys() - options.unset})
+    return config
+
+
+def keeps_stored_options(config: HostConfig, options: LaunchOptions, only: Component | None) -> bool:
+    return only in (None, "router") and (options.has("--resume") or config.is_member)
+
+
+def make_launch_goal(request: Request, only: Component | None) -> Goal:
+    """Start all enabled daemons, or `only` one. A running plugin or proxy is left unchanged."""
+    options = request.options
+    settings = request.settings
+    state = request.state
+    enrolment = request.enrolment
+    config = old = state.config
+    keeps_stored = keeps_stored_options(old, options, only)
+    switches = options.list_switched(settings)
+    off = old.disabled if keeps_stored else ()
+    wanted = [only] if only else [name for name in COMPONENTS if switches.get(name, name not in off)]
+    kept = {name for name in wanted if _find_launched(state, name)}
+
+    if "router" in kept and old.password and enrolment.is_member():
+        request.reporter.notice("This host is already a member of that network.", NoticeCode.NOTHING_TO_DO)
+    elif "router" in wanted:
+        config = _configure_router(request, keeps_stored=keeps_stored)
+    elif only == "proxy":
+        _check_not_running(state, "proxy")
+    for name in (name for name in wanted if name != "router"):
+        changed = apply_options(config, [name], options, settings, keeps_stored=keeps_stored)
+        if name not in kept:
+            config = changed
+        elif name == "plugin" and list_changed(old.values(name), changed.values(name)):
+            request.reporter.notice(
+                f"{state.list_instances(name)[0].process.name} is already running with other options, which"
+                " were kept.\nTo change them, use 'weave relaunch'.",
+                NoticeCode.OTHER_OPTIONS,
+            )
+    if only is None:
+        omitted = (name for name in COMPONENTS if name not in wanted and not state.find_running(name))
+        config = replace(config, disabled=frozenset(omitted))
+    run = frozenset(wanted) - kept
+    return Goal(
+        config=config,
+        as_services=state.has_units,
+        run=run,
+        recreate=run,
+        kept=frozenset(kept),
+        managed="enable" if only is None and "plugin" in wanted else None,
+        resumes=keeps_stored and not (options.peers or enrolment.is_joining or enrolment.starts_new_network),
+    )
+
+
+def _configure_router(request: Request, *, keeps_stored: bool) -> HostConfig:
+    options = request.options
+    old = request.state.config
+    kept = dict(old.values("router"))
+    if (options.encrypt or options.token) and not options.has("--resume"):
+        kept.pop("--trusted-subnets", None)  # an exemption from encryption must be asked for each time
+    config = apply_options(
+        old.with_values("router", kept), ["router"], options, request.settings, keeps_stored=keeps_stored
+    )
+    if old.is_member and old.peers and "--port" in kept and not options.has("--port"):
+        # The inviter's port takes precedence over WEAVE_PORT.
+        config = config.with_values("router", {**config.values("router"), "--port": kept["--port"]})
+    config = replace(config, peers=options.peers or (old.peers if keeps_stored else ()))
+    config = request.enrolment.prepare(old, config, keeps_stored=keeps_stored, is_launch=True)
+    _check_not_running(request.state, "router", () if options.token else options.peers)
+    check_peers(options.peers, config.router_settings(request.settings))
+    for conflict in _list_mesh_conflicts(request, old.values("router"), config):
+        request.reporter.notice(f"WARNING: {conflict}. Change it on the other hosts as well.")
+    return config if options.peers else _move_peers(request, config)
+
+
+def _move_peers(request: Request, new: HostConfig) -> HostConfig:
+    """Give the stored peers of a member its new port, because all members have the same one."""
+    old = request.state.config
+    if not old.is_member or "router" not in old.daemons or request.enrolment.is_joining:
+        return new
+    before, after = (config.router_settings(request.settings).port for config in (old, new))
+    return replace(new, peers=tuple(move_port(peer, before, after) for peer in new.peers))
+
+
+def _list_mesh_conflicts(request: Request, values: Values, new: HostConfig) -> list[str]:
+    """Describe the options that a member changes although all hosts must agree on them."""
+    old = request.state.config
+    enrolment = request.enrolment
+    if (
+        not old.is_member
+        or "router" not in old.daemons
+        or enrolment.is_joining
+        or enrolment.starts_new_network
+    ):
+        return []
+    return [
+        f"{flag} must be the same on all hosts, and this network has"
+        f" {describe_value(find_effective(values, flag))}"
+        for flag in list_changed(values, new.values("router"))
+        if flag in MESH_WIDE
+    ]
+
+
+def _find_launched(state: HostState, component: Component) -> Instance | None:
+    """Return the daemon if a launch must leave it alone. Raises RestartingError."""
+    if service := state.services.get(component):
+        # systemd starts an enabled plugin at Docker's next call.
+        return service if service.is_running or component == "plugin" else None
+    container = state.containers.get(component)
+    if container is not None and container.process.status == "restarting":
+        name = container.process.name
+        raise RestartingError(
+            f"{name} keeps restarting",
+            hint=f"See 'docker logs {name}'; you can stop it with 'weave stop-{component}'.",
+        )
+    return container if container is not None and container.is_running else None
+
+
+def _check_not_running(state: HostState, component: Component, peers: Sequence[str] = ()) -> None:
+    """Raise AlreadyRunningError if it is running. peers: those on the command line, for the hint."""
+    if (existing := _find_launched(state, component)) is not None:
+        hint = f"You can stop it with 'weave stop-{component}', or change options with 'weave relaunch'."
+        if peers:
+            hint = f"To add peers, run 'weave connect {' '.join(map(quote_word, peers))}'.\n{hint}"
+        raise AlreadyRunningError(f"{existing.process.name} is already running", hint=hint)
+
+
+def make_managed_goal(request: Request) -> Goal:
+    """Install or update the managed plugin."""
+    state = request.state
+    config = apply_options(
+        state.config, ["swarm-plugin"], request.options, request.settings, keeps_stored=False
+    )
+    return Goal(config=config, as_services=state.has_units, managed="install")
+
+
+def make_relaunch_goal(request: Request, recreate: Collection[Component], *, force: bool) -> Goal:
+    """Run the stored configuration, changed by the options, with this build."""
+    state = request.state
+    enrolment = request.enrolment
+    config = _change_config(request, recreate)
+    if "router" in config.daemons:
+        config = enrolment.prepare(state.config, config, keeps_stored=True, is_launch=False)
+        _check_stays_in_mesh(request, config, force=force)
+        config = _move_peers(request, config)
+    run = frozenset(filter(config.should_run, COMPONENTS))
+    # An interrupted install-service is rolled back unless it has removed the router's container.
+    is_half_installed = state.has_recovery_job and "router" in state.containers
+    return Goal(
+        config=config,
+        as_services=state.has_units and not is_half_installed,
+        run=run,
+        recreate=frozenset([*recreate, "router"] if enrolment.changes_key else recreate),
+        remove=frozenset(name for name in COMPONENTS if name not in run and name != "router"),
+        managed="update",
+        resumes=not enrolment.is_joining,
+        scope="host",
+        upgrades=True,
+    )
+
+
+def _change_config(request: Request, recreate: Collection[Component]) -> HostConfig:
+    options = request.options
+    settings = request.settings
+    state = request.state
+    old = state.config
+    if not old.daemons or ("router" in recreate and "router" not in old.daemons):
+        raise HostError(
+            "this host has no stored configuration",
+            hint="Run 'weave launch' with the options you want.",
+            code=Code.ROUTER_ABSENT,
+        )
+    given = collect_values(options, settings)
+    if both := sorted(options.unset.intersection(options.daemon_values)):
+        raise UsageError(f"{both[0]} is both given and unset", hint="Omit one or the other.")
+    for component, variable in DOCKER_ARGS.items():
+        parse_extra_options(variable, given.get(variable, ""))
+        if variable in given and state.has_units and component in UNITS:
+            request.reporter.notice(f"WARNING: {variable} has no effect on a service.", NoticeCode.IGNORED)
+    switches = options.list_switched(settings)
+    enabled = {*recreate, *(name for name, is_on in switches.items() if is_on)}
+    for component, instance in () if state.is_interrupted else {**state.containers, **state.services}.items():
+        # It may have been started by hand. And 0.4.0 marked daemons as disabled that it left running.
+        if component not in old.disabled or instance.is_outdated:
+            enabled.add(component)
+    new = apply_options(old, [*old.daemons, *enabled], options, settings, keeps_stored=True)
+    variable = "WEAVE_CONTAINER_NAME"
+    if variable in list_changed(old.values("router"), new.values("router")):
+        raise UsageError(
+            f"{variable} cannot be changed, because the router's volume is named after it",
+            hint="To use another name, run 'weave reset' and launch again.",
+        )
+    affected = {name for values in new.daemons.values() for name in values}
+    for name in sorted(given.keys() - affected - options.unset):
+        request.reporter.notice(f"WARNING: {name} has no effect without its daemon.", NoticeCode.IGNORED)
+    if "router" not in new.daemons and (options.encrypt or options.token or options.has_password):
+        raise HostError("the router was never launched", hint="Use 'weave launch'.", code=Code.ROUTER_ABSENT)
+    disabled = (old.disabled - enabled) | {name for name, is_on in switches.items() if not is_on}
+    return replace(new, disabled=disabled, stopped=old.stopped - enabled)
+
+
+def _check_stays_in_mesh(request: Request, config: HostConfig, *, force: bool) -> None:
+    """Compare with the existing router, because the stored configuration may have been edited or restored."""
+    state = request.state
+    routers = [] if state.is_interrupted else state.list_instances("router")
+    is_encrypted = any(router.password is not None for router in routers)
+    if is_encrypted and config.password is None and PASSWORD not in request.options.unset:
+        raise UsageError(
+            f"the router has a password, but {CONFIG_FILE} has none",
+            hint="Give it to 'weave relaunch' with --password-file."
+            " To turn encryption off: weave relaunch --unset password",
+            code=Code.BAD_PASSWORD,
+        )
+    values = routers[0].values if routers else state.config.values("router")
+    if not force and (conflicts := _list_mesh_conflicts(request, values, config)):
+        raise UsageError(
+            conflicts[0],
+            hint="To change it, run 'weave relaunch --force' with the new value on every host.",
+            code=Code.OTHER_NETWORK,
+        )
+
+
+def make_service_goal(request: Request, *, as_services: bool) -> Goal:
+    """Run router and plugin as services, or as containers again. Installed services are restarted."""
+    state = request.state
+    config = request.state.config
+    if as_services and not state.has_units and not state.list_instances("router"):
+        is_stopped = "router" in config.daemons
+        raise HostError(
+            "weave is stopped" if is_stopped else "weave was never launched on this host",
+            hint=f"Run 'weave launch{' --resume' * is_stopped}', then 'weave install-service' again.",
+            code=Code.ROUTER_ABSENT,
+        )
+    _check_stays_in_mesh(request, config, force=False)
+    run = frozenset(name for name in UNITS if name in state.services or state.find_running(name))
+    if state.is_interrupted:
+        run = frozenset(filter(config.should_run, COMPONENTS))
+    existing = {name for name, unit in UNITS.items() if unit in state.units or name in state.containers}
+    return Goal(
+        config=config,
+        as_services=as_services,
+        run=run,
+        recreate=run.intersection(UNITS),
+        idle=frozenset(existing - run if as_services else ()),
+        scope="host",
+    )

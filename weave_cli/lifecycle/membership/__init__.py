@@ -1,0 +1,1 @@
+"""Chooses the secret of a launch, and joins a mesh."""

@@ -1,0 +1,101 @@
+"""Finds out whether an encrypted network admits the router that a launch has started."""
+
+from __future__ import annotations
+
+import time
+from contextlib import suppress
+from enum import Enum, auto
+from typing import TYPE_CHECKING, Final
+
+from weave_cli.base.connection_failures import FailureCode
+from weave_cli.base.error_codes import Code, NoticeCode
+from weave_cli.base.errors import RouterError, WeaveError
+from weave_cli.base.reporter import Reporter
+from weave_cli.lifecycle.membership.join import find_missing, resolve
+from weave_cli.router_api.report.connections import find_failure, find_peer
+from weave_cli.router_api.sync import RouterClient
+
+if TYPE_CHECKING:
+    from weave_cli.lifecycle.membership.join_client import JoinClient
+
+RESET_FIRST: Final = "To join with this token, first run 'weave reset'."
+
+_JOIN_S: Final = 30.0
+_RECONNECT_S: Final = 10.0
+#: How long a launch without a token waits for its first connection attempts.
+_FIRST_ATTEMPT_S: Final = 2.0
+_POLL_S: Final = 0.1
+_OTHER_RING: Final = {FailureCode.SEED_MISMATCH, FailureCode.RANGE_MISMATCH}
+
+
+class _State(Enum):
+    CONNECTED = auto()
+    REVOKED = auto()
+    ALONE = auto()
+
+
+def wait_for_inviter(api: RouterClient, inviter: str, reporter: Reporter) -> None:
+    """Wait until the router of a host that joins is connected. Raises RouterError."""
+    reporter.progress(f"waiting for {inviter}")
+    deadline = time.monotonic() + _JOIN_S
+    while reason := find_missing(report := api.read_report(), [resolve(inviter, 0)]).get(inviter):
+        failures = map(find_failure, report["Router"]["Connections"])
+        if any(failure.code in _OTHER_RING and not failure.is_merging for failure in failures):
+            raise RouterError(
+                "this host has allocated addresses on its own or in another network, so it cannot join",
+                hint="Run 'weave reset' here, then join with a new token from 'weave invite'.",
+                code=Code.JOIN_FAILED,
+            )
+        if time.monotonic() >= deadline:
+            raise RouterError(
+                f"cannot connect to the inviter at {inviter}: {reason}",
+                hint="Check its TCP and UDP ports with 'weave doctor' there, then repeat this command.",
+                code=Code.JOIN_FAILED,
+            )
+        time.sleep(_POLL_S)
+
+
+def reconnect(api: RouterClient, inviter: JoinClient, reporter: Reporter) -> None:
+    """Connect a member to the host that issued a token, if it reaches no other one.
+
+    Raises RouterError if it was revoked, which its own files may not show yet.
+    """
+    state = _wait(api, _FIRST_ATTEMPT_S, retries=False)
+    reason = "see 'weave status connections'"
+    if state is _State.ALONE:
+        try:
+            api.connect([inviter.locate()], replace=False)
+            state = _wait(api, _RECONNECT_S, retries=True)
+        except WeaveError as error:
+            state = _wait(api, 0, retries=False)
+            reason = error.message
+    if state is _State.REVOKED:
+        raise RouterError("this host is no longer a member", hint=RESET_FIRST, code=Code.OTHER_NETWORK)
+    if state is _State.ALONE:
+        warning = f"WARNING: this host is a member, but has reached no other host: {reason}"
+        reporter.notice(warning, NoticeCode.NOT_CONNECTED)
+
+
+def warn_if_revoked(api: RouterClient, reporter: Reporter) -> None:
+    with suppress(RouterError):
+        if _wait(api, _FIRST_ATTEMPT_S, retries=False) is _State.REVOKED:
+            reporter.notice(
+                "WARNING: this host was revoked, or needs an invitation: the other hosts refuse it.\n"
+                "To join again, run 'weave reset' here, then the command from 'weave invite' on a member.",
+                NoticeCode.REVOKED,
+            )
+
+
+def _wait(api: RouterClient, limit_s: float, *, retries: bool) -> _State:
+    """Wait for a connection. retries: keep waiting when all attempts have failed."""
+    deadline = time.monotonic() + limit_s
+    while (router := api.read_report()["Router"]).get("IsAdmitted", True):
+        connections = router["Connections"]
+        if any(map(find_peer, connections)):
+            return _State.CONNECTED
+        has_failed = all(entry["State"] == "failed" for entry in connections)
+        if time.monotonic() >= deadline or (has_failed and not retries):
+            is_refused = any(find_failure(entry).code is FailureCode.NOT_ADMITTED for entry in connections)
+            return _State.REVOKED if is_refused else _State.ALONE
+        time.sleep(_POLL_S)
+    return _State.REVOKED

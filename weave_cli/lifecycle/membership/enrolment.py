@@ -1,0 +1,333 @@
+"""Chooses the secret of a launch, joins with a token, and keeps a member in its mesh.
+
+The secret reaches the router in the same way as a password. A member has a second copy in network.json, from
+which a lost configuration is recovered, and which keeps it encrypted after a downgrade to 0.3.0.
+"""
+
+from __future__ import annotations
+
+import base64
+import os
+import re
+import socket
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import Any, Final
+
+from weave_cli.base.error_codes import Code, NoticeCode
+from weave_cli.base.errors import StoreError, UsageError, WeaveError
+from weave_cli.base.host_files import on_host
+from weave_cli.base.password_file import split_passwords
+from weave_cli.base.reporter import Reporter
+from weave_cli.base.secret_files import (
+    MEMBERS_FILE,
+    NETWORK_FILE,
+    DamagedFileError,
+    describe_damage,
+    digest_password,
+    read_secret_file,
+    write_secret_file,
+)
+from weave_cli.base.settings import Settings
+from weave_cli.deploy import own_containers
+from weave_cli.deploy.config_values import (
+    INHERITED,
+    MESH_WIDE,
+    are_valid,
+    collect_values,
+    describe_value,
+    list_changed,
+)
+from weave_cli.deploy.host_config import HostConfig, read_config, write_config
+from weave_cli.deploy.launch_options import LaunchOptions
+from weave_cli.deploy.state_files import find_state_directory
+from weave_cli.engine.client import Docker
+from weave_cli.lifecycle.membership import admission
+from weave_cli.lifecycle.membership.join_client import JoinClient
+from weave_cli.lifecycle.membership.passwords import choose_password
+from weave_cli.net.join_token import Token
+from weave_cli.router_api.sync import RouterClient
+
+_SECRET_SIZE: Final = 32
+#: That many bytes in Base64.
+_GENERATED: Final = re.compile(rb"[A-Za-z0-9+/]{43}=")
+_WAY_BACK: Final = (
+    "To return to the network, run 'weave invite' on another member, and the printed command here.\n"
+    "To leave it, run 'weave reset'."
+)
+
+
+class Enrolment:
+    """Sets up this host's membership of an encrypted network during a launch.
+
+    The steps, in order: `prepare`, `redeem`, `store_key` while no router runs, `confirm`, and `finish`.
+    """
+
+    def __init__(
+        self, client: Docker, settings: Settings, options: LaunchOptions, reporter: Reporter
+    ) -> None:
+        self._client = client
+        self._settings = settings
+        self._options = options
+        self._token = options.token
+        self._reporter = reporter
+        self._joining: JoinClient | None = None
+        #: The new content of members.json; empty to keep the file.
+        self._members: Mapping[str, Any] = {}
+        self._previous_members: Mapping[str, Any] | None = None
+        #: Whether a member that has lost its key leaves its network for a new one.
+        self.starts_new_network = False
+
+    @property
+    def changes_key(self) -> bool:
+        return self.is_joining or bool(self._members)
+
+    @property
+    def is_joining(self) -> bool:
+        return self._joining is not None
+
+    def is_member(self) -> bool:
+        """Whether there is a token, and this host already belongs to its network."""
+        return self._token is not None and self._token.inviter in self._read_members().get("trusted", ())
+
+    def prepare(self, old: HostConfig, new: HostConfig, *, keeps_stored: bool, is_launch: bool) -> HostConfig:
+        """Return `new` with its password and the network's options. Changes nothing.
+
+        The password of a host that joins is empty until `redeem`.
+        is_launch: also accept what the launch of 0.3.0 accepted, unlike `weave relaunch`.
+        """
+        if self._token is not None and not (old.is_member and self._read_members()):
+            return self._ask_inviter(self._token, new)
+        options = self._options
+        is_unset = "--password" in self._options.unset
+        password = None
+        if options.has_password or not is_unset:
+            password = choose_password(options, self._settings, self._reporter)
+        if old.is_member and not self._read_members():
+            return self._replace_lost_key(old, new, password, is_launch=is_launch)
+        if old.is_member:
+            return self._prepare_member(old, new, password, is_launch=is_launch)
+        if options.password == "" and old.password and keeps_stored and not (is_unset or options.encrypt):
+            raise UsageError(
+                "--password is empty, but this host has a password",
+                hint="Omit it to keep the password. To turn encryption off: weave relaunch --unset password",
+                code=Code.BAD_PASSWORD,
+            )
+        if password is None and not is_unset:
+            password = old.password if keeps_stored else None
+            if "router" not in old.daemons and "check" in self._read_members():
+                raise StoreError(
+                    "this host was in an encrypted network, but its secret is not stored",
+                    hint=f"If the network has a password, give it with --password-file.\n{_WAY_BACK}",
+                    code=Code.SECRET_LOST,
+                )
+        if options.encrypt:
+            password = password or self._generate_secret()
+            if not self._read_members():  # without a key, a killed launch would look like a lost volume
+                self._members = {"key": os.urandom(_SECRET_SIZE).hex()}
+        if password is None:
+            self._check_empty_variables()
+        return replace(new, password=password, is_member=options.encrypt)
+
+    def _generate_secret(self) -> bytes:
+        if self._options.peers:
+            raise UsageError(
+                "--encrypt starts a new network, whose secret no peer has",
+                hint="Omit the peers, or use the command that 'weave invite' prints on one of them.",
+            )
+        return base64.b64encode(os.urandom(_SECRET_SIZE))
+
+    def _check_empty_variables(self) -> None:
+        """Refuse an empty WEAVE_JOIN, and warn about an empty WEAVE_PASSWORD.
+
+        An empty variable usually means that a secret look-up has failed.
+        """
+        if self._settings.join == "":
+            raise UsageError(
+                "WEAVE_JOIN is set, but empty",
+                hint="Set it to a token from 'weave invite', or unset it to start an unencrypted network.",
+                code=Code.BAD_TOKEN,
+            )
+        if self._settings.password == "":  # Weave Net's scripts use it for no password
+            warning = "WARNING: WEAVE_PASSWORD is set, but empty, so traffic is not encrypted."
+            self._reporter.notice(warning, NoticeCode.IGNORED)
+
+    def _replace_lost_key(
+        self, old: HostConfig, new: HostConfig, password: bytes | None, *, is_launch: bool
+    ) -> HostConfig:
+        """Never reuse the stored secret: without the list of members, it would admit revoked hosts again."""
+        loss = "this host is a member of an encrypted network, but has lost its key and its list of members"
+        if not (is_launch and (self._options.encrypt or password)):
+            raise StoreError(loss, hint=_WAY_BACK, code=Code.SECRET_LOST)
+        self._members = {"key": os.urandom(_SECRET_SIZE).hex()}
+        if password is not None and _includes(password, old):
+            self._reporter.notice(
+                f"WARNING: {loss}. It now admits all hosts that have the given password.\n"
+                "If a host was ever revoked, run 'weave reset' here, and join with a token from a member."
+            )
+            return replace(new, password=password)
+        new = replace(new, password=password or self._generate_secret(), peers=self._options.peers)
+        self.starts_new_network = True
+        self._reporter.notice(
+            f"WARNING: {loss}. It now starts a new network with a secret that its former peers lack.\n"
+            "To return to them instead, run 'weave reset' here, and join with a token from one of them.",
+            NoticeCode.OPTION_DROPPED,
+        )
+        return new
+
+    def _prepare_member(
+        self, old: HostConfig, new: HostConfig, password: bytes | None, *, is_launch: bool
+    ) -> HostConfig:
+        if self._token is not None and not self.is_member():
+            raise UsageError(
+                "this host already has the secret of another network, or was revoked",
+                hint=f"{admission.RESET_FIRST} To stay, run 'weave relaunch'.",
+                code=Code.OTHER_NETWORK,
+            )
+        if "--password" in self._options.unset:
+            raise UsageError(
+                "a member of an encrypted network cannot run without its secret",
+                hint="To leave that network, run 'weave reset'.",
+                code=Code.OTHER_NETWORK,
+            )
+        if self._token is not None and not new.peers:  # a router without peers would start a mesh
+            address = self._token.addresses[0]
+            with suppress(WeaveError):
+                address = self._make_client(self._token, new).locate()
+            new = replace(new, peers=(address,))
+        if password is None or _includes(password, old):  # a password change also gives the old one
+            return replace(new, password=password or old.password)
+        # A generated secret exists nowhere else, so it is never replaced.
+        if not (is_launch and self._options.encrypt) or _GENERATED.fullmatch(old.password or b""):
+            raise UsageError(
+                "this host has the secret of an encrypted network, which is not this password",
+                hint="Launch without a password, or leave that network with 'weave reset'.",
+                code=Code.OTHER_NETWORK,
+            )
+        warning = (
+            "WARNING: the password of the last launch was replaced. Hosts that still use it are cut off."
+        )
+        self._reporter.notice(warning, NoticeCode.OPTION_DROPPED)
+        return replace(new, password=password)
+
+    def _ask_inviter(self, token: Token, config: HostConfig) -> HostConfig:
+        self._reporter.progress("contacting the inviter")
+        self._joining = self._make_client(token, config)
+        offered = self._joining.read_options()
+        shared = {flag: offered[flag] for flag in INHERITED if offered.get(flag) is not None}
+        if not are_valid("router", shared):
+            raise UsageError("the inviter sent invalid options", code=Code.PROTOCOL)
+        given = collect_values(self._options, self._settings)
+        if self._options.get("--port") is None and "--port" not in list_changed({}, given):
+            given = {flag: value for flag, value in given.items() if flag != "--port"}  # WEAVE_PORT=6783
+        for flag in MESH_WIDE:
+            if flag in given and flag in list_changed(given, shared):
+                source = flag if self._options.has(flag) else "WEAVE_PORT"
+                theirs = describe_value(shared.get(flag))
+                raise UsageError(
+                    f"{source} must be the same on all hosts, but the inviter has {theirs}",
+                    hint=f"Omit {source}: --join sets it.",
+                    code=Code.OTHER_NETWORK,
+                )
+        own = {flag: value for flag, value in config.values("router").items() if flag not in MESH_WIDE}
+        return replace(
+            config.with_values("router", {**shared, **own}),
+            peers=(self._joining.address, *self._options.peers),
+            password=b"",
+            is_member=True,
+        )
+
+    def _make_client(self, token: Token, config: HostConfig) -> JoinClient:
+        nickname = config.get("router", "--nickname") or socket.gethostname()
+        key_seed = bytes.fromhex(self._read_membership().get("key", ""))
+        return JoinClient(token, nickname, config.get("router", "--host"), key_seed)
+
+    def redeem(self, config: HostConfig) -> HostConfig:
+        """Use the token, if this host is joining. Call this after all checks."""
+        if self._token is None or self._joining is None:
+            return config
+        grant = self._joining.redeem()
+        own = self._read_membership()
+        self._members = {
+            **{field: own[field] for field in ("name", "invitations") if field in own},
+            "key": self._joining.key.seed.hex(),
+            "secret": grant["secret"],
+            "records": sorted({*grant["records"], *own.get("records", ())}),
+            # So that the join can be repeated if this command is killed before the router starts.
+            "trusted": [self._token.inviter],
+        }
+        return replace(config, password=bytes.fromhex(grant["password"]))
+
+    def store_key(self, config: HostConfig) -> None:
+        """Write a new members.json, such that the old configuration still works if the command is killed."""
+        if not self._members or config.password is None:
+            return
+        if self.starts_new_network and (
+            stored := read_config()
+        ):  # the old secret must never meet the new list
+            write_config(replace(stored, password=config.password, peers=config.peers))
+        document = dict(self._members)
+        self._previous_members = previous = self._read_members()
+        if "check" in previous:  # the router chooses the part that belongs to its password
+            document["check"] = digest_password(document["key"], split_passwords(config.password)[0])
+            document["previous"] = {key: value for key, value in previous.items() if key != "previous"}
+        write_secret_file(self._ensure_directory() / MEMBERS_FILE, document)
+
+    def restore_key(self) -> None:
+        if self._previous_members is not None:
+            write_secret_file(self._ensure_directory() / MEMBERS_FILE, self._previous_members)
+
+    def _ensure_directory(self) -> Path:
+        existing = find_state_directory(self._client, self._settings)
+        return existing or on_host(own_containers.ensure_volume(self._client, self._settings.state_volume))
+
+    def finish(self, config: HostConfig) -> None:
+        """Update a member's network.json. This comes last, because that file makes a host a member."""
+        if config.is_member and config.password is not None:
+            shared = {flag: value for flag, value in config.values("router").items() if flag in INHERITED}
+            network = {"password": split_passwords(config.password)[0].hex(), "options": shared}
+            path = self._ensure_directory() / NETWORK_FILE
+            current = {}
+            with suppress(DamagedFileError):
+                current = read_secret_file(path)
+            if current != network:
+                write_secret_file(path, network)
+        if self._joining is not None:
+            self._joining.finish()
+
+    def confirm(self, config: HostConfig) -> None:
+        """Check that the network admits the running router."""
+        api = RouterClient(config.router_settings(self._settings).http_address)
+        if self._joining is not None:
+            admission.wait_for_inviter(api, self._joining.address, self._reporter)
+        elif self._token is not None:
+            admission.reconnect(api, self._make_client(self._token, config), self._reporter)
+        elif config.password is not None:
+            admission.warn_if_revoked(api, self._reporter)
+
+    def _read_membership(self) -> dict[str, Any]:
+        """Return the stored membership if this host already belongs to the token's network.
+
+        A member that was launched with a password needs the token for the secret, but keeps its key.
+        """
+        return self._read_members() if self.is_member() else {}
+
+    def _read_members(self) -> dict[str, Any]:
+        if (directory := find_state_directory(self._client, self._settings)) is None:
+            return {}
+        members = read_secret_file(directory / MEMBERS_FILE, "key")
+        with suppress(TypeError, ValueError):
+            texts = [*members.get("trusted", ()), *members.get("records", ())]
+            if not members or (
+                len(bytes.fromhex(members["key"])) == _SECRET_SIZE
+                and all(isinstance(text, str) for text in texts)
+            ):
+                return members
+        raise describe_damage(directory / MEMBERS_FILE)
+
+
+def _includes(passwords: bytes, config: HostConfig) -> bool:
+    """Whether the content of a password file includes the stored password."""
+    return split_passwords(config.password or b"")[0] in split_passwords(passwords)

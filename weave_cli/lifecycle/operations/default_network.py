@@ -1,0 +1,63 @@
+"""Recreates or removes the plugin's default network when its options change. The plugin must be running."""
+
+from __future__ import annotations
+
+from weave_cli.attach.bridge import warn_about_ipv6_filter
+from weave_cli.base.error_codes import NoticeCode
+from weave_cli.base.errors import DockerError
+from weave_cli.base.names import MESH_DRIVER, MULTICAST_OPTION
+from weave_cli.base.reporter import Reporter
+from weave_cli.base.settings import Settings
+from weave_cli.deploy.host_config import HostConfig
+from weave_cli.deploy.host_state import NetworkSpec, describe_network, find_pending_network
+from weave_cli.deploy.observation import read_default_networks
+from weave_cli.engine import networks
+from weave_cli.engine.client import Docker
+from weave_cli.engine.recovery import list_disconnected, reconnect
+from weave_cli.lifecycle.operations.gateway_bridge import ensure_gateway_ipv6
+from weave_cli.router_api.sync import RouterClient
+
+
+def update_network(client: Docker, config: HostConfig, settings: Settings, reporter: Reporter) -> None:
+    """Give the network the configured settings, or warn if containers prevent that."""
+    name = config.network_name
+    wanted = describe_network(config)
+    if wanted is not None and RouterClient(config.router_settings(settings).http_address).is_ready():
+        existing = read_default_networks(client)  # containers may have come or gone since the plan
+        pending = find_pending_network(config, existing)
+        if pending and existing[name].list_required_commands(name, wanted):
+            reporter.notice(
+                f"WARNING: {pending.message}.\nTo change it: {pending.fix}", NoticeCode.NETWORK_KEPT
+            )
+        elif pending:
+            networks.remove_network(client, existing[name].id, name=name)
+            _create(client, name, wanted, reporter)
+            subnet = f"IPv6 subnet {wanted.subnet6}" if wanted.subnet6 else f"subnet {wanted.subnet}"
+            reporter.notice(f"Network {name} was recreated with the {subnet}.")
+        elif networks.inspect_network(client, name) is None:
+            _create(client, name, wanted, reporter)
+        if wanted.subnet6:
+            warn_about_ipv6_filter(reporter)
+    ensure_gateway_ipv6(client, reporter)
+
+
+def _create(client: Docker, name: str, spec: NetworkSpec, reporter: Reporter) -> None:
+    options = {MULTICAST_OPTION: "true"} if spec.has_multicast_route else {}
+    networks.create_network(
+        client, name, driver=MESH_DRIVER, subnet=spec.subnet, subnet6=spec.subnet6, options=options
+    )
+    for container in list(list_disconnected(client, name)):
+        try:
+            reconnect(client, container, name)
+        except DockerError as error:
+            reporter.notice(f"WARNING: {error.message}\nTo reconnect it: {container.connect_command(name)}")
+
+
+def remove_old_network(client: Docker, name: str, reporter: Reporter) -> None:
+    """Remove a network that is no longer the default one, or warn if containers use it."""
+    network = networks.find_our_network(client, name)
+    if network is not None and (members := network.describe_members()):
+        warning = f"WARNING: network {name} stays as it is, because containers use it: {members}."
+        reporter.notice(warning, NoticeCode.NETWORK_KEPT)
+    elif network is not None:
+        networks.remove_network(client, network.id, name=name)
