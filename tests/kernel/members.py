@@ -11,7 +11,7 @@ from tests.kernel.passwords import logs_of, password_option
 from tests.kernel.programs import eventually
 from tests.kernel.routers import Router
 from weave_cli.base.secret_files import MEMBERS_FILE, write_secret_file
-from weave_cli.cli.members.join_client import JoinClient
+from weave_cli.lifecycle.membership.join_client import JoinClient
 from weave_cli.net.join_token import Token, parse_token
 
 _FORM = {"Content-Type": "application/x-www-form-urlencoded"}

@@ -11,7 +11,7 @@ from tests.kernel.members import invite, join, list_owners, redeem, report, star
 from tests.kernel.passwords import PASSWORD, password_option
 from tests.kernel.programs import eventually
 from tests.kernel.routers import Router
-from weave_cli.cli.members import join_client
+from weave_cli.lifecycle.membership import join_client
 
 Make = Callable[[], Router]
 

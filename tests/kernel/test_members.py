@@ -36,8 +36,8 @@ from tests.releases import RELEASES, read_git
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import WeaveError
 from weave_cli.base.secret_files import MEMBERS_FILE
-from weave_cli.cli.members import join_client
-from weave_cli.cli.members.join_client import JoinClient
+from weave_cli.lifecycle.membership import join_client
+from weave_cli.lifecycle.membership.join_client import JoinClient
 from weave_cli.net.join_messages import BUSY, UNREADABLE
 from weave_cli.net.join_token import JOIN_HEADER, MAX_JOIN_REQUEST, Token
 from weave_cli.router.members.roster import RETENTION_S

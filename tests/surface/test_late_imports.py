@@ -29,13 +29,13 @@ _PROGRAMS = {
     "plugin.program": set(_HEAVY),
     "plugin.wiring": {*_HEAVY, "nacl"} - {"aiohttp", *_CLIENTS},
     "proxy.program proxy.rewriting.rewriter": {
-        *_HEAVY, "nacl", "sqlite3", "weave_cli.deploy.preflight", "weave_cli.host.network"
+        *_HEAVY, "nacl", "sqlite3", "weave_cli.attach.route_overlap", "weave_cli.host.network"
     } - {"aiohttp", *_CLIENTS},
     "router.datapath.forwarder.program": {
         *_HEAVY, "_hashlib", "argparse", "asyncio", "email", "json", "nacl", "sqlite3", "ssl"
     },
     "cli.launch.recovery_main": set(_HEAVY),
-    "cli.launch.change cli.launch.reset": {*_HEAVY, "asyncio"} - {"click", *_CLIENTS},
+    "lifecycle.change lifecycle.reset": {*_HEAVY, "asyncio"} - {"click", *_CLIENTS},
     "cli.framework.completion_queries": {*_HEAVY, "asyncio"},
     "attach.container": {*_HEAVY, "asyncio"} - _CLIENTS,
     # `weave status connections` runs it when a host is not connected.

@@ -26,6 +26,7 @@ LAYERS = (
     ("host", "engine", "router_api"),
     ("deploy",),
     ("attach",),
+    ("lifecycle",),
     ("cli", "router", "plugin", "proxy"),
     ("__main__",),
 )
@@ -48,6 +49,7 @@ ROUTER_LAYERS = (
 #: Importers, what they must not import although it is in a lower layer, and why.
 BANS = (
     ("router", "engine deploy attach", "the router does not use Docker"),
+    ("router plugin proxy", "lifecycle", "only commands start and stop daemons"),
     ("deploy.image", "router_api", "the image is built before a router runs"),
     ("router.datapath.forwarder", "router.wire router.mesh", "a separate process that must start quickly"),
 )
@@ -106,9 +108,9 @@ PURE = (
     "weave_cli.cli.doctor.connectivity.hosts",
     "weave_cli.cli.doctor.connectivity.results",
     "weave_cli.cli.doctor.findings",
-    "weave_cli.cli.launch.planner",
-    "weave_cli.cli.launch.rollback",
-    "weave_cli.cli.launch.steps",
+    "weave_cli.lifecycle.planner",
+    "weave_cli.lifecycle.rollback",
+    "weave_cli.lifecycle.steps",
     "weave_cli.cli.output.rendering",
     "weave_cli.cli.status.topology",
     "weave_cli.cli.status.topology_layout",

@@ -68,9 +68,9 @@ def claim_addresses(
     def claim(spec: AddressSpec) -> Cidr:
         match spec:
             case Fixed(cidr):
-                from weave_cli.deploy import preflight  # large, and the proxy rarely needs it
+                from weave_cli.attach import route_overlap  # the proxy rarely needs it
 
-                preflight.warn_about_overlap(cidr, reporter)
+                route_overlap.warn_about_overlap(cidr, reporter)
                 if check_alive:
                     claim_from_dead_container(api, owner, cidr, settings)
                 else:

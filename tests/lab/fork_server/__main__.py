@@ -20,7 +20,7 @@ from typing import Final, NoReturn
 
 from weave_cli.__main__ import main
 
-_PACKAGES: Final = ("attach", "base", "cli", "deploy", "engine", "host", "net", "router_api")
+_PACKAGES: Final = ("attach", "base", "cli", "deploy", "engine", "host", "lifecycle", "net", "router_api")
 _NAMESPACES: Final = ("cgroup", "ipc", "net", "pid", "uts", "mnt")
 _PROGRAM: Final = Path(sys.prefix, "bin", "weave")
 _LIBC: Final = ctypes.CDLL(None, use_errno=True)

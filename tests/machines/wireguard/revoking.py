@@ -10,8 +10,8 @@ import time
 from tests.kernel.namespaces import call_in
 from tests.machines.wireguard.hosts import ENTER, Capture, Host, report, run, three_hosts, undisturbed, wait
 from weave_cli.base.secret_files import MEMBERS_FILE, write_secret_file
-from weave_cli.cli.members.join_client import JoinClient
 from weave_cli.host.devices.wireguard import read_endpoints
+from weave_cli.lifecycle.membership.join_client import JoinClient
 from weave_cli.net.join_token import parse_token
 
 _PATTERN = b"secret!!"

@@ -12,13 +12,12 @@ from tests.fakes.docker_engine import FakeContainer, FakeEngine
 from tests.fakes.guests import FakeGuests
 from tests.fakes.reporter import FakeReporter
 from tests.fakes.router_http import CannedRouterApi, serving
-from weave_cli.attach import address_claims, address_use, router_restore
+from weave_cli.attach import address_claims, address_use, route_overlap, router_restore
 from weave_cli.attach import container as container_module
 from weave_cli.attach.container import AttachOptions, OnFailure
 from weave_cli.base.errors import DockerError, HostError, RouterError, UsageError
 from weave_cli.base.names import EXPOSE_OWNER
 from weave_cli.base.settings import read_settings
-from weave_cli.deploy import preflight
 from weave_cli.engine.facts import NotRunningError
 from weave_cli.net.addresses import Cidr, parse_cidr, split_address_specs
 from weave_cli.router_api.sync import RouterClient
@@ -31,7 +30,7 @@ def guests(monkeypatch: pytest.MonkeyPatch) -> FakeGuests:
     for module in (container_module, address_claims):
         monkeypatch.setattr(module, "host_lock", lambda _: nullcontext())
     monkeypatch.setattr(container_module, "owner_lock", lambda *_: nullcontext())
-    monkeypatch.setattr(preflight, "find_overlap", lambda *_: None)
+    monkeypatch.setattr(route_overlap, "find_overlap", lambda *_: None)
     monkeypatch.setattr(address_claims, "explain_unreachable", lambda error, _: error)
     monkeypatch.setattr(address_claims, "is_router_down", lambda _: True)
     return fake_guests.install(monkeypatch, container_module)

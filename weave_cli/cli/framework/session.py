@@ -8,12 +8,12 @@ from contextlib import contextmanager
 from weave_cli.base import interrupts
 from weave_cli.base.lock import host_lock
 from weave_cli.base.settings import Settings, read_settings
-from weave_cli.cli.framework.docker_retry import wait_for_docker
 from weave_cli.cli.framework.location import Needs, runs_remotely
 from weave_cli.cli.framework.output_options import get_output
 from weave_cli.cli.output.progress import Progress
-from weave_cli.deploy.preflight import check_machine
 from weave_cli.engine.client import Docker, open_docker
+from weave_cli.engine.docker_retry import wait_for_docker
+from weave_cli.lifecycle.checks.host import check_machine
 
 
 @contextmanager

@@ -8,12 +8,12 @@ import pytest
 from tests.fakes.docker_engine import FakeEngine
 from tests.fakes.reporter import FakeReporter
 from tests.fakes.router_http import CannedRouterApi
+from weave_cli.attach import route_overlap
 from weave_cli.base import host_files
 from weave_cli.base.errors import RouterError, UsageError
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import read_settings
 from weave_cli.cli.commands import expose_actions as command
-from weave_cli.deploy import preflight
 from weave_cli.deploy.router_call import is_router_down
 from weave_cli.host.firewall.rules import Exposure
 from weave_cli.net.addresses import Cidr, parse_cidr, split_address_specs
@@ -54,7 +54,7 @@ def bridge(served_engine: FakeEngine, monkeypatch: pytest.MonkeyPatch, tmp_path:
     bridge = Bridge()
     (tmp_path / "run").mkdir()
     monkeypatch.setattr(host_files, "host_root", lambda: str(tmp_path))
-    monkeypatch.setattr(preflight, "list_routes", tuple)
+    monkeypatch.setattr(route_overlap, "list_routes", tuple)
     monkeypatch.setattr(command, "HostBridge", lambda _: bridge)
     return bridge
 

@@ -10,7 +10,6 @@ from weave_cli.base.docker_service import find_docker_service
 from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, note, warning
-from weave_cli.cli.launch.gateway_bridge import NO_IPV6_CONSEQUENCE, describe_fix, list_obstacles, needs_ipv6
 from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker
 from weave_cli.engine.facts import Facts
@@ -19,6 +18,12 @@ from weave_cli.host.netlink.interfaces import find_interface_address
 from weave_cli.host.netlink.links import find_link, list_links
 from weave_cli.host.netlink.netns import call_in_namespace, read_guest_addresses
 from weave_cli.host.system.remote_addresses import read_remote_addresses
+from weave_cli.lifecycle.operations.gateway_bridge import (
+    NO_IPV6_CONSEQUENCE,
+    describe_fix,
+    list_obstacles,
+    needs_ipv6,
+)
 
 
 def check_gateway(context: CheckContext) -> Iterator[Finding]:

@@ -17,12 +17,12 @@ from weave_cli.base.settings import MIN_KERNEL_VERSION, is_older
 from weave_cli.cli.doctor.context import CheckContext, DockerRequiredError
 from weave_cli.cli.doctor.daemon_commands import format_log, format_restart
 from weave_cli.cli.doctor.findings import Finding, as_comment, failure, note, ok, warning
-from weave_cli.deploy.preflight import PORT_PUBLISHERS, list_needed_ports
 from weave_cli.host.devices.bridge_ports import ISOLATED_PORTS_ADVICE, NO_ISOLATED_PORTS
 from weave_cli.host.firewall.kernel_modules import MissingModulesError
 from weave_cli.host.netlink.interfaces import find_dns_address
 from weave_cli.host.netlink.routes import list_routes
 from weave_cli.host.system.listeners import find_listener, find_owner
+from weave_cli.lifecycle.checks.ports import PORT_PUBLISHERS, list_needed_ports
 from weave_cli.net.addresses import Cidr, is_in_subnets, parse_cidr
 from weave_cli.router_api.report.advice import START_OVER, advise_on_wireguard
 from weave_cli.router_api.sync import RouterClient
