@@ -10,6 +10,7 @@ from typing import Final, NamedTuple, NotRequired, TypedDict, TypeVar
 
 from weave_cli.base.errors import UsageError
 from weave_cli.net.addresses import format_address, parse_any_address
+from weave_cli.net.roles import Role
 
 T = TypeVar("T")
 
@@ -56,6 +57,7 @@ class EndpointRecord(NamedTuple):
     """The network has a bridge of its own, so no other network can reach it."""
     links: tuple[tuple[str, str], ...] = ()
     """(alias, target) from `--link`: for this container only, the alias resolves like the target."""
+    role: Role = Role.NONE
 
 
 class ContainerRecord(NamedTuple):
@@ -80,6 +82,7 @@ class EndpointData(TypedDict):
     Isolated: bool
     Interface: str
     Links: dict[str, str]
+    Role: NotRequired[str]
 
 
 class ContainerData(TypedDict):
@@ -99,23 +102,27 @@ def format_record(record: ContainerRecord) -> ContainerData:
         "Name": record.name,
         "Service": record.service,
         "Health": record.health.value,
-        "Endpoints": [
-            {
-                "NetworkID": endpoint.network_id,
-                "Network": endpoint.network_name,
-                "Addresses": [format_address(address) for address in endpoint.addresses],
-                "Names": list(endpoint.names),
-                "Local": endpoint.is_local,
-                "Isolated": endpoint.is_isolated,
-                "Interface": endpoint.interface,
-                "Links": dict(endpoint.links),
-            }
-            for endpoint in record.endpoints
-        ],
+        "Endpoints": [_format_endpoint(endpoint) for endpoint in record.endpoints],
     }
     if record.health is Health.STOPPING:  # weave 0.3.0 rejects a health that it does not know
         data["Health"] = Health.UNHEALTHY.value
         data["Stopping"] = True
+    return data
+
+
+def _format_endpoint(endpoint: EndpointRecord) -> EndpointData:
+    data: EndpointData = {
+        "NetworkID": endpoint.network_id,
+        "Network": endpoint.network_name,
+        "Addresses": [format_address(address) for address in endpoint.addresses],
+        "Names": list(endpoint.names),
+        "Local": endpoint.is_local,
+        "Isolated": endpoint.is_isolated,
+        "Interface": endpoint.interface,
+        "Links": dict(endpoint.links),
+    }
+    if endpoint.role:
+        data["Role"] = endpoint.role.value
     return data
 
 
@@ -138,6 +145,7 @@ def _parse_endpoint(data: object) -> EndpointRecord:
     links = _read(data, "Links", dict[object, object]())
     if len(links) > MAX_NAMES:
         raise _invalid(f"Links has more than {MAX_NAMES} items")
+    role = _read_text(data, "Role")
     return EndpointRecord(
         network_id=_read_required(data, "NetworkID"),
         network_name=_read_text(data, "Network"),
@@ -147,6 +155,7 @@ def _parse_endpoint(data: object) -> EndpointRecord:
         interface=_read_text(data, "Interface"),
         is_isolated=_read(data, "Isolated", False),
         links=tuple((_check_text(key, "Links"), _check_text(links[key], "Links")) for key in links),
+        role=Role(role) if role in Role.__members__.values() else Role.NONE,  # a later release may add roles
     )
 
 

@@ -5,125 +5,97 @@ They, and not the firewall, keep the network isolated, so a flush of the firewal
 
 from __future__ import annotations
 
-import socket
-from collections.abc import Iterator
+from socket import IPPROTO_ICMP, IPPROTO_ICMPV6, IPPROTO_TCP
 from typing import Final
 
-from weave_cli.host.devices.tc_bpf import (
-    AND,
-    IF_ANY_BIT,
-    IF_EQUAL,
-    IF_GREATER,
-    LOAD_BYTE,
-    LOAD_HALF,
-    LOAD_WORD,
-    MARK,
-    Instruction,
-    Program,
+from weave_cli.host.devices.frame_fields import (
+    FIREWALL_MARK,
+    ICMP_TYPE,
+    ICMPV6_TYPE,
+    IPV4_DESTINATION,
+    IPV4_HAS_NO_OPTIONS,
+    IPV4_IS_FRAGMENT,
+    IPV4_PROTOCOL,
+    IPV4_SOURCE,
+    IPV4_TTL,
+    IPV6_DESTINATION,
+    IPV6_HOP_LIMIT,
+    IPV6_NEXT_HEADER,
+    IPV6_SOURCE,
+    IS_ARP,
+    IS_IPV4,
+    IS_IPV6,
+    LINK_LOCAL,
+    LINK_LOCAL_MULTICAST,
+    TCP4_FLAGS,
+    TCP6_FLAGS,
+    TCP_ACK,
+    TCP_RST,
+    Icmp,
+    Icmp6,
 )
+from weave_cli.host.devices.frame_rules import DROP, PASS, Rules, any_of, require, when
 from weave_cli.net.addresses import Cidr
 from weave_cli.net.networks import ADMITTED_MARK
 
 #: The host sends its own packets with this TTL, which no routed packet can have (RFC 5082).
 OWN_HOP_LIMIT: Final = 255
 
-_IPV4 = 0x0800
-_ARP = 0x0806
-_IPV6 = 0x86DD
-_TCP_ACK_OR_RST: Final = 0x14
-
-DROP_ALL: Final[Program] = (Instruction(IF_EQUAL, 0, then="drop", otherwise="drop"),)
-
-_BY_ETHERTYPE: Final[Program] = (
-    Instruction(LOAD_HALF, 12),
-    Instruction(IF_EQUAL, _IPV4, then="ipv4"),
-    Instruction(IF_EQUAL, _IPV6, then="ipv6"),
-    Instruction(IF_EQUAL, _ARP, then="pass", otherwise="drop"),
-)
+DROP_ALL: Final[Rules] = (DROP,)
 
 #: Passes the host's own packets, and routed ones that the firewall has admitted.
-TO_NETWORK: Final[Program] = (
-    Instruction(LOAD_WORD, MARK),
-    Instruction(IF_EQUAL, ADMITTED_MARK, then="pass"),
-    *_BY_ETHERTYPE,
-    "ipv4",
-    Instruction(LOAD_BYTE, 22),
-    Instruction(IF_EQUAL, OWN_HOP_LIMIT, then="pass", otherwise="drop"),
-    "ipv6",
+TO_NETWORK: Final[Rules] = (
+    when(FIREWALL_MARK.equals(ADMITTED_MARK), PASS),
+    when(IS_IPV4, require(IPV4_TTL.equals(OWN_HOP_LIMIT)), PASS),
+    when(IS_ARP, PASS),
+    require(IS_IPV6),
     # Multicast listener reports have hop limit 1. Their link-local destination is never routed.
-    Instruction(LOAD_HALF, 38),
-    Instruction(IF_EQUAL, 0xFF02, then="pass"),
-    Instruction(LOAD_BYTE, 21),
-    Instruction(IF_EQUAL, OWN_HOP_LIMIT, then="pass", otherwise="drop"),
+    when(IPV6_DESTINATION.is_in(LINK_LOCAL_MULTICAST), PASS),
+    require(IPV6_HOP_LIMIT.equals(OWN_HOP_LIMIT)),
 )
 
-#: Responses only. Without connection tracking, a UDP response cannot be told from a request.
-_RESPONSES4: Final[Program] = (
-    Instruction(LOAD_HALF, 20),
-    Instruction(IF_ANY_BIT, 0x3FFF, then="drop"),  # fragments could hide TCP's flags
-    Instruction(LOAD_BYTE, 23),
-    Instruction(IF_EQUAL, socket.IPPROTO_TCP, otherwise="not tcp4"),
-    Instruction(LOAD_BYTE, 47),
-    Instruction(IF_ANY_BIT, _TCP_ACK_OR_RST, then="pass", otherwise="drop"),
-    "not tcp4",
-    Instruction(IF_EQUAL, socket.IPPROTO_ICMP, otherwise="drop"),
-    Instruction(LOAD_BYTE, 34),
-    Instruction(IF_GREATER, 3, then="drop", otherwise="pass"),  # echo reply, destination unreachable
+_ONLY_NEIGHBOUR_DISCOVERY: Final[Rules] = (
+    require(IPV6_NEXT_HEADER.equals(IPPROTO_ICMPV6)),
+    require(ICMPV6_TYPE.equals(Icmp6.NEIGHBOUR_SOLICITATION, Icmp6.NEIGHBOUR_ADVERTISEMENT)),
+    PASS,
 )
-_RESPONSES6: Final[Program] = (
-    Instruction(LOAD_BYTE, 20),
-    Instruction(IF_EQUAL, socket.IPPROTO_TCP, otherwise="not tcp6"),
-    Instruction(LOAD_BYTE, 67),
-    Instruction(IF_ANY_BIT, _TCP_ACK_OR_RST, then="pass", otherwise="drop"),
-    "not tcp6",
-    Instruction(IF_EQUAL, socket.IPPROTO_ICMPV6, otherwise="drop"),
-    Instruction(LOAD_BYTE, 54),
-    Instruction(IF_EQUAL, 1, then="pass"),  # destination unreachable
-    Instruction(IF_EQUAL, 129, then="pass", otherwise="neighbour discovery"),  # echo reply
+
+#: Without connection tracking, a UDP response cannot be told from a request.
+_ONLY_RESPONSES4: Final[Rules] = (
+    when(IPV4_IS_FRAGMENT, DROP),  # fragments could hide TCP's flags
+    when(IPV4_PROTOCOL.equals(IPPROTO_TCP), require(TCP4_FLAGS.has_any_bit(TCP_ACK | TCP_RST)), PASS),
+    require(IPV4_PROTOCOL.equals(IPPROTO_ICMP)),
+    require(ICMP_TYPE.equals(Icmp.ECHO_REPLY, Icmp.DESTINATION_UNREACHABLE)),
 )
-_PASS: Final[Program] = (Instruction(IF_EQUAL, 0, then="pass", otherwise="pass"),)
-_NEIGHBOUR_DISCOVERY: Final[Program] = (
-    "neighbour discovery",
-    Instruction(LOAD_BYTE, 20),
-    Instruction(IF_EQUAL, socket.IPPROTO_ICMPV6, otherwise="drop"),
-    Instruction(LOAD_BYTE, 54),
-    Instruction(IF_EQUAL, 135, then="pass"),
-    Instruction(IF_EQUAL, 136, then="pass", otherwise="drop"),
+_ONLY_RESPONSES6: Final[Rules] = (
+    when(IPV6_NEXT_HEADER.equals(IPPROTO_TCP), require(TCP6_FLAGS.has_any_bit(TCP_ACK | TCP_RST)), PASS),
+    require(IPV6_NEXT_HEADER.equals(IPPROTO_ICMPV6)),
+    when(ICMPV6_TYPE.equals(Icmp6.ECHO_REPLY, Icmp6.DESTINATION_UNREACHABLE), PASS),
+    *_ONLY_NEIGHBOUR_DISCOVERY,
 )
 
 
-def make_host_filter(cidr: Cidr, cidr6: Cidr | None, *, is_internal: bool) -> Program:
+def make_host_filter(cidr: Cidr, cidr6: Cidr | None, *, is_internal: bool) -> Rules:
     """Pass only packets from the network's subnet to the host's own address in it."""
-    ipv4: Program = (
-        "ipv4",
-        Instruction(LOAD_BYTE, 14),
-        Instruction(IF_EQUAL, 0x45, otherwise="drop"),  # options could hold a source route
-        *_require(26, cidr, cidr.prefix_len),
-        *_require(30, cidr, cidr.BITS),
-        *(_RESPONSES4 if is_internal else _PASS),
-    )
-    if cidr6 is None:
-        return (*_BY_ETHERTYPE, *ipv4, "ipv6", *DROP_ALL)
+    ipv4 = _make_ipv4_rules(cidr, is_internal=is_internal)
+    ipv6 = _make_ipv6_rules(cidr6, is_internal=is_internal) if cidr6 else DROP_ALL
+    return (when(IS_IPV4, *ipv4, PASS), when(IS_IPV6, *ipv6, PASS), require(IS_ARP))
+
+
+def _make_ipv4_rules(cidr: Cidr, *, is_internal: bool) -> Rules:
     return (
-        *_BY_ETHERTYPE,
-        *ipv4,
-        "ipv6",
-        Instruction(LOAD_HALF, 38),
-        Instruction(IF_EQUAL, 0xFF02, then="neighbour discovery"),
-        Instruction(IF_EQUAL, 0xFE80, then="neighbour discovery"),
-        *_require(38, cidr6, cidr6.BITS),
-        Instruction(LOAD_HALF, 22),
-        Instruction(IF_EQUAL, 0xFE80, then="neighbour discovery"),
-        *_require(22, cidr6, cidr6.prefix_len),
-        *(_RESPONSES6 if is_internal else _PASS),
-        *_NEIGHBOUR_DISCOVERY,
+        require(IPV4_HAS_NO_OPTIONS),  # options could hold a source route
+        require(IPV4_SOURCE.is_in(cidr), IPV4_DESTINATION.equals(cidr.address)),
+        *(_ONLY_RESPONSES4 if is_internal else ()),
     )
 
 
-def _require(offset: int, cidr: Cidr, prefix_len: int) -> Iterator[Instruction]:
-    """Drop the frame unless the address at `offset` starts with that many bits of the CIDR's address."""
-    for start in range(0, prefix_len, 32):
-        mask = 0xFFFFFFFF << max(0, start + 32 - prefix_len) & 0xFFFFFFFF
-        yield Instruction(LOAD_WORD, offset + start // 8)
-        yield Instruction(AND, mask)
-        yield Instruction(IF_EQUAL, cidr.address >> (cidr.BITS - 32 - start) & mask, otherwise="drop")
+def _make_ipv6_rules(cidr: Cidr, *, is_internal: bool) -> Rules:
+    is_for_link = any_of(IPV6_DESTINATION.is_in(LINK_LOCAL_MULTICAST), IPV6_DESTINATION.is_in(LINK_LOCAL))
+    return (
+        when(is_for_link, *_ONLY_NEIGHBOUR_DISCOVERY),
+        require(IPV6_DESTINATION.equals(cidr.address)),
+        when(IPV6_SOURCE.is_in(LINK_LOCAL), *_ONLY_NEIGHBOUR_DISCOVERY),
+        require(IPV6_SOURCE.is_in(cidr)),
+        *(_ONLY_RESPONSES6 if is_internal else ()),
+    )

@@ -8,60 +8,67 @@ Unlike firewall rules, it needs no br_netfilter, sees frames with VLAN tags, and
 
 from __future__ import annotations
 
-import socket
 from contextlib import suppress
+from socket import (
+    IPPROTO_DSTOPTS,
+    IPPROTO_FRAGMENT,
+    IPPROTO_HOPOPTS,
+    IPPROTO_ICMPV6,
+    IPPROTO_ROUTING,
+    IPPROTO_UDP,
+)
 from typing import Final
 
-from weave_cli.host.devices.tc_bpf import (
-    EGRESS,
-    IF_ANY_BIT,
-    IF_EQUAL,
-    IF_GREATER,
-    LOAD_BYTE,
-    LOAD_HALF,
-    LOAD_WORD,
-    Instruction,
-    Program,
-    attach_program,
+from weave_cli.host.devices.frame_fields import (
+    DESTINATION_MAC,
+    DISCOVERY_HOP_LIMIT,
+    FRAGMENT_NEXT_HEADER,
+    HAS_VLAN_ID,
+    ICMPV6_TYPE,
+    IPV6_HOP_LIMIT,
+    IPV6_NEXT_HEADER,
+    IPV6_SOURCE,
+    IS_IPV4,
+    IS_IPV6,
+    IS_VLAN,
+    LINK_LOCAL,
+    Icmp6,
 )
+from weave_cli.host.devices.frame_rules import DROP, PASS, Rules, all_of, require, when
+from weave_cli.host.devices.tc_bpf import EGRESS, attach_program
+
+_SPANNING_TREE_MAC: Final = 0x01_80_C2_00_00_00
 
 #: Frames to 01:80:c2:00:00:01 through 0f. Spanning tree (00) passes, so that switches can detect loops.
-_LINK_LOCAL: Final[Program] = (
-    Instruction(LOAD_WORD, 0),
-    Instruction(IF_EQUAL, 0x0180C200, otherwise="not link-local"),
-    Instruction(LOAD_HALF, 4),
-    Instruction(IF_EQUAL, 0, then="not link-local"),
-    Instruction(IF_GREATER, 0x0F, otherwise="drop"),
-    "not link-local",
+NO_LINK_LOCAL_FRAMES: Final[Rules] = (
+    when(
+        DESTINATION_MAC.has_prefix(_SPANNING_TREE_MAC, 44),
+        require(DESTINATION_MAC.equals(_SPANNING_TREE_MAC)),
+    ),
 )
 
 #: Router advertisements, and packets that could hide one (RFC 7113). A valid one has hop limit 255 and a
 #: link-local source (RFC 4861, section 6.1.2), so almost all other packets skip the remaining checks.
-_ADVERTISEMENTS: Final[Program] = (
-    Instruction(LOAD_HALF, 12),
-    Instruction(IF_EQUAL, 0x86DD, then="ipv6"),
+NO_ADVERTISEMENTS: Final[Rules] = (
+    when(IS_IPV4, PASS),
+    when(
+        IS_IPV6,
+        when(
+            all_of(IPV6_HOP_LIMIT.equals(DISCOVERY_HOP_LIMIT), IPV6_SOURCE.is_in(LINK_LOCAL)),
+            when(IPV6_NEXT_HEADER.equals(IPPROTO_HOPOPTS, IPPROTO_ROUTING, IPPROTO_DSTOPTS), DROP),
+            # Multicast DNS sends large datagrams with hop limit 255.
+            when(
+                IPV6_NEXT_HEADER.equals(IPPROTO_FRAGMENT), require(FRAGMENT_NEXT_HEADER.equals(IPPROTO_UDP))
+            ),
+            when(
+                IPV6_NEXT_HEADER.equals(IPPROTO_ICMPV6),
+                when(ICMPV6_TYPE.equals(Icmp6.ROUTER_ADVERTISEMENT), DROP),
+            ),
+        ),
+        PASS,
+    ),
     # The kernel has removed the first VLAN tag. Receivers skip any further tags with VLAN ID 0.
-    Instruction(IF_EQUAL, 0x8100, then="tagged"),
-    Instruction(IF_EQUAL, 0x88A8, otherwise="pass"),
-    "tagged",
-    Instruction(LOAD_HALF, 14),
-    Instruction(IF_ANY_BIT, 0x0FFF, then="pass", otherwise="drop"),
-    "ipv6",
-    Instruction(LOAD_BYTE, 21),  # hop limit
-    Instruction(IF_EQUAL, 255, otherwise="pass"),
-    Instruction(LOAD_BYTE, 22),  # first byte of the source
-    Instruction(IF_EQUAL, 0xFE, otherwise="pass"),
-    Instruction(LOAD_BYTE, 20),  # next header
-    Instruction(IF_EQUAL, socket.IPPROTO_HOPOPTS, then="drop"),
-    Instruction(IF_EQUAL, socket.IPPROTO_ROUTING, then="drop"),
-    Instruction(IF_EQUAL, socket.IPPROTO_DSTOPTS, then="drop"),
-    Instruction(IF_EQUAL, socket.IPPROTO_FRAGMENT, then="fragment"),
-    Instruction(IF_EQUAL, socket.IPPROTO_ICMPV6, otherwise="pass"),
-    Instruction(LOAD_BYTE, 54),  # ICMPv6 type
-    Instruction(IF_EQUAL, 134, then="drop", otherwise="pass"),
-    "fragment",
-    Instruction(LOAD_BYTE, 54),  # next header; multicast DNS sends large datagrams with hop limit 255
-    Instruction(IF_EQUAL, socket.IPPROTO_UDP, otherwise="drop"),
+    when(IS_VLAN, require(HAS_VLAN_ID)),
 )
 
 
@@ -71,5 +78,5 @@ def add_filter(index: int, *, drops_advertisements: bool) -> None:
     Does nothing if the filter already exists. Raises OSError.
     """
     with suppress(FileExistsError):
-        program = (*_LINK_LOCAL, *(_ADVERTISEMENTS if drops_advertisements else ()))
-        attach_program(index, EGRESS, program, replaces=False)
+        rules = (*NO_LINK_LOCAL_FRAMES, *(NO_ADVERTISEMENTS if drops_advertisements else ()))
+        attach_program(index, EGRESS, rules, replaces=False)

@@ -1,0 +1,31 @@
+"""The roles of containers on a network with `--isolate-containers`. No I/O.
+
+A spoke (an ordinary container) communicates only with hubs. The role is part of the MAC address, so the
+filters of one container need to know nothing about the others. See docs/internals/data-path.md.
+"""
+
+from __future__ import annotations
+
+from enum import StrEnum
+from typing import Final
+
+#: The endpoint option that makes a container a hub.
+HUB_OPTION: Final = "works.weave.hub"
+
+#: The first byte of a spoke's MAC address. It lacks the "locally administered" bit, which all other addresses
+#: that weave or Docker generate have, so neither a hub nor a host gets it by chance.
+SPOKE_MAC_PREFIX: Final = 0xEC
+
+
+class Role(StrEnum):
+    """A container's role on one network. The values are part of the API and of the protocol."""
+
+    NONE = ""
+    """The network does not isolate its containers."""
+    HUB = "hub"
+    SPOKE = "spoke"
+
+
+def read_role(mac: str) -> Role:
+    """Return the role that a MAC address has on a network that isolates its containers."""
+    return Role.SPOKE if mac.lower().startswith(f"{SPOKE_MAC_PREFIX:x}:") else Role.HUB
