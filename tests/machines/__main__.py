@@ -13,13 +13,13 @@ from types import FrameType
 from tests.lab import engines
 from tests.lab.hosts import Lab
 from tests.machines.machine import Machine
-from tests.machines.matrix import ARM, ROWS, SELINUX, Row
+from tests.machines.matrix import ARM, ROWS, SELINUX, TYPICAL, Row
 from tests.machines.user_mode import make_machine
 
 
 def main(arguments: list[str]) -> int:
     """Run the machine until the shell or script ends, and return its exit status."""
-    rows = {str(row): row for row in (*ROWS, ARM, SELINUX)}
+    rows = {str(row): row for row in (*ROWS, ARM, SELINUX, TYPICAL)}
     parser = argparse.ArgumentParser(prog="python -m tests.machines", description=__doc__)
     parser.add_argument("row", choices=rows, help="one of %(choices)s", metavar="ROW")
     parser.add_argument("script", nargs="?", type=Path, help="a bash script; default: an interactive shell")

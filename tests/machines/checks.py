@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from functools import partial
 from typing import Final
 
 from tests.lab.checks import until
 from tests.lab.hosts import LabHost
+from tests.lab.operations import at_once
 from tests.machines.machine import Machine
 
 SETTLE_S: Final = 300.0
@@ -25,3 +27,27 @@ def find_problems(machine: Machine) -> Mapping[str, str]:
 def wait_for_ping(host: Host, ping: str) -> None:
     """Retry the ping until it succeeds; routes and names may still be propagating."""
     until(lambda: host.sh(ping).status == 0, SETTLE_S, f"{host.name}: {ping}")
+
+
+def run_on_all(hosts: Sequence[Host], command: str) -> list[str]:
+    return at_once(*(partial(host.run, command, timeout=600) for host in hosts))
+
+
+def set_br_netfilter(machines: Sequence[Machine], is_on: bool) -> None:
+    run_on_all(machines, f"sysctl net.bridge.bridge-nf-call-{{ip,ip6}}tables={is_on:d}")
+
+
+def wait_for_overlay(machines: Sequence[Machine], overlay: str | None) -> None:
+    """Wait until two machines are connected with this overlay or, with None, not directly."""
+
+    def find_overlay(machine: Machine, other: Machine) -> str | None:
+        report = json.loads(machine.run("curl -sS -H 'Accept: application/json' 127.0.0.1:6784/report"))
+        for connection in report["Router"]["Connections"]:
+            if connection["Address"].startswith(f"{other.ip}:") and connection["State"] == "established":
+                return (connection["Attrs"] or {}).get("name", "")
+        return None
+
+    one, two = machines
+    until(
+        lambda: find_overlay(one, two) == find_overlay(two, one) == overlay, SETTLE_S, f"{overlay=}", every=2
+    )

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import signal
 from collections.abc import Generator, Iterator
-from types import FrameType
 
 import pytest
 
@@ -21,27 +19,26 @@ def pytest_runtest_makereport(
 ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
     """Attach diagnostics of the machine and the host to a failure report, before they stop."""
     report = yield
-    if call.when == "call" and report.failed:
-        for name in ("machine", "peer"):
-            host = getattr(item, "funcargs", {}).get(name)
+    if call.when != "teardown" and report.failed:
+        fixtures = getattr(item, "funcargs", {})
+        for host in (fixtures.get("machine"), fixtures.get("peer"), *fixtures.get("machines", ())):
             if isinstance(host, Machine | LabHost):
                 report.sections.append((f"{host.name} when the test failed", host.describe()))
     return report
 
 
 @pytest.fixture
-def lab() -> Iterator[Lab]:
+def lab(cleanup_on_sigterm: None) -> Iterator[Lab]:
     """The lab whose switch connects the machine and the peer."""
+    with Lab(engines.prepare(engines.DEFAULT)) as instance:
+        yield instance
 
-    def terminated(number: int, frame: FrameType | None) -> None:
-        raise KeyboardInterrupt
 
-    before = signal.signal(signal.SIGTERM, terminated)
-    try:
-        with Lab(engines.prepare(engines.DEFAULT)) as instance:
-            yield instance
-    finally:
-        signal.signal(signal.SIGTERM, before)
+@pytest.fixture(scope="module")
+def module_lab(cleanup_on_sigterm: None) -> Iterator[Lab]:
+    """The lab for machines that the tests of a module share."""
+    with Lab(engines.prepare(engines.DEFAULT)) as instance:
+        yield instance
 
 
 @pytest.fixture

@@ -6,20 +6,24 @@ import base64
 import contextlib
 import io
 import json
+import logging
 import os
 import socket
 import subprocess
 import tarfile
 import time
 import uuid
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any, Final
 
 from tests.lab.hosts import Lab
+from tests.lab.operations import at_once
 from tests.lab.shell import CommandError, Result
 from tests.machines import disks, kernels
 from tests.machines.matrix import Row
+
+log = logging.getLogger(__name__)
 
 #: Everything takes at least ten times as long under emulation.
 _TIMEOUT_S: Final = 600.0
@@ -64,6 +68,7 @@ class Machine:
         self.ip = lab.switch.address(number)
         self.console: Path = lab.slot.directory / f"{self.name}.console"
         self._lab = lab
+        self._machine_id = uuid.uuid4().hex
         self._is_isolated = is_isolated
         self._boot_options = boot_options
         self._cpu = cpu or row.userland.architecture.cpu
@@ -104,6 +109,7 @@ class Machine:
 
         Kills the command and raises CommandError after `timeout` seconds.
         """
+        log.info("%s$ %s", self.name, command)
         self._send_command(command, timeout, stdin)
         deadline = time.monotonic() + timeout + _TIMEOUT_S
         response = self._receive(deadline)
@@ -213,6 +219,7 @@ class Machine:
         gateway = f"{self._lab.switch.subnet}.254"
         return [
             *("quiet", "net.ifnames=0", "systemd.show_status=0", f"systemd.hostname={self.name}"),
+            f"systemd.machine_id={self._machine_id}",
             f"ip={self.ip}::{gateway}:255.255.255.0::eth0:none",
             *(f"NAMESERVER={gateway}", f"FIREWALL={self.row.firewall}"),
             *(["security=selinux"] if self.row.userland.selinux else []),
@@ -275,3 +282,15 @@ class Machine:
             message: dict[str, Any] = json.loads(line)
             return message
         return {}
+
+
+@contextlib.contextmanager
+def booted(lab: Lab, *rows: Row) -> Iterator[list[Machine]]:
+    """Boot a machine for each row at the same time, as host1, host2 and so on."""
+    machines = [Machine(row, lab, number) for number, row in enumerate(rows, start=1)]
+    try:
+        at_once(*(machine.start for machine in machines))
+        yield machines
+    finally:
+        for machine in machines:
+            machine.end()

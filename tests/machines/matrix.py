@@ -30,6 +30,8 @@ class Userland:
     @property
     def name(self) -> str:
         name = self.suite if self.architecture == AMD64 else f"{self.suite}+{self.architecture.name}"
+        if "systemd-resolved" in self.packages:
+            name += "+resolved"
         return f"{name}+selinux" if self.selinux else name
 
 
@@ -49,6 +51,7 @@ class Row:
 LINUX: Final = {"bullseye": "5.10", "bookworm": "6.1", "trixie": "6.12", "sid": "newest"}
 
 DEBIAN_12: Final = Userland(suite="bookworm", python="3.11", engine="20.10", packages=())
+DEBIAN_12_RESOLVED: Final = replace(DEBIAN_12, packages=("avahi-daemon", "libnss-mdns", "systemd-resolved"))
 DEBIAN_13: Final = Userland(suite="trixie", python="3.13", engine="26.1")
 DEBIAN_13_SELINUX: Final = replace(
     DEBIAN_13,
@@ -78,3 +81,4 @@ ARM: Final = Row(
     firewall="none",
 )
 SELINUX: Final = Row(userland=DEBIAN_13_SELINUX, kernel="bookworm", firewall="legacy")
+TYPICAL: Final = Row(userland=DEBIAN_12_RESOLVED, kernel="bookworm", firewall="ufw")

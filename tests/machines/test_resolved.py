@@ -10,21 +10,8 @@ from tests.lab.checks import until
 from tests.lab.hosts import LabHost
 from tests.machines.checks import SETTLE_S, Host, find_problems
 from tests.machines.machine import Machine
-from tests.machines.matrix import Row, Userland
+from tests.machines.matrix import DEBIAN_12_RESOLVED, Row
 
-
-class _WithResolved(Userland):
-    @property
-    def name(self) -> str:
-        return f"{self.suite}+resolved"
-
-
-_DEBIAN: Final = _WithResolved(
-    suite="bookworm",
-    python="3.11",
-    engine="20.10",
-    packages=("avahi-daemon", "libnss-mdns", "systemd-resolved"),
-)
 _LAUNCH_S: Final = 900.0
 _STUB: Final = "/run/systemd/resolve/stub-resolv.conf"
 _SERVER: Final = "busybox sh -c 'echo hello >/index.html; httpd -f'"
@@ -54,7 +41,9 @@ def find_fixes(machine: Machine) -> list[str]:
 
 
 @pytest.mark.timeout(2 * 3600)
-@pytest.mark.parametrize("row", [Row(userland=_DEBIAN, kernel="bookworm", firewall="legacy")], ids=str)
+@pytest.mark.parametrize(
+    "row", [Row(userland=DEBIAN_12_RESOLVED, kernel="bookworm", firewall="legacy")], ids=str
+)
 def test_names_resolve_before_and_after_a_reboot(machine: Machine, peer: LabHost) -> None:
     start_shop(machine, peer)
     peer.run(f"docker run -d --init --net=weave --name web {_SERVER}")

@@ -9,7 +9,9 @@ import shlex
 from typing import Final
 
 from tests.lab.checks import until
+from tests.lab.datapath.traffic import check_traffic, find_endpoint
 from tests.lab.hosts import LabHost
+from tests.lab.operations import networks, start
 from weave_cli.base.names import image_name
 
 TwoHosts = tuple[LabHost, LabHost]
@@ -97,6 +99,16 @@ def test_the_largest_datagram_and_100_megabytes_arrive_as_sent(launched_pair: Tw
     sent = _run(sending, _SEND_STREAM, target)
     assert sent.startswith(f"{100 << 20} ")
     until(lambda: _receiver_log(receiving) == f"listening\n{sent}", 30, "the stream arrived whole")
+
+
+def test_the_automatic_and_a_created_network_carry_all_traffic(launched_pair: TwoHosts) -> None:
+    one, two = launched_pair
+    one.run("weave network create shop")
+    until(lambda: "shop" in networks(two), 20, "both hosts have the network")
+    for network in ("weave", "shop"):
+        for host in launched_pair:
+            start(host, f"on-{network}", f"--net={network}")
+        check_traffic(*(find_endpoint(host, f"on-{network}") for host in launched_pair))
 
 
 def _listen(host: LabHost, program: str) -> str:

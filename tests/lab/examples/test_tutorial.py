@@ -30,9 +30,10 @@ _SHELL: Final = "cd /tmp/weave && PS1='<status $?>' COMPOSE_PROGRESS=plain bash 
 _PROMPT: Final = r"<status \d+>"
 
 
-def _read_steps() -> Iterator[tuple[str, str, str]]:
-    """The host, the text and the expected output of each command."""
-    for block in re.findall(r"```console\n(.*?)```", (_ROOT / "docs/tutorial.md").read_text(), re.DOTALL):
+def read_steps(before: str = "## Next steps") -> Iterator[tuple[str, str, str]]:
+    """The host, the text and the expected output of each command before that heading."""
+    text, _ = (_ROOT / "docs/tutorial.md").read_text().split(before)
+    for block in re.findall(r"```console\n(.*?)```", text, re.DOTALL):
         _, *parts = re.split(r"^(\S+)\$ (.+)\n", block, flags=re.MULTILINE)
         for prompt, command, output in zip(parts[::3], parts[1::3], parts[2::3], strict=True):
             for host in ("host1", "host2") if prompt == "every-host" else (prompt,):
@@ -93,7 +94,7 @@ def test_the_tutorial_works_as_written(
     two_hosts: tuple[LabHost, LabHost], shells: dict[str, Terminal]
 ) -> None:
     transcript = ""
-    for name, command, expected in _read_steps():
+    for name, command, expected in read_steps():
         if "pipx install" in command:
             # Lab hosts have weave already. tests/packaging/test_pipx.py runs this line of the README.
             assert f"sudo {command}\n" in (_ROOT / "README.md").read_text()
