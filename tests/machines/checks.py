@@ -41,8 +41,10 @@ def wait_for_overlay(machines: Sequence[Machine], overlay: str | None) -> None:
     """Wait until two machines are connected with this overlay or, with None, not directly."""
 
     def find_overlay(machine: Machine, other: Machine) -> str | None:
-        report = json.loads(machine.run("curl -sS -H 'Accept: application/json' 127.0.0.1:6784/report"))
-        for connection in report["Router"]["Connections"]:
+        result = machine.sh("curl -fsS -H 'Accept: application/json' 127.0.0.1:6784/report")
+        if result.status != 0:
+            return "unknown"  # the router is starting
+        for connection in json.loads(result.stdout)["Router"]["Connections"]:
             if connection["Address"].startswith(f"{other.ip}:") and connection["State"] == "established":
                 return (connection["Attrs"] or {}).get("name", "")
         return None

@@ -18,7 +18,6 @@ from pathlib import Path
 from typing import Any, Final
 
 from tests.lab.hosts import Lab
-from tests.lab.operations import at_once
 from tests.lab.shell import CommandError, Result
 from tests.machines import disks, kernels
 from tests.machines.matrix import Row
@@ -289,7 +288,11 @@ def booted(lab: Lab, *rows: Row) -> Iterator[list[Machine]]:
     """Boot a machine for each row at the same time, as host1, host2 and so on."""
     machines = [Machine(row, lab, number) for number, row in enumerate(rows, start=1)]
     try:
-        at_once(*(machine.start for machine in machines))
+        # Not in threads, because QEMU is killed when the thread that started it ends.
+        for machine in machines:
+            machine._power_on(disks.prepare(machine.row.userland))
+        for machine in machines:
+            machine._wait_for_boot()
         yield machines
     finally:
         for machine in machines:

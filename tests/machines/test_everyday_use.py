@@ -83,6 +83,8 @@ def test_everyday_use(machine: Machine, peer: LabHost) -> None:
         machine.reboot()
         check_connectivity(machine, peer, far)
         wait_for_ping(machine, f"ping -c1 -W5 -q {far}")
+        log = machine.run("journalctl --boot --unit=weave-router --unit=weave-plugin")
+        assert "launch --resume" not in log and "does not use IPv6" not in log, log
     with step("doctor on everything"):
         until(lambda: is_healthy(machine), SETTLE_S, "doctor finds nothing wrong", every=5)
     with step("weave reset"):

@@ -6,15 +6,17 @@ Setting them up takes minutes, so the tests share them.
 
 from __future__ import annotations
 
+import json
 import re
 from contextlib import contextmanager
 
 import pytest
 
 from tests.lab import demo
+from tests.lab.checks import until
 from tests.lab.datapath.traffic import Endpoint, check_exposure, check_traffic, find_endpoint
 from tests.lab.examples.test_tutorial import read_steps
-from tests.machines.checks import find_problems, run_on_all, set_br_netfilter, wait_for_overlay
+from tests.machines.checks import SETTLE_S, find_problems, run_on_all, set_br_netfilter, wait_for_overlay
 from tests.machines.machine import booted
 from tests.machines.matrix import TYPICAL
 
@@ -23,7 +25,7 @@ pytestmark = pytest.mark.timeout(1800)
 _PREPARE = """set -e
 ln -sf /run/systemd/resolve/stub-resolv.conf /etc/resolv.conf
 systemctl is-active systemd-resolved apparmor ufw
-grep -q 'docker-default (enforce)' /sys/kernel/security/apparmor/profiles
+docker info -f '{{.SecurityOptions}}' | grep apparmor
 ufw allow 6783/tcp
 ufw allow 6783:6784/udp
 iptables -S INPUT | grep -qx -- '-P INPUT DROP'
@@ -31,6 +33,25 @@ docker tag busybox busybox:1.37
 """
 _RUN = "docker run -d --init --restart=always"
 _SERVER = "busybox sh -c 'echo hello >/index.html; exec httpd -f'"
+#: Sends a frame from the MAC address 0a:00:00:00:00:LAST through the tunnel, as any program could.
+_FORGE = """
+import contextlib, os, socket, sys
+user, last, vni, source, target, port = sys.argv[1:]
+os.setuid(int(user))
+packet = bytes.fromhex(f"08000000 {vni}00 ffffffffffff 0a00000000{last} 88b6") + bytes(46)
+for source_port in (800, 50000):
+    with contextlib.suppress(PermissionError), socket.socket(type=socket.SOCK_DGRAM) as sock:
+        sock.bind((source, source_port))
+        sock.sendto(packet, (target, int(port)))
+"""
+#: Makes the router's container send from the ports that 0.5.0 used on created networks.
+_RESTORE_FAULT = """set -e
+root=/proc/$(docker inspect -f '{{.State.Pid}}' weave)/root
+file=$(find $root/ -xdev -path '*/host/devices/vxlan.py')
+sed -i 's/= _PRIVILEGED_PORTS if /&network.is_automatic and /' $file
+rm -f ${file%/*}/__pycache__/vxlan.*
+docker restart weave
+"""
 
 
 def _type(machines, steps):
@@ -98,3 +119,79 @@ def test_all_users_of_an_exposed_host_reach_containers_before_and_after_a_relaun
     check_traffic(near, far)
     assert one.run("curl -sS -m 60 http://web2.shop.weave.local") == "hello"
     assert find_problems(one).keys() <= {"clocks.skew"}  # a busy machine's clock lags
+
+
+def test_users_cannot_forge_frames(machines, shop):
+    one, two = machines
+    vni = find_endpoint(one, "web1").bridge.removeprefix("weavebr-")
+    links = run_on_all(machines, f"ip -j -d link show weavevx-{vni}")
+    near, far = (json.loads(link)[0]["linkinfo"]["info_data"] for link in links)
+    for user, last in ((65534, "01"), (0, "02")):
+        one.run(f"python3 - {user} {last} {vni} {near['local']} {far['local']} {far['port']}", stdin=_FORGE)
+    until(lambda: "0a:00:00:00:00:02" in two.run("bridge fdb show"), SETTLE_S, "root's frame arrives")
+    assert "0a:00:00:00:00:01" not in two.run("bridge fdb show")
+
+
+@pytest.mark.night
+def test_dropped_replies_are_detected_and_a_relaunch_repairs_them_under_traffic(machines, shop):
+    one, two = machines
+    near, far = _find_webs(machines)
+    one.run(_RESTORE_FAULT)
+    until(lambda: "srcport 49152" in one.run("ip -d link show type vxlan"), SETTLE_S, "the fault", every=2)
+    wait_for_overlay(machines, "wireguard")
+    targets = json.loads(one.sh("weave connectivity test --hosts -o json").stdout)["data"]["targets"]
+    assert [target["network"] for target in targets if target["loss"]] == ["shop"], targets
+
+    one.run("docker exec -d web1 sh -c 'sleep 1d | nc -l -p 9000 >/received'")
+    count = "n=0; until [ -e /stop ]; do echo $((n += 1)); sleep 0.2; done; echo end"
+    two.run(f"docker exec -d web2 sh -c '({count}) | nc {near.address} 9000'")
+    until(lambda: one.run("docker exec web1 cat /received"), SETTLE_S, "the stream has begun")
+    one.run("weave relaunch --recreate router")
+    two.run("docker exec web2 touch /stop")
+    until(lambda: one.run("docker exec web1 tail -n1 /received") == "end", SETTLE_S, "the stream survives")
+    wait_for_overlay(machines, "wireguard")
+    check_traffic(near, far)
+    one.run("weave connectivity test --hosts")
+
+
+@pytest.mark.night
+def test_isolated_containers_reach_only_hubs(machines, shop):
+    one, two = machines
+    one.run("weave network create --isolate-containers edge")
+    until(lambda: "edge" in two.run("docker network ls"), SETTLE_S, "both hosts have the network")
+    run_on_all(machines, f"{_RUN} --net=edge --name app {_SERVER}")
+    one.run(f"{_RUN} --net=name=edge,driver-opt=works.weave.hub=true --name hub {_SERVER}")
+    near, far = (find_endpoint(machine, "app") for machine in machines)
+    check_traffic(find_endpoint(one, "hub"), far)
+    for source, target in ((near, far), (far, near)):
+        assert " 0 received" in source.run(f"ping -qc5 -W3 {target.address} || true")
+    one.run("weave connectivity test --hosts")
+    one.run("docker rm -f hub app")
+    two.run("docker rm -f app")
+
+
+@pytest.mark.night
+@pytest.mark.timeout(3600)
+def test_exposure_names_and_ufw_rules_survive_a_relaunch_and_a_reboot(module_lab, machines, shop):
+    one, two = machines
+    web = find_endpoint(two, "web2").address
+    admitted, denied = (module_lab.host(number) for number in (4, 5))
+    run_on_all((admitted, denied), f"ip route add {web} via {one.ip}")
+    one.run(f"weave expose --network shop --allow-from {admitted.ip}/31")
+    fetch = f"curl -sS -m 10 http://{web}"
+    assert denied.run(fetch) == "hello"
+    one.run(f"ufw route deny from {denied.ip}")
+
+    def check():
+        wait_for_overlay(machines, "wireguard")
+        by_name = "curl -sS -m 20 http://web2.shop.weave.local"
+        until(lambda: one.sh(by_name).stdout == "hello\n", SETTLE_S, "the name works", every=2)
+        assert admitted.run(fetch) == "hello"
+        assert denied.sh(fetch).status != 0
+        assert one.sh("journalctl --boot | grep 'apparmor=.DENIED'").stdout == ""
+
+    check()
+    one.run("weave relaunch --recreate router")
+    check()
+    one.reboot()
+    check()

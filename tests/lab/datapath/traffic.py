@@ -107,13 +107,16 @@ def _serving(*endpoints):
 def _without_shortcut(endpoint):
     """The router adds no shortcut around a bridge that filters, even if only the other address family.
 
-    A capture would also do, but then the bridge forwards copies of frames, which have no owner.
+    A capture alone would not do: the bridge then forwards copies of frames, which have no owner.
     """
     option = "nf_call_iptables" if ":" in endpoint.address else "nf_call_ip6tables"
     change = f"ip link set {endpoint.bridge} type bridge {option}"
     endpoint.host.run(f"{change} 1")
+    # The router reads that option when it sees a new flow. A capture removes the existing ones.
+    endpoint.host.run(f"ip link set {endpoint.bridge} promisc on")
     try:
         until(lambda: not endpoint.has_shortcut(), _TIMEOUT_S, "the shortcut ends", every=1)
+        endpoint.host.run(f"ip link set {endpoint.bridge} promisc off")
         yield
         assert not endpoint.has_shortcut()
     finally:
