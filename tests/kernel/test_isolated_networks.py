@@ -277,6 +277,17 @@ def test_network_with_the_vni_of_another_is_rejected(router: Routers) -> None:
     assert (status, "same VNI" in text) == (400, True)
 
 
+def test_devices_are_repaired_like_those_of_the_automatic_network(router: Routers) -> None:
+    here = router()
+    here.start()
+    here.host.container(ensure(here, RED.key))
+    for damage in (f"{RED.vxlan} down", f"{RED.vxlan} nomaster", f"{RED.bridge} down"):
+        here.host.run(f"ip link set {damage}")
+        ensure(here, RED.key)
+        assert RED.bridge in here.host.run("ip -br link show up")
+        assert RED.vxlan in here.host.run(f"ip -br link show up master {RED.bridge}")
+
+
 def test_idle_isolated_network_is_removed(underlay: Underlay) -> None:
     host = underlay.host()
 
@@ -285,8 +296,10 @@ def test_idle_isolated_network_is_removed(underlay: Underlay) -> None:
         await manager.open()
         await manager.ensure(RED.key)
         host.container(bridge=RED.bridge)
+        host.run(f"sysctl net.ipv4.conf.{RED.bridge}.forwarding=1")
         await manager.repair()
         assert manager.isolated_networks == {RED}
+        assert host.run(f"sysctl -n net.ipv4.conf.{RED.bridge}.forwarding").strip() == "0"
         host.run("ip link del vethwl1")
         await manager.repair()
         assert not manager.isolated_networks

@@ -10,7 +10,7 @@ import asyncio
 import logging
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 from typing import Final
 
 from weave_cli.base.errors import HostError
@@ -19,8 +19,9 @@ from weave_cli.daemon.tasks import time_to_tick
 from weave_cli.host.devices.bridge import ensure_bridge
 from weave_cli.host.devices.veth import is_link_present
 from weave_cli.host.devices.wireguard import TunnelSettings
-from weave_cli.host.netlink.interfaces import read_mtu
+from weave_cli.host.netlink.links import find_link
 from weave_cli.host.network import ensure_ports, list_isolated_networks, remove_network
+from weave_cli.host.system.sysctls import ensure_sysctls
 from weave_cli.net.networks import Network, derive_isolated_network
 from weave_cli.router.datapath.overlay.device_macs import isolated_device_macs
 
@@ -140,6 +141,8 @@ class IsolatedNetworkManager:
                     self._used_at[network] = now
                 elif now - used_at > self._idle_s:
                     await self._remove(network)
+            for network in self._used_at:
+                ensure_sysctls(network)  # `sysctl --system` and udev reset them
             broken = [network for network in self._used_at if not self._is_ready(network)]
             for network in broken:
                 log.warning("repairing missing or changed devices of isolated network %06x", network.vni)
@@ -160,15 +163,15 @@ class IsolatedNetworkManager:
 
     def _is_ready(self, network: Network) -> bool:
         ports = network.uplinks if self._has_vxlan6() else (network.vxlan, network.tap)
-        if network in self._used_at and all(map(is_link_present, ports)):
-            with suppress(OSError):
-                return read_mtu(network.bridge) == self._mtu()
-        return False
+        bridge = find_link(network.bridge)
+        if network not in self._used_at or bridge is None or not bridge.is_up or bridge.mtu != self._mtu():
+            return False
+        return all(port and port.is_up and port.master == bridge.index for port in map(find_link, ports))
 
     def _create_devices(self, network: Network) -> None:
         bridge_mac, vxlan_mac = isolated_device_macs(self._us, network.vni)
         ensure_bridge(bridge_mac, self._mtu(), network)
-        ensure_ports(
+        _, _, failed_sysctls = ensure_ports(
             network,
             vxlan_mac,
             self._mtu(),
@@ -177,3 +180,5 @@ class IsolatedNetworkManager:
             has_vxlan6=self._has_vxlan6(),
             source=self._source,
         )
+        if failed_sysctls:
+            log.warning("cannot set sysctls: %s", ", ".join(failed_sysctls))
