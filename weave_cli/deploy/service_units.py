@@ -89,6 +89,12 @@ RestrictNamespaces=yes
 SystemCallFilter=~@mount @debug open_by_handle_at process_vm_writev
 SystemCallErrorNumber=EPERM"""
 
+#: iptables-legacy loads its kernel modules on first use, which the sandbox forbids. `+` runs a command
+#: outside the sandbox, and `-` ignores its failure.
+_LOAD_MODULES: Final = """\
+ExecStartPre=-+/usr/bin/env iptables --wait 5 --list-rules INPUT 1
+ExecStartPre=-+/usr/bin/env ip6tables --wait 5 --list-rules INPUT 1"""
+
 #: StartLimit: stop a failing service and its sockets after half a minute, so Docker's calls fail at once.
 #: Type=exec: Docker starts at the same time; its calls wait in the sockets. The order matters for shutdown:
 #: the services run until Docker has stopped.
@@ -191,7 +197,7 @@ def _format_router_unit(router: Daemon) -> str:
         dependencies="Wants=network-online.target\nAfter=network-online.target firewalld.service",
         capabilities="CAP_NET_ADMIN CAP_NET_RAW CAP_NET_BIND_SERVICE CAP_SETUID CAP_SETGID CAP_KILL",
         # Not the plugin's working directory: Python imports from there, and the router can write there.
-        extra=f"{restarted}WorkingDirectory={SERVICE_STATE}\n{_ROUTER_SANDBOX}",
+        extra=f"{restarted}WorkingDirectory={SERVICE_STATE}\n{_LOAD_MODULES}\n{_ROUTER_SANDBOX}",
     )
 
 

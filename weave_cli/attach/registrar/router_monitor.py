@@ -44,15 +44,18 @@ class RouterMonitor:
 
     async def run(self) -> None:
         is_down = False
+        starting_until = time.monotonic() + _GRACE_S
         while True:
             try:
                 contact = await self._router.contact()
             except RouterError as error:
-                if not is_down:
+                # The error advises a launch, which is wrong while the host boots.
+                if not is_down and time.monotonic() >= starting_until:
                     log.warning("router unavailable: %s", error)
-                is_down = True
+                    is_down = True
                 self.contact = None
             else:
+                starting_until = 0.0
                 if contact != self.contact:
                     log.info("router is available%s", " again" if is_down else "")
                     is_down = False
