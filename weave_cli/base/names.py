@@ -30,6 +30,8 @@ TUNNEL_DEVICE: Final = "weave-wg"
 TAP_DEVICE: Final = "weave-tap"
 #: A temporary bridge port on which the router responds to connectivity tests from other hosts.
 TEST_DEVICE: Final = "weave-test"
+#: Followed by the VNI of an isolated network.
+TEST_DEVICE_PREFIX: Final = "weavete-"
 #: A container's interface, as created by `weave attach`. The plugin's interfaces add a number.
 GUEST_LINK: Final = "ethwe"
 #: Followed by the container's PID: the host end of a veth pair created by `weave attach`.
@@ -130,6 +132,8 @@ TUN_CONTROL: Final = "/dev/net/tun"
 # Connectivity tests: UDP and TCP port, administratively scoped multicast group, and address owner
 TEST_PORT: Final = 6785
 TEST_GROUP: Final = 0xEFFF5765  # 239.255.87.101
+#: Starts a datagram that the responder echoes only if the sender replies to a ping.
+TEST_PING_BACK: Final = b"weave: ping me"
 TEST_OWNER: Final = "weave:test"
 
 # Ports and defaults

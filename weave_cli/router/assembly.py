@@ -54,7 +54,7 @@ from weave_cli.router.networks.subsystem import (
 )
 from weave_cli.router.peers.inquiries import InquiryService, report_facts, report_in_use
 from weave_cli.router.peers.inquiry_messages import CHANNEL as INQUIRY_CHANNEL
-from weave_cli.router.peers.inquiry_messages import FACTS, RESPONDER, SEEN
+from weave_cli.router.peers.inquiry_messages import FACTS, RESPONDER, RESPONDER_DONE, SEEN
 from weave_cli.router.peers.name_history import replace_name
 from weave_cli.router.peers.subsystem import PeersSubsystem, make_introduction
 from weave_cli.router.pump import Pump
@@ -141,7 +141,14 @@ class Router:
         self.networks = self._shared_networks.directory
 
         label = responder_label(context.name, options.nickname)
-        self._responder = Responder(self.addresses, self.names, label, self.ipv6_subnets)
+        self._responder = Responder(
+            self.addresses,
+            self.names,
+            label,
+            self.ipv6_subnets,
+            self.isolated_networks,
+            lambda: [network["key"] for network in self.networks.networks()],
+        )
         self._inquiries: InquiryService = self._make_inquiries()
         self._api = ApiSubsystem(options, self)
         self._link_subsystems()
@@ -188,7 +195,8 @@ class Router:
         return InquiryService(
             {
                 FACTS: lambda _: report_facts([*filter(None, [whole]), *self.networks.subnets()]),
-                RESPONDER: lambda _: self._responder.offer(),
+                RESPONDER: self._responder.offer,
+                RESPONDER_DONE: self._responder.leave,
                 SEEN: lambda _: self._responder.seen(),
                 FREE_BLOCKS: lambda _: report_free_blocks(whole),
                 EXPOSED: self.expose.respond,

@@ -89,6 +89,28 @@ def test_failures_are_detected_and_the_suggested_fixes_work(two_hosts: tuple[Lab
     connectivity_test(host1, status=_OK)
 
 
+def test_lost_replies_on_a_created_network_are_detected(two_hosts: tuple[LabHost, LabHost]) -> None:
+    host1, host2 = two_hosts
+    host1.run("weave launch --ipv6")
+    host2.run("weave launch --ipv6 --wait $HOST1")
+    host1.run("weave network create --ipv6 --internal shop")
+    targets = connectivity_test(host1, status=_OK)
+    assert [target["host"] for target in targets if target["network"] == "shop"] == ["host2", "host2"]
+
+    drop = (
+        "iptables -t mangle {0} FORWARD -i weavebr-+ -p icmp --icmp-type echo-reply {1}"
+        " && ip6tables -t mangle {0} FORWARD -i weavebr-+ -p icmpv6 --icmpv6-type echo-reply {1}"
+    )
+    from_containers = "-m physdev --physdev-in vethwl+ -j DROP"
+    host1.run(drop.format("-I", from_containers))
+    failed = [target for target in connectivity_test(host1, status=_FAILED) if target["loss"]]
+    host1.run(drop.format("-D", from_containers))
+    assert [(target["network"], target["probes"][0]["detail"]) for target in failed] == [
+        ("shop", "20 of 20 pings lost")
+    ] * 2
+    host1.run("weave network rm shop")
+
+
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL])
 def test_interrupted_connectivity_test_leaves_no_containers(
     launched_host: LabHost, number: signal.Signals

@@ -105,6 +105,8 @@ def _to_json(result: TargetResult) -> dict[str, Any]:
 def format_results(results: Sequence[TargetResult]) -> Iterator[str]:
     for result in results:
         where = f" at {result.address}" if result.address else ""
+        if result.network:
+            where += f" on network {result.network}"
         yield paint(f"{result.host or 'this host'}{where}", "strong")
         for probe in result.probes:
             verdict = paint("ok    ", "good") if probe.passed else paint("FAILED", "failed")

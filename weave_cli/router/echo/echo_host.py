@@ -3,6 +3,9 @@
 It replies to ARP and ping, echoes UDP and TCP data sent to its port, and replies to datagrams for a multicast
 group. It keeps no TCP state: a reply uses the sequence number that the sender expects next, which works as
 long as the sender waits for each reply.
+
+A datagram that starts with TEST_PING_BACK goes back to its sender as a ping, and only the reply to that is
+echoed. This tests packets from a container's kernel, which a firewall can tell from those of its programs.
 """
 
 from __future__ import annotations
@@ -11,7 +14,7 @@ import struct
 from collections import Counter
 from typing import Final
 
-from weave_cli.base.names import TEST_GROUP, TEST_PORT
+from weave_cli.base.names import TEST_GROUP, TEST_PING_BACK, TEST_PORT
 from weave_cli.net.addresses import format_address
 from weave_cli.net.packets import internet_checksum
 
@@ -19,6 +22,7 @@ _ETHERNET: Final = struct.Struct(">6s6sH")
 _ARP: Final = struct.Struct(">HHBBH6sI6sI")
 _IP: Final = struct.Struct(">BBHHHBBHII")
 _UDP: Final = struct.Struct(">HHHH")
+_ECHO: Final = struct.Struct(">BxHHH")
 _TCP: Final = struct.Struct(">HHIIBBHHH")
 
 _ETHERTYPE_IP: Final = 0x0800
@@ -26,6 +30,7 @@ _ETHERTYPE_ARP: Final = 0x0806
 _ICMP = 1
 TCP_PROTOCOL = 6
 UDP_PROTOCOL = 17
+_ECHO_REQUEST: Final = b"\x08\x00"
 _TTL: Final = 64
 
 _FIN = 1
@@ -48,6 +53,8 @@ class EchoHost:
 
     #: Length of the IP and TCP headers.
     _HEADERS_LEN = 40
+    _ICMP_PROTOCOL = _ICMP
+    _ECHO_REPLY = 0
 
     def __init__(self, mac: bytes, address: int, mtu: int) -> None:
         self.mac = mac
@@ -102,6 +109,8 @@ class EchoHost:
         payload = body[header_len:length]
         if target == TEST_GROUP:
             reply = self._reply_udp(payload, sender, "multicast") if protocol == UDP_PROTOCOL else None
+        elif payload.startswith(TEST_PING_BACK, _UDP.size):
+            return self._ping_back(payload, protocol, sender)
         elif protocol == _ICMP:
             reply = self._reply_ping(payload, sender)
         elif protocol == UDP_PROTOCOL:
@@ -112,8 +121,26 @@ class EchoHost:
             return None
         return None if reply is None else self._wrap(reply, protocol, sender)
 
+    def _ping_back(self, payload: bytes, protocol: int, sender: int) -> bytes | None:
+        """The ping's identifier and sequence number hold the datagram's ports, so no state is needed."""
+        data = payload[_UDP.size :]
+        if protocol == UDP_PROTOCOL:
+            source, target, _, _ = _UDP.unpack_from(payload)
+            if target != TEST_PORT:
+                return None
+            return self._make_ping(struct.pack(">HH", source, target) + data, sender)
+        kind, _, source, target = _ECHO.unpack_from(payload)
+        if protocol != self._ICMP_PROTOCOL or kind != self._ECHO_REPLY:
+            return None
+        reply = self._reply_udp(_UDP.pack(source, target, len(payload), 0) + data, sender, "icmp")
+        return None if reply is None else self._wrap(reply, UDP_PROTOCOL, sender)
+
+    def _make_ping(self, body: bytes, receiver: int) -> bytes:
+        checksum = internet_checksum(_ECHO_REQUEST + body).to_bytes(2, "big")
+        return self._wrap(_ECHO_REQUEST + checksum + body, _ICMP, receiver)
+
     def _reply_ping(self, payload: bytes, sender: int) -> bytes | None:
-        if len(payload) < 8 or payload[:2] != b"\x08\x00":
+        if len(payload) < 8 or payload[:2] != _ECHO_REQUEST:
             return None
         self._count(sender, "icmp")
         reply = bytes(4) + payload[4:]

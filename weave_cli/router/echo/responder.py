@@ -1,7 +1,8 @@
 """Responds to connectivity tests from other hosts on a port of the weave bridge.
 
 The responder has an allocated address, a DNS name and a TAP device, so the bridge treats it like a container.
-It exists only while a test is running.
+It exists only while a test is running. On request, it also gets a port on a shared network. It has the same
+address there, so that it takes none of that network's.
 """
 
 from __future__ import annotations
@@ -11,18 +12,22 @@ import logging
 import os
 import random
 import re
-from collections.abc import Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Final
 
 from weave_cli.base.errors import HostError, RouterError, WeaveError
-from weave_cli.base.names import TEST_DEVICE, TEST_OWNER, PeerName, format_peer_name
+from weave_cli.base.names import TEST_DEVICE, TEST_DEVICE_PREFIX, TEST_OWNER, PeerName, format_peer_name
 from weave_cli.host.devices.bridge import bridge_not_found, read_bridge
 from weave_cli.host.devices.tap import ensure_tap_port, open_tap
+from weave_cli.host.netlink.links import get_link
+from weave_cli.host.system.sysctls import set_sysctls
 from weave_cli.net.addresses import Address, Cidr
 from weave_cli.net.ipv6 import Ipv6Subnets, derive_address6
+from weave_cli.net.networks import AUTOMATIC, Network
 from weave_cli.router.datapath.forwarder.tap import Tap
+from weave_cli.router.datapath.isolated_networks import IsolatedNetworkManager
 from weave_cli.router.dns.service import NameRecordService
 from weave_cli.router.echo.echo_host import EchoHost
 from weave_cli.router.echo.echo_host6 import EchoHost6
@@ -33,6 +38,8 @@ log = logging.getLogger(__name__)
 #: The responder closes this long after the last request.
 _IDLE_TIMEOUT_S: Final = 60.0
 _ALLOCATION_TIMEOUT_S: Final = 2.0
+#: Locally administered, and not that of an isolated container, so the responder counts as a hub.
+_MAC_PREFIX: Final = b"\x02\x00"
 
 
 @dataclass(slots=True)
@@ -41,7 +48,7 @@ class _Endpoint:
     cidrs: Sequence[Cidr]
     """The IPv4 address, and the IPv6 address if the network has IPv6."""
     fqdn: str
-    tap: Tap
+    taps: dict[Network, Tap]
     timer: asyncio.TimerHandle
 
 
@@ -63,50 +70,87 @@ class Responder:
         names: NameRecordService | None,
         label: str,
         ipv6_subnets: Ipv6Subnets,
+        isolated_networks: IsolatedNetworkManager,
+        list_keys: Callable[[], Collection[str]],
     ) -> None:
         """Create a responder, which stays closed until `offer` is called.
 
-        label: the first label of its name in weaveDNS.
+        label: the first label of its name in weaveDNS. list_keys: returns the keys of the shared networks.
         """
         self._addresses = addresses
         self._names = names
         self._label = label
         self._ipv6_subnets = ipv6_subnets
+        self._isolated_networks = isolated_networks
+        self._list_keys = list_keys
         self._endpoint: _Endpoint | None = None
         self._lock = asyncio.Lock()
 
-    async def offer(self) -> dict[str, Any]:
-        """Respond to tests for another minute and return the addresses. Raises WeaveError on failure."""
+    async def offer(self, keys: Sequence[str]) -> dict[str, Any]:
+        """Respond to tests for another minute, also on those of the networks `keys` that this host knows.
+
+        Returns the addresses and those networks. Raises WeaveError on failure.
+        """
         async with self._lock:
             if self._endpoint is None:
                 self._endpoint = await self._create_endpoint()
-            self._endpoint.timer.cancel()
-            self._endpoint.timer = asyncio.get_running_loop().call_later(_IDLE_TIMEOUT_S, self.close)
-            addresses = dict(zip(("address", "address6"), map(str, self._endpoint.cidrs), strict=False))
-            return {**addresses, "fqdn": self._endpoint.fqdn}
+            endpoint = self._endpoint
+            endpoint.timer.cancel()
+            endpoint.timer = asyncio.get_running_loop().call_later(_IDLE_TIMEOUT_S, self.close)
+            await self._add_port(endpoint, AUTOMATIC)
+            known = sorted(set(keys).intersection(self._list_keys()))
+            for key in known:
+                async with self._isolated_networks.hold(key) as network:
+                    await self._add_port(endpoint, network)
+            addresses = dict(zip(("address", "address6"), map(str, endpoint.cidrs), strict=False))
+            return {**addresses, "fqdn": endpoint.fqdn, "networks": known}
+
+    async def leave(self, keys: Sequence[str]) -> dict[str, Any]:
+        """Leave these shared networks. As long as their devices exist, other hosts take them to be in use."""
+        async with self._lock:
+            taps = {} if self._endpoint is None else self._endpoint.taps
+            networks = [network for network in taps if network.key in keys and not network.is_automatic]
+            for network in networks:
+                _close_port(taps.pop(network))
+            for network in networks:
+                await self._isolated_networks.drop(network.key)
+        return {}
 
     async def seen(self) -> dict[str, Any]:
         hosts = () if self._endpoint is None else self._endpoint.hosts
         return {"seen": {sender: counts for host in hosts for sender, counts in host.seen().items()}}
 
     async def _create_endpoint(self) -> _Endpoint:
+        bridge = await asyncio.to_thread(read_bridge)
+        if bridge is None:
+            raise bridge_not_found("weave")
         cidr = await self._allocate_address()
         subnet6 = self._ipv6_subnets.find(cidr)
         cidrs = (cidr,) if subnet6 is None else (cidr, derive_address6(subnet6, cidr.address))
-        try:
-            hosts, tap = await asyncio.to_thread(_make_port, cidrs)
-        except BaseException:
-            self._release()
-            raise
+        mac = _MAC_PREFIX + random.SystemRandom().randbytes(4)
+        families = zip((EchoHost, EchoHost6), cidrs, strict=False)
+        hosts = [host_class(mac, own.address, bridge.mtu) for host_class, own in families]
         loop = asyncio.get_running_loop()
         fqdn = "" if self._names is None else f"{self._label}.{self._names.domain}"
-        endpoint = _Endpoint(hosts, cidrs, fqdn, tap, loop.call_later(_IDLE_TIMEOUT_S, self.close))
-        loop.add_reader(tap.fd, self._on_readable, endpoint)
+        endpoint = _Endpoint(hosts, cidrs, fqdn, {}, loop.call_later(_IDLE_TIMEOUT_S, self.close))
         if self._names is not None:
             for address in cidrs:
                 self._names.add(fqdn, TEST_OWNER, Address(address.address))
         log.info("responding to connectivity tests at %s", cidr)
         return endpoint
+
+    async def _add_port(self, endpoint: _Endpoint, network: Network) -> None:
+        name = TEST_DEVICE if network.is_automatic else f"{TEST_DEVICE_PREFIX}{network.vni:06x}"
+        if network not in endpoint.taps:
+            tap = await asyncio.to_thread(_open_tap, name)
+            if endpoint is not self._endpoint:
+                tap.close()
+                raise RouterError("the responder has been closed")
+            endpoint.taps[network] = tap
+        # Also for an open device, since an unused network's bridge may have been recreated.
+        await asyncio.to_thread(_join_bridge, name, network)
+        if port := endpoint.taps.get(network):
+            asyncio.get_running_loop().add_reader(port.fd, self._on_readable, endpoint, port)
 
     async def _allocate_address(self) -> Cidr:
         if self._addresses is None:
@@ -120,12 +164,12 @@ class Responder:
             raise RouterError("no address is free, or the hosts have not divided the range yet")
         return cidr
 
-    def _on_readable(self, endpoint: _Endpoint) -> None:
+    def _on_readable(self, endpoint: _Endpoint, tap: Tap) -> None:
         try:
             while True:
-                frame = endpoint.tap.read().frames[0]
+                frame = tap.read().frames[0]
                 for reply in filter(None, [host.receive(frame) for host in endpoint.hosts]):
-                    endpoint.tap.write(reply)
+                    tap.write(reply)
         except BlockingIOError:
             pass
         except OSError as error:
@@ -139,8 +183,9 @@ class Responder:
         if endpoint is None:
             return
         endpoint.timer.cancel()
-        asyncio.get_running_loop().remove_reader(endpoint.tap.fd)
-        endpoint.tap.close()
+        while endpoint.taps:
+            _, tap = endpoint.taps.popitem()
+            _close_port(tap)
         if self._names is not None:
             self._names.remove(hostname=None, container=TEST_OWNER, address=None)
         self._release()
@@ -152,19 +197,23 @@ class Responder:
                 self._addresses.delete(TEST_OWNER)
 
 
-def _make_port(cidrs: Sequence[Cidr]) -> tuple[list[EchoHost], Tap]:
-    """Create the TAP device and add it to the bridge. Blocks."""
-    bridge = read_bridge()
-    if bridge is None:
-        raise bridge_not_found("weave")
-    descriptor = open_tap(name=TEST_DEVICE)
+def _open_tap(name: str) -> Tap:
+    descriptor = open_tap(name=name)
     try:
-        tap = Tap(descriptor)
-        if ensure_tap_port(bridge.mtu, name=TEST_DEVICE, leads_to_peers=False) is None:
-            raise HostError(f"network device {TEST_DEVICE} has disappeared")
+        return Tap(descriptor)
     except BaseException:
         os.close(descriptor)
         raise
-    mac = bytes((0x02, *random.SystemRandom().randbytes(5)))
-    hosts = zip((EchoHost, EchoHost6), cidrs, strict=False)
-    return [host_class(mac, cidr.address, bridge.mtu) for host_class, cidr in hosts], tap
+
+
+def _close_port(tap: Tap) -> None:
+    asyncio.get_running_loop().remove_reader(tap.fd)
+    tap.close()
+
+
+def _join_bridge(name: str, network: Network) -> None:
+    # With a link-local address on this device, the host itself would be on the network.
+    set_sysctls({f"ipv6/conf/{name}/disable_ipv6": "1"})
+    mtu = get_link(network.bridge).mtu
+    if ensure_tap_port(mtu, name=name, bridge=network.bridge, leads_to_peers=False) is None:
+        raise HostError(f"network device {name} has disappeared")

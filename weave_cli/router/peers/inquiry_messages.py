@@ -20,6 +20,8 @@ CHANNEL: Final = "weave-inquiry"
 FACTS: Final = "facts"
 RESPONDER: Final = "responder"
 SEEN: Final = "seen"
+#: Takes the responder off shared networks.
+RESPONDER_DONE: Final = "responder-done"
 
 _MAX_BYTES: Final = 32_768
 _NUMBER_LIMIT: Final = 1 << 53

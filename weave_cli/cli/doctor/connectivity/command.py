@@ -38,7 +38,8 @@ def connectivity() -> None:
 
     Starts two temporary containers on this host, tests ping, UDP, TCP, full-size packets, multicast and DNS
     between them, and reports where packets are lost. On other hosts, the router responds in place of a
-    container. HOST is a nickname, a peer name or an address from 'weave status connections'.
+    container, also on networks from 'weave network create'. HOST is a nickname, a peer name or an address
+    from 'weave status connections'.
 
     Exit status: 0 all tests passed, 10 they passed but traffic takes the slow path, 11 a test failed, 1 the
     tests could not run.

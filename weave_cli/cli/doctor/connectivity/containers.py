@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import uuid
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 
 from weave_cli.attach.container import AttachOptions, attach
 from weave_cli.base.errors import HostError, WeaveError
 from weave_cli.base.interrupts import uninterruptible
-from weave_cli.base.names import TEST_LABEL
+from weave_cli.base.names import LABEL, MESH_DRIVER, SHARED_KEY_OPTION, SHARED_LABEL, TEST_LABEL
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.deploy.own_containers import remove_container
@@ -18,6 +18,7 @@ from weave_cli.deploy.plugin_sockets import is_plugin_listening
 from weave_cli.engine import lookup, networks
 from weave_cli.engine.client import Docker, docker_errors
 from weave_cli.host.netlink.netns import read_guest_addresses
+from weave_cli.host.network import list_isolated_networks
 from weave_cli.net.addresses import FromSubnet, format_address, is_ipv6
 
 
@@ -38,6 +39,8 @@ class ContainerPair:
     second: ProbeContainer
     plugin_error: str
     """Why the containers were attached instead of joining a plugin network; empty if they joined one."""
+    start: Callable[[str, str], ProbeContainer]
+    """Starts another container, given the suffix of its name and its network. It is removed with the pair."""
 
 
 @contextmanager
@@ -91,7 +94,7 @@ def two_containers(
                 remove_test_containers(client)
         if network is None:
             pair = start("c", None), start("d", None)
-        yield ContainerPair(first=pair[0], second=pair[1], plugin_error=plugin_error)
+        yield ContainerPair(first=pair[0], second=pair[1], plugin_error=plugin_error, start=start)
     finally:
         with uninterruptible():
             remove_test_containers(client)
@@ -109,5 +112,24 @@ def _find_network(client: Docker) -> tuple[str | None, str]:
     """Return a plugin network, or None and why none can be used."""
     if not is_plugin_listening():
         return None, "the plugin does not respond to Docker"
-    plugin_networks = networks.list_our_networks(client)
-    return (plugin_networks[0].name, "") if plugin_networks else (None, "Docker has no plugin network")
+    # The responders of other hosts are in the default subnet of the automatic network.
+    rows = [row for row in lookup.list_network_rows(client) if row["Driver"] == MESH_DRIVER]
+    rows.sort(key=lambda row: LABEL not in (row.get("Labels") or {}))
+    names = [row["Name"] for row in rows] or [network.name for network in networks.list_our_networks(client)]
+    return (names[0], "") if names else (None, "Docker has no plugin network")
+
+
+def choose_shared_networks(client: Docker) -> dict[str, str]:
+    """Map the names of the shared networks to test to their keys: those in use here, or else the first.
+
+    Testing them all would create their devices on every host.
+    """
+    keys = {
+        row["Name"]: key
+        for row in lookup.list_network_rows(client)
+        if SHARED_LABEL in (row.get("Labels") or {})
+        and (key := (row.get("Options") or {}).get(SHARED_KEY_OPTION))
+    }
+    used = {network.key for network, is_used in list_isolated_networks().items() if is_used}
+    names = sorted(name for name, key in keys.items() if key in used) or sorted(keys)[:1]
+    return {name: keys[name] for name in names}

@@ -7,13 +7,16 @@ import select
 import socket
 import struct
 import time
+from collections import Counter
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from typing import Any, Final
 
-from weave_cli.base.names import TEST_GROUP, TEST_PORT
+from weave_cli.base.names import TEST_GROUP, TEST_PING_BACK, TEST_PORT
 from weave_cli.cli.doctor.connectivity.results import Probe, ProbeResult
 from weave_cli.host.devices.arp import is_neighbour_known
+from weave_cli.host.netlink.interfaces import read_mtu
 from weave_cli.host.netlink.ip_sockets import (
     PMTUDISC_DO,
     family_of,
@@ -21,6 +24,8 @@ from weave_cli.host.netlink.ip_sockets import (
     read_path_mtu,
     set_fragmentation,
 )
+from weave_cli.host.netlink.iproute import call_iproute
+from weave_cli.host.netlink.links import kernel_errors
 from weave_cli.host.netlink.netns import call_in_namespace, read_interfaces
 from weave_cli.net.addresses import format_address, is_ipv6
 from weave_cli.net.overlays import IPV6_OVERHEAD
@@ -30,6 +35,10 @@ from weave_cli.router_api.dns_client import InvalidResponseError, encode_query, 
 _ATTEMPTS: Final = 3
 _TIMEOUT_S: Final = 0.8
 _DNS_TIMEOUT_S: Final = 4.0
+#: Together, the pings last until the flow takes the shortcut around the bridge.
+_PINGS: Final = 20
+_PING_INTERVAL_S: Final = 0.075
+_MAX_LOST_PINGS: Final = 5
 
 _IP_AND_UDP_HEADERS: Final = 28
 
@@ -60,6 +69,50 @@ class Prober:
 
             return _run_probe("address", sock, send, is_reply)
 
+    def ping_back(self, addresses: Sequence[str]) -> dict[str, ProbeResult]:
+        """Have these responders ping the container repeatedly, and return the failures.
+
+        Responders before 0.6.0 only echo the requests.
+        """
+        replies = Counter[str]()
+        with self._socket(socket.SOCK_DGRAM) as sock:
+
+            def receive(duration_s: float) -> None:
+                deadline = time.monotonic() + duration_s
+                while replies.total() < _PINGS * len(addresses) and _is_readable(sock, deadline):
+                    replies[sock.recvfrom(2048)[1][0]] += 1
+
+            for _ in range(_PINGS):
+                for address in addresses:
+                    with suppress(OSError):  # counts as a loss
+                        sock.sendto(TEST_PING_BACK, (address, TEST_PORT))
+                receive(_PING_INTERVAL_S)
+            receive(_ATTEMPTS * _TIMEOUT_S)
+        return {
+            address: ProbeResult(probe="address", passed=False, detail=f"{lost} of {_PINGS} pings lost")
+            for address in addresses
+            if (lost := _PINGS - replies[address]) > _MAX_LOST_PINGS
+        }
+
+    def add_route(self, address: str) -> None:
+        """Reach an address outside the container's subnet directly on its network. Raises HostError."""
+        device = self._find_device()
+        route = f"{address}/{128 if self._is_ipv6 else 32}"
+
+        def add() -> None:
+            index = socket.if_nametoindex(device)
+            call_iproute(lambda netlink: netlink.route("replace", dst=route, oif=index))
+
+        with kernel_errors(f"add a route to {address} in the test container"):
+            call_in_namespace(self._pid, add)
+
+    def read_mtu(self) -> int:
+        device = self._find_device()
+        return call_in_namespace(self._pid, lambda: read_mtu(device))
+
+    def _find_device(self) -> str:
+        return next(link.name for link in read_interfaces(self._pid) if link.is_guest)
+
     def udp(self, address: str) -> ProbeResult:
         """Probe the address with a small UDP datagram."""
         return self._send_datagrams("udp", address, size=0)
@@ -81,7 +134,7 @@ class Prober:
         )
 
     def _send_datagrams(self, probe: Probe, address: str, *, size: int) -> ProbeResult:
-        padding = b"x" * (size - _IP_AND_UDP_HEADERS - IPV6_OVERHEAD * self._is_ipv6)
+        padding = b"x" * (size - _IP_AND_UDP_HEADERS - (IPV6_OVERHEAD if self._is_ipv6 else 0))
         with self._socket(socket.SOCK_DGRAM) as sock:
             set_fragmentation(sock, address, PMTUDISC_DO)
             return _run_probe(
@@ -138,7 +191,7 @@ class Prober:
             sock.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_TTL, 1)
             return format_address(TEST_GROUP), TEST_PORT
         sock.bind((self._own, 0))  # so that responses come from the addresses that we expect
-        device = next(link.name for link in read_interfaces(self._pid) if link.is_guest)
+        device = self._find_device()
         return call_in_namespace(self._pid, lambda: make_socket_address(f"ff02::1%{device}", TEST_PORT))
 
     def name(self, fqdn: str, address: str, server: str) -> ProbeResult:

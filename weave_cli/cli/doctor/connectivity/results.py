@@ -71,6 +71,8 @@ class TargetResult:
     loss: Loss | None = None
     notice: str = ""
     """A warning about a path that works, but is degraded."""
+    network: str = ""
+    """The name of a shared network; empty for the automatic network."""
 
 
 def diagnose(host: str, probes: Sequence[ProbeResult], evidence: Evidence) -> Loss | None:
@@ -88,6 +90,15 @@ def diagnose(host: str, probes: Sequence[ProbeResult], evidence: Evidence) -> Lo
             fix="weave doctor; weave status dns",
         )
     return _diagnose_peer(host, failed, evidence) if host else _diagnose_local(failed, evidence)
+
+
+def explain_lost_replies(host: str) -> Loss:
+    """The diagnosis if all probes pass, except for the pings that the peer sends back."""
+    return Loss(
+        leg="router-router",
+        reason=f"single packets reach {host}, but replies to its pings are lost",
+        fix="weave relaunch; weave doctor  # on both hosts",
+    )
 
 
 def _diagnose_local(failed: set[Probe], evidence: Evidence) -> Loss:

@@ -3,18 +3,23 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from weave_cli.base.error_codes import NoticeCode
-from weave_cli.base.errors import UsageError
+from weave_cli.base.errors import UsageError, WeaveError
 from weave_cli.base.escaping import escape_line, quote_word
 from weave_cli.base.host_port import host_of
 from weave_cli.base.lock import owner_lock
 from weave_cli.base.names import image_name
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
-from weave_cli.cli.doctor.connectivity.containers import ContainerPair, remove_test_containers, two_containers
+from weave_cli.cli.doctor.connectivity.containers import (
+    ContainerPair,
+    choose_shared_networks,
+    remove_test_containers,
+    two_containers,
+)
 from weave_cli.cli.doctor.connectivity.echo_server import echoing
 from weave_cli.cli.doctor.connectivity.hosts import Hosts, choose_hosts
 from weave_cli.cli.doctor.connectivity.probes import Prober
@@ -26,14 +31,15 @@ from weave_cli.cli.doctor.connectivity.results import (
     RouterLink,
     TargetResult,
     diagnose,
+    explain_lost_replies,
     find_notice,
 )
 from weave_cli.deploy.image.builder import build_image
 from weave_cli.deploy.status import read_report
 from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker
-from weave_cli.host.devices.bridge import read_bridge
 from weave_cli.net.addresses import format_address, is_ipv6, parse_any_cidr
+from weave_cli.net.networks import derive_isolated_network
 from weave_cli.router_api.dns_client import InvalidNameError, encode_query
 from weave_cli.router_api.report.connections import find_fallback, find_peer
 from weave_cli.router_api.report.reports import FallbackCode, Report
@@ -80,7 +86,15 @@ def run_test(
                 f"Removed leftovers of an earlier test: {', '.join(leftovers)}", NoticeCode.LEFTOVERS_REMOVED
             )
         with two_containers(client, settings, reporter, image=image, domain=domain, dns=dns) as pair:
-            return list(_test_all(settings, reporter, pair, dns, hosts))
+            results = list(_test_all(settings, reporter, pair, dns, hosts))
+            # A host that has failed would fail on every network, and each time take seconds.
+            passed = {result.address for result in results if result.host and not result.loss}
+            if passed and not pair.plugin_error:
+                for name, key in choose_shared_networks(client).items():
+                    tested = _test_shared_network(settings, reporter, pair, name, key, passed)
+                    results += (replace(result, network=name) for result in tested)
+                    RouterClient(settings.http_address).inquire("responder-done", [key])
+            return results
 
 
 def _test_all(
@@ -112,17 +126,45 @@ def _test_all(
             yield from _test_family(settings, reporter, pair.first.pid, own, family, server)
 
 
+def _test_shared_network(
+    settings: Settings, reporter: Reporter, pair: ContainerPair, name: str, key: str, addresses: set[str]
+) -> Iterator[TargetResult]:
+    """Probe the responders with these addresses through a shared network, which has devices of its own."""
+    targets = [
+        offer
+        for response in RouterClient(settings.http_address).inquire("responder", [key])
+        if (response["content"] or {}).get("networks") == [key]  # not before 0.6.0
+        for offer in _read_offers(response)
+        if isinstance(offer, _Target) and offer.address in addresses
+    ]
+    if not targets:
+        return
+    try:
+        container = pair.start(f"{derive_isolated_network(key).vni:06x}", name)
+    except WeaveError as error:
+        yield _unreached("", "plugin", error.message, fix="weave doctor")
+        return
+    for own in container.addresses:
+        family = [target for target in targets if is_ipv6(target.address) == is_ipv6(own)]
+        for target in family:
+            Prober(container.pid, own).add_route(target.address)
+        yield from _test_family(settings, reporter, container.pid, own, family, server=None)
+
+
 def _test_family(
     settings: Settings, reporter: Reporter, pid: int, own: str, targets: Sequence[_Target], server: str | None
 ) -> Iterator[TargetResult]:
-    """Probe from the container with this PID and address. The first target is on this host."""
+    """Probe from the container with this PID and address."""
     api = RouterClient(settings.http_address)
     prober = Prober(pid, own)
-    has_others = len(targets) > 1
+    has_others = any(target.host for target in targets)
     before = _read_counters(api, own) if has_others else {}
     groups = prober.multicast([target.address for target in targets])
     probed = [(target, tuple(_probe(prober, target, groups, server, reporter))) for target in targets]
-    local_passed = all(result.passed for result in probed[0][1] if result.probe in ("address", "udp", "tcp"))
+    local = [result for target, probes in probed if not target.host for result in probes]
+    local_passed = all(result.passed for result in local if result.probe in ("address", "udp", "tcp"))
+    working = [target for target, probes in probed if target.host and all(probe.passed for probe in probes)]
+    lossy = prober.ping_back([target.address for target in working])
     received = _read_counters(api, own) if has_others else {}
     # Read it again: a connection may have failed in the meantime.
     report = read_report(settings)
@@ -135,6 +177,9 @@ def _test_family(
             received=_subtract(received.get(target.host), before.get(target.host, {})),
         )
         loss = diagnose(target.host, probes, evidence)
+        if failure := lossy.get(target.address):
+            probes = tuple(failure if result.probe == failure.probe else result for result in probes)
+            loss = explain_lost_replies(target.host)
         yield TargetResult(
             host=target.host,
             address=target.address,
@@ -148,12 +193,10 @@ def _probe(
     prober: Prober, target: _Target, groups: Mapping[str, ProbeResult], server: str | None, reporter: Reporter
 ) -> Iterator[ProbeResult]:
     reporter.progress(f"probing {target.host or 'this host'}")
-    bridge = read_bridge()
     yield prober.ping(target.address)
     yield prober.udp(target.address)
     yield prober.tcp(target.address)
-    if bridge is not None:
-        yield prober.full_size(target.address, bridge.mtu)
+    yield prober.full_size(target.address, prober.read_mtu())
     yield groups[target.address]
     if server and target.fqdn:
         yield prober.name(target.fqdn, target.address, server)
