@@ -124,12 +124,14 @@ test: bytecode ## run quick, the simulations and, as root, the main scenarios on
 	$(MAKE) $(STEP_FLAGS) --jobs 2 check unprivileged TIERS='tests/unit tests/surface tests/sim'
 	@$(MAKE) $(STEP_FLAGS) smoke
 
-.PHONY: test-rest test-all
+.PHONY: test-rest test-typical test-all
 test-rest: bytecode needs ## run the kernel and lab tests that test leaves out; root
 	$(PYTEST) -n $(WORKERS) --dist loadgroup --reruns $(RETRIES) -m 'not night and not smoke' \
 	    tests/lab tests/kernel $(ON_ENGINE)
-test-all: needs ## run test and test-rest, as CI does; root
-	$(MAKE) $(STEP_FLAGS) --jobs 1 test test-rest
+test-typical: venv needs ## run the README and the tutorial on two emulated machines with WireGuard; root
+	$(PYTEST) -m 'not night' tests/machines/test_typical_hosts.py
+test-all: needs ## run test, test-typical and test-rest, as CI does; root
+	$(MAKE) $(STEP_FLAGS) --jobs 1 test test-typical test-rest
 
 # Steps of `quick` and `test`. Each is one command, to which make passes on a SIGTERM.
 .PHONY: bytecode unprivileged smoke

@@ -33,28 +33,29 @@ _PROGRAMS: Final = {
 _OTHER_ENGINES: Final = ("/run/docker.sock", "/snap/docker")
 _TESTS: Final = (
     "chromium",  # for tests of the status page
+    "cpio",  # for the initial RAM disk of emulated machines
     "dbus",  # for firewalld on lab hosts
     "docker-compose",
+    "e2fsprogs",  # writes the disks of emulated machines
     "fish",  # for tests of shell completion
     "gcc",  # builds programs for user-mode Linux machines
     # builds the entrypoint wrapper for the other processor
     "gcc-x86-64-linux-gnu" if os.uname().machine == "aarch64" else "gcc-aarch64-linux-gnu",
     "libc6-dev",
+    "mmdebstrap",  # installs Debian for emulated machines
     "polkitd",  # authorizes requests to firewalld
     "python3-dbus",
     "python3-gi",
     "python3-venv",
+    "qemu-system-x86",
     "qemu-user",  # runs the entrypoint wrapper of another processor
     "systemd",  # runs on lab hosts in boot tests; need not be the machine's init
     "zsh",
 )
 _MACHINES_AND_BENCHMARKS: Final = (
-    "cpio",
     "dnsperf",
     "iperf3",
-    "mmdebstrap",
     "qemu-system-arm",
-    "qemu-system-x86",
     "wireguard-tools",
 )
 _PACKAGING: Final = (

@@ -73,9 +73,18 @@ def machines(module_lab):
 
 @pytest.fixture(scope="module")
 def shop(machines):
-    """Steps 1 to 3 of the tutorial, then the containers `web1` and `web2` on its network."""
-    steps = [(host, command) for host, command, _ in read_steps(before="## 4.") if "pipx" not in command]
-    assert "1 packets received" in _type(machines, steps)
+    """The README's example and the tutorial's steps 1 to 3, then `web1` and `web2` on the network `shop`."""
+    installation, connection, creation = (
+        [(host, command) for host, command, _ in read_steps(f"## {step}.", f"## {step + 1}.")]
+        for step in (1, 2, 3)
+    )
+    example = demo.read_example("--encrypt", machines[0].ip)
+    assert [step for step in example if step in connection] == connection, "the example includes step 2"
+    for command in dict.fromkeys(command for _, command in installation):
+        if "pipx" not in command:  # the disk has weave already
+            run_on_all(machines, command)
+    assert "1 packets received" in _type(machines, example)
+    assert "1 packets received" in _type(machines, creation)
     run_on_all(machines, f"{_RUN} --net=shop --name web${{HOSTNAME#host}} {_SERVER}")
     wait_for_overlay(machines, "wireguard")
 
@@ -91,13 +100,6 @@ def _br_netfilter_off(machines):
         yield
     finally:
         set_br_netfilter(machines, True)
-
-
-def test_the_example_of_the_readme(machines):
-    assert "1 packets received" in _type(machines, demo.read_example("--encrypt", machines[0].ip))
-    wait_for_overlay(machines, "wireguard")
-    machines[0].run("docker rm -f foo")
-    run_on_all(machines, "weave reset")
 
 
 def test_the_network_of_the_tutorial_carries_all_traffic(machines, shop):

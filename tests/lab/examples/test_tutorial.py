@@ -30,9 +30,10 @@ _SHELL: Final = "cd /tmp/weave && PS1='<status $?>' COMPOSE_PROGRESS=plain bash 
 _PROMPT: Final = r"<status \d+>"
 
 
-def read_steps(before: str = "## Next steps") -> Iterator[tuple[str, str, str]]:
-    """The host, the text and the expected output of each command before that heading."""
-    text, _ = (_ROOT / "docs/tutorial.md").read_text().split(before)
+def read_steps(start: str = "## 1.", end: str = "## Next steps") -> Iterator[tuple[str, str, str]]:
+    """The host, the text and the expected output of each command between these headings."""
+    page = (_ROOT / "docs/tutorial.md").read_text()
+    text = page[page.index(start) : page.index(end)]
     for block in re.findall(r"```console\n(.*?)```", text, re.DOTALL):
         _, *parts = re.split(r"^(\S+)\$ (.+)\n", block, flags=re.MULTILINE)
         for prompt, command, output in zip(parts[::3], parts[1::3], parts[2::3], strict=True):
