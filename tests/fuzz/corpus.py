@@ -37,6 +37,7 @@ PARSERS: Final = (
     "daemon_json",
     "forward",
     "internal_dns",
+    "mdns",
 )
 
 

@@ -209,6 +209,7 @@ PURE = (
     "weave_cli.router.members.roster",
     "weave_cli.router.mesh",
     "weave_cli.router.networks.internal_dns",
+    "weave_cli.router.networks.internal_dns_tcp",
     "weave_cli.router.peers.address_book",
     "weave_cli.router.peers.inquiry_messages",
     "weave_cli.router.wire",

@@ -1,7 +1,7 @@
 """Registers weaveDNS with the host's systemd-resolved, for the networks on which the host is exposed.
 
 The router has no access to D-Bus. `weave expose` registers at once, and plugin and proxy after a reboot. Both
-daemons do it, because either may be absent, and AppArmor may deny D-Bus to the plugin's container.
+daemons do it, because either may be absent.
 """
 
 from __future__ import annotations

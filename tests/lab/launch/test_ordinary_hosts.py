@@ -12,19 +12,12 @@ import pytest
 
 from tests.lab import debian
 from tests.lab.checks import assert_refused, until
+from tests.lab.daemons import AVAHI, install_daemons, start_avahi
 from tests.lab.hosts import LabHost
 from weave_cli.base.names import image_name
 
 pytestmark = pytest.mark.night
 
-_AVAHI: Final = ("avahi-daemon", "libavahi-common3", "libavahi-core7", "libdaemon0", "libnss-mdns")
-_INSTALL_AVAHI: Final = r"""set -e
-find /tmp/avahi -name '*-linux-gnu' >/etc/ld.so.conf.d/avahi.conf && ldconfig -X -i
-sed -i 's/^hosts:.*/hosts: files mdns4_minimal [NOTFOUND=return] dns/' /etc/nsswitch.conf
-echo avahi:x:1501:1501::/:/bin/false >>/etc/passwd; echo avahi:x:1501: >>/etc/group
-printf '[server]\nenable-dbus=no\n' >/tmp/avahi.conf
-"""
-_START_AVAHI: Final = "/tmp/avahi/usr/sbin/avahi-daemon -D --no-chroot --no-rlimits -f /tmp/avahi.conf"
 _FIPS_CONFIGURATION: Final = """openssl_conf = init
 .include /etc/ssl/fipsmodule.cnf
 [init]
@@ -51,18 +44,17 @@ def wait_for_connection(host: LabHost) -> None:
     until(lambda: "established" in host.run("weave status connections"), 60, "the hosts connect")
 
 
-def test_peers_are_resolved_with_avahi(hosts: tuple[LabHost, LabHost], tmp_path: Path) -> None:
+def test_peers_are_resolved_with_avahi(hosts: tuple[LabHost, LabHost]) -> None:
     one, two = hosts
-    debian.unpack(_AVAHI, debian.find_release(), tmp_path / "root", tmp_path / "apt")
     for host in hosts:
-        shutil.copytree(tmp_path / "root", host.outside("/tmp/avahi"), symlinks=True)
-        host.run(_INSTALL_AVAHI + _START_AVAHI)
+        install_daemons(host)
+        start_avahi(host)
     one.run("weave launch-router", timeout=180)
     until(lambda: two.sh("getent ahostsv4 host1.local").status == 0, 60, "the host resolves the name")
     two.run("weave launch-router host1.local", timeout=180)
     wait_for_connection(two)
 
-    two.run(f"weave forget host1.local && {_START_AVAHI} --kill && {_START_AVAHI}")
+    two.run(f"weave forget host1.local && {AVAHI} --kill && {AVAHI}")
     two.run("weave connect host1.local")
     refusal = two.sh("weave connect missing.local")
     assert refusal.status != 0 and "lookup missing.local" in refusal.stderr, refusal

@@ -13,11 +13,12 @@ from weave_cli.base.errors import RouterError, UsageError
 from weave_cli.base.interrupts import FINISHED, uninterruptible
 from weave_cli.base.names import DISCOVERY_SOCKET
 from weave_cli.base.settings import Settings, read_settings
-from weave_cli.cli.doctor.checks.discovery import list_problems
+from weave_cli.cli.doctor.checks.discovery import SELINUX_REMEDY, list_problems
 from weave_cli.cli.framework.output_options import get_output
 from weave_cli.cli.framework.session import docker_session
 from weave_cli.cli.output.console import format_list
 from weave_cli.deploy.router_call import call_router
+from weave_cli.engine.client import read_info
 from weave_cli.router_api import endpoints
 from weave_cli.router_api.discovery import DiscoveryStatus, parse_prefixes
 
@@ -40,6 +41,7 @@ def enable(network: str, prefixes: Sequence[str], real_names: bool | None) -> No
                 f"{network!r:.80} is not a weave network that spans hosts",
                 hint=f"Use one of {', '.join(sorted(ids))}, or create it with 'weave network create'.",
             )
+        has_selinux = "name=selinux" in (read_info(docker).get("SecurityOptions") or ())
         progress.progress("waiting for the other hosts")
         with uninterruptible(FINISHED):
             call = endpoints.enable_discovery(network, ids[network], prefixes, has_real_names=real_names)
@@ -60,6 +62,10 @@ def enable(network: str, prefixes: Sequence[str], real_names: bool | None) -> No
         f"  Labels:     {_format_prefixes(status)}\n"
         f"  Names:      {'as in Docker' if real_names else 'NAME.HOST'}\n",
     )
+    if has_selinux:
+        get_output().notice(
+            f"Docker uses SELinux, so the container that reads the socket needs {SELINUX_REMEDY}."
+        )
 
 
 def disable(network: str) -> None:

@@ -10,10 +10,15 @@ from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import HostError, RouterError
 from weave_cli.base.host_files import on_host
 from weave_cli.base.reporter import Reporter
-from weave_cli.host.system.name_service import read_obstacle
+from weave_cli.host.system.name_service import read_name_service
 from weave_cli.host.system.resolved import LinkDns, has_run, open_resolved
 from weave_cli.router_api.exposures import list_exposures
-from weave_cli.router_api.report.exposures import ExposureStatus, format_dnsmasq_line
+from weave_cli.router_api.report.exposures import (
+    DNSMASQ_BINDING,
+    DNSMASQ_FILE,
+    ExposureStatus,
+    list_dnsmasq_lines,
+)
 from weave_cli.router_api.sync import RouterClient
 
 
@@ -38,13 +43,31 @@ def explain_names(exposures: Sequence[ExposureStatus], network: str, reporter: R
         reporter.notice(f"WARNING: this host resolves no names: {exposure['Error']}")
     else:
         with suppress(HostError), open_resolved(on_host("/")) as resolved:  # `updating_resolved` has warned
-            if resolved is None:
-                reporter.notice(
-                    "systemd-resolved is not running. To resolve names with dnsmasq, add this line to its"
-                    f" configuration:\n{format_dnsmasq_line(exposure)}"
-                )
-            elif obstacle := read_obstacle(exposure["Domain"]):
-                reporter.notice(f"WARNING: {obstacle.cause}.\n{obstacle.remedy}")
+            _explain_resolver(exposure, reporter, has_resolved=resolved is not None)
+
+
+def _explain_resolver(exposure: ExposureStatus, reporter: Reporter, *, has_resolved: bool) -> None:
+    service = read_name_service(exposure["Domain"], has_resolved=has_resolved)
+    if service.obstacle:
+        reporter.notice(f"WARNING: {service.obstacle.cause}.\n{service.obstacle.remedy}")
+    if service.local_server:
+        situation = (
+            f"This host's name server is {service.local_server}, not systemd-resolved. If it is dnsmasq,"
+        )
+    elif not has_resolved:
+        situation = (
+            "systemd-resolved is not running. To resolve names with dnsmasq, make 127.0.0.1 the first name"
+            " server in /etc/resolv.conf,"
+        )
+    else:
+        return
+    lines = (
+        f"{situation} add these lines to {DNSMASQ_FILE} and restart dnsmasq:",
+        *list_dnsmasq_lines(exposure),
+        "# Unless it already has bind-interfaces or bind-dynamic:",
+        *DNSMASQ_BINDING,
+    )
+    reporter.notice("\n".join(lines))
 
 
 def _read_links(api: RouterClient) -> set[LinkDns]:

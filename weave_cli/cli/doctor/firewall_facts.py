@@ -24,6 +24,7 @@ from weave_cli.host.firewall.probe_results import Port, PortProbe
 from weave_cli.host.firewall.probes import Path, find_path, probe_bridge, probe_ports
 from weave_cli.host.firewall.rules import DNS_PORT, IsolatedExposure, with_router_facts
 from weave_cli.host.netlink.interfaces import find_interface_address
+from weave_cli.host.system.own_addresses import is_behind_weave
 from weave_cli.net.addresses import format_address, is_in_subnets, parse_address, parse_any_cidr, parse_cidr
 from weave_cli.net.overlays import choose_ports, list_kernel_ports
 from weave_cli.router_api.report.connections import is_self
@@ -123,7 +124,9 @@ def _find_blocking_zone(result: PortProbe | None) -> str:
 def _list_peers(context: CheckContext, *, ipv6: bool) -> list[str]:
     """Return the IP addresses of connections and targets in one address family."""
     hosts = (host_of(entry["Address"]) for entry in context.connections if not is_self(entry))
-    return [ip for ip in hosts if re.fullmatch("[0-9a-f]*:[0-9a-f:]*" if ipv6 else "[0-9.]+", ip)]
+    ips = [ip for ip in hosts if re.fullmatch("[0-9a-f]*:[0-9a-f:]*" if ipv6 else "[0-9.]+", ip)]
+    # The mesh ports are closed to weave's own networks on purpose.
+    return [ip for ip in ips if not is_behind_weave(ip)]
 
 
 def find_guarded_address(report: Report | None, listing: Sequence[str]) -> str:

@@ -90,11 +90,6 @@ def resolve_host(host: str) -> list[str]:
         ipv6_thread.join()
         if ipv6:
             return ipv6
-        # Imported late to keep the sleeve process small.
-        from weave_cli.host.system.avahi import resolve_with_avahi
-
-        if address := resolve_with_avahi(host):
-            return [address]
         raise
     ipv6_thread.join(_RESOLUTION_DELAY_S)
     return [*ipv4, *ipv6]

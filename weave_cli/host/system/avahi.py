@@ -1,7 +1,7 @@
 """Resolve multicast DNS names, such as `pi1.local`, from our containers.
 
 On the host, the C library asks Avahi through libnss-mdns. The image has no such module, so this sends the
-same request to the host's Avahi. A firewall would drop the responses to a multicast query of our own.
+same request to the host's Avahi.
 
     RESOLVE-HOSTNAME-IPV4 pi1.local
     + 2 0 pi1.local 192.168.1.7         interface, protocol, name, address; an error starts with "-"
@@ -31,9 +31,13 @@ def list_avahi_mounts() -> list[str]:
     return [_DIRECTORY] if on_host(_DIRECTORY).is_dir() else []
 
 
+def is_mdns_name(name: str) -> bool:
+    return _NAME.fullmatch(name) is not None
+
+
 def resolve_with_avahi(name: str) -> str | None:
     """Return the name's IPv4 address, or else its IPv6 address. Always None outside containers."""
-    if not _NAME.fullmatch(name):
+    if not is_mdns_name(name):
         return None
     with suppress(OSError, ValueError), ExitStack() as stack:
         responses = []

@@ -8,10 +8,12 @@ from contextlib import suppress
 from typing import Final, NamedTuple
 
 from weave_cli.base.errors import HostError
+from weave_cli.base.names import BRIDGE
 from weave_cli.host.netlink.interfaces import dump_interfaces
 from weave_cli.host.netlink.ip_sockets import IPV6_ADDRESSES, family_of, make_socket_address, read_ip
 from weave_cli.host.netlink.links import dump_addresses
-from weave_cli.net.addresses import Cidr6, format_address, format_address6
+from weave_cli.net.addresses import Cidr6, format_address, format_address6, is_in_subnets
+from weave_cli.net.networks import EXPOSURE_PREFIX
 
 #: Devices for containers and virtual machines, whose addresses are the same on many hosts.
 _VIRTUAL_PREFIXES: Final = (
@@ -132,3 +134,15 @@ def is_own_address(address: str) -> bool:
     except (HostError, OSError):
         return False
     return any(cidr.address == int(parsed) for addresses in by_device.values() for cidr in addresses)
+
+
+def is_behind_weave(address: str) -> bool:
+    """Whether this is another machine's address on a weave network on which this host is exposed."""
+    plain, _, scope = address.partition("%")
+    with suppress(HostError):
+        for device in dump_interfaces():
+            is_exposure = device.name == BRIDGE or device.name.startswith(EXPOSURE_PREFIX)
+            subnets = (*device.addresses, *device.addresses6)
+            if is_exposure and (device.name == scope or is_in_subnets(plain, subnets)):
+                return not is_own_address(address)
+    return False

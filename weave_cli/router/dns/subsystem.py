@@ -46,6 +46,8 @@ class DnsSubsystem:
         names = RecoveringNames(self.registry, take_name_snapshot(store, clock()), time.monotonic)
         self._context = context
         self._names = names
+        #: Stops the servers inside networks.
+        self.on_stop: list[Callable[[], None]] = []
         self.records = records = RecordReplicator(context.name, context.node)
         records.restore(take_record_snapshot(store, clock()), clock())
         self.resolver = NameResolver(self.registry, names, records.table)
@@ -88,6 +90,8 @@ class DnsSubsystem:
         save_record_snapshot(store, self.records.export(), now)
 
     async def stop(self) -> None:
+        for callback in self.on_stop:
+            callback()
         if self._follower:
             await self._follower.stop()
         else:

@@ -10,6 +10,7 @@ import asyncio
 import random
 from collections.abc import Collection
 from contextlib import suppress
+from functools import partial
 from typing import Final
 
 from weave_cli.base.errors import HostError
@@ -17,12 +18,12 @@ from weave_cli.base.host_port import WILDCARDS
 from weave_cli.host.firewall.rules import DNS_PORT
 from weave_cli.net.addresses import Cidr, format_address
 from weave_cli.router.dns.registry.resolution import UNKNOWN_CLIENT, Client, Question, Resolution
-from weave_cli.router.dns.server.responses import DnsResponder, Unanswered, refuse_recursion
-from weave_cli.router.dns.server.sockets import open_sockets
+from weave_cli.router.dns.server.dispatch import QueryDispatcher
+from weave_cli.router.dns.server.network_names import AuthoritativeResponder, NetworkNames
+from weave_cli.router.dns.server.sockets import leave_exposed_sockets, take_exposed_sockets
 from weave_cli.router.dns.server.streams import StreamService
 from weave_cli.router.dns.server.upstream import Upstream
 from weave_cli.router.dns.subsystem import DnsSubsystem
-from weave_cli.router.networks.internal_dns import NetworkNames
 
 _MAX_QUERY: Final = 4096
 
@@ -44,20 +45,27 @@ class _Listener:
     _server: asyncio.Server
 
     def __init__(self, dns: DnsSubsystem, cidrs: Addresses) -> None:
-        self._responder = DnsResponder(
+        responder = AuthoritativeResponder(
             _HostNames(dns.resolver, [cidr.subnet for cidr in cidrs]),
             domain=dns.registry.domain,
             ttl=dns.server.ttl,
             rng=random.Random(),
             is_complete=dns.is_complete,
         )
-        self._udp, self._tcp = open_sockets(format_address(cidrs[0].address), DNS_PORT, freebind=True)
+        # It has no servers, and only limits the queries that wait for names after a restart.
+        upstream = Upstream(tuple)
+        self._dispatcher = QueryDispatcher(responder, upstream)
+        self._streams = StreamService(responder, upstream, lambda _: UNKNOWN_CLIENT, lambda _: True)
+        self._udp, self._tcp = take_exposed_sockets(format_address(cidrs[0].address), DNS_PORT)
 
     async def start(self) -> None:
-        streams = StreamService(self._responder, Upstream(tuple), lambda _: UNKNOWN_CLIENT, lambda _: False)
-        self._server = await asyncio.start_server(streams.accept, sock=self._tcp)
+        self._server = await asyncio.start_server(self._streams.accept, sock=self._tcp)
         self._udp.setblocking(False)
         asyncio.get_running_loop().add_reader(self._udp, self._respond)
+
+    def hand_over(self) -> None:
+        leave_exposed_sockets((self._udp, self._tcp))
+        self.close()
 
     def close(self) -> None:
         asyncio.get_running_loop().remove_reader(self._udp)
@@ -67,11 +75,12 @@ class _Listener:
     def _respond(self) -> None:
         with suppress(OSError):  # the client asks again
             query, client = self._udp.recvfrom(_MAX_QUERY)
-            prepared = self._responder.prepare(query, over_udp=True, find_client=lambda: UNKNOWN_CLIENT)
-            if not isinstance(prepared, Unanswered):
-                self._udp.sendto(query[:2] + next(prepared.bodies), client)
-            elif prepared is not Unanswered.IGNORE:
-                self._udp.sendto(refuse_recursion(query, prepared), client)
+            self._dispatcher.dispatch(query, UNKNOWN_CLIENT, partial(self._send, client), over_tcp=False)
+
+    def _send(self, client: tuple[str, int], response: bytes | None) -> None:
+        if response:
+            with suppress(OSError):
+                self._udp.sendto(response, client)
 
 
 class DnsListeners:
@@ -81,8 +90,18 @@ class DnsListeners:
         self._dns = dns
         self._listeners: dict[Addresses, _Listener] = {}
         self.errors: dict[Addresses, str] = {}
+        self._is_stopped = False
+
+    def stop(self) -> None:
+        """Stop responding. The listeners still count as serving, so that systemd-resolved keeps them."""
+        if not self._is_stopped:
+            self._is_stopped = True
+            for listener in self._listeners.values():
+                listener.hand_over()
 
     async def update(self, wanted: Collection[Addresses]) -> None:
+        if self._is_stopped:
+            return
         for cidrs in self._listeners.keys() - wanted:
             self._listeners.pop(cidrs).close()
         errors = {}

@@ -1,69 +1,76 @@
-"""Answers DNS queries in frames from an `--internal` network, whose containers cannot reach the host. No I/O.
+"""The address of weaveDNS inside an isolated network, for containers that cannot reach the host. No I/O.
 
-The server's address is the first one of the subnet, which no container gets. It speaks only ARP and UDP,
-knows only the addresses on this network, and never asks another server. See docs/internals/data-path.md.
+It is the first address of the subnet, which no container gets. This module turns frames into queries, and
+responses into frames. It speaks only ARP, and UDP and TCP on port 53. See docs/internals/data-path.md.
 """
 
 from __future__ import annotations
 
+import random
 import struct
-from collections.abc import Callable, Sequence
-from typing import Final
+from collections.abc import Callable, Iterable, Sequence
+from typing import Final, NamedTuple
 
 from weave_cli.net.addresses import Cidr
 from weave_cli.net.packets import internet_checksum
-from weave_cli.router.dns.registry.resolution import Client, Question, Resolution
-from weave_cli.router.dns.server.queries import TC, parse_query, remove_opt
-from weave_cli.router.dns.server.responses import DnsResponder, NameSource, Unanswered, refuse_recursion
+from weave_cli.router.dns.registry.resolution import Client
+from weave_cli.router.networks.internal_dns_tcp import RST, SYN, Segment, TcpConnection
 
 ETHERTYPE_IP: Final = 0x0800
 ETHERTYPE_ARP: Final = 0x0806
+#: A further TCP connection replaces the oldest one.
+MAX_CONNECTIONS: Final = 64
 
 _ETHERNET: Final = struct.Struct(">6s6sH")
 _ARP: Final = struct.Struct(">HHBBH6sI6sI")
 _IP: Final = struct.Struct(">BBHHHBBHII")
+_PORTS: Final = struct.Struct(">HH")
 _UDP: Final = struct.Struct(">HHHH")
+_TCP: Final = struct.Struct(">HHIIBBHH2x")
+_PSEUDO_HEADER: Final = struct.Struct(">IIHH")
 _ARP_FOR_IP: Final = (1, ETHERTYPE_IP, 6, 4)
-_ARP_REQUEST = 1
-_ARP_REPLY = 2
+_ARP_REQUEST: Final = 1
+_ARP_REPLY: Final = 2
 _VERSION_AND_LENGTH: Final = 0x45
-_DONT_FRAGMENT = 0x4000
-_FRAGMENT_BITS = 0x3FFF
-_TTL = 64
-_UDP_PROTOCOL = 17
-_DNS_PORT = 53
-#: Responses are not fragmented.
-_MAX_RESPONSE: Final = 1232
+_TCP_WITHOUT_OPTIONS: Final = 0x50
+_MORE_FRAGMENTS: Final = 0x2000
+_FRAGMENT_BITS: Final = 0x3FFF
+_TTL: Final = 64
+_TCP_PROTOCOL: Final = 6
+_UDP_PROTOCOL: Final = 17
+_DNS_PORT: Final = 53
+#: Holds a response of 1232 bytes, the usual EDNS limit.
+_FRAGMENT_BYTES: Final = 1240
 
 
-class NetworkNames:
-    """Implements NameSource with only the addresses in the network's subnets."""
+class Sender(NamedTuple):
+    mac: bytes
+    address: int
+    port: int
 
-    def __init__(self, names: NameSource, subnets: Sequence[Cidr]) -> None:
-        self._names = names
-        self._subnets = subnets
 
-    def resolve(self, question: Question, find_client: Callable[[], Client]) -> Resolution:
-        # Every container has an IPv4 address, so those decide whether the name exists here.
-        resolution = self._names.resolve(question._replace(ipv6=False), find_client)
-        if not any(map(self._contains, resolution.addresses or ())):
-            return Resolution(None, has_descendants=resolution.has_descendants)
-        if question.ipv6 is not False:
-            resolution = self._names.resolve(question, find_client)
-        return Resolution(list(filter(self._contains, resolution.addresses or ())))
+class Request(NamedTuple):
+    query: bytes
+    client: Client
+    sender: Sender
+    connection: TcpConnection | None
+    """None for UDP."""
 
-    def reverse(self, address: int) -> str | None:
-        return self._names.reverse(address) if self._contains(address) else None
 
-    def _contains(self, address: int) -> bool:
-        return any(address in subnet.network for subnet in self._subnets)
+class Received(NamedTuple):
+    """The frames to send at once, and the requests to respond to."""
+
+    frames: Sequence[bytes] = ()
+    requests: Sequence[Request] = ()
+    is_sender_unknown: bool = False
+    """The frame is worth trying again: a container may ask before the plugin has registered it."""
 
 
 class InternalDnsHost:
     """The server on one network of this host."""
 
     def __init__(
-        self, mac: bytes, subnet: Cidr, responder: DnsResponder, find_interface: Callable[[int], str | None]
+        self, mac: bytes, subnet: Cidr, find_interface: Callable[[int], str | None], rng: random.Random
     ) -> None:
         """Create the DNS endpoint at the first address of the network's subnet.
 
@@ -72,67 +79,115 @@ class InternalDnsHost:
         self.address = subnet.network.start
         self._mac = mac
         self._subnet = subnet
-        self._responder = responder
         self._find_interface = find_interface
+        self._rng = rng
+        self._connections: dict[Sender, TcpConnection] = {}
 
-    def receive(self, frame: bytes) -> bytes | Unanswered:
-        """Return the reply frame, or IGNORE, or WAIT if it is worth trying again shortly.
-
-        Only containers of this host get replies, so none depends on another host. They may ask before the
-        plugin has registered them.
-        """
+    def receive(self, frame: bytes) -> Received:
+        """Handle a frame. Only containers of this host get replies, so none depends on another host."""
         try:
             _, source, ethertype = _ETHERNET.unpack_from(frame)
             if source[0] & 1 or ethertype not in (ETHERTYPE_ARP, ETHERTYPE_IP):
-                return Unanswered.IGNORE
+                return Received()
             handle = self._receive_arp if ethertype == ETHERTYPE_ARP else self._receive_ip
-            reply = handle(frame[_ETHERNET.size :])
+            return handle(source, frame[_ETHERNET.size :])
         except struct.error:
-            return Unanswered.IGNORE
-        return (
-            reply if isinstance(reply, Unanswered) else _ETHERNET.pack(source, self._mac, ethertype) + reply
-        )
+            return Received()
 
-    def _receive_arp(self, packet: bytes) -> bytes | Unanswered:
+    def respond(self, request: Request, response: bytes | None) -> list[bytes]:
+        """Return the frames that carry a response. Pass None for a request that gets none."""
+        if request.connection is not None:
+            request.connection.respond(response)
+            return self._flush(request.sender, request.connection)
+        if response is None:
+            return []
+        header = _UDP.pack(_DNS_PORT, request.sender.port, _UDP.size + len(response), 0)  # checksum 0: none
+        return self._wrap_ip(request.sender, _UDP_PROTOCOL, header + response)
+
+    def _receive_arp(self, source: bytes, packet: bytes) -> Received:
         *kind, mac, sender, _, target = _ARP.unpack_from(packet)
         if kind != [*_ARP_FOR_IP, _ARP_REQUEST] or target != self.address:
-            return Unanswered.IGNORE
+            return Received()
         if self._find_interface(sender) is None:
-            return Unanswered.WAIT
-        return _ARP.pack(*_ARP_FOR_IP, _ARP_REPLY, self._mac, self.address, mac, sender)
+            return Received(is_sender_unknown=True)
+        reply = _ARP.pack(*_ARP_FOR_IP, _ARP_REPLY, self._mac, self.address, mac, sender)
+        return Received([_ETHERNET.pack(source, self._mac, ETHERTYPE_ARP) + reply])
 
-    def _receive_ip(self, packet: bytes) -> bytes | Unanswered:
-        """Respond to an IP packet if it holds a DNS query for this address.
-
-        Checksums are not verified: a veth device leaves them unfinished.
-        """
-        first, _, _, _, fragment, _, protocol, _, sender, target = _IP.unpack_from(packet)
-        port, target_port, length, _ = _UDP.unpack_from(packet, _IP.size)
-        expected = (_VERSION_AND_LENGTH, 0, _UDP_PROTOCOL, self.address, _DNS_PORT)
-        if (first, fragment & _FRAGMENT_BITS, protocol, target, target_port) != expected:
-            return Unanswered.IGNORE
-        interface = self._find_interface(sender)
+    def _receive_ip(self, source: bytes, packet: bytes) -> Received:
+        """Handle an IP packet. Checksums are not verified: a veth device leaves them unfinished."""
+        first, _, length, _, fragment, _, protocol, _, address, target = _IP.unpack_from(packet)
+        if first != _VERSION_AND_LENGTH or fragment & _FRAGMENT_BITS or length > len(packet):
+            return Received()
+        payload = packet[_IP.size : length]
+        port, target_port = _PORTS.unpack_from(payload)
+        if protocol not in (_UDP_PROTOCOL, _TCP_PROTOCOL) or (target, target_port) != (
+            self.address,
+            _DNS_PORT,
+        ):
+            return Received()
+        interface = self._find_interface(address)
         if interface is None:
-            return Unanswered.WAIT
+            return Received(is_sender_unknown=True)
         # The source address can be forged, so the client's other networks are left out.
         client = Client(subnets=(self._subnet,), interfaces=(interface,))
-        response = self._answer(packet[_IP.size + _UDP.size : _IP.size + length], client)
-        if isinstance(response, Unanswered):
-            return response
-        datagram = _UDP.pack(_DNS_PORT, port, _UDP.size + len(response), 0) + response  # checksum 0: none
-        fields = (_VERSION_AND_LENGTH, 0, _IP.size + len(datagram), 0, _DONT_FRAGMENT, _TTL, _UDP_PROTOCOL)
-        checksum = internet_checksum(_IP.pack(*fields, 0, self.address, sender))
-        return _IP.pack(*fields, checksum, self.address, sender) + datagram
+        sender = Sender(source, address, port)
+        if protocol == _TCP_PROTOCOL:
+            return self._receive_tcp(sender, client, _parse_segment(payload))
+        return Received(requests=[Request(payload[_UDP.size :], client, sender, None)])
 
-    def _answer(self, query: bytes, client: Client) -> bytes | Unanswered:
-        prepared = self._responder.prepare(query, over_udp=True, find_client=lambda: client)
-        if prepared is Unanswered.ASK_UPSTREAM:
-            return refuse_recursion(query, prepared)
-        if isinstance(prepared, Unanswered):
-            return prepared
-        response = bytearray(query[:2] + next(prepared.bodies))
-        if len(response) > _MAX_RESPONSE and (edns := parse_query(query).edns) is not None:
-            return self._answer(remove_opt(query, edns), client)
-        # The addresses that fit are a random sample. With this flag, clients would try TCP instead.
-        response[2] &= ~(TC >> 8)
-        return bytes(response)
+    def _receive_tcp(self, sender: Sender, client: Client, segment: Segment) -> Received:
+        connection = self._connections.get(sender)
+        if segment.flags & SYN:
+            if connection is None or connection.syn.sequence != segment.sequence:
+                connection = self._accept(sender, segment)
+            return Received(self._wrap_tcp(sender, [connection.syn_ack]))
+        if connection is None:
+            if not segment.data:  # such as the acknowledgement of our FIN
+                return Received()
+            return Received(self._wrap_tcp(sender, [Segment(segment.acknowledged, 0, RST)]))
+        requests = [Request(query, client, sender, connection) for query in connection.receive(segment)]
+        return Received(self._flush(sender, connection), requests)
+
+    def _accept(self, sender: Sender, syn: Segment) -> TcpConnection:
+        if len(self._connections) >= MAX_CONNECTIONS:
+            del self._connections[next(iter(self._connections))]
+        self._connections[sender] = TcpConnection(syn, self._rng.getrandbits(32))
+        return self._connections[sender]
+
+    def _flush(self, sender: Sender, connection: TcpConnection) -> list[bytes]:
+        segments = connection.take_segments()
+        if connection.is_closed and self._connections.get(sender) is connection:
+            del self._connections[sender]
+        return self._wrap_tcp(sender, segments)
+
+    def _wrap_tcp(self, to: Sender, segments: Iterable[Segment]) -> list[bytes]:
+        frames = []
+        for sequence, acknowledged, flags, window, data in segments:
+            fields = (_DNS_PORT, to.port, sequence, acknowledged, _TCP_WITHOUT_OPTIONS, flags, window)
+            pseudo_header = _PSEUDO_HEADER.pack(
+                self.address, to.address, _TCP_PROTOCOL, _TCP.size + len(data)
+            )
+            checksum = internet_checksum(pseudo_header + _TCP.pack(*fields, 0) + data)
+            frames += self._wrap_ip(to, _TCP_PROTOCOL, _TCP.pack(*fields, checksum) + data)
+        return frames
+
+    def _wrap_ip(self, to: Sender, protocol: int, payload: bytes) -> list[bytes]:
+        """Return a frame for each fragment of the packet."""
+        ethernet = _ETHERNET.pack(to.mac, self._mac, ETHERTYPE_IP)
+        packet_id = self._rng.getrandbits(16)
+        frames = []
+        for start in range(0, len(payload), _FRAGMENT_BYTES):
+            part = payload[start : start + _FRAGMENT_BYTES]
+            fragment = start // 8
+            if start + len(part) < len(payload):
+                fragment |= _MORE_FRAGMENTS
+            fields = (_VERSION_AND_LENGTH, 0, _IP.size + len(part), packet_id, fragment, _TTL, protocol)
+            checksum = internet_checksum(_IP.pack(*fields, 0, self.address, to.address))
+            frames.append(ethernet + _IP.pack(*fields, checksum, self.address, to.address) + part)
+        return frames
+
+
+def _parse_segment(payload: bytes) -> Segment:
+    _, _, sequence, acknowledged, offset, flags, window, _ = _TCP.unpack_from(payload)
+    header_length = (offset >> 4) * 4
+    return Segment(sequence, acknowledged, flags, window, payload[header_length:])

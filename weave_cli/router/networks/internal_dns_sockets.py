@@ -1,4 +1,4 @@
-"""Serves weaveDNS on the bridges of `--internal` networks, through a packet socket on each."""
+"""Serves weaveDNS on the bridges of isolated networks, through a packet socket on each."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import asyncio
 import logging
 import random
 import socket
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from functools import partial
 from typing import Final, NamedTuple
@@ -14,13 +14,17 @@ from typing import Final, NamedTuple
 from weave_cli.base.errors import UsageError
 from weave_cli.base.names import IPV6_OPTION, PeerName
 from weave_cli.host.netlink.packet_sockets import open_filtered_socket
+from weave_cli.host.system.socket_handover import collect_socket, leave_socket
 from weave_cli.net.addresses import Cidr
 from weave_cli.net.ipv6 import parse_subnet6
 from weave_cli.net.networks import derive_isolated_network
-from weave_cli.router.dns.server.responses import DnsResponder, Unanswered
+from weave_cli.router.dns.server.dispatch import QueryDispatcher
+from weave_cli.router.dns.server.network_names import AuthoritativeResponder, NetworkNames
+from weave_cli.router.dns.server.responses import DnsResponder
+from weave_cli.router.dns.server.upstream import Upstream
 from weave_cli.router.dns.subsystem import DnsSubsystem
 from weave_cli.router.networks.definitions import Definition, network_key, read_subnet
-from weave_cli.router.networks.internal_dns import ETHERTYPE_ARP, InternalDnsHost, NetworkNames
+from weave_cli.router.networks.internal_dns import ETHERTYPE_ARP, InternalDnsHost, Request
 
 log = logging.getLogger(__name__)
 
@@ -39,15 +43,25 @@ class _Binding(NamedTuple):
     bridge: str
     bridge_index: int
     subnets: tuple[Cidr, ...]
+    is_internal: bool
+
+    @property
+    def handover_key(self) -> str:
+        return f"dns/{self.bridge_index}/{self.subnets[0]}"
 
 
 class _Listener:
-    def __init__(self, sock: socket.socket, host: InternalDnsHost) -> None:
+    def __init__(self, sock: socket.socket, host: InternalDnsHost, dispatcher: QueryDispatcher) -> None:
+        self._dispatcher = dispatcher
         self._sock = sock
         self._host = host
         self._waiting = 0
         self._loop = asyncio.get_running_loop()
         self._loop.add_reader(sock, self._on_readable)
+
+    def hand_over(self, key: str) -> None:
+        leave_socket(self._sock, key)
+        self.close()
 
     def close(self) -> None:
         self._loop.remove_reader(self._sock)
@@ -58,13 +72,23 @@ class _Listener:
             self._handle(self._sock.recv(_MAX_FRAME), _MAX_RETRIES)
 
     def _handle(self, frame: bytes, retries: int) -> None:
-        reply = self._host.receive(frame)
-        if isinstance(reply, bytes):
-            with suppress(OSError):  # the client asks again
-                self._sock.send(reply)
-        elif reply is Unanswered.WAIT and retries and self._waiting < _MAX_WAITING:
+        received = self._host.receive(frame)
+        self._send(received.frames)
+        for request in received.requests:
+            respond = partial(self._respond, request)
+            over_tcp = request.connection is not None
+            self._dispatcher.dispatch(request.query, request.client, respond, over_tcp=over_tcp)
+        if received.is_sender_unknown and retries and self._waiting < _MAX_WAITING:
             self._waiting += 1
             self._loop.call_later(_RETRY_S, self._retry, frame, retries - 1)
+
+    def _respond(self, request: Request, response: bytes | None) -> None:
+        self._send(self._host.respond(request, response))
+
+    def _send(self, frames: Iterable[bytes]) -> None:
+        with suppress(OSError):  # the client asks again
+            for frame in frames:
+                self._sock.send(frame)
 
     def _retry(self, frame: bytes, retries: int) -> None:
         self._waiting -= 1
@@ -72,16 +96,21 @@ class _Listener:
 
 
 class InternalDnsSockets:
-    """Keeps one listener for each internal network that has a bridge on this host."""
+    """Keeps one listener for each isolated network that has a bridge on this host."""
 
     def __init__(self, us: PeerName, dns: DnsSubsystem, *, ttl: int) -> None:
         self._us = us
         self._dns = dns
         self._ttl = ttl
         self._listeners: dict[_Binding, _Listener] = {}
+        self._upstream = Upstream(dns.server.upstream_servers)
+        self._is_stopped = False
+        dns.on_stop.append(self._stop)
 
     def update(self, definitions: Mapping[str, Definition]) -> None:
         """Open and close listeners after the definitions or this host's bridges have changed."""
+        if self._is_stopped:
+            return
         wanted = {_find_binding(name, definition) for name, definition in definitions.items()}
         for binding in self._listeners.keys() - wanted:
             self._listeners.pop(binding).close()
@@ -91,8 +120,16 @@ class InternalDnsSockets:
             except OSError as error:
                 log.warning("cannot serve weaveDNS on network %s: %s", binding.name, error.strerror)
 
+    def _stop(self) -> None:
+        self._is_stopped = True
+        while self._listeners:
+            binding, listener = self._listeners.popitem()
+            listener.hand_over(binding.handover_key)
+
     def _listen(self, binding: _Binding) -> _Listener:
-        responder = DnsResponder(
+        # Forwarded queries could carry data out of an internal network.
+        responder_class = AuthoritativeResponder if binding.is_internal else DnsResponder
+        responder = responder_class(
             NetworkNames(self._dns.resolver, binding.subnets),
             domain=self._dns.registry.domain,
             ttl=self._ttl,
@@ -100,10 +137,11 @@ class InternalDnsSockets:
             is_complete=self._dns.is_complete,
         )
         subnet = binding.subnets[0]
-        sock = _open_socket(binding.bridge, subnet.network.start)
+        sock = collect_socket(binding.handover_key) or _open_socket(binding.bridge, subnet.network.start)
         mac = sock.getsockname()[4]
         find_interface = partial(self._find_interface, binding.name)
-        return _Listener(sock, InternalDnsHost(mac, subnet, responder, find_interface))
+        host = InternalDnsHost(mac, subnet, find_interface, random.SystemRandom())
+        return _Listener(sock, host, QueryDispatcher(responder, self._upstream))
 
     def _find_interface(self, network: str, address: int) -> str | None:
         for stored, endpoint in self._dns.records.table.find_address(address):
@@ -113,7 +151,7 @@ class InternalDnsSockets:
 
 
 def _find_binding(name: str, definition: Definition) -> _Binding | None:
-    if definition.is_removed or not definition.is_internal:
+    if definition.is_removed:
         return None
     bridge = derive_isolated_network(network_key(name, definition)).bridge
     try:
@@ -123,7 +161,7 @@ def _find_binding(name: str, definition: Definition) -> _Binding | None:
     subnets = [read_subnet(definition.subnet)]
     with suppress(UsageError):  # no IPv6
         subnets.append(parse_subnet6(dict(definition.options).get(IPV6_OPTION, "")))
-    return _Binding(name, bridge, index, tuple(subnets))
+    return _Binding(name, bridge, index, tuple(subnets), definition.is_internal)
 
 
 def _open_socket(bridge: str, address: int) -> socket.socket:

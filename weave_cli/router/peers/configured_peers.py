@@ -18,8 +18,8 @@ from typing import Final
 from weave_cli.base.errors import UsageError
 from weave_cli.base.host_port import host_of, join_host_port
 from weave_cli.daemon.tasks import in_thread, time_to_tick
-from weave_cli.host.netlink.ip_sockets import resolve_host
 from weave_cli.host.system.own_addresses import is_own_address, lacks_family
+from weave_cli.host.system.peer_lookup import resolve_peer
 from weave_cli.net.addresses import split_target
 from weave_cli.router.mesh.dial_schedule import DirectTarget
 from weave_cli.router.mesh.node import MeshNode
@@ -191,7 +191,7 @@ async def resolve_targets(texts: Sequence[str]) -> tuple[list[DirectTarget], lis
 
 
 def _resolve_blocking(text: str, host: str, port: int) -> DirectTarget:
-    addresses = resolve_host(host)
+    addresses = resolve_peer(host)
     usable = [address for address in addresses if not lacks_family(address)] or addresses
     first, *others = [join_host_port(address, port) for address in usable]
     return DirectTarget(

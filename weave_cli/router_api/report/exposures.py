@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TypedDict
+from typing import Final, TypedDict
+
+DNSMASQ_FILE: Final = "/etc/dnsmasq.d/weave.conf"
+#: By default, dnsmasq takes port 53 on all addresses, including those of weaveDNS.
+DNSMASQ_BINDING: Final = ("bind-interfaces", "listen-address=127.0.0.1")
 
 
 class ExposureStatus(TypedDict):
@@ -33,7 +37,11 @@ def describe_exposure(exposure: ExposureStatus) -> str:
     return ", ".join(parts)
 
 
-def format_dnsmasq_line(exposure: ExposureStatus) -> str:
-    """Return the setting that makes dnsmasq ask weaveDNS for this network's names."""
-    zone = ".".join(filter(None, (exposure["Network"], exposure["Domain"])))
-    return f"server=/{zone}/{exposure['DNSServer']}"
+def zone_of(exposure: ExposureStatus) -> str:
+    return ".".join(filter(None, (exposure["Network"], exposure["Domain"])))
+
+
+def list_dnsmasq_lines(exposure: ExposureStatus) -> list[str]:
+    """Return the settings that make dnsmasq ask weaveDNS for this network, and accept private addresses."""
+    zone = zone_of(exposure)
+    return [f"server=/{zone}/{exposure['DNSServer']}", f"rebind-domain-ok=/{zone}/"]

@@ -1,6 +1,6 @@
 import pytest
 
-from weave_cli.host.system.name_service import find_obstacle
+from weave_cli.host.system.name_service import NameService, find_name_service
 
 STUB = "nameserver 127.0.0.53\n"
 
@@ -20,5 +20,23 @@ STUB = "nameserver 127.0.0.53\n"
 )
 def test_what_keeps_lookups_from_resolved(domain, modules, resolv_conf, mdns_allow, cause):
     nsswitch = f"passwd: files\nhosts: files {modules}\n"
-    obstacle = find_obstacle(domain, nsswitch=nsswitch, resolv_conf=resolv_conf, mdns_allow=mdns_allow)
+    obstacle, _ = find_name_service(
+        domain, has_resolved=True, nsswitch=nsswitch, resolv_conf=resolv_conf, mdns_allow=mdns_allow
+    )
     assert (obstacle and obstacle.cause.split()[0]) == cause
+
+
+@pytest.mark.parametrize(
+    ("modules", "resolv_conf", "server"),
+    [
+        ("dns", f"nameserver 127.0.0.1\r\n{STUB}", "127.0.0.1"),
+        ("dns", "nameserver ::1", "::1"),
+        ("dns", f"{STUB}nameserver 127.0.0.1", None),
+        ("resolve [!UNAVAIL=return] dns", "nameserver 127.0.0.1", None),
+    ],
+)
+def test_another_local_server_is_not_taken_for_resolved(modules, resolv_conf, server):
+    service = find_name_service(
+        "weave.local", has_resolved=True, nsswitch=f"hosts: {modules}", resolv_conf=resolv_conf, mdns_allow=""
+    )
+    assert service == NameService(local_server=server)

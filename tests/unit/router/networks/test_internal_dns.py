@@ -7,18 +7,20 @@ import dns.message
 import dns.rcode
 import pytest
 
-from tests.fuzz.internal_dns import CLIENT, SERVER, arp_frame, make_host, query_frame
+from tests.fuzz.internal_dns import CLIENT, SERVER, arp_frame, exchange, make_host, query_frame, tcp_frame
 from weave_cli.net.packets import internet_checksum
-from weave_cli.router.dns.server.responses import Unanswered
+from weave_cli.router.networks.internal_dns import MAX_CONNECTIONS, Received
+from weave_cli.router.networks.internal_dns_tcp import ACK, SYN
 
 
 def ask(name: str, record_type: str = "A", *, payload: int | None = None) -> dns.message.Message:
     query = dns.message.make_query(name, record_type, payload=payload)
-    reply = make_host().receive(query_frame(query.to_wire()))
-    assert isinstance(reply, bytes)
-    assert internet_checksum(reply[14:34]) == 0
-    assert len(reply) <= 1280
-    response = dns.message.from_wire(reply[42:])
+    fragments = exchange(make_host(), query_frame(query.to_wire()))
+    for fragment in fragments:
+        assert internet_checksum(fragment[14:34]) == 0
+        assert len(fragment) <= 1280
+    datagram = b"".join(fragment[34:] for fragment in fragments)
+    response = dns.message.from_wire(datagram[8:])
     assert query.is_response(response)
     return response
 
@@ -44,16 +46,24 @@ def test_only_addresses_of_the_network_are_answered(name: str, record_type: str,
 
 
 @pytest.mark.parametrize("payload", [None, 1232, 4096])
-def test_a_large_answer_is_a_sample_that_needs_neither_tcp_nor_fragments(payload: int | None) -> None:
+def test_a_large_answer_is_complete_or_marked_as_truncated(payload: int | None) -> None:
     response = ask("many.weave.local", payload=payload)
     assert len(response.answer[0]) > 10
-    assert not response.flags & dns.flags.TC
+    assert bool(response.flags & dns.flags.TC) == (len(response.answer[0]) < 190)
 
 
 def test_arp_is_answered_only_for_the_servers_address_and_local_containers() -> None:
     host = make_host()
-    assert isinstance(host.receive(arp_frame(CLIENT, SERVER)), bytes)
-    assert host.receive(arp_frame(CLIENT, SERVER + 2)) is Unanswered.IGNORE
-    assert host.receive(arp_frame(CLIENT + 1, SERVER)) is Unanswered.WAIT
+    assert host.receive(arp_frame(CLIENT, SERVER)).frames
+    assert host.receive(arp_frame(CLIENT, SERVER + 2)) == Received()
+    assert host.receive(arp_frame(CLIENT + 1, SERVER)) == Received(is_sender_unknown=True)
     query = dns.message.make_query("db", "A").to_wire()
-    assert host.receive(query_frame(query, sender=CLIENT + 1)) is Unanswered.WAIT
+    assert host.receive(query_frame(query, sender=CLIENT + 1)) == Received(is_sender_unknown=True)
+
+
+def test_a_connection_over_the_limit_replaces_the_oldest() -> None:
+    host = make_host()
+    for port in range(MAX_CONNECTIONS + 1):
+        host.receive(tcp_frame(0, SYN, port=port))
+    assert not host.receive(tcp_frame(1, ACK, b"\0\1a", port=0)).requests
+    assert host.receive(tcp_frame(1, ACK, b"\0\1a", port=1)).requests

@@ -4,17 +4,23 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Collection, Iterator
+from contextlib import suppress
 from pathlib import PurePosixPath
+from typing import Final
 
 from weave_cli.attach.records import map_shared_network_ids
+from weave_cli.base.host_files import on_host
 from weave_cli.base.names import DISCOVERY_DIRECTORY, DISCOVERY_SOCKET
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, failure, note, ok, warning
 from weave_cli.engine.facts import Facts, read_networks, read_row_name
-from weave_cli.engine.lookup import list_container_rows
+from weave_cli.engine.lookup import inspect_container, list_container_rows
 from weave_cli.router_api import endpoints
 from weave_cli.router_api.discovery import MAX_SHARED_BYTES, DiscoveryStatus, LabelConflict
 from weave_cli.router_api.sync import RouterClient
+
+#: Relabelling the mount with `:z` is not enough: the policy also checks the process that listens.
+SELINUX_REMEDY: Final = "--security-opt label=disable, or 'security_opt: [label=disable]' in a Compose file"
 
 
 def check_discovery(context: CheckContext) -> Iterator[Finding]:
@@ -39,6 +45,8 @@ def check_discovery(context: CheckContext) -> Iterator[Finding]:
     for row in list_container_rows(context.client) if context.client else ():
         yield from check_mounts(row, enabled)
         yield from check_edge_network(row, enabled, shared)
+        if _mounts_discovery(row) and (details := inspect_container(context.docker, row["Id"])):
+            yield from check_selinux_label(details, is_enforcing=_is_selinux_enforcing())
 
 
 def list_problems(status: DiscoveryStatus) -> Iterator[Finding]:
@@ -123,3 +131,28 @@ def check_mounts(row: Facts, enabled: Collection[str]) -> Iterator[Finding]:
                 why="it gets no updates after the router restarts",
                 fix="# recreate the container, and mount the directory",
             )
+
+
+def check_selinux_label(details: Facts, *, is_enforcing: bool) -> Iterator[Finding]:
+    """Check a container that mounts a socket's directory. A type of the operator's own may have access."""
+    is_confined = ":container_t:" in (details.get("ProcessLabel") or "")
+    if is_confined and not details["HostConfig"].get("Privileged"):
+        name = details["Name"].removeprefix("/")
+        report = warning if is_enforcing else note
+        yield report(
+            "discovery.selinux",
+            f"SELinux's default policy denies container {name} the discovery socket",
+            why="it finds no containers while SELinux is enforcing",
+            fix=f"# recreate the container with {SELINUX_REMEDY}",
+        )
+
+
+def _mounts_discovery(row: Facts) -> bool:
+    sources = (PurePosixPath(mount.get("Source") or "") for mount in row.get("Mounts") or ())
+    return any(source.is_relative_to(DISCOVERY_DIRECTORY) for source in sources)
+
+
+def _is_selinux_enforcing() -> bool:
+    with suppress(OSError):
+        return on_host("/sys/fs/selinux/enforce").read_text().strip() == "1"
+    return False

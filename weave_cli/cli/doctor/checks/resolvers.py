@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from functools import cache
+from functools import cache, partial
 from glob import glob
 from ipaddress import IPv4Interface
 from typing import Final, NamedTuple
@@ -13,24 +14,22 @@ from typing import Final, NamedTuple
 from weave_cli.base.docker_service import find_docker_service
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_port import WILDCARDS, host_of, parse_host_port
-from weave_cli.base.names import EXTERN_OWNER
+from weave_cli.base.names import EXTERN_OWNER, SHARED_KEY_OPTION
 from weave_cli.base.plurals import format_count
 from weave_cli.cli.dns_default import files
 from weave_cli.cli.dns_default.state import DockerDns, read_docker_dns
 from weave_cli.cli.doctor.checks import docker_dns
 from weave_cli.cli.doctor.context import CheckContext
+from weave_cli.cli.doctor.dns_probes import find_route_problem, resolves
 from weave_cli.cli.doctor.findings import Finding, as_comment, failure, note, ok, warning
 from weave_cli.engine.facts import Facts, read_networks, read_running
-from weave_cli.engine.lookup import inspect_container, list_container_rows
-from weave_cli.engine.networks import inspect_network
+from weave_cli.engine.lookup import inspect_container, list_container_rows, list_network_rows
 from weave_cli.host.netlink.interfaces import find_dns_address
-from weave_cli.host.netlink.netns import read_interfaces
+from weave_cli.host.netlink.netns import call_in_namespace, read_interfaces
 from weave_cli.host.system.host_resolver import list_name_servers, list_resolver_options, list_search_domains
-from weave_cli.router_api.dns_client import InvalidNameError, InvalidResponseError, resolve_addresses
 from weave_cli.router_api.report.report_states import list_live_names
 from weave_cli.router_api.report.reports import Dns
 
-_PROBE_TIMEOUT_S: Final = 1.0
 _NAME: Final = re.compile(r"[a-z0-9_-]+(?:\.[a-z0-9_-]+)*")
 
 
@@ -44,8 +43,12 @@ class Client(NamedTuple):
     """The possible DNS names in its command and environment, except those in its /etc/hosts."""
     queries_in_parallel: bool
     """The container uses musl, and Docker's own DNS server is not between it and the name servers."""
-    internal_servers: Sequence[str]
-    """If all its networks are internal, the addresses of weaveDNS on them; it cannot reach the host."""
+    network_servers: Sequence[str]
+    """The addresses of weaveDNS inside its networks; those of internal networks come last."""
+    is_internal: bool
+    """All its networks are internal, so it cannot reach the host."""
+    route_problem: str | None = None
+    """Why it cannot reach weaveDNS on the host otherwise."""
 
 
 def check_resolvers(context: CheckContext) -> Iterator[Finding]:
@@ -85,8 +88,8 @@ def check_resolvers(context: CheckContext) -> Iterator[Finding]:
         return
     remote = _list_remote_names(dns, report["Router"]["Name"])
     servers = defaults or list_name_servers()
-    clients = list(_list_clients(context, containers))
-    yield from check_clients(clients, address, servers, remote, cache(_resolves))
+    clients = _list_clients(context, containers, address, dns["Domain"], servers)
+    yield from check_clients(clients, address, servers, remote, cache(resolves))
     users = (client.name for client in clients if address in (client.servers or servers))
     yield from docker_dns.check_container_ndots({name: resolv_confs[name] for name in users}, dns["Domain"])
 
@@ -185,14 +188,20 @@ def check_clients(
         fix += f" For all containers without --dns: {_format_enable()}"
     for client in clients:
         servers = client.servers or defaults
-        if client.internal_servers:
-            if set(servers).isdisjoint(client.internal_servers):
+        uses_network_server = not set(servers).isdisjoint(client.network_servers)
+        if client.is_internal:
+            if client.network_servers and not uses_network_server:
                 yield note(
                     code,
                     f"container {client.name} is only on internal networks, and does not use weaveDNS there",
                     why="that matters only for reaching containers on other hosts by name",
-                    fix=f"# Recreate the container with --dns={client.internal_servers[0]}.",
+                    fix=f"# Recreate the container with --dns={client.network_servers[0]}.",
                 )
+            continue
+        if uses_network_server:
+            continue
+        if client.route_problem:
+            yield _describe_route_problem(client, address, remote_names)
             continue
         if address in servers:
             if client.queries_in_parallel and len(servers) > 1:
@@ -224,7 +233,30 @@ def check_clients(
         )
 
 
-def read_client(details: Facts, *, has_musl: bool, is_internal: bool) -> Client:
+def _describe_route_problem(client: Client, address: str, remote_names: Collection[str]) -> Finding:
+    if client.network_servers:
+        server = client.network_servers[0]
+        fix = f"# Recreate the container with --dns={server}, or with 'dns: {server}' in its Compose file"
+    else:
+        fix = "# Use a network from 'weave network create', with the first address of its subnet as --dns"
+    needs_names = client.network_servers or any(name in remote_names for name in client.mentioned)
+    report = warning if needs_names else note
+    return report(
+        "dns.route",
+        f"container {client.name} cannot reach weaveDNS at {address}: {client.route_problem}",
+        why="it cannot resolve the names of containers on other hosts",
+        fix=f"{fix} (Linux 5.14 or later).",
+    )
+
+
+def read_client(details: Facts, networks: Mapping[str, Facts], *, has_musl: bool) -> Client:
+    """Describe a container. `networks` are Docker's, by name."""
+    endpoints = read_networks(details)
+    internal = {name for name in endpoints if networks.get(name, {}).get("Internal")}
+    shared = [
+        name for name in endpoints if SHARED_KEY_OPTION in (networks.get(name, {}).get("Options") or ())
+    ]
+    shared.sort(key=lambda name: name in internal)
     config = details["Config"]
     host_config = details["HostConfig"]
     words = [word for key in ("Entrypoint", "Cmd", "Env") for word in config.get(key) or ()]
@@ -233,11 +265,12 @@ def read_client(details: Facts, *, has_musl: bool, is_internal: bool) -> Client:
         name=details["Name"].removeprefix("/"),
         servers=host_config.get("Dns") or (),
         mentioned=set(_NAME.findall(" ".join(words).lower())).difference(in_hosts_file),
-        queries_in_parallel=has_musl and set(read_networks(details)) == {"bridge"},
-        internal_servers=[
+        queries_in_parallel=has_musl and set(endpoints) == {"bridge"},
+        is_internal=bool(internal) and internal == set(endpoints),
+        network_servers=[
             str(IPv4Interface((entry["IPAddress"], entry["IPPrefixLen"])).network.network_address)
-            for entry in read_networks(details).values()
-            if is_internal and entry.get("IPAddress")
+            for entry in (endpoints[name] for name in shared)
+            if entry.get("IPAddress")
         ],
     )
 
@@ -254,29 +287,28 @@ def _list_remote_names(dns: Dns, own_peer: str) -> set[str]:
     return names - local
 
 
-def _list_clients(context: CheckContext, containers: Sequence[Facts]) -> Iterator[Client]:
-    @cache
-    def is_internal(network_id: str) -> bool:
-        return bool(network_id and (inspect_network(context.docker, network_id) or {}).get("Internal"))
+def _list_clients(
+    context: CheckContext, containers: Sequence[Facts], address: str, domain: str, defaults: Sequence[str]
+) -> list[Client]:
+    networks = {row["Name"]: row for row in list_network_rows(context.docker)}
+    probe = partial(find_route_problem, address, domain)
 
-    for details in containers:
+    def examine(details: Facts) -> Client | None:
         container = read_running(details)
         if container is None or not container.has_own_network:
-            continue
+            return None
         with suppress(ProcessLookupError):
             if any(link.is_guest for link in read_interfaces(container.pid)):
                 has_musl = bool(glob(f"/proc/{container.pid}/root/lib/ld-musl-*"))
-                networks = [endpoint.network_id for endpoint in container.endpoints]
-                yield read_client(details, has_musl=has_musl, is_internal=all(map(is_internal, networks)))
+                client = read_client(details, networks, has_musl=has_musl)
+                if client.is_internal or address not in (client.servers or defaults):
+                    return client
+                return client._replace(route_problem=call_in_namespace(container.pid, probe))
+        return None
 
-
-def _resolves(server: str, name: str) -> bool:
-    try:
-        return any(
-            resolve_addresses(name, server, timeout_s=_PROBE_TIMEOUT_S, ipv6=ipv6) for ipv6 in (False, True)
-        )
-    except (OSError, InvalidNameError, InvalidResponseError):
-        return False
+    # Concurrently, because each probe may time out.
+    with ThreadPoolExecutor() as executor:
+        return list(filter(None, executor.map(examine, containers)))
 
 
 def _format_enable() -> str:

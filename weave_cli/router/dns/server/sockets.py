@@ -17,10 +17,11 @@ from typing import Any, Final, Protocol
 from weave_cli.base.errors import HostError, UsageError
 from weave_cli.base.host_port import join_host_port, parse_listener
 from weave_cli.base.names import DOCKER_BRIDGE
-from weave_cli.host.netlink.interfaces import find_dns_address
+from weave_cli.host.netlink.interfaces import dump_interfaces, find_dns_address
 from weave_cli.host.netlink.ip_sockets import family_of, has_ipv6, make_socket_address
 from weave_cli.host.system.listeners import find_listener
-from weave_cli.host.system.socket_handover import collect_socket
+from weave_cli.host.system.socket_handover import collect_socket, is_handover_served, leave_socket
+from weave_cli.net.addresses import format_address
 
 #: Large enough that a burst of queries is not lost while another thread runs.
 _RECEIVE_BUFFER: Final = 1 << 20
@@ -138,7 +139,8 @@ def _explain(error: OSError, protocol: str, address: str, port: int) -> HostErro
             owner = find_listener("udp" if protocol == "udp" else "tcp", port, address) or "another program"
             return HostError(
                 f"{prefix}: the port is in use by {owner}",
-                hint="Stop that program or bind it to other addresses (for a container: -p ADDRESS:53:53), "
+                hint="Stop that program or bind it to other addresses (for a container: -p ADDRESS:53:53; "
+                "for dnsmasq: bind-interfaces and listen-address=127.0.0.1), "
                 "choose another address with --dns-listen-address, or launch with --no-dns.",
             )
         case errno.EADDRNOTAVAIL:
@@ -172,7 +174,42 @@ def take_sockets(address: str, port: int, *, freebind: bool) -> Sockets:
     while _held:
         for opened in _held.popitem()[1]:
             opened.close()
-    return held or open_sockets(address, port, freebind=freebind)
+    try:
+        return held or open_sockets(address, port, freebind=freebind)
+    except HostError:
+        if not is_handover_served():
+            raise
+    # A new --dns-listen-address may cover exposed addresses, whose sockets the command still holds.
+    for interface in dump_interfaces():
+        for cidr in interface.addresses:
+            for sock in _collect_exposed_sockets(format_address(cidr.address)):
+                sock.close()
+    return open_sockets(address, port, freebind=freebind)
+
+
+def leave_exposed_sockets(sockets: Sockets) -> None:
+    """Keep the sockets at an exposed address open for the next router, if this one is being replaced."""
+    address = sockets[0].getsockname()[0]
+    for sock, key in zip(sockets, _list_handover_keys(address), strict=True):
+        leave_socket(sock, key)
+
+
+def take_exposed_sockets(address: str, port: int) -> Sockets:
+    """Return the sockets that the previous router left at this address, or new ones. Raises HostError."""
+    match _collect_exposed_sockets(address):
+        case [udp, tcp]:
+            return udp, tcp
+        case [single]:
+            single.close()
+    return open_sockets(address, port, freebind=True)
+
+
+def _collect_exposed_sockets(address: str) -> list[socket.socket]:
+    return [sock for key in _list_handover_keys(address) if (sock := collect_socket(key))]
+
+
+def _list_handover_keys(address: str) -> tuple[str, str]:
+    return f"dns/{address}/udp", f"dns/{address}/tcp"
 
 
 def _find_option(arguments: Sequence[str], option: str) -> str:

@@ -27,7 +27,7 @@ def test_verdict_depends_on_evidence(
     variable: str, host_config: dict[str, list[str]], default: str, verdict: str
 ) -> None:
     details = {"Name": "/app", "Config": {"Env": [variable]}, "HostConfig": host_config}
-    client = read_client(details, has_musl=False, is_internal=False)
+    client = read_client(details, {}, has_musl=False)
     findings = list(
         check_clients([client], _WEAVE, [default], {"db.weave.local"}, lambda server, _: server == _FORWARDER)
     )
@@ -44,7 +44,8 @@ def test_internal_network_has_its_own_address_for_weavedns(servers: list[str], c
         "HostConfig": {"Dns": servers},
         "NetworkSettings": {"Networks": {"db": {"IPAddress": "10.48.0.7", "IPPrefixLen": 24}}},
     }
-    client = read_client(details, has_musl=False, is_internal=True)
+    networks = {"db": {"Internal": True, "Options": {"works.weave.network": "key"}}}
+    client = read_client(details, networks, has_musl=False)
     findings = check_clients([client], _WEAVE, [_WEAVE], {"db.weave.local"}, lambda *_: False)
     assert [(finding.verdict.label, finding.fix.split()[-1]) for finding in findings] == count * [
         ("note", "--dns=10.48.0.0.")

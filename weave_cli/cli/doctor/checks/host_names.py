@@ -1,0 +1,96 @@
+"""Checks that programs on an exposed host resolve the names of containers."""
+
+from __future__ import annotations
+
+import shlex
+from itertools import islice
+from typing import Final
+
+from weave_cli.attach.host_dns import list_link_dns
+from weave_cli.base.host_files import on_host
+from weave_cli.cli.doctor.dns_probes import resolves
+from weave_cli.cli.doctor.findings import Finding, as_comment, note, ok, warning
+from weave_cli.host.system.name_service import read_name_service
+from weave_cli.host.system.resolved import open_resolved
+from weave_cli.net.addresses import is_in_subnets, parse_any_cidr
+from weave_cli.router_api.report.exposures import (
+    DNSMASQ_BINDING,
+    DNSMASQ_FILE,
+    ExposureStatus,
+    list_dnsmasq_lines,
+    zone_of,
+)
+from weave_cli.router_api.report.report_states import list_live_names
+from weave_cli.router_api.report.reports import Report
+
+_CODE: Final = "expose.names"
+_WHY: Final = "programs on this host cannot resolve the names of containers"
+_MAX_SAMPLES: Final = 3
+_SHORT_ID_LENGTH: Final = 12
+
+
+def check_host_names(exposure: ExposureStatus, report: Report | None) -> Finding:
+    target = f"{exposure['Domain']} at {exposure['DNSServer']}"
+    with open_resolved(on_host("/")) as resolved:
+        has_resolved = resolved is not None
+        is_registered = resolved is not None and all(map(resolved.is_registered, list_link_dns([exposure])))
+    service = read_name_service(exposure["Domain"], has_resolved=has_resolved)
+    if service.obstacle:
+        return warning(_CODE, service.obstacle.cause, why=_WHY, fix=as_comment(service.obstacle.remedy))
+    if service.local_server:
+        return _check_local_server(service.local_server, exposure, _find_sample_name(exposure, report))
+    if not has_resolved:
+        lines = " ".join((*list_dnsmasq_lines(exposure), *DNSMASQ_BINDING))
+        return note(
+            _CODE,
+            f"systemd-resolved is not running: this host's resolver must look up {target}",
+            fix=as_comment(f"for dnsmasq, one per line in {DNSMASQ_FILE}: {lines}"),
+        )
+    if not is_registered:
+        return warning(
+            _CODE, f"systemd-resolved does not look up {target}", why=_WHY, fix=_format_registration(exposure)
+        )
+    return ok(_CODE, f"systemd-resolved looks up {target}")
+
+
+def _check_local_server(server: str, exposure: ExposureStatus, sample: str | None) -> Finding:
+    """Ask for a real name, because rebind protection removes only the addresses from a response."""
+    subject = f"this host's name server, {server},"
+    target = f"{zone_of(exposure)} at {exposure['DNSServer']}"
+    fix = (
+        f"printf '%s\\n' {shlex.join(list_dnsmasq_lines(exposure))} >>{DNSMASQ_FILE}"
+        " && systemctl restart dnsmasq"
+        f"  # if port 53 is in use, also add {' and '.join(DNSMASQ_BINDING)};"
+        " other servers must likewise forward the zone and allow private addresses in it"
+    )
+    if sample is None:
+        return note(
+            _CODE, f"{subject} must look up {target}; there is no container to check that with", fix=fix
+        )
+    if not resolves(server, sample):
+        return warning(_CODE, f"{subject} does not resolve {sample}", why=_WHY, fix=fix)
+    return ok(_CODE, f"{subject} looks up {target}")
+
+
+def _find_sample_name(exposure: ExposureStatus, report: Report | None) -> str | None:
+    """Return a name in the network's zone that weaveDNS resolves at the exposed address."""
+    if report is None or "DNS" not in report:
+        return None
+    subnets = [parse_any_cidr(text) for text in exposure["Addresses"]]
+    entries = (entry for entry in list_live_names(report["DNS"]) if is_in_subnets(entry["Address"], subnets))
+    for entry in islice(entries, _MAX_SAMPLES):
+        name = entry["Hostname"].rstrip(".")
+        if exposure["Network"]:
+            name = f"{entry['ContainerID'][:_SHORT_ID_LENGTH]}.{zone_of(exposure)}"
+        if resolves(exposure["DNSServer"], name):
+            return name
+    return None
+
+
+def _format_registration(exposure: ExposureStatus) -> str:
+    device = exposure["Device"]
+    domain = shlex.quote(f"~{exposure['Domain']}")
+    return (
+        f"resolvectl domain {device} {domain} && resolvectl dns {device} {exposure['DNSServer']}"
+        "  # plugin and proxy should do this: see their logs"
+    )
