@@ -21,7 +21,8 @@ SOURCES = sorted(
 VALUE = "X"
 PROGRAMS = (
     r"weave|docker|systemctl|journalctl|ip|iptables\S*|ebtables|nft|firewall-cmd|ufw|update-alternatives"
-    r"|modprobe|resolvectl|sysctl|timedatectl|chronyc|nsenter|kill|ping|getent|df|sed|echo|\$\{EDITOR:-vi\}"
+    r"|modprobe|resolvectl|sysctl|timedatectl|chronyc|nsenter|kill|ping|getent|df|sed|echo|printf"
+    r"|\$\{EDITOR:-vi\}"
 )
 #: Lab hosts share the machine's kernel, so no case can load a module.
 CHANGES_HOST = re.compile(r"^(?!modprobe)(.*; |.*&& )?(\w+=\S+ )?weave (?!doctor|status)")
