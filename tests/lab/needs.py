@@ -43,6 +43,7 @@ _TESTS: Final = (
     "gcc-x86-64-linux-gnu" if os.uname().machine == "aarch64" else "gcc-aarch64-linux-gnu",
     "libc6-dev",
     "mmdebstrap",  # installs Debian for emulated machines
+    "openssh-client",
     "polkitd",  # authorizes requests to firewalld
     "python3-dbus",
     "python3-gi",

@@ -170,7 +170,7 @@ def _find_extra_options(client: Docker, component: Component, copy: ContainerCop
     extra = {key: value for key, value in config["HostConfig"].items() if value}
     ours: Mapping[str, Sequence[object]] = {
         "CapAdd": (*CAPABILITIES[component], *MAPPED_CAPABILITIES),
-        "SecurityOpt": ("label=disable", *(["apparmor=unconfined"] if component == "proxy" else [])),
+        "SecurityOpt": ("label=disable", *(["apparmor=unconfined"] if component != "router" else [])),
         "Binds": [bind for bind in extra.get("Binds", ()) if _find_target(bind).startswith(_OUR_MOUNTS)],
         "Devices": [device for device in extra.get("Devices", ()) if device["PathOnHost"] == TUN_CONTROL],
     }

@@ -114,6 +114,7 @@ class ContainerSpec:
     """Whether Docker restarts the container after a crash or reboot."""
     sees_host: bool = False
     """Shares the host's PID namespace and user IDs, which gives it unconfined access to the host's files."""
+    uses_system_bus: bool = False
 
     password: bytes | None = field(default=None, repr=False)
     """The password. It is passed in a file, because `docker inspect` shows arguments and environment."""
@@ -129,9 +130,11 @@ class ContainerSpec:
         """Docker's security options; the user's own replace ours of the same kind.
 
         SELinux would deny access to Docker's socket, the plugins' sockets and network sysctls; AppArmor to
-        other containers. Hosts without SELinux ignore its option.
+        other containers and to D-Bus. Hosts without SELinux ignore its option.
         """
-        ours = ("label=disable", *(["apparmor=unconfined"] if self.sees_host else []))
+        ours = ["label=disable"]
+        if self.sees_host or self.uses_system_bus:
+            ours.append("apparmor=unconfined")
         given = {re.split("[=:]", argument)[0] for argument in self.extra.host_config.get("SecurityOpt", ())}
         return tuple(argument for argument in ours if argument.partition("=")[0] not in given)
 
@@ -195,6 +198,7 @@ def make_plugin_spec(
             "DOCKER_HOST": docker_host,
         },
         capabilities=_PLUGIN_CAPABILITIES,
+        uses_system_bus=True,  # for systemd-resolved
         mounts=(
             Mount(source=settings.state_volume, target=STATE_DIRECTORY),
             Mount(source="/proc/sys/net", target=SYSCTL_NET_MOUNT),

@@ -14,9 +14,10 @@ from weave_cli.base.names import DEFAULT_RANGE
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.deploy.launch_options import LaunchOptions
-from weave_cli.host.netlink.ip_sockets import has_ipv6, make_socket_address, resolve_host
+from weave_cli.host.netlink.ip_sockets import has_ipv6, make_socket_address
 from weave_cli.host.netlink.routes import read_underlay_mtu
 from weave_cli.host.system.own_addresses import is_own_address
+from weave_cli.host.system.peer_lookup import resolve_peer
 from weave_cli.net.addresses import is_ipv6, is_loopback, parse_cidr, parse_trusted_subnets, split_target
 from weave_cli.net.ipv6 import MIN_IPV6_MTU, check_ipv6_mtu
 from weave_cli.net.overlays import VXLAN_OVERHEAD, WIREGUARD_OVERHEAD
@@ -139,7 +140,7 @@ def check_peers(peers: Sequence[str], settings: Settings) -> None:
 def _check_names(names: Sequence[str]) -> None:
     for name in names:
         try:
-            resolve_host(name)
+            resolve_peer(name)
         except UnicodeError:
             raise _invalid_peer(f"invalid peer name: {name}") from None
         except OSError as error:

@@ -15,8 +15,8 @@ from weave_cli.base.host_port import split_host_port
 from weave_cli.base.names import DEFAULT_RANGE, MESH_PORT
 from weave_cli.base.plurals import format_count
 from weave_cli.base.reporter import Reporter
-from weave_cli.host.netlink.ip_sockets import resolve_host
 from weave_cli.host.system.own_addresses import find_default_source, list_external_addresses
+from weave_cli.host.system.peer_lookup import resolve_peer
 from weave_cli.router_api.report.connections import is_needed, is_self
 from weave_cli.router_api.report.reports import Ipam, Report
 from weave_cli.router_api.sync import RouterClient
@@ -96,7 +96,7 @@ def resolve(peer: str, port: int) -> AwaitedPeer:
     host, port_text = split_host_port(peer)
     number = int(port_text) if port_text.isascii() and port_text.isdigit() else port
     try:
-        return AwaitedPeer(text=peer, ips=tuple(resolve_host(host)), port=number)
+        return AwaitedPeer(text=peer, ips=tuple(resolve_peer(host)), port=number)
     except (OSError, UnicodeError):
         return AwaitedPeer(text=peer, ips=(), port=number)
 

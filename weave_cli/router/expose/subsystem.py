@@ -93,7 +93,7 @@ class ExposeSubsystem:
         if self._task:
             await cancel(self._task)
         if self._listeners:
-            await self._listeners.update(())
+            self._listeners.stop()
 
     async def expose(
         self, name: str, *, allow_from: tuple[Cidr, ...], wants_dns: bool, hostnames: Sequence[str]
