@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 
 from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import parse_any_address
+from weave_cli.net.roles import Role
 from weave_cli.router_api.container_records import ContainerRecord, EndpointRecord, Health
 
 
@@ -41,3 +42,15 @@ def make_record(
         is_isolated=network != "weave",
     )
     return ContainerRecord(name, name, health=health, endpoints=(endpoint,))
+
+
+def add_to_edge(record: ContainerRecord, address: str, role: Role = Role.SPOKE) -> ContainerRecord:
+    """Also connect the container to `edge`, which isolates its containers, as its first network."""
+    endpoint = record.endpoints[0]._replace(
+        network_id="id-edge",
+        network_name="edge",
+        addresses=(parse_any_address(address),),
+        interface=f"{record.id}-edge",
+        role=role,
+    )
+    return record._replace(endpoints=(endpoint, *record.endpoints))

@@ -13,7 +13,10 @@ from tests.fakes.until import until
 from tests.kernel.namespaces import Host, Underlay, call_in
 from weave_cli.attach.registrar.router_monitor import StartupGrace
 from weave_cli.base.errors import HostError
+from weave_cli.host.devices.role_filters import attach_role_filters
 from weave_cli.host.netlink.interfaces import dump_interfaces
+from weave_cli.net.addresses import parse_address
+from weave_cli.net.container_isolation import KEY_PREFIX
 from weave_cli.net.networks import derive_isolated_network
 from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.network_config import NetworkConfig
@@ -231,3 +234,30 @@ def test_isolated_network_uses_its_own_bridge(underlay: Underlay, tmp_path: Path
         assert f"master {derive_isolated_network('shop').bridge}" in host.run("ip link show vethwlfffffffff")
 
     on_host(host, tmp_path, scenario, isolated_networks=isolated_networks)
+
+
+def test_a_spoke_gets_a_new_pair_only_with_its_filters(
+    underlay: Underlay, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    host = underlay.host()
+    mac = "ec:00:00:00:00:01"
+
+    def attach_after_conflict(port: str, *identity: Any) -> None:
+        """The kernel refuses a filter if one of another kind has its priority."""
+        host.run(f"tc filter add dev {port} ingress pref 30564 u32 match u32 0 0")
+        attach_role_filters(port, *identity)
+
+    async def scenario(links: VethPairs, journal: Journal) -> None:
+        journal.save_network("n1", NetworkConfig("weave", isolated_network=f"{KEY_PREFIX}edge"))
+        journal.save_endpoint(ENDPOINT, "n1", "10.49.0.1/24", mac=mac)
+        with monkeypatch.context() as patch:
+            patch.setattr("weave_cli.plugin.veth_pairs.attach_role_filters", attach_after_conflict)
+            with pytest.raises(HostError, match="isolate the container"):
+                await links.ensure_guest(ENDPOINT)
+        assert "vethwg012345678" not in devices(host)
+        await links.ensure_guest(ENDPOINT)
+        assert mac in host.run("ip link show vethwg012345678")
+        assert str(parse_address("10.49.0.1")) in host.run("tc filter show dev vethwl012345678 ingress")
+        assert "pref 30564" in host.run("tc filter show dev vethwl012345678 egress")
+
+    on_host(host, tmp_path, scenario, isolated_networks=FakeIsolatedNetworks(host))

@@ -30,8 +30,10 @@ from weave_cli.engine.lookup import find_running, list_network_rows
 from weave_cli.host.devices.container_links import read_peer_addresses
 from weave_cli.host.devices.veth import is_link_present
 from weave_cli.net.addresses import Cidr, is_address6, parse_any_address
+from weave_cli.net.container_isolation import isolates_containers
 from weave_cli.net.ipv6 import list_derived_addresses
 from weave_cli.net.networks import FALSE_VALUES, is_host_only, list_uncoordinated_subnets
+from weave_cli.net.roles import Role, read_role
 from weave_cli.router_api import endpoints
 from weave_cli.router_api.container_records import (
     MAX_ADDRESSES,
@@ -63,6 +65,10 @@ class NameScope(NamedTuple):
     is_isolated: bool
     is_host_only: bool
     uncoordinated_subnets: tuple[Cidr, ...]
+    isolates_containers: bool = False
+
+    def read_role(self, endpoint: NetworkEndpoint) -> Role:
+        return read_role(endpoint.mac) if self.isolates_containers else Role.NONE
 
     def is_local(self, address: int, *, is_fixed: bool) -> bool:
         """Whether another host may have given the same address to a container of its own."""
@@ -93,6 +99,7 @@ def _read_scope(row: Mapping[str, Any]) -> NameScope:
         is_isolated=is_isolated,
         is_host_only=is_host_only(row),
         uncoordinated_subnets=list_uncoordinated_subnets(row),
+        isolates_containers=isolates_containers(options),
     )
 
 
@@ -188,6 +195,7 @@ def _make_endpoint_records(
             is_isolated=scope.is_isolated,
             interface=host_link(endpoint.id),
             links=_parse_links(endpoint.links),
+            role=scope.read_role(endpoint),
         )
 
 

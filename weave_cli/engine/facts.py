@@ -87,6 +87,7 @@ class NetworkEndpoint(NamedTuple):
     """All names that Docker resolves to it; empty before Docker 25."""
     links: tuple[str, ...] = ()
     """From `--link`, as CONTAINER or CONTAINER:ALIAS."""
+    mac: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -257,6 +258,7 @@ def read_endpoints(details: Facts) -> tuple[NetworkEndpoint, ...]:
             network_name=name,
             dns_names=tuple(entry.get("DNSNames") or ()),
             links=tuple(entry.get("Links") or ()),
+            mac=entry.get("MacAddress") or "",
         )
         for name, entry in read_networks(details).items()
     )

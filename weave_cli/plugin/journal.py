@@ -32,7 +32,7 @@ CREATE TABLE IF NOT EXISTS endpoints (
     id TEXT PRIMARY KEY, network TEXT NOT NULL, address TEXT NOT NULL,
     sandbox TEXT NOT NULL DEFAULT '', has_route INTEGER NOT NULL DEFAULT 0,
     is_gone INTEGER NOT NULL DEFAULT 0, interface TEXT NOT NULL DEFAULT '',
-    address6 TEXT NOT NULL DEFAULT '');
+    address6 TEXT NOT NULL DEFAULT '', mac TEXT NOT NULL DEFAULT '');
 CREATE TABLE IF NOT EXISTS addresses (
     serial INTEGER PRIMARY KEY AUTOINCREMENT, address INTEGER NOT NULL UNIQUE,
     prefix_len INTEGER NOT NULL, is_releasing INTEGER NOT NULL DEFAULT 0,
@@ -64,6 +64,9 @@ class Endpoint(NamedTuple):
     """The container's sandbox; set once Docker has been told to move the interface there."""
     interface: str = ""
     """The interface's name in the container, if the user chose one."""
+    address6: str = ""
+    mac: str = ""
+    """It carries the endpoint's role (net/roles.py). Empty in records of 0.5.0 and earlier."""
 
 
 class Journal:
@@ -105,7 +108,7 @@ class Journal:
         ]
 
     def read_endpoint(self, endpoint_id: str) -> Endpoint:
-        columns = "network, CASE WHEN is_gone THEN '' ELSE address END, sandbox, interface"
+        columns = "network, CASE WHEN is_gone THEN '' ELSE address END, sandbox, interface, address6, mac"
         rows = self._rows(f"SELECT {columns} FROM endpoints WHERE id = ?", endpoint_id)
         return Endpoint(*rows[0]) if rows else Endpoint()
 
@@ -120,11 +123,13 @@ class Journal:
         address: str,
         interface: str = "",
         address6: int | None = None,
+        *,
+        mac: str = "",
     ) -> None:
-        columns = "id, network, address, interface, address6"
-        query = f"INSERT OR REPLACE INTO endpoints ({columns}) VALUES (?, ?, ?, ?, ?)"
+        columns = "id, network, address, interface, address6, mac"
+        query = f"INSERT OR REPLACE INTO endpoints ({columns}) VALUES (?, ?, ?, ?, ?, ?)"
         text6 = "" if address6 is None else format_address(address6)
-        self._write(query, (endpoint_id, network_id, address, interface, text6))
+        self._write(query, (endpoint_id, network_id, address, interface, text6, mac))
 
     def save_join(self, endpoint_id: str, sandbox: str, *, has_route: bool) -> None:
         self._write(
@@ -288,13 +293,14 @@ def _open(path: str) -> sqlite3.Connection:
 
 
 def _migrate(database: sqlite3.Connection) -> None:
-    """Add columns that databases of 0.1.0 and early builds of 0.2.0 lack."""
+    """Add columns that databases of earlier releases lack."""
     for table, column in (
         ("networks", "realm TEXT NOT NULL DEFAULT ''"),
         ("networks", "mtu INTEGER NOT NULL DEFAULT 0"),
         ("networks", "is_guess INTEGER NOT NULL DEFAULT 0"),
         ("endpoints", "interface TEXT NOT NULL DEFAULT ''"),
         ("endpoints", "address6 TEXT NOT NULL DEFAULT ''"),
+        ("endpoints", "mac TEXT NOT NULL DEFAULT ''"),
         ("addresses", "is_kept INTEGER NOT NULL DEFAULT 0"),
     ):
         present = {row[1] for row in database.execute(f"PRAGMA table_info({table})")}

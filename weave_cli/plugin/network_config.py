@@ -29,7 +29,7 @@ from weave_cli.net.networks import FALSE_VALUES, derive_isolated_network
 
 _ISOLATED_DRIVERS: Final = frozenset({GLOBAL_DRIVER, SWARM_DRIVER})
 
-_TRUE: Final = frozenset({"", "1", "t", "T", "TRUE", "true", "True"})
+TRUE_VALUES: Final = frozenset({"1", "t", "T", "TRUE", "true", "True"})
 _KNOWN_OPTIONS: Final = frozenset(
     {MULTICAST_OPTION, ISOLATED_OPTION, SHARED_KEY_OPTION, MTU_OPTION, IPV6_OPTION}
 )
@@ -95,8 +95,8 @@ def _parse_flag(strings: Mapping[str, str], option: str, *, default: bool) -> bo
     text = strings.get(option)
     if text is None:
         return default
-    if text in _TRUE or text in FALSE_VALUES:
-        return text in _TRUE
+    if not text or text in TRUE_VALUES | FALSE_VALUES:
+        return text not in FALSE_VALUES
     raise UsageError(f"invalid value of option {option}: {text!r}", hint="Use true or false.")
 
 

@@ -7,7 +7,6 @@ has no record of, and deleting something unknown succeeds.
 from __future__ import annotations
 
 import logging
-import os
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from time import monotonic
@@ -18,10 +17,11 @@ from weave_cli.attach.addresses.messages import Request
 from weave_cli.attach.addresses.runner import AddressRunner
 from weave_cli.attach.addresses.table import Key
 from weave_cli.base.errors import StoreError, UsageError, WeaveError
-from weave_cli.base.names import make_local_mac
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.net.networks import AUTOMATIC, derive_isolated_network
+from weave_cli.net.roles import Role
 from weave_cli.plugin import protocol
+from weave_cli.plugin.endpoint_roles import choose_mac, choose_role
 from weave_cli.plugin.hosts_files import HostsFiles
 from weave_cli.plugin.ipam.local_endpoints import LocalEndpoints
 from weave_cli.plugin.journal import Journal
@@ -49,6 +49,7 @@ class NetworkDriver:
         hosts_files: HostsFiles,
         *,
         is_global: bool,
+        isolating_addresses: set[int],
         on_unknown_network: Callable[[], Awaitable[None]],
         on_unused: Callable[[str], None],
         check_other_hosts: Callable[[str, Sequence[int]], Awaitable[None]],
@@ -56,6 +57,8 @@ class NetworkDriver:
         """Create the network driver with this name.
 
         is_global: whether Docker shares the driver's networks between hosts.
+        isolating_addresses: those that the IPAM driver has just granted on networks that isolate their
+        containers. They identify such a network even if the journal was lost.
 
         on_unknown_network: awaited when a container joins a network without a record. on_unused:
         called with the key of an isolated network that was deleted or that a container has left.
@@ -64,6 +67,7 @@ class NetworkDriver:
         self._check_other_hosts = check_other_hosts
         self._on_unused = on_unused
         self._on_unknown_network = on_unknown_network
+        self._isolating_addresses = isolating_addresses
         self._name = name
         self._links = links
         self._journal = journal
@@ -122,6 +126,7 @@ class NetworkDriver:
             # Created on another host. Use the defaults unless Docker provides the options quickly.
             self._journal.save_network(request.network_id, default_config(self._name, request.network_id))
             await self._on_unknown_network()
+        role = await self._choose_role(request)
         is_ours = (
             self._addresses.table.is_allocated(request.address, request.network_id)
             if request.address
@@ -138,24 +143,48 @@ class NetworkDriver:
             await self._check_unallocated(request)
         try:
             with self._endpoints.creating(request.endpoint_id):
-                mac = await self._create_endpoint(request)
+                mac = await self._create_endpoint(request, role)
         except BaseException:  # includes cancellation: Docker forgets a failed endpoint
             self._forget(request.endpoint_id, request.address)
             raise
         log.debug("endpoint %s: %s %s", request.endpoint_id, request.cidr, mac)
         return protocol.endpoint_reply(request, mac)
 
-    async def _create_endpoint(self, request: CreateEndpointRequest) -> str:
+    async def _choose_role(self, request: CreateEndpointRequest) -> Role:
+        """Return the endpoint's role. Raises WeaveError rather than let a container start unfiltered."""
+        needs_role = request.address in self._isolating_addresses
+        self._isolating_addresses.discard(request.address or 0)
+        if needs_role and not self._isolates_containers(request.network_id):
+            await self._on_unknown_network()
+        if self._isolates_containers(request.network_id):
+            return choose_role(request)
+        if needs_role:
+            raise WeaveError(
+                "cannot isolate the container: the plugin has no record of its network yet",
+                hint="Start the container again.",
+            )
+        return Role.NONE
+
+    def _isolates_containers(self, network_id: str) -> bool:
+        config = self._journal.find_network(network_id)
+        return config is not None and config.isolates_containers
+
+    async def _create_endpoint(self, request: CreateEndpointRequest, role: Role) -> str:
         """Record the endpoint and create its interface. Returns the MAC address."""
+        entry = self._addresses.table.get(Key(request.address)) if request.address else None
+        last_mac = entry.last_mac if entry else ""
+        mac = request.mac or request.option_mac or choose_mac(request.address or 0, last_mac, role)
         self._journal.save_endpoint(
-            request.endpoint_id, request.network_id, request.cidr, request.interface_name, request.address6
+            request.endpoint_id,
+            request.network_id,
+            request.cidr,
+            request.interface_name,
+            request.address6,
+            mac=mac,
         )
         # After saving, because two containers with the same `--ip6` may start at once.
         if request.address6 and await self._endpoints.is_in_use(request.address6, request.endpoint_id):
             raise AddressInUseError(request.address6)
-        entry = self._addresses.table.get(Key(request.address)) if request.address else None
-        last_mac = entry.last_mac if entry else ""
-        mac = request.mac or request.option_mac or choose_mac(request.address or 0, last_mac)
         addresses = filter(None, (request.address, request.address6))
         return await self._links.create(request.endpoint_id, mac, *addresses, is_new=mac != last_mac)
 
@@ -181,6 +210,11 @@ class NetworkDriver:
     async def join(self, body: Mapping[str, Any]) -> Reply:
         request = protocol.parse_join(body)
         config = self._journal.find_network(request.network_id)
+        if config and config.isolates_containers and not self._journal.read_endpoint(request.endpoint_id).mac:
+            raise WeaveError(
+                "cannot isolate the container: the plugin has no record of its role",
+                hint="Restart the container.",
+            )
         # Docker rejects a second network with the same route in a container.
         has_route = (
             config is not None
@@ -229,18 +263,3 @@ class NetworkDriver:
             self._addresses.delete_endpoint(address, endpoint_id)
         if config is not None and config.isolated_network:
             self._on_unused(config.isolated_network)
-
-
-def choose_mac(address: int, last_mac: str) -> str:
-    """Return a restarted container's last MAC address, so that ARP caches stay valid, or else a random one.
-
-    It must not follow from the IP address: a container that is recreated from its `docker inspect` data keeps
-    its MAC address, and its IP address goes to another container.
-
-    It ends with two bytes of the IP address. Any other `last_mac` is part of a container's settings, and
-    Docker would have sent it if that container were the one starting.
-    """
-    suffix = address.to_bytes(4, "big")[2:]
-    if last_mac.endswith(suffix.hex(":")):
-        return last_mac
-    return make_local_mac(os.urandom(4) + suffix).hex(":")

@@ -87,6 +87,7 @@ class AddressRequest(NamedTuple):
     is_gateway: bool
     container_name: str = ""
     """The container's name, which Docker 29.0 and later send."""
+    isolates_containers: bool = False
 
 
 class CreateNetworkRequest(NamedTuple):
@@ -111,6 +112,8 @@ class CreateEndpointRequest(NamedTuple):
     interface_name: str = ""
     """The interface's name in the container. If empty, Docker appends a number to INTERFACE_PREFIX."""
     address6: int | None = None
+    options: Mapping[str, str] = {}
+    """The options whose values are text, which include those of `--driver-opt`."""
 
     @property
     def address(self) -> int | None:
@@ -164,6 +167,7 @@ def parse_address_request(body: Body) -> AddressRequest:
         address=parse(address) if address else None,
         is_gateway=options.get(_ADDRESS_TYPE) == _GATEWAY,
         container_name=_text(options, _ENDPOINT_NAME),
+        isolates_containers=_text(body, "PoolID").endswith(POOL_ID_SUFFIX),
     )
 
 
@@ -205,6 +209,7 @@ def parse_create_endpoint(body: Body) -> CreateEndpointRequest:
         option_mac=_option_mac(body),
         interface_name=_interface_name(body),
         address6=parse_any_cidr(cidr6).address if (cidr6 := _text(interface, "AddressIPv6")) else None,
+        options={key: value for key, value in _object(body, "Options").items() if isinstance(value, str)},
     )
 
 

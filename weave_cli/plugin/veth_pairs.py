@@ -28,6 +28,7 @@ from weave_cli.base.names import (
 )
 from weave_cli.host.devices.arp import announce_endpoint
 from weave_cli.host.devices.bridge import BridgeNotFoundError
+from weave_cli.host.devices.role_filters import attach_role_filters
 from weave_cli.host.devices.veth import (
     VethInfo,
     create_endpoint_veth,
@@ -36,7 +37,7 @@ from weave_cli.host.devices.veth import (
     mark_guest,
 )
 from weave_cli.host.netlink.links import remove_link
-from weave_cli.net.addresses import format_address, is_address6
+from weave_cli.net.addresses import format_address, is_address6, parse_any_address
 from weave_cli.net.ipv6 import check_ipv6_mtu
 from weave_cli.net.networks import AUTOMATIC, derive_isolated_network
 from weave_cli.plugin.journal import Journal
@@ -92,6 +93,8 @@ class VethPairs:
         loop = asyncio.get_running_loop()
         create = partial(_create, endpoint_id, mac, bridge, mtu, is_named=bool(endpoint.interface))
         veth = await loop.run_in_executor(self._thread, create)
+        if config is not None and config.isolates_containers:
+            await loop.run_in_executor(self._thread, _isolate, endpoint_id, veth.mac, addresses)
         if any(map(is_address6, addresses)):
             # Docker would fail with an error that does not mention the MTU.
             hint = (
@@ -133,7 +136,12 @@ class VethPairs:
         """
         if not is_link_present(guest_link(endpoint_id)):
             log.info("endpoint %s has lost its veth pair: creating it again", endpoint_id)
-            await self.create(endpoint_id, None)
+            endpoint = self._journal.read_endpoint(endpoint_id)
+            addresses = filter(None, (endpoint.cidr.partition("/")[0], endpoint.address6))
+            if endpoint.mac:
+                await self.create(endpoint_id, endpoint.mac, *map(parse_any_address, addresses))
+            else:  # Docker will replace the random MAC address, so it must not be announced
+                await self.create(endpoint_id, None)
 
     def delete_later(self, endpoint_id: str) -> None:
         """Delete the endpoint's pair in the background: the kernel needs 20 ms, and Docker need not wait."""
@@ -204,6 +212,15 @@ def _create(endpoint_id: str, mac: str | None, bridge: str, mtu: int, *, is_name
     if is_named:
         mark_guest(guest_link(endpoint_id))
     return veth
+
+
+def _isolate(endpoint_id: str, mac: str, addresses: Sequence[int]) -> None:
+    """Filter a new pair, whose guest end is still down, or else delete it."""
+    try:
+        attach_role_filters(host_link(endpoint_id), mac, addresses)
+    except HostError:
+        remove_link(host_link(endpoint_id))
+        raise
 
 
 def _announce(mac: str, addresses: Sequence[int], bridge: str, uplinks: Collection[str]) -> None:

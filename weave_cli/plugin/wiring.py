@@ -146,6 +146,7 @@ class Plugin:
             self._endpoints,
             HostsFiles(self._options.containers_directory),
             is_global=is_global,
+            isolating_addresses=self._ipam.isolating_addresses,
             on_unknown_network=self._cleaner.refresh_options,
             on_unused=self._drop_isolated_network_later,
             check_other_hosts=self._remote_conflicts.check,

@@ -5,6 +5,7 @@ The plugin and the proxy put records, and routers replicate them (docs/protocol/
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from enum import StrEnum
 from typing import Final, NamedTuple, NotRequired, TypedDict, TypeVar
 
@@ -58,6 +59,12 @@ class EndpointRecord(NamedTuple):
     links: tuple[tuple[str, str], ...] = ()
     """(alias, target) from `--link`: for this container only, the alias resolves like the target."""
     role: Role = Role.NONE
+
+    def is_blocked_for(self, endpoints: Iterable[EndpointRecord]) -> bool:
+        """Whether this and another container, which has these endpoints, are spokes of the same network."""
+        return self.role is Role.SPOKE and any(
+            other.role is Role.SPOKE and other.network_id == self.network_id for other in endpoints
+        )
 
 
 class ContainerRecord(NamedTuple):

@@ -14,7 +14,8 @@ from weave_cli.attach.addresses.messages import Assignment, Containers, Request,
 from weave_cli.attach.addresses.table import Key
 from weave_cli.base.errors import DockerError
 from weave_cli.net.addresses import Cidr
-from weave_cli.plugin.network_driver import choose_mac
+from weave_cli.net.roles import Role
+from weave_cli.plugin.endpoint_roles import choose_mac
 
 
 @dataclass(eq=False)
@@ -166,7 +167,7 @@ class Docker:
             yield from self._notify("ReleaseAddress", "release", cidr)
             return
         container.mac = container.fixed_mac or choose_mac(
-            cidr.address, plugin.table.get(Key(cidr.address)).last_mac
+            cidr.address, plugin.table.get(Key(cidr.address)).last_mac, Role.NONE
         )
         container.endpoint, container.interface, container.listed = endpoint, cidr, cidr
         yield clock.delay("Join")

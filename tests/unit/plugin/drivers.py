@@ -108,6 +108,7 @@ def with_host(
                 on_owner_restored=lambda: None,
                 ipam=Ipam(("weavemesh",), journal, endpoints.is_in_use),
             )
+            addresses = IpamDriver(client, journal, runner, starts, limit_s=limit_s)
             network = NetworkDriver(
                 "weavemesh",
                 links,
@@ -116,11 +117,11 @@ def with_host(
                 endpoints,
                 HostsFiles(""),
                 is_global=False,
+                isolating_addresses=addresses.isolating_addresses,
                 on_unused=unused.append,
                 on_unknown_network=lambda: asyncio.sleep(0),
                 check_other_hosts=lambda bridge, addresses: asyncio.sleep(0),
             )
-            addresses = IpamDriver(client, journal, runner, starts, limit_s=limit_s)
             try:
                 async with asyncio.timeout(20):
                     await scenario(

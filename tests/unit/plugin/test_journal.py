@@ -16,7 +16,7 @@ from weave_cli.attach.addresses.states import State
 from weave_cli.attach.addresses.table import AddressTable, ContainerAddress
 from weave_cli.base.errors import StoreError
 from weave_cli.net.addresses import Cidr, parse_address
-from weave_cli.plugin.journal import Journal
+from weave_cli.plugin.journal import Endpoint, Journal
 from weave_cli.plugin.network_config import NetworkConfig
 
 ADDRESS = parse_address("10.32.0.1")
@@ -166,6 +166,7 @@ import sys
 sys.path.insert(0, sys.argv[1])
 from weave_cli.plugin import journal
 old = journal.Journal(sys.argv[2])
+old.save_endpoint("e1", "n1", "10.32.0.1/12")
 if hasattr(old, "mark_address_releasing"):
     old.save_address({ADDRESS}, 12)
     old.save_address({ADDRESS + 1}, 12)
@@ -188,6 +189,7 @@ def test_table_is_loaded_from_a_journal_that_a_release_wrote(tmp_path: Path, pat
     table = AddressTable()
     with closing(Journal(path)) as journal:
         table.load(journal)
+        assert journal.read_endpoint("e1") == Endpoint("n1", "10.32.0.1/12", mac="")
     kept = [Cidr(ADDRESS + 2, 12)] if RELEASES.index(release) >= 2 else []
     assert [last.cidr for last in table.list_container_addresses()] == kept
     assert {entry.cidr: entry.state for entry in table} == {

@@ -11,8 +11,9 @@ import pytest
 from tests.unit.plugin.drivers import Host, with_host
 from weave_cli.base.errors import HostError, UsageError
 from weave_cli.net.addresses import parse_address
+from weave_cli.net.roles import Role
+from weave_cli.plugin.endpoint_roles import choose_mac
 from weave_cli.plugin.network_config import NetworkConfig
-from weave_cli.plugin.network_driver import choose_mac
 
 MULTICAST = {"com.docker.network.generic": {"works.weave.multicast": "true"}}
 
@@ -118,11 +119,11 @@ def test_endpoint_without_address_is_refused(tmp_path: Path) -> None:
 
 def test_new_mac_addresses_are_local_unicast() -> None:
     for _ in range(100):
-        assert int(choose_mac(ADDRESS, "")[:2], 16) & 0b11 == 0b10
+        assert int(choose_mac(ADDRESS, "", Role.NONE)[:2], 16) & 0b11 == 0b10
 
 
 def test_last_mac_address_is_reused_only_if_it_was_chosen_for_that_address() -> None:
-    mac = choose_mac(ADDRESS, "")
-    assert choose_mac(ADDRESS, mac) == mac != choose_mac(ADDRESS + 1, mac)
+    mac = choose_mac(ADDRESS, "", Role.NONE)
+    assert choose_mac(ADDRESS, mac, Role.NONE) == mac != choose_mac(ADDRESS + 1, mac, Role.NONE)
     derived = "5e:01:0a:20:00:07"  # as 0.4.0 chose them
-    assert choose_mac(ADDRESS, derived) == derived
+    assert choose_mac(ADDRESS, derived, Role.NONE) == derived

@@ -25,6 +25,7 @@ from weave_cli.engine.client import open_docker
 from weave_cli.engine.streams import open_stream
 from weave_cli.host.netlink.netns import call_in_namespace_fd
 from weave_cli.net.addresses import split_address_specs
+from weave_cli.net.roles import HUB_OPTION
 
 _PROGRAM: Final = ("python", "-S", "-c", "import os; os.read(0, 1)")
 
@@ -76,6 +77,8 @@ class EndpointContainer:
 
 
 def _make_config(image: str, network: str) -> dict[str, Any]:
+    # Only networks that isolate their containers read the option.
+    endpoints = {network: {"DriverOpts": {HUB_OPTION: "true"}}} if network else {}
     return {
         "Image": image,
         "Cmd": _PROGRAM,
@@ -87,6 +90,7 @@ def _make_config(image: str, network: str) -> dict[str, Any]:
         "OpenStdin": True,
         "StdinOnce": True,
         "StopSignal": "SIGKILL",  # as process 1, it would ignore SIGTERM
+        "NetworkingConfig": {"EndpointsConfig": endpoints},
         "HostConfig": {
             "AutoRemove": True,
             "NetworkMode": network or "none",

@@ -6,6 +6,7 @@ Each filter names only its own container, so it is complete before the container
 from __future__ import annotations
 
 import errno
+from collections.abc import Sequence
 from socket import (
     IPPROTO_FRAGMENT,
     IPPROTO_HOPOPTS,
@@ -55,8 +56,9 @@ from weave_cli.host.devices.frame_fields import (
 )
 from weave_cli.host.devices.frame_rules import DROP, PASS, Rules, all_of, any_of, none_of, require, when
 from weave_cli.host.devices.tc_bpf import EGRESS, INGRESS, PRIORITY, attach_program
-from weave_cli.host.netlink.links import kernel_errors
-from weave_cli.net.roles import SPOKE_MAC_PREFIX, Role
+from weave_cli.host.netlink.links import kernel_errors, pack_mac
+from weave_cli.net.addresses import is_address6
+from weave_cli.net.roles import SPOKE_MAC_PREFIX, Role, read_role
 
 #: Before the filter that every port has, and before the shortcut.
 _PRIORITY: Final = PRIORITY - 1
@@ -82,9 +84,14 @@ class Identity(NamedTuple):
     addresses6: tuple[int, ...]
 
 
-def attach_role_filters(port: str, role: Role, identity: Identity) -> None:
-    """Filter the bridge port of a hub or spoke. Raises HostError."""
-    if role is Role.HUB:
+def attach_role_filters(port: str, mac: str, addresses: Sequence[int]) -> None:
+    """Filter the bridge port of the hub or spoke with these addresses. Raises HostError."""
+    identity = Identity(
+        mac=int.from_bytes(pack_mac(mac), "big"),
+        addresses4=tuple(address for address in addresses if not is_address6(address)),
+        addresses6=tuple(filter(is_address6, addresses)),
+    )
+    if read_role(mac) is Role.HUB:
         filters = {EGRESS: make_filter_to_hub(identity)}
     else:
         filters = {EGRESS: make_filter_to_spoke(identity), INGRESS: make_filter_from_spoke(identity)}

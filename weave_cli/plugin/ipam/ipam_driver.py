@@ -55,6 +55,8 @@ class IpamDriver:
         self._default_pools: deque[float] = deque(maxlen=_POOL_REPEATS)
         """Times of Docker's requests for a default pool since the last new network."""
         self._networks = 0
+        self.isolating_addresses: set[int] = set()
+        """Addresses on networks that isolate their containers, until the network driver has seen them."""
 
     def calls(self) -> dict[str, CallHandler]:
         return {
@@ -102,6 +104,10 @@ class IpamDriver:
             address = pool.subnet.address
         else:
             address = await self._choose_ipv4(request, pool)
+            if request.isolates_containers:
+                self.isolating_addresses.add(address)
+            else:
+                self.isolating_addresses.discard(address)
         return protocol.address_reply(address, pool.subnet.prefix_len)
 
     async def release_address(self, body: Mapping[str, Any]) -> Reply:

@@ -28,7 +28,8 @@ from weave_cli.engine.attachments import (
 )
 from weave_cli.engine.facts import read_endpoints
 from weave_cli.engine.lookup import list_container_rows
-from weave_cli.net.addresses import parse_cidr
+from weave_cli.net.addresses import parse_address6, parse_cidr
+from weave_cli.net.container_isolation import isolates_containers
 from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.network_config import default_config, parse_config
 from weave_cli.plugin.protocol import Reply
@@ -169,13 +170,18 @@ class Cleaner:
                 subnet = subnets.get(endpoint.network_id)
                 if subnet and endpoint.address and not self._journal.read_endpoint(endpoint.id).network:
                     cidr = f"{endpoint.address}/{parse_cidr(subnet).prefix_len}"
-                    self._journal.save_endpoint(endpoint.id, endpoint.network_id, cidr)
+                    address6 = parse_address6(endpoint.address6) if endpoint.address6 else None
+                    self._journal.save_endpoint(
+                        endpoint.id, endpoint.network_id, cidr, address6=address6, mac=endpoint.mac
+                    )
         self._has_recorded_endpoints = True
 
     def _record_options(self, networks: Collection[DockerNetwork]) -> None:
         """Record options of networks that were created on another host or before the journal existed."""
         for network in networks:
             known = self._journal.find_network(network.id)
+            if known is not None and isolates_containers(network.options) and not known.isolates_containers:
+                known = None  # an earlier release could not parse the options, and recorded the defaults
             if network.driver not in self._drivers or (known is not None and not known.is_guess):
                 continue
             try:

@@ -20,6 +20,7 @@ from weave_cli.base.names import (
     host_link,
 )
 from weave_cli.base.plurals import format_count
+from weave_cli.cli.doctor.checks.blocked_names import check_blocked_names
 from weave_cli.cli.doctor.checks.duplicates import check_docker_ipam, check_duplicates
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, failure, ok, warning
@@ -59,6 +60,7 @@ def check_containers(context: CheckContext) -> Iterator[Finding]:
     yield from check_duplicates(context, reported={entry.used.cidr.address for entry in unrecorded})
     yield from check_docker_ipam(context)
     yield from _check_networks(client)
+    yield from check_blocked_names(context, with_network)
     waiting = sorted(
         container.name for container in running if container.is_proxied and _is_waiting(container.pid)
     )

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final, NamedTuple, TypeVar
 
+from weave_cli.net.roles import Role
 from weave_cli.router.dns.records.table import Member, RecordTable, fold_relative
 from weave_cli.router.dns.registry.entries import Entry
 from weave_cli.router.dns.registry.recovery import RecoveringNames
@@ -61,6 +62,13 @@ class _LazyClient:
             self.networks = _ClientNetworks(client, endpoints, all(groups))
         return self.networks
 
+    def is_blocked(self, target: EndpointRecord) -> bool:
+        """Whether the client and the target are different spokes of one network."""
+        if target.role is not Role.SPOKE:
+            return False
+        endpoints = self.get().endpoints
+        return target not in endpoints and target.is_blocked_for(endpoints)
+
     def conclude(self, addresses: Sequence[int] | None) -> Resolution:
         if self.networks is None:
             return Resolution(addresses)
@@ -110,6 +118,8 @@ class NameResolver:
         if question.is_in_domain:
             name = name.removesuffix(self._suffix)
             entries = self._names.find(question.name)
+            if any(map(self._is_spoke, entries)) and client.get().is_pending:
+                return client.conclude(None)  # the answer depends on the client's role
             if entries := [entry for entry in entries if self._is_visible(entry, name, question, client)]:
                 return client.conclude(self._choose_entries(entries, question, client))
         if members := self._find_scoped(name, question, client):
@@ -118,6 +128,7 @@ class NameResolver:
         if question.is_short or not question.is_in_domain or missing.is_pending:
             return missing
         if wildcard := self._find_wildcard(question.name):
+            wildcard = [e for e in wildcard if not any(map(client.is_blocked, self._find_endpoints(e)))]
             return client.conclude(self._choose_entries(wildcard, question, client))
         if self._records.has_network(name) or self._registry.has_descendants(question.name):
             return missing._replace(has_descendants=True)
@@ -134,14 +145,22 @@ class NameResolver:
                 break
         return ()
 
+    def _find_endpoints(self, entry: Entry) -> list[EndpointRecord]:
+        record = self._records.find_record(entry.origin, entry.container_id)
+        return [e for e in record.endpoints if entry.address in e.addresses] if record else []
+
+    def _is_spoke(self, entry: Entry) -> bool:
+        return any(endpoint.role is Role.SPOKE for endpoint in self._find_endpoints(entry))
+
     def _is_visible(self, entry: Entry, name: str, question: Question, client: _LazyClient) -> bool:
         """Whether an explicit name's entry should be returned to this client.
 
         False for another project's `db`: the client cannot reach it, and has or had a `db` of its own.
         Outside weave's networks, a `db` on an isolated network must not hide the LAN's either.
         """
-        record = self._records.find_record(entry.origin, entry.container_id)
-        targets = [e for e in record.endpoints if entry.address in e.addresses] if record else []
+        targets = self._find_endpoints(entry)
+        if any(map(client.is_blocked, targets)):
+            return False
         if not targets or not (self._records.isolated_clients or any(e.is_isolated for e in targets)):
             return True
         if question.is_short and all(e.is_isolated for e in targets) and client.get().client.is_outside_weave:
@@ -189,8 +208,8 @@ class NameResolver:
         return [m for m in self._records.find_name(name[:_SHORT_ID_LENGTH]) if _format_id_name(m) == name]
 
     def _find_members(self, name: str, client: _LazyClient, *, allows_host: bool) -> list[Member]:
-        """The containers that have this name, or NAME.NETWORK, on a network of the client."""
-        if members := list(self._follow_links(name, client)):
+        """The containers that have this name, or NAME.NETWORK, on a network where the client reaches them."""
+        if members := [m for m in self._follow_links(name, client) if not client.is_blocked(m.endpoint)]:
             return members
         members = [m for m in self._records.find_name(name) if client.get().is_on(m.endpoint.network_id)]
         for short_name, network in _split(name):
@@ -203,7 +222,7 @@ class NameResolver:
                 endpoints = [member.endpoint for member in named] if is_host else networks.endpoints
                 ids = {e.network_id for e in endpoints if fold_relative(e.network_name) == network}
                 members += [member for member in named if member.endpoint.network_id in ids]
-        return members
+        return [member for member in members if not client.is_blocked(member.endpoint)]
 
     def _follow_links(self, name: str, client: _LazyClient) -> Iterator[Member]:
         for alias, network in ((name, ""), *_split(name)):
