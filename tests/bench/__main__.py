@@ -18,6 +18,7 @@ from tests.bench import (
     bench_command,
     bench_dns,
     bench_footprint,
+    bench_hubs,
     bench_isolated_networks,
     bench_launch,
     bench_names,
@@ -40,6 +41,7 @@ _STANDALONE: Final[dict[str, Callable[[], list[Row]]]] = {
 _ON_HOSTS: Final[dict[str, Callable[[Hosts], list[Row]]]] = {
     "overlay": bench_overlay.collect,
     "isolated networks": bench_isolated_networks.collect,
+    "hubs": bench_hubs.collect,
     "docker run": bench_run.collect,
     "commands": bench_command.collect,
     "launch": bench_launch.collect,

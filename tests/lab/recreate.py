@@ -11,15 +11,25 @@ RECREATE = f"{sys.executable} -P {__file__}"
 def recreate(name: str) -> None:
     api = docker.APIClient("unix:///run/docker.sock", version="auto")
     details = api.inspect_container(name)
-    ((network, endpoint),) = details["NetworkSettings"]["Networks"].items()
-    settings = {key: endpoint[key] for key in ("IPAMConfig", "MacAddress")}
+    endpoints = {
+        network: {
+            **{key: endpoint[key] for key in ("IPAMConfig", "MacAddress", "DriverOpts")},
+            "Aliases": [alias for alias in endpoint["Aliases"] or () if alias != details["Id"][:12]],
+        }
+        for network, endpoint in details["NetworkSettings"]["Networks"].items()
+    }
+    first, *others = endpoints
     config = details["Config"] | {
-        "MacAddress": endpoint["MacAddress"],  # engines before 25 read it only here
-        "HostConfig": details["HostConfig"] | {"NetworkMode": network},
-        "NetworkingConfig": {"EndpointsConfig": {network: settings}},
+        "MacAddress": endpoints[first]["MacAddress"],  # engines before 25 read it only here
+        "HostConfig": details["HostConfig"] | {"NetworkMode": first},
+        "NetworkingConfig": {"EndpointsConfig": {first: endpoints[first]}},
     }
     api.remove_container(name, force=True)
-    api.start(api.create_container_from_config(config, name))
+    api.create_container_from_config(config, name)
+    for network in others:  # engines before 25 create a container with only one network
+        body = {"Container": name, "EndpointConfig": endpoints[network]}
+        api.post(f"{api.base_url}/networks/{network}/connect", json=body).raise_for_status()
+    api.start(name)
 
 
 if __name__ == "__main__":

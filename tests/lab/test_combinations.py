@@ -24,6 +24,7 @@ from tests.lab.discovery.discovery_client import list_containers, wait_for_conta
 from tests.lab.host_snapshot import take_snapshot
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.lookups import look_up, wait_for_answer
+from tests.lab.networks.hubs import AS_HUB, AS_SPOKE, EDGE, check_roles, create_edge, start_member
 from tests.lab.operations import at_once, report, wait_for_connections
 from tests.lab.other_builds import DIRECTORY, install_release_environment
 from tests.lab.remote_docker import has_no_helper
@@ -70,6 +71,7 @@ def test_features_work_together(deployment: Deployment) -> None:
         check_discovery,
         check_exposure,
         check_forward,
+        check_hubs,
         check_doctor,
         check_status,
         *security_checks.ALL,
@@ -108,6 +110,7 @@ def test_configuration_survives_upgrade_relaunch_stop_and_prune(deployment):
     check_traffic(deployment)
     check_discovery(deployment)
     check_exposure(deployment)
+    check_hubs(deployment)
     until(lambda: check_doctor(deployment) is None, 60, "all connections use their best overlay")
     check_status(deployment)
 
@@ -226,6 +229,23 @@ def check_forward(deployment: Deployment) -> None:
                 connection.settimeout(30)
                 assert connection.recv(100) == b"hello\n"
     until(partial(has_no_helper, host), 30, "Docker has removed the helper containers")
+
+
+def check_hubs(deployment: Deployment) -> None:
+    """The spokes of all hosts reach a hub and an exposed host, but not each other."""
+    config = deployment.config
+    if not config.isolate_containers:
+        return
+    first = deployment.members[0]
+    options = {"--internal": config.network == "internal", "--ipv6": config.ipv6}
+    create_edge(deployment.members, " ".join(option for option, is_on in options.items() if is_on))
+    spokes = [start_member(host, f"spoke{host.number}", AS_SPOKE) for host in deployment.members]
+    check_roles(start_member(first, "hub", AS_HUB), spokes)
+    if config.expose_network:
+        first.run(f"weave expose --network {EDGE}")
+        for address in spokes[-1].addresses:
+            first.run(f"ping -c1 -w10 {address}")
+        first.run(f"weave hide --network {EDGE}")
 
 
 def full_size_ping(target: Address) -> str:

@@ -1,0 +1,26 @@
+# A project behind proxy.yaml. Each service is a placeholder that responds with its name.
+name: blog
+x-service: &service
+  image: busybox:1.37
+  restart: always
+  init: true
+  cap_drop: [NET_RAW]
+  expose: [80]
+  command: sh -c 'echo $$NAME >/tmp/index.html; exec httpd -f -h /tmp'
+services:
+  blog:
+    <<: *service
+    environment: {NAME: blog}
+    networks: [default, edge]
+    labels:
+      traefik.enable: "true"
+      traefik.http.routers.blog.rule: Host(`blog.example.com`)
+  db:
+    <<: *service
+    environment: {NAME: blog-db}
+networks:
+  default:
+    external: true
+    name: blog
+  edge:
+    external: true

@@ -1,0 +1,33 @@
+# A project behind proxy.yaml. Each service is a placeholder that responds with its name.
+name: shop
+x-service: &service
+  image: busybox:1.37
+  restart: always
+  init: true
+  cap_drop: [NET_RAW]
+  expose: [80]
+  command: sh -c 'echo $$NAME >/tmp/index.html; exec httpd -f -h /tmp'
+services:
+  shop:
+    <<: *service
+    environment: {NAME: shop}
+    networks: [default, edge]
+    labels:
+      traefik.enable: "true"
+      traefik.http.routers.shop.rule: Host(`shop.example.com`)
+  cart:
+    <<: *service
+    environment: {NAME: cart}
+    networks: [default, edge]
+    labels:
+      traefik.enable: "true"
+      traefik.http.routers.cart.rule: Host(`cart.example.com`)
+  db:
+    <<: *service
+    environment: {NAME: shop-db}
+networks:
+  default:
+    external: true
+    name: shop
+  edge:
+    external: true
