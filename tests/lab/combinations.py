@@ -45,6 +45,8 @@ class Configuration(NamedTuple):
     """The first host runs `weave expose --network` with `--allow-from`; on the automatic one, `--dns`."""
     services: bool = False
     """Router and plugin are systemd services (`weave install-service`) instead of containers."""
+    isolate_containers: bool = False
+    """A further network has `--isolate-containers`. It is internal and exposed like the other one."""
 
     @property
     def families(self) -> tuple[int, ...]:
@@ -91,12 +93,12 @@ QUICK: Final = _parse("""
 #: `make night` runs these.
 ALL: Final = QUICK + _parse("""
 28.5  dual none     internal  family  default  proxy  cd061dc1
-      ipv6 expose ephemeral
+      ipv6 expose ephemeral isolate_containers
 20.10 ipv4 none     automatic all     default  plugin ec73f0df
 20.10 ipv4 password internal  all     underlay attach cd061dc1
-      expose dns_default forward services
+      expose dns_default forward services isolate_containers
 20.10 dual password isolated  all     option   proxy  cd061dc1
-      forward expose_network
+      forward expose_network isolate_containers
 20.10 ipv6 password internal  address option   plugin cd061dc1
       ipv6 ephemeral no_shortcut discovery
 20.10 ipv6 trusted  automatic family  underlay proxy  cd061dc1
@@ -104,7 +106,7 @@ ALL: Final = QUICK + _parse("""
 28.5  dual trusted  internal  all     default  attach cd061dc1
       ipv6 ephemeral no_shortcut
 28.5  ipv4 trusted  automatic address default  proxy  ec73f0df
-      expose dns_default no_shortcut discovery services
+      expose dns_default no_shortcut discovery services isolate_containers
 28.5  ipv6 none     automatic family  option   attach cd061dc1
       dns_default forward no_shortcut discovery expose_network
 28.5  ipv4 trusted  isolated  family  option   plugin ec73f0df
@@ -118,7 +120,7 @@ ALL: Final = QUICK + _parse("""
 20.10 ipv4 invited  isolated  address underlay proxy  cd061dc1
       ipv6 forward ephemeral no_shortcut
 28.5  ipv6 invited  automatic all     option   plugin ec73f0df
-      ipv6 dns_default discovery expose_network services
+      ipv6 dns_default discovery expose_network services isolate_containers
 28.5  dual invited  internal  family  default  attach ec73f0df
       expose ephemeral discovery expose_network services
 """)
