@@ -28,6 +28,7 @@ from weave_cli.router.ipam.merge_messages import CHANNEL as MERGING
 from weave_cli.router.ipam.merging import Merging
 from weave_cli.router.ipam.messages import CHANNEL as ADDRESSES
 from weave_cli.router.ipam.operations import Cancelled, Refused, Succeeded
+from weave_cli.router.ipam.reserves import Reserves
 from weave_cli.router.mesh.node import MERGING_FEATURE, MeshNode
 
 #: Reasons for which a healthy node closes a connection.
@@ -214,6 +215,12 @@ class RouterNetwork(FakeNetwork):
         merging = Merging(node, allocator, host.store, random.Random(station.uid))
         if MERGING_FEATURE in node.features():
             node.open_channel(MERGING, merging)
+            Reserves(
+                station.name,
+                allocator,
+                is_observer=host.setup.is_observer,
+                count_peers=lambda: len(node.map_uids()),
+            )
         else:
             allocator.merging = None
         node.open_channel(ADDRESSES, allocator)

@@ -7,13 +7,16 @@ from tests.fuzz.seeds import recorded, with_choice
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import parse_cidr
-from weave_cli.router.ipam.messages import decode_state
+from weave_cli.router.ipam.messages import UnicastKind, decode_state, encode_reserve_request
+from weave_cli.router.ipam.reserves import Reserves
 
 _THEIRS = PeerName(0x7A0000000002)
 
 
 def seeds() -> list[bytes]:
-    return with_choice(recorded("ipam-messages"), 6)
+    subnet = parse_cidr("10.32.8.0/24")
+    request = bytes([UnicastKind.SPACE_REQUEST]) + encode_reserve_request(subnet.usable, {subnet: 12})
+    return with_choice([*recorded("ipam-messages"), request], 6)
 
 
 def check(data: bytes) -> None:
@@ -23,6 +26,8 @@ def check(data: bytes) -> None:
     if choice >= 3:
         peer.allocate("c1")
         mesh.deliver()
+    mesh.add(2)
+    Reserves(peer.name, peer.allocator, is_observer=False, count_peers=lambda: 2)
     try:
         match choice % 3:
             case 0:

@@ -72,9 +72,10 @@ def test_only_the_ranges_of_dead_peers_are_taken_over(router: Make) -> None:
         f"{1 << 19} IPs taken over from host{host2.host.number}\n",
     )
     assert host1.ask("POST", "/ip/c/10.47.0.0/24") == (200, "10.47.0.1/24")
-    # The returning peer owns nothing, but can request space.
+    # The returning peer has lost its share, and gets a reserve.
     host2.start(host1.host.address)
-    eventually(lambda: owned(host2) == {name_of(host1): 1 << 20}, lambda: str(owned(host2)))
+    shares = {name_of(host1): (1 << 20) - 4096, name_of(host2): 4096}
+    eventually(lambda: owned(host2) == shares, lambda: str(owned(host2)))
     assert host2.ask("POST", "/ip/late")[0] == 200
 
 

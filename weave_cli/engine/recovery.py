@@ -65,6 +65,7 @@ _PLUGIN_MISSING: Final = re.compile(
             rf"{_CALL}{_NO_ADDRESS}the router did not answer (GET|POST|PUT|DELETE) /",
             rf"{_CALL}the router cancelled the address request",
             rf"{_CALL}{_NO_ADDRESS}allocator status: ",
+            rf"{_CALL}cannot get address \S+ it belongs to \S+ which is unreachable",
             rf"{_CALL}\S+ bridge not present\. Did you launch weave\?",
             rf"{_CALL}{STARTS_LATER}",
             rf"{_CALL}{WAS_RESTARTED}",

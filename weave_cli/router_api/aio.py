@@ -18,11 +18,13 @@ from yarl import URL
 
 from weave_cli.base.errors import RouterError, describe_error
 from weave_cli.base.host_port import join_host_port, parse_host_port
+from weave_cli.net.addresses import Cidr
 from weave_cli.router_api import endpoints
 from weave_cli.router_api.endpoints import Call
 from weave_cli.router_api.responses import AllocatorStatus, Response
 from weave_cli.router_api.sync import RouterUnreachableError, read_response
 from weave_cli.router_api.transport import CONNECT_TIMEOUT_S, find_control_socket
+from weave_cli.router_api.unreachable_owners import list_unreachable_owners
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -93,6 +95,9 @@ class AsyncRouterClient:
     list_network_entries = _method(endpoints.list_network_entries)
     ensure_isolated_network = _method(endpoints.ensure_isolated_network)
     drop_isolated_network = _method(endpoints.drop_isolated_network)
+
+    async def list_unreachable_owners(self, subnet: Cidr | None) -> list[str]:
+        return await self.send(list_unreachable_owners(subnet), timeout_s=_STATUS_TIMEOUT_S)
 
     async def get_allocator_status(self) -> AllocatorStatus:
         status = await self.send(endpoints.get_allocator_status(), timeout_s=_STATUS_TIMEOUT_S)

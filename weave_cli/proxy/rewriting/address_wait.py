@@ -19,6 +19,7 @@ from weave_cli.router_api.aio import ROUTER_NOT_RUNNING, AsyncRouterClient
 from weave_cli.router_api.error_reasons import RequestRefusedError
 from weave_cli.router_api.responses import AllocatorState, NoAllocatorError
 from weave_cli.router_api.sync import RouterUnreachableError
+from weave_cli.router_api.unreachable_owners import describe_unreachable_owners
 
 
 async def obtain_addresses(
@@ -70,9 +71,12 @@ class Delay(NamedTuple):
     """No address is free, and no absent host could have one."""
 
 
-async def explain_delay(router: AsyncRouterClient) -> Delay:
+async def explain_delay(router: AsyncRouterClient, specs: Sequence[AddressSpec]) -> Delay:
     try:
         status = await router.get_allocator_status()
+        for spec in specs:
+            if not isinstance(spec, Fixed) and (hosts := await router.list_unreachable_owners(spec.subnet)):
+                return Delay(f"allocator status: {describe_unreachable_owners(hosts)}")
         is_full = status.state is AllocatorState.EXHAUSTED and await _are_all_owners_present(router)
     except RouterError as error:
         return Delay(str(error))

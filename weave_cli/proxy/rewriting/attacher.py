@@ -298,7 +298,7 @@ class Attacher:
                     await self._check_still_running(container)
                 if is_delayed:
                     waited_s = monotonic() - began
-                    delay = await explain_delay(self._router)
+                    delay = await explain_delay(self._router, attachment.specs)
                     if not task.done():
                         self._handle_delay(container.id, delay, waited_s)
             task.result()

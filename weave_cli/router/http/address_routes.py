@@ -24,6 +24,7 @@ class AddressRoutes:
         return [
             web.get("/ipinfo/defaultsubnet", self.default_subnet, allow_head=False),
             web.get("/ipinfo/tracker", self.tracker, allow_head=False),
+            web.get("/ipinfo/unreachable", self.unreachable_owners, allow_head=False),
             web.get("/ring", self.ring, allow_head=False),
             web.get("/ip", self.owned, allow_head=False),
             web.post("/ip/{id}", self.allocate),
@@ -41,6 +42,11 @@ class AddressRoutes:
 
     async def tracker(self, _request: web.Request) -> web.Response:
         return text_response("\n")
+
+    async def unreachable_owners(self, request: web.Request) -> web.Response:
+        text = request.query.get("subnet")
+        subnet = parse_cidr(text) if text else self._addresses.default_subnet
+        return json_response(self._addresses.list_unreachable_owners(subnet))
 
     async def ring(self, _request: web.Request) -> web.Response:
         return web.Response() if await self._addresses.wait_for_ring() else text_response(CANCELLED)

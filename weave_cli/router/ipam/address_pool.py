@@ -138,7 +138,7 @@ class AddressPool:
         self.ring = Ring(whole)
         self._space = FreeSpace()
         self._takeover: Takeover | None = None
-        self.reserved: tuple[Range, ...] = ()
+        self.network_parts: tuple[Range, ...] = ()
         """Parts of the range that are reserved for `weave network` subnets, ascending."""
         self._load(saved)
 
@@ -158,7 +158,7 @@ class AddressPool:
         minus allocated address; an anonymous owner is named after the container address.
         """
         reserved = (
-            () if takes_reserved else [part for part in self.reserved if part.size < subnet.network.size]
+            () if takes_reserved else [part for part in self.network_parts if part.size < subnet.network.size]
         )
         parts = subtract_ranges([subnet.usable], reserved)
         address = next((free for free in map(self._space.next_free, parts) if free is not None), None)
@@ -196,10 +196,14 @@ class AddressPool:
         """Give part of our free space in a range to another peer; None if we have none."""
         donation = self._space.choose_donation(wanted)
         if donation is not None:
-            self._space.take(donation)
-            self.ring.grant(donation, requester)
-            self._count_and_save()
+            self.grant(donation, requester)
+            self.count_and_save()
         return donation
+
+    def grant(self, part: Range, requester: PeerName) -> None:
+        """Give these free addresses to another peer. Call `count_and_save` after the last grant."""
+        self._space.take(part)
+        self.ring.grant(part, requester)
 
     def plan_donations(
         self, requests: Iterable[tuple[PeerName, Range]], jump: int
@@ -218,11 +222,19 @@ class AddressPool:
         changed = [entry for entry in ring.entries if entry not in unchanged]
         return Ring(self.whole, changed, self.ring.seeds) if changed else None, denied
 
+    def list_free(self, parts: Iterable[Range]) -> list[Range]:
+        return [free for part in parts for free in self._space.free_in(part)]
+
+    def count_free(self, parts: Iterable[Range]) -> int:
+        return sum(map(self._space.count_free, parts))
+
     def has_free(self, part: Range) -> bool:
         return self._space.count_free(part) > 0
 
     def merge(self, theirs: Ring) -> RingChange:
         """Merge a received ring into ours. On a conflict, raise RemoteProtocolError and change nothing."""
+        if theirs == self.ring:
+            return NO_CHANGE
         merged = merge_rings(self.ring, theirs, self._us, self.has_allocations, accepts_loss=True)
         if merged.ring == self.ring:
             return NO_CHANGE
@@ -241,7 +253,7 @@ class AddressPool:
             self._space.take(part)
         for part in gained:
             self._gain(part)
-        self._count_and_save()
+        self.count_and_save()
         return RingChange(merged.updated, sum(part.size for part in gained))
 
     @property
@@ -276,7 +288,7 @@ class AddressPool:
         self._space = FreeSpace()
         for part in self.ring.owned_by(self._us):
             self._gain(part)
-        self._count_and_save()
+        self.count_and_save()
         return lost
 
     def take_over(self, peer: PeerName) -> int:
@@ -285,7 +297,7 @@ class AddressPool:
         for part in gained:
             self._gain(part)
         if gained:
-            self._count_and_save()
+            self.count_and_save()
         return sum(part.size for part in gained)
 
     def hand_over(self, heir: PeerName | None) -> None:
@@ -335,6 +347,7 @@ class AddressPool:
         for free in subtract_ranges([part], [Range(address, address + 1) for address in used]):
             self._space.give_back(free)
 
-    def _count_and_save(self) -> None:
+    def count_and_save(self) -> None:
+        """Update the free counts of our entries, and queue the ring for the journal."""
         self.ring.report_free(self._us, self._space.count_free)
         self._journal.save_ring(self.ring)

@@ -1,21 +1,39 @@
 """The IP address allocator: allocates, claims and releases addresses in this host's share of the range.
 
-No I/O: the router passes in the time, and commits the journal before it delivers what `next_event` returns or
-sends a message. An address is therefore never allocated twice unless the journal is lost. `AddressPool` holds
-the addresses, `Operations` the pending requests, and `RingPeer` exchanges messages with other peers.
+No I/O: the router passes in the time. `AddressPool` holds the addresses, `Operations` the pending requests,
+and `RingPeer` exchanges messages with other peers. Seen from one host, each address is in one of four states:
+
+    foreign   Another host owns it. It becomes free here through that host's grant, or through a takeover.
+    free      This host owns it, and can allocate it or grant it to another host. Reserves are free addresses.
+    in use    It is allocated to an owner, until that releases it. It is never granted.
+    spare     It is kept for a stopped container, and released if exactly this address is requested.
+
+What happens to a request for a new address depends on the state of the allocator:
+
+    undivided   There is no ring yet. The request starts the election, and waits.
+    ready       It gets a free address, or waits while other hosts are asked for space.
+    paused      It waits: for a peer after a loss of data, for a vote on a merge, or for the lease.
+    blocked     It is refused: this host is a copy, its ranges were taken over, or its lease has lapsed.
+    left        It is cancelled. This state is final.
+
+Invariant: an address is free, in use or spare on at most one host that may allocate. This holds because only
+the owner of a range gives it away, and because the router commits the journal before it delivers an outcome
+or sends a message. Only `weave rmpeer` of a live host or a lost journal can break it; the host is then
+blocked as soon as a ring shows the conflict.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 
 from weave_cli.base.errors import RouterError
 from weave_cli.base.names import UNKNOWN_PEER, PeerName
 from weave_cli.net.addresses import Cidr, Range, format_address
-from weave_cli.router.ipam.address_pool import owner_name
+from weave_cli.router.ipam.address_pool import AddressPool, owner_name
+from weave_cli.router.ipam.messages import UnicastKind, encode_reserve_request
 from weave_cli.router.ipam.operations import Outcome, PendingAllocation, PendingClaim
-from weave_cli.router.ipam.ring import Ring
+from weave_cli.router.ipam.ring import Ring, join_ranges
 from weave_cli.router.ipam.ring_peer import RingPeer
 
 
@@ -117,9 +135,11 @@ class Allocator(RingPeer):
     def cidrs_of(self, ident: str) -> list[Cidr]:
         return self._pool.allocations.cidrs_of(ident)
 
-    def reserve(self, parts: Iterable[Range]) -> None:
-        """Reserve these parts of the range for requests in their subnets, while other addresses are free."""
-        self._pool.reserved = tuple(sorted(parts))
+    def set_network_parts(self, parts: Iterable[Range], now: float) -> None:
+        """Keep these parts of the range for requests in their subnets, while other addresses are free."""
+        self._pool.network_parts = tuple(sorted(parts))
+        if self.reserves:
+            self.reserves.networks_changed(now)
 
     def cancel(self, request: int) -> None:
         """Drop the request of a caller that has disconnected."""
@@ -174,15 +194,11 @@ class Allocator(RingPeer):
         self._operations.cancel_all()
         if self.merging:
             self.merging.abort(now)
-        may_hand_over = self.blocked_reason() is None and not self.is_merging
         self._election.end()
         if self.lease and self.lease.is_ephemeral:
             self.lease.leave(now)
-        elif self._pool.has_ring and may_hand_over:
-            heir = self._nicknames.choose_heir(self._pool.ring.owners(), self._directory.is_known)
-            self._pool.hand_over(heir)
-            if heir is not None:
-                self._broadcast()
+        else:
+            self._hand_over()
 
     def take_over(self, name_or_nickname: str, now: float, *, find_refusal: Callable[[PeerName], str]) -> int:
         """Take over a dead peer's ranges. Returns the number of addresses gained; 0 for this or no peer.
@@ -223,7 +239,7 @@ class Allocator(RingPeer):
         change, denied = self._pool.plan_donations(requests, jump)
         for requester, wanted in denied:
             if not self._pool.has_free(wanted):  # otherwise it asks again, and the new owner decides
-                self._deny(wanted, requester, now)
+                self.respond(requester, [wanted], now)
         return change
 
     def plan_handover(self, jump: int) -> Ring | None:
@@ -237,6 +253,7 @@ class Allocator(RingPeer):
     def resume(self, now: float) -> None:
         """Retry the requests that waited for the voters."""
         self._operations.retry(now)
+        self._review_reserves(now)
 
     def request_share(self) -> None:
         """Ask for space although no address is needed."""
@@ -244,7 +261,26 @@ class Allocator(RingPeer):
         reachable = [donor for donor in donors if self._directory.is_known(donor)]
         if reachable and not self._has_left:
             (donor,) = self._rng.choices(reachable, [donors[donor] for donor in reachable])
-            self.ask_for_space(donor, self._pool.whole)
+            if self.ask_for_space(donor, self._pool.whole) and self.reserves:
+                self.reserves.expect_share(donor)
+
+    # For reserves.py
+
+    @property
+    def pool(self) -> AddressPool:
+        return self._pool
+
+    def may_move_space(self) -> bool:
+        """Whether the allocator is ready, so that it may request or grant space that is not needed yet."""
+        is_paused = self._operations.is_paused or not self.may_allocate()
+        return not is_paused and not self._has_left and self.blocked_reason() is None
+
+    def may_grant_reserves(self, now: float) -> bool:
+        return self.may_move_space() and not self.is_ephemeral and now >= self._recovery_ends_at
+
+    def ask_for_reserves(self, donor: PeerName, window: Range, counts: Mapping[Cidr, int]) -> bool:
+        """Send a request for reserves; False if there is no route to the donor."""
+        return self._unicast(donor, UnicastKind.SPACE_REQUEST, encode_reserve_request(window, counts))
 
     # For merging.py
 
@@ -287,6 +323,34 @@ class Allocator(RingPeer):
     def is_owner_away(self) -> bool:
         """Whether any peer that owns addresses is currently not in the mesh."""
         return not all(map(self._directory.is_known, self.other_owners()))
+
+    def list_available(self) -> list[Range]:
+        """The ranges that reachable hosts own, including this one, and that are probably free."""
+        ring = self._pool.ring
+        available = self._pool.list_free([ring.whole])
+        for entry, part in ring.split(ring.whole):
+            if entry.free and entry.peer != self._us and self.is_reachable(entry.peer):
+                # Hosts allocate their lowest addresses first.
+                available.append(Range(max(part.start, part.end - entry.free), part.end))
+        return join_ranges(sorted(available))
+
+    def list_unreachable_owners(self, subnet: Cidr) -> list[str]:
+        """The unreachable hosts with free addresses in a subnet, most first, as `weave rmpeer` takes them.
+
+        For a single address, its owner counts even if the address is in use. The list is empty unless
+        the allocator is ready, because requests then wait for another reason.
+        """
+        if not self.may_move_space():
+            return []
+        ring = self._pool.ring
+        if subnet.network.size == 1:
+            owners = [entry.peer for entry, _ in ring.split(subnet.network) if entry.peer != UNKNOWN_PEER]
+        elif self._pool.has_free(subnet.usable):
+            owners = []
+        else:
+            holdings = ring.survey([subnet.usable])
+            owners = sorted(holdings, key=lambda peer: holdings[peer].max_free, reverse=True)
+        return [self._nicknames.identify(peer) for peer in owners if not self.is_reachable(peer)]
 
     def view(self) -> AllocatorView:
         """A snapshot of the state for reports."""

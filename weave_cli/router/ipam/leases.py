@@ -1,7 +1,23 @@
 """Ephemeral hosts: keeps this host's lease, and takes over the addresses of hosts whose leases expire.
 
-No I/O. A host allocates for half of its lease after a renewal, and its voters wait for all of it, so the
-clocks need not agree. See docs/protocol/leases.md.
+No I/O. Each lease is a Paxos register (`LeasePeer`). This host's own lease is in one of these states:
+
+    unconfirmed   After a start, or after adopting another ring. Requests wait for the voters.
+    valid         A majority has accepted a renewal within the last half of the lease. The host allocates.
+    changing      A grant is proposed, but not in the ring yet. Requests wait until it is chosen.
+    lapsed        No majority has responded in time. Requests are refused until a renewal succeeds.
+    closed        The voters have accepted that the host has left, or has become permanent.
+
+A voter sees the lease of another host as:
+
+    running       It has heard from the host within the whole lease, or cannot reach a majority itself.
+    expired       The voters take turns to propose that they inherit the host's ranges.
+    removed       The host owns nothing. Its record is kept for a while, in case it returns.
+
+Invariant: a host stops allocating before its ranges are taken over, and they go to exactly one heir. It
+allocates for half of its lease while its voters wait for all of it, so the clocks need not agree. Grants and
+takeovers go through the same register, so neither can miss the other. Only `weave rmpeer` skips the wait.
+See docs/protocol/leases.md.
 """
 
 from __future__ import annotations

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 
 from weave_cli.base.errors import UsageError
+from weave_cli.base.escaping import is_plain_word
 from weave_cli.base.names import UNKNOWN_PEER, PeerName, format_peer_name, parse_peer_name
 
 
@@ -40,6 +41,13 @@ class Nicknames:
         known = UNKNOWN_PEER if name is None else name
         nickname = f" ({self._nicknames[known]})" if known in self._nicknames else ""
         return f"{format_peer_name(known)}{nickname}"
+
+    def identify(self, name: PeerName) -> str:
+        """The nickname, or the peer name if the nickname is ambiguous or unsafe in a command."""
+        nickname = self.of(name)
+        is_unique = list(self._nicknames.values()).count(nickname) == 1
+        is_safe = is_plain_word(nickname) and ":" not in nickname
+        return nickname if is_unique and is_safe else format_peer_name(name)
 
     def find(self, text: str, is_known: Callable[[PeerName], bool]) -> PeerName | None:
         """Resolve a nickname or a peer name; None if there is no such peer.

@@ -106,6 +106,8 @@ class Messenger(Protocol):
 
     def may_allocate(self) -> bool: ...
 
+    def is_reachable(self, peer: PeerName) -> bool: ...
+
     def on_address_lost(self, owner: str, cidr: Cidr) -> None: ...
 
     def begin_election(self, now: float) -> None: ...
@@ -325,7 +327,9 @@ class Operations:
         asked = self._asked.setdefault(subnet, [])
         donors = self._pool.ring.donors_for(subnet.network, self._us)
         weights = {peer: free * self._rng.random() for peer, free in donors.items() if peer not in asked}
-        for peer in sorted(weights, key=lambda donor: weights[donor], reverse=True):
+        # A host that has lost power keeps its route for a while, and would delay the request.
+        is_reachable = self._messenger.is_reachable
+        for peer in sorted(weights, key=lambda donor: (is_reachable(donor), weights[donor]), reverse=True):
             if self._messenger.ask_for_space(peer, subnet.network):
                 self._awaited.add(subnet)
                 asked.append(peer)

@@ -7,9 +7,9 @@ changes an entry, and it raises the version each time. `merge_rings` applies the
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections import Counter
-from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass, replace
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 from weave_cli.base.connection_failures import Failure, FailureCode, PeerRejectedError
@@ -39,6 +39,19 @@ class Entry:
     peer: PeerName
     version: int = 0
     free: int = 0
+
+
+@dataclass(slots=True)
+class Holding:
+    """What one peer has in a part of the range, counting only its entries with free addresses.
+
+    reported_free: the free addresses of these entries, which may extend beyond that part.
+    max_free: how many of them can be inside it.
+    """
+
+    parts: list[Range] = field(default_factory=list)
+    reported_free: int = 0
+    max_free: int = 0
 
 
 class Ring:
@@ -114,6 +127,31 @@ class Ring:
             if entry.peer != us and entry.free and any(map(wanted.overlaps, self.ranges_of(index))):
                 donors[entry.peer] = donors.get(entry.peer, 0) + entry.free
         return donors
+
+    def survey(self, area: Iterable[Range]) -> defaultdict[PeerName, Holding]:
+        """Find the peers that may have free addresses in these ascending ranges."""
+        overlaps: Counter[Entry] = Counter()
+        holdings: defaultdict[PeerName, Holding] = defaultdict(Holding)
+        for part in area:
+            for entry, overlap in self.split(part):
+                if entry.free and entry.peer != UNKNOWN_PEER:
+                    overlaps[entry] += overlap.size
+                    holdings[entry.peer].parts.append(overlap)
+        for entry, size in overlaps.items():
+            holdings[entry.peer].reported_free += entry.free
+            holdings[entry.peer].max_free += min(entry.free, size)
+        return holdings
+
+    def split(self, part: Range) -> Iterator[tuple[Entry, Range]]:
+        """Yield the entries that overlap a range, each with the overlap."""
+        start = max(part.start, self.whole.start)
+        limit = min(part.end, self.whole.end)
+        while self.entries and start < limit:
+            index = self._index_at(start)
+            next_token = self._next_token(index)
+            end = min(next_token, limit) if next_token > start else limit
+            yield self.entries[index], Range(start, end)
+            start = end
 
     def seed(self, names: Iterable[PeerName]) -> None:
         """Divide the range for the first time, by repeated halving. All peers compute the same result."""

@@ -22,6 +22,7 @@ from weave_cli.router.ipam.messages import (
     State,
     UnicastKind,
     decode_range,
+    decode_reserves,
     decode_state,
     encode_range,
     encode_state,
@@ -74,6 +75,21 @@ class MergeGuard(Protocol):
     def on_rival_ring(self, ring: Ring, sender: PeerName | None, now: float) -> None: ...
 
 
+class ReserveKeeper(Protocol):
+    """The allocator's view of reserves.py, which shares its channel and its timer."""
+
+    def networks_changed(self, now: float) -> None: ...
+    def is_awaiting(self, donor: PeerName) -> bool: ...
+    def expect_share(self, donor: PeerName) -> None: ...
+    def on_request(self, requester: PeerName, counts: Mapping[Cidr, int], now: float) -> None: ...
+    def on_denied(self, donor: PeerName, part: Range) -> None: ...
+    def on_ring_update(self, donor: PeerName) -> None: ...
+    def wake(self, now: float) -> None: ...
+    def next_wake(self) -> float | None: ...
+    def on_wake(self, now: float) -> None: ...
+    def set_back(self, by_s: float) -> None: ...
+
+
 class RingPeer(Gossiper):
     """Holds the allocator's state and handles messages and timers. `Allocator` adds the local requests."""
 
@@ -113,6 +129,11 @@ class RingPeer(Gossiper):
         self.has_lost_data = False
         self.lease: LeaseGuard | None = None
         self.merging: MergeGuard | None = None
+        self.reserves: ReserveKeeper | None = None
+        self.silent: frozenset[PeerName] = frozenset()
+        """The peers that are in the mesh, but do not respond."""
+        #: After a loss of data, addresses that seem free may be claimed by their containers until then.
+        self._recovery_ends_at = float("-inf")
         #: The last state sent and its encoding, cached because a broadcast encodes once per neighbour.
         self._encoded: tuple[State, bytes] | None = None
         self._retry_at: float | None = None
@@ -139,6 +160,13 @@ class RingPeer(Gossiper):
     def is_merging(self) -> bool:
         return self.merging is not None and self.merging.is_voting
 
+    @property
+    def is_ephemeral(self) -> bool:
+        return self.lease is not None and self.lease.is_ephemeral
+
+    def is_reachable(self, peer: PeerName) -> bool:
+        return self._directory.is_known(peer) and peer not in self.silent
+
     def may_allocate(self) -> bool:
         """False while requests must wait for a vote on a merge, or on this host's lease."""
         return not self.is_merging and (self.lease is None or self.lease.may_allocate())
@@ -154,6 +182,7 @@ class RingPeer(Gossiper):
         For a router that lost data: other peers may own addresses that it considers its own.
         """
         self._peer_deadline = deadline
+        self._recovery_ends_at = deadline
         self._operations.is_paused = self.has_lost_data = True
 
     def learn_nicknames(self, nicknames: Mapping[PeerName, str]) -> None:
@@ -169,12 +198,15 @@ class RingPeer(Gossiper):
             raise RemoteProtocolError("empty IPAM message")
         match data[0]:
             case UnicastKind.SPACE_REQUEST:
-                self._donate(decode_range(data[1:]), source, now)
+                self._donate(decode_range(data[1:]), decode_reserves(data[1:]), source, now)
             case UnicastKind.RING_UPDATE:
                 self._handle_state(decode_state(data[1:]), source, now)
-                self._operations.on_ring_update(source)
+                self._on_ring_update(source)
             case UnicastKind.SPACE_DENIED:
-                self._operations.on_denied(decode_range(data[1:]), source)
+                part = decode_range(data[1:])
+                self._operations.on_denied(part, source)
+                if self.reserves:
+                    self.reserves.on_denied(source, part)
             case kind:
                 raise RemoteProtocolError(f"IPAM message of unknown kind {kind}")
 
@@ -204,13 +236,16 @@ class RingPeer(Gossiper):
         return self._encoded[1]
 
     def next_wake(self) -> float | None:
-        return min((wake for wake in (self._retry_at, self._peer_deadline) if wake is not None), default=None)
+        wakes = (self._retry_at, self._peer_deadline, self.reserves.next_wake() if self.reserves else None)
+        return min((wake for wake in wakes if wake is not None), default=None)
 
     def on_wake(self, now: float) -> None:
         """Retry pending operations, and propose again while there is no ring."""
         if self._peer_deadline is not None and now >= self._peer_deadline:
             log.warning("no other host has connected: allocating addresses from this host's records")
             self._end_wait_for_peer(now)
+        if self.reserves:
+            self.reserves.on_wake(now)
         if self._retry_at is None or now < self._retry_at:
             return
         self._retry_at = None
@@ -226,6 +261,9 @@ class RingPeer(Gossiper):
             self._retry_at -= by_s
         if self._peer_deadline is not None:
             self._peer_deadline -= by_s
+        self._recovery_ends_at -= by_s
+        if self.reserves:
+            self.reserves.set_back(by_s)
 
     def begin_election(self, now: float) -> None:
         """Start an election, or request a ring if this peer is an observer. No-op if already started."""
@@ -273,6 +311,20 @@ class RingPeer(Gossiper):
         if self._operations.is_paused:
             self._end_wait_for_peer(now)
 
+    def _on_ring_update(self, source: PeerName) -> None:
+        self._operations.on_ring_update(source)
+        if self.reserves:
+            if self._has_left and self.reserves.is_awaiting(source):
+                self._hand_over()  # the grant has crossed our handover
+            self.reserves.on_ring_update(source)
+
+    def _hand_over(self) -> None:
+        if self._pool.has_ring and self.blocked_reason() is None and not self.is_merging:
+            heir = self._nicknames.choose_heir(self._pool.ring.owners(), self._directory.is_known)
+            self._pool.hand_over(heir)
+            if heir is not None:
+                self._broadcast()
+
     def _end_wait_for_peer(self, now: float) -> None:
         self._peer_deadline = None
         self._operations.is_paused = False
@@ -299,6 +351,7 @@ class RingPeer(Gossiper):
         finally:
             if was_allocating and (reason := self.blocked_reason()) is not None:
                 log.warning("address allocation is blocked: %s", reason)
+        self._review_reserves(now)
         if change.updated:
             self._election.end()
             if self.lease:
@@ -324,27 +377,37 @@ class RingPeer(Gossiper):
             self._pool.divide(names)
             self._broadcast()
             self._operations.on_gained(now)
+            self._review_reserves(now)
 
-    def _donate(self, wanted: Range, requester: PeerName, now: float) -> None:
+    def _donate(self, wanted: Range, reserves: Mapping[Cidr, int], requester: PeerName, now: float) -> None:
         """Handle a space request. The requester learns from our ring what it was granted."""
         if requester == UNKNOWN_PEER:
             raise RemoteProtocolError("space request from a peer without a name")
         if not self._pool.has_ring or requester == self._us or self.is_merging:
             return
+        if reserves and self.reserves and not self.is_ephemeral:
+            if self.ring.owner_of(wanted.end - 1) == requester:  # it has missed our last response
+                self.respond(requester, [], now)
+            else:
+                self.reserves.on_request(requester, reserves, now)
+            return
+        self._review_reserves(now)
         self._operations.release_spare(wanted)
         if self.lease and self.lease.is_ephemeral and self._pool.has_free(wanted):
             # The denial of a single address would mean that it is in use.
             if not self.lease.request_grant(wanted, requester, now) and wanted.size > 1:
-                self._deny(wanted, requester, now)
+                self.respond(requester, [wanted], now)
         elif (donation := self._pool.donate(wanted, requester)) is None:
-            self._deny(wanted, requester, now)
+            self.respond(requester, [wanted], now)
         else:
             log.info("granting %s to %s", donation, self.label(requester))
-            self._unicast(requester, UnicastKind.RING_UPDATE, self.encode_state(now))
+            self.respond(requester, [], now)
             self._broadcast()
 
-    def _deny(self, wanted: Range, requester: PeerName, now: float) -> None:
-        self._unicast(requester, UnicastKind.SPACE_DENIED, encode_range(wanted))
+    def respond(self, requester: PeerName, denied: Iterable[Range], now: float) -> None:
+        """End a space request: send the denials, if any, and then our ring."""
+        for part in denied:
+            self._unicast(requester, UnicastKind.SPACE_DENIED, encode_range(part))
         self._unicast(requester, UnicastKind.RING_UPDATE, self.encode_state(now))
 
     def _broadcast(self) -> None:
@@ -357,7 +420,12 @@ class RingPeer(Gossiper):
     def _has_pending_work(self) -> bool:
         return self._operations.is_waiting or self._election.is_running
 
+    def _review_reserves(self, now: float) -> None:
+        if self.reserves:
+            self.reserves.wake(now)
+
     def _schedule_retry(self, now: float) -> None:
-        """Schedule a retry if anything is pending."""
+        """Follow up on operations: retry those that are pending, and replace the addresses that they took."""
+        self._review_reserves(now)
         if self._has_pending_work and self._retry_at is None:
             self._retry_at = now + RETRY_INTERVAL_S

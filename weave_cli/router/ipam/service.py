@@ -124,6 +124,14 @@ class AllocatorService:
         offset = self._find_offset(ident, subnet.network)
         return [shift(cidr, offset) for cidr in self._allocator.lookup(ident, shift(subnet, -offset))]
 
+    def count_free(self, part: Cidr) -> int:
+        """This host's free addresses in a network's part of the range."""
+        return self._allocator.pool.count_free([part.usable])
+
+    def list_unreachable_owners(self, subnet: Cidr) -> list[str]:
+        """The unreachable hosts that a request for these container addresses would need."""
+        return self._allocator.list_unreachable_owners(shift(subnet, -self._offsets.find(subnet.network)))
+
     def free(self, ident: str, address: Address) -> None:
         offset = self._find_offset(ident, _single_address(address))
         if not self.recovery.intercept_release(owner_name(ident, address), address):
@@ -218,7 +226,8 @@ class AllocatorService:
     def _read_networks(self) -> None:
         networks = list(self._list_networks())
         self._offsets = SubnetOffsets.of(networks)
-        self._allocator.reserve(network.reserved.network for network in networks if not network.is_removed)
+        parts = [network.reserved.network for network in networks if not network.is_removed]
+        self._allocator.set_network_parts(parts, self._clock())
 
     def _find_unallocated(self, ident: str, cidrs: Sequence[Cidr]) -> Cidr | None:
         """Return the counterpart in the range of an anonymous address, if the owner does not have it yet."""

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import random
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.names import MESH_NETWORK, PeerName
 from weave_cli.router.context import RouterContext
 from weave_cli.router.datapath.exposures import ExposureManager
 from weave_cli.router.dns.service import NameRecordService
@@ -17,10 +17,12 @@ from weave_cli.router.ipam.founding import Founding
 from weave_cli.router.ipam.journal import SqliteJournal
 from weave_cli.router.ipam.leases import Leases
 from weave_cli.router.ipam.merging import Merging
+from weave_cli.router.ipam.reserves import Reserves
 from weave_cli.router.ipam.service import AllocatorService
 from weave_cli.router.networks.definitions import Definition
 from weave_cli.router.peers.name_history import joins_existing_mesh
 from weave_cli.router.peers.subsystem import PeersSubsystem
+from weave_cli.router_api.report.reports import Reserve
 
 
 class IpamSubsystem:
@@ -67,8 +69,12 @@ class IpamSubsystem:
             list_targets=peers.targets.wanted,
         )
         self.merging = Merging(context.node, self.allocator, context.store, random.SystemRandom())
-        self.silent: frozenset[PeerName] = frozenset()
-        """The neighbours that do not respond."""
+        self._reserves = Reserves(
+            context.name,
+            self.allocator,
+            is_observer=options.first_ring.is_observer,
+            count_peers=lambda: len(context.node.map_uids()),
+        )
         self.effects = LeaseEffects(context, peers, exposures, names)
         self.leases = Leases(
             name=context.name,
@@ -77,7 +83,7 @@ class IpamSubsystem:
             store=journal,
             uptime=lambda: time.clock_gettime(time.CLOCK_BOOTTIME),
             is_known=context.node.is_known,
-            is_reachable=lambda name: context.node.is_known(name) and name not in self.silent,
+            is_reachable=self.allocator.is_reachable,
             is_refused=lambda name: bool(peers.contacts.find_refusal(name)),
             listener=self.effects,
         )
@@ -92,6 +98,26 @@ class IpamSubsystem:
     def list_watched(self) -> set[PeerName]:
         """The peers that are reported while they are unreachable."""
         return self.allocator.other_owners() | self.leases.hosts()
+
+    def report_reserves(self, networks: Mapping[str, Definition]) -> list[Reserve]:
+        """This host's reserves on the automatic network and on these ones."""
+        views = self._reserves.view()
+        default = self.allocator.default_subnet.subnet
+        rows = [(MESH_NETWORK, str(default), default)]
+        for name, network in sorted(networks.items()):
+            if not network.is_removed:
+                rows.append((name, network.subnet, network.reserved))
+        return [
+            {
+                "Network": name,
+                "Subnet": subnet,
+                "Free": view.free,
+                "Minimum": view.minimum,
+                "IsRefilling": view.is_refilling,
+            }
+            for name, subnet, part in rows
+            if (view := views.get(part))
+        ]
 
     async def start(self) -> None:
         await self.service.recovery.start(is_new_database=self._journal.is_new)

@@ -9,9 +9,9 @@ from __future__ import annotations
 
 import hashlib
 from bisect import bisect, insort
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from itertools import islice
+from itertools import chain, islice
 from typing import Final, Self
 
 from weave_cli.net.addresses import Cidr, Range, parse_cidr
@@ -61,20 +61,47 @@ def list_blocks(whole: Cidr) -> tuple[Cidr, ...]:
     return tuple(islice((block for block in blocks if block != whole), _MAX_BLOCKS))
 
 
-def find_free_parts(whole: Cidr, prefix_len: int, seed: str, taken: Collection[Cidr]) -> Iterator[Cidr]:
-    """Yield the free parts of the range in an order that depends on the seed, so that two hosts that choose
-    at the same time are unlikely to collide.
+def find_free_parts(
+    whole: Cidr, prefix_len: int, seed: str, taken: Collection[Cidr], available: Sequence[Range]
+) -> Iterator[Cidr]:
+    """Yield the parts of the range that are not taken, beginning with those in the available ranges.
+
+    The order depends on the seed, so that two hosts that create different networks at the same time are
+    unlikely to collide. A part may be yielded more than once.
     """
     if whole.prefix_len > prefix_len:
         return
-    count = 1 << (prefix_len - whole.prefix_len)
     size = 1 << (32 - prefix_len)
-    start = int.from_bytes(hashlib.sha256(seed.encode()).digest()[:4], "big")
+    position = int.from_bytes(hashlib.sha256(seed.encode()).digest()[:4], "big")
     ranges = [cidr.network for cidr in taken]
-    for number in range(count):
-        part = Cidr(whole.network.start + (start + number) % count * size, prefix_len)
-        if not any(part.network.overlaps(other) for other in ranges):
-            yield part
+
+    def find_in(area: Sequence[Range]) -> Iterator[Cidr]:
+        parts = (Cidr(start, prefix_len) for start in _rotate_starts(area, size, position))
+        return (part for part in parts if not any(map(part.network.overlaps, ranges)))
+
+    # Hosts know each other's free addresses only roughly. They should still agree on the subnet of a name,
+    # so the seed's first choice is used unless most of it is unavailable.
+    first = next(find_in([whole.network]), None)
+    if first is not None and 2 * _count_overlap(first.network, available) >= size:
+        yield first
+    yield from find_in(available)
+    # In a small range, no reachable host may have a whole part.
+    partly_available = {Cidr(free.start, prefix_len).subnet for free in available}
+    candidates = sorted(part for part in partly_available if not overlaps_any(part, taken))
+    yield from sorted(candidates, key=lambda part: -_count_overlap(part.usable, available))
+    yield from find_in([whole.network])
+
+
+def _rotate_starts(area: Sequence[Range], size: int, position: int) -> Iterator[int]:
+    """Yield the starts of all aligned blocks in the area, beginning at a position and wrapping around."""
+    runs = [range(-(-part.start // size) * size, part.end - size + 1, size) for part in area]
+    if count := sum(map(len, runs)):
+        yield from islice(chain(*runs), position % count, None)
+        yield from islice(chain(*runs), position % count)
+
+
+def _count_overlap(part: Range, others: Iterable[Range]) -> int:
+    return sum(max(0, min(part.end, other.end) - max(part.start, other.start)) for other in others)
 
 
 def place_outside(

@@ -29,6 +29,9 @@ class FakeMessenger:
     def may_allocate(self) -> bool:
         return True
 
+    def is_reachable(self, peer: PeerName) -> bool:
+        return peer not in self.unreachable
+
     def on_address_lost(self, owner: str, cidr: Cidr) -> None:
         pass
 

@@ -135,7 +135,7 @@ def test_reserved_addresses_are_used_if_no_peer_donates_others(is_reachable: boo
     part = Range(WHOLE.start + 64, WHOLE.start + 128)
     entries = [(WHOLE.start, BIG, 64), (part.start, US, 64), (part.end, BIG, 128)]
     host = Host(Ring(WHOLE, [Entry(token=token, peer=peer, free=free) for token, peer, free in entries]))
-    host.pool.reserved = (part,)
+    host.pool.network_parts = (part,)
     if not is_reachable:
         host.messenger.unreachable = {BIG}
     host.allocate()

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Container, Iterator
 
 from weave_cli.base.plurals import format_count
+from weave_cli.cli.doctor.checks.reserves import check_reserves
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.daemon_commands import format_log, format_restart, format_start
 from weave_cli.cli.doctor.findings import Finding, as_comment, failure, note, ok, warning
@@ -71,6 +72,7 @@ def check_daemons(context: CheckContext) -> Iterator[Finding]:
         hosts = list_hosts(context.report) if context.report else []
         yield from check_allocator(context.ipam, may_run={host.key for host in hosts if host.may_run})
     if context.report:
+        yield from check_reserves(context.report)
         yield check_storage(context.report.get("Storage"))
 
 

@@ -1,0 +1,46 @@
+"""Checks that this host could start containers on each network if the other hosts were down."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from weave_cli.cli.doctor.findings import Finding, note, ok, warning
+from weave_cli.router_api.report.report_states import RingState, find_ring_state
+from weave_cli.router_api.report.reports import Report, Reserve
+
+_CODE: Final = "daemons.reserve"
+_WHY: Final = "new containers there get addresses only while a host with free ones is reachable"
+
+
+def check_reserves(report: Report) -> Iterator[Finding]:
+    ipam = report.get("IPAM")
+    if ipam is None or "Refusal" in ipam or "Pause" in ipam:
+        return
+    router = report["Router"]
+    if find_ring_state(ipam) is RingState.IDLE and len(router["Peers"]) > 1:
+        yield note(_CODE, "no addresses are in reserve until the range is divided", fix="weave prime")
+    reserves = ipam.get("Reserves", [])
+    if not reserves or all(entry["Peer"] == router["Name"] for entry in ipam["Entries"] or ()):
+        return
+    empty = [reserve for reserve in reserves if not reserve["Free"]]
+    if not empty:
+        fewest = min(reserves, key=lambda reserve: reserve["Free"])
+        yield ok(_CODE, f"addresses are in reserve; fewest on network {fewest['Network']}: {fewest['Free']}")
+    if refilling := [reserve for reserve in empty if reserve["IsRefilling"]]:
+        yield note(_CODE, f"{_describe(refilling)} yet")
+    if small := [reserve for reserve in empty if not reserve["Minimum"]]:
+        yield note(_CODE, f"{_describe(small)}: the subnet is too small for this many hosts", why=_WHY)
+    if lacking := [reserve for reserve in empty if reserve["Minimum"] and not reserve["IsRefilling"]]:
+        yield warning(
+            _CODE,
+            _describe(lacking),
+            why=_WHY,
+            fix="weave status ipam  # start unreachable hosts; if there are none, remove unused containers",
+        )
+
+
+def _describe(reserves: Sequence[Reserve]) -> str:
+    noun = "network" if len(reserves) == 1 else "networks"
+    names = ", ".join(reserve["Network"] for reserve in reserves)
+    return f"this host has no addresses in reserve on {noun} {names}"

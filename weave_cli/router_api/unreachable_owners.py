@@ -1,0 +1,46 @@
+"""Finds and describes the unreachable hosts that keep a container from getting an address."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from weave_cli.base.errors import RouterError
+from weave_cli.net.addresses import Cidr
+from weave_cli.router_api.endpoints import Call
+from weave_cli.router_api.responses import Response, read_json
+
+_MAX_NAMED: Final = 3
+
+
+def list_unreachable_owners(subnet: Cidr | None) -> Call[list[str]]:
+    """The unreachable hosts with free addresses in a subnet, by default that of the automatic network.
+
+    For a /32, the host that owns the address, even if it is in use.
+    """
+    form = (("subnet", str(subnet)),) if subnet else ()
+    return Call(method="GET", path="/ipinfo/unreachable", form=form, read=_read_hosts)
+
+
+def describe_unreachable_owners(hosts: Sequence[str]) -> str:
+    """The cause and the remedy. hosts: at least one, with the most free addresses first."""
+    names = ", ".join(hosts[:_MAX_NAMED])
+    if len(hosts) > _MAX_NAMED:
+        names += f" and {len(hosts) - _MAX_NAMED} more"
+    return (
+        f"this host has no free address there, and cannot reach {names} to get more;"
+        f" remove a container from that network, or {describe_remedy(hosts[0])}"
+    )
+
+
+def describe_remedy(host: str) -> str:
+    return f"bring {host} back (only if it is permanently gone, run 'weave rmpeer {host}')"
+
+
+def _read_hosts(response: Response) -> list[str]:
+    if response.status == 404:  # a router before 0.6.0
+        return []
+    hosts = read_json(response)
+    if not isinstance(hosts, list):
+        raise RouterError(f"the router returned an invalid list of hosts: {hosts!r:.80}")
+    return [str(host) for host in hosts]
