@@ -8,6 +8,7 @@ from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.router.ipam.messages import UnicastKind, decode_state, encode_reserve_request
+from weave_cli.router.ipam.reserve_policy import Demand
 from weave_cli.router.ipam.reserves import Reserves
 
 _THEIRS = PeerName(0x7A0000000002)
@@ -15,7 +16,9 @@ _THEIRS = PeerName(0x7A0000000002)
 
 def seeds() -> list[bytes]:
     subnet = parse_cidr("10.32.8.0/24")
-    request = bytes([UnicastKind.SPACE_REQUEST]) + encode_reserve_request(subnet.usable, {subnet: 12})
+    request = bytes([UnicastKind.SPACE_REQUEST]) + encode_reserve_request(
+        subnet.usable, {subnet: Demand(12, keep=8)}
+    )
     return with_choice([*recorded("ipam-messages"), request], 6)
 
 

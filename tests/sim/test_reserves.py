@@ -139,12 +139,20 @@ def test_usual_fixed_addresses_need_no_bystander() -> None:
     assert sorted(network.hosts[1].containers.values()) == sorted(fixed)
 
 
-def test_ephemeral_hosts_and_observers_take_no_reserve() -> None:
-    network = ReserveNetwork(1, "pppeo")
+def test_host_that_uses_a_network_gets_a_larger_reserve() -> None:
+    network = ReserveNetwork(1, "ppp")
+    shop = network.create("shop")
+    assert network.starts(2, shop)
+    network.check_at_rest()
+    assert network.count_free(shop) == [207, 34, 12]
+
+
+@pytest.mark.parametrize("kinds", ["pppe", "pppo"])
+def test_ephemeral_hosts_and_observers_take_no_reserve(kinds: str) -> None:
+    network = ReserveNetwork(1, kinds)
     shop = network.create("shop")
     assert network.owners(1) == {1, 2, 3}
     assert network.starts(4, shop, within_s=2)
-    assert network.starts(5, shop, within_s=2)
 
 
 @pytest.mark.parametrize("kinds", ["ggpp", "eepp"])

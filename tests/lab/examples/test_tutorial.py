@@ -1,4 +1,7 @@
-"""Types the commands of docs/tutorial.md into a terminal on each of two hosts, and compares their output."""
+"""Types the commands of docs/tutorial.md into a terminal on each of two hosts, and compares their output.
+
+Before the shop is removed, it goes through docs/guides/host-down.md.
+"""
 
 from __future__ import annotations
 
@@ -13,12 +16,12 @@ from typing import Final
 import pytest
 
 from tests.lab import conda_forge
-from tests.lab.checks import until
+from tests.lab.checks import resolves, until
 from tests.lab.compose import compose_plugin, shop_images
 from tests.lab.hosts import LabHost
 from tests.lab.matrix import on_engines
 from tests.lab.needs import CACHE
-from tests.lab.operations import at_once
+from tests.lab.operations import address, at_once, names, wait_for_connections
 from tests.lab.systemd import boot_with_systemd
 from tests.lab.terminal import Terminal
 
@@ -26,13 +29,17 @@ _ROOT: Final = Path(__file__).parents[3]
 _TOKEN: Final = "weave1_..."
 #: Tokens, container IDs and addresses differ between runs.
 _VARYING: Final = re.compile(r"weave1_\S+|\b[0-9a-f]{12}\b|\b(?:10|172)(?:\.\d+){3}")
-_SHELL: Final = "cd /tmp/weave && PS1='<status $?>' COMPOSE_PROGRESS=plain bash --norc --noediting +o history"
+_SHELL: Final = (
+    "cd /var/lib/tutorial && PS1='<status $?>' COMPOSE_PROGRESS=plain bash --norc --noediting +o history"
+)
 _PROMPT: Final = r"<status \d+>"
 
 
-def read_steps(start: str = "## 1.", end: str = "## Next steps") -> Iterator[tuple[str, str, str]]:
+def read_steps(
+    start: str = "## 1.", end: str = "## Next steps", *, path: str = "docs/tutorial.md"
+) -> Iterator[tuple[str, str, str]]:
     """The host, the text and the expected output of each command between these headings."""
-    page = (_ROOT / "docs/tutorial.md").read_text()
+    page = (_ROOT / path).read_text()
     text = page[page.index(start) : page.index(end)]
     for block in re.findall(r"```console\n(.*?)```", text, re.DOTALL):
         _, *parts = re.split(r"^(\S+)\$ (.+)\n", block, flags=re.MULTILINE)
@@ -65,9 +72,10 @@ def _prepare(host: LabHost) -> None:
     """Provide the tutorial's prerequisites, and the images that Docker would pull."""
     boot_with_systemd(host)
     compose_plugin.install(host)
-    shutil.copytree(_ROOT / "docs/examples", host.outside("/tmp/weave/docs/examples"))
-    shop_images.load(host, "busybox:1.37", "redis:7" if host.number == 1 else "postgres:15")
+    shutil.copytree(_ROOT / "docs/examples", host.outside("/var/lib/tutorial/docs/examples"))
+    shop_images.load(host, "busybox:1.37", "postgres:15")
     if host.number == 1:
+        shop_images.load(host, "redis:7")
         traefik = conda_forge.prepare("traefik=3", CACHE / "traefik-3/traefik")
         host.run(
             "docker create --name base --entrypoint /traefik busybox:1.37"
@@ -76,26 +84,72 @@ def _prepare(host: LabHost) -> None:
         )
 
 
+def _open_shell(host: LabHost, terminals: ExitStack) -> Terminal:
+    terminal = terminals.enter_context(host.terminal(_SHELL))
+    terminal.wait_for(_PROMPT)
+    terminal.resize(rows=50, columns=120)
+    return terminal
+
+
+def _follow_host_down_guide(
+    hosts: tuple[LabHost, LabHost], shells: dict[str, Terminal], terminals: ExitStack
+) -> None:
+    host1, host2 = hosts
+    move, check_moved, move_back, check_back = read_steps(
+        "## Move", "## What", path="docs/guides/host-down.md"
+    )
+
+    def follow(step: tuple[str, str, str]) -> str:
+        name, command, expected = step
+        output = _run(shells[name], command)
+        if expected:
+            # Requests are repeated until the database has started, and each counts as a visit.
+            _compare(output.partition("visits=")[0], expected.partition("visits=")[0])
+        return output
+
+    old = address(host2, "shop-db-1")
+    host2.power_off()
+    follow(move)
+    new = address(host1, "shop-db-1")
+    until(lambda: f"db={new} " in follow(check_moved), 60, "the shop uses the new database")
+
+    host2.boot()
+    wait_for_connections(host1, 1, timeout=120)
+    until(lambda: {old, new} <= {entry["Address"] for entry in names(host1)}, 90, "both databases run")
+    until(lambda: resolves(host2, "shop-api-1", "db") == old, 60, "host2 uses its own database")
+    assert resolves(host1, "shop-api-1", "db") == new
+
+    follow(move_back)
+    until(lambda: resolves(host1, "shop-api-1", "db") == old, 20, "the name leads to host2")
+    until(lambda: f"db={old} " in follow(check_back), 60, "the shop uses the old database")
+    shells["host2"] = _open_shell(host2, terminals)
+    _run(shells["host2"], "cd docs/examples/shop")
+
+
 @pytest.fixture
-def shells(two_hosts: tuple[LabHost, LabHost]) -> Iterator[dict[str, Terminal]]:
+def terminals(two_hosts: tuple[LabHost, LabHost]) -> Iterator[ExitStack]:
+    """Closes the terminals, and then replaces the hosts."""
     with ExitStack() as stack:
         for host in two_hosts:
             stack.callback(host.replace)
-        at_once(*(partial(_prepare, host) for host in two_hosts))
-        terminals = {host.name: stack.enter_context(host.terminal(_SHELL)) for host in two_hosts}
-        for terminal in terminals.values():
-            terminal.wait_for(_PROMPT)
-            terminal.resize(rows=50, columns=120)
-        yield terminals
+        yield stack
+
+
+@pytest.fixture
+def shells(two_hosts: tuple[LabHost, LabHost], terminals: ExitStack) -> dict[str, Terminal]:
+    at_once(*(partial(_prepare, host) for host in two_hosts))
+    return {host.name: _open_shell(host, terminals) for host in two_hosts}
 
 
 @pytest.mark.timeout(900)
 @on_engines("28.5", night=("20.10",))
 def test_the_tutorial_works_as_written(
-    two_hosts: tuple[LabHost, LabHost], shells: dict[str, Terminal]
+    two_hosts: tuple[LabHost, LabHost], shells: dict[str, Terminal], terminals: ExitStack
 ) -> None:
     transcript = ""
     for name, command, expected in read_steps():
+        if name == "host1" and command.startswith("docker compose down"):
+            _follow_host_down_guide(two_hosts, shells, terminals)
         if "pipx install" in command:
             # Lab hosts have weave already. tests/packaging/test_pipx.py runs this line of the README.
             assert f"sudo {command}\n" in (_ROOT / "README.md").read_text()

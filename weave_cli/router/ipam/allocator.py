@@ -33,6 +33,7 @@ from weave_cli.net.addresses import Cidr, Range, format_address
 from weave_cli.router.ipam.address_pool import AddressPool, owner_name
 from weave_cli.router.ipam.messages import UnicastKind, encode_reserve_request
 from weave_cli.router.ipam.operations import Outcome, PendingAllocation, PendingClaim
+from weave_cli.router.ipam.reserve_policy import Demand
 from weave_cli.router.ipam.ring import Ring, join_ranges
 from weave_cli.router.ipam.ring_peer import RingPeer
 
@@ -278,9 +279,9 @@ class Allocator(RingPeer):
     def may_grant_reserves(self, now: float) -> bool:
         return self.may_move_space() and not self.is_ephemeral and now >= self._recovery_ends_at
 
-    def ask_for_reserves(self, donor: PeerName, window: Range, counts: Mapping[Cidr, int]) -> bool:
+    def ask_for_reserves(self, donor: PeerName, window: Range, demands: Mapping[Cidr, Demand]) -> bool:
         """Send a request for reserves; False if there is no route to the donor."""
-        return self._unicast(donor, UnicastKind.SPACE_REQUEST, encode_reserve_request(window, counts))
+        return self._unicast(donor, UnicastKind.SPACE_REQUEST, encode_reserve_request(window, demands))
 
     # For merging.py
 

@@ -11,6 +11,7 @@ from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import Cidr, Range
 from weave_cli.router.ipam.election import Claims, NodeId, ProposalId
+from weave_cli.router.ipam.reserve_policy import Demand
 from weave_cli.router.ipam.ring import Entry, Ring
 from weave_cli.router.wire.gob_decode import decode_stream
 from weave_cli.router.wire.gob_encode import encode_stream
@@ -35,7 +36,7 @@ _STATE: Final = StructOf(
     optional=frozenset({"Paxos", "Ring"}),
 )
 _RANGE: Final = StructOf("Range", (("Start", UINT), ("End", UINT)))
-_RESERVE: Final = StructOf("reserve", (("Start", UINT), ("PrefixLen", UINT), ("Count", UINT)))
+_RESERVE: Final = StructOf("reserve", (("Start", UINT), ("PrefixLen", UINT), ("Count", UINT), ("Keep", UINT)))
 #: Go routers and releases before 0.6.0 skip the last field, and read an ordinary space request.
 _RESERVE_REQUEST: Final = StructOf("Range", (("Start", UINT), ("End", UINT), ("Reserves", SliceOf(_RESERVE))))
 #: More than there can be networks.
@@ -103,27 +104,27 @@ def decode_range(data: bytes) -> Range:
     return part
 
 
-def encode_reserve_request(window: Range, counts: Mapping[Cidr, int]) -> bytes:
-    """Encode a space request for this many addresses in each subnet, or else for a part of the window."""
+def encode_reserve_request(window: Range, demands: Mapping[Cidr, Demand]) -> bytes:
+    """Encode a space request for reserves in these subnets, or else for a part of the window."""
     reserves = [
-        {"Start": subnet.address, "PrefixLen": subnet.prefix_len, "Count": count}
-        for subnet, count in counts.items()
+        {"Start": subnet.address, "PrefixLen": subnet.prefix_len, "Count": demand.size, "Keep": demand.keep}
+        for subnet, demand in demands.items()
     ]
     return encode_stream((_RESERVE_REQUEST, {"Start": window.start, "End": window.end, "Reserves": reserves}))
 
 
-def decode_reserves(data: bytes) -> dict[Cidr, int]:
-    """Decode the counts in a space request; empty for an ordinary one. Raises RemoteProtocolError."""
+def decode_reserves(data: bytes) -> dict[Cidr, Demand]:
+    """Decode the demands in a space request; empty for an ordinary one. Raises RemoteProtocolError."""
     (value,) = decode_stream(data, _RESERVE_REQUEST)
     if len(value["Reserves"]) > _MAX_RESERVES:
         raise RemoteProtocolError(f"request for more than {_MAX_RESERVES} reserves")
-    counts = {}
+    demands = {}
     for reserve in value["Reserves"]:
         subnet = Cidr(_decode_uint32(reserve["Start"]), reserve["PrefixLen"])
         if subnet.prefix_len > Cidr.BITS or not subnet.is_network:
             raise RemoteProtocolError(f"request for a reserve in the invalid subnet {subnet}")
-        counts[subnet] = reserve["Count"]
-    return counts
+        demands[subnet] = Demand(reserve["Count"], reserve["Keep"])
+    return demands
 
 
 def encode_ring(ring: Ring, sender: PeerName) -> dict[str, Any]:

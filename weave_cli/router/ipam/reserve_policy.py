@@ -11,16 +11,35 @@ from weave_cli.router.ipam.ring import join_ranges
 
 #: Ten such blocks take less than half of a /24.
 _USUAL_BLOCK: Final = 12
+_MAX_WORKING: Final = 64
 #: Parts of a subnet in the order in which reserves are taken from them, as last octets of a /24; they scale
 #: with the subnet. People choose fixed addresses near both ends, and from .100, .150 and .200 upwards.
 _PREFERRED: Final = ((163, 199), (213, 249), (113, 149), (21, 100), (0, 256))
 
 
 class ReserveSize(NamedTuple):
-    """A host with fewer than `minimum` free addresses requests `block` more."""
+    """A host with fewer than `minimum` free addresses requests `block` more.
+
+    working: the larger reserve of a host that already uses the subnet, while other hosts have plenty.
+    """
 
     minimum: int
     block: int
+    working: int
+
+    def find_demand(self, free: int, *, is_used: bool) -> Demand | None:
+        if free < self.minimum:
+            return Demand(self.block, keep=self.minimum)
+        if is_used and free < self.working * 2 // 3:
+            return Demand(self.working - free, keep=self.working)
+        return None
+
+
+class Demand(NamedTuple):
+    """A request for `size` addresses, as far as the donor has more than `keep` free ones in the subnet."""
+
+    size: int
+    keep: int
 
 
 def size_reserve(subnet: Cidr, hosts: int) -> ReserveSize:
@@ -31,7 +50,8 @@ def size_reserve(subnet: Cidr, hosts: int) -> ReserveSize:
     large = min(size // 256, size // (8 * hosts))
     if large > block:
         block = max(block, 1 << (large.bit_length() - 1))
-    return ReserveSize(minimum=block - block // 3, block=block)
+    working = max(block, min(_MAX_WORKING, size * 2 // (5 * hosts)))
+    return ReserveSize(minimum=block - block // 3, block=block, working=working)
 
 
 def find_area(subnet: Cidr, whole: Range, others: Iterable[Range]) -> list[Range]:

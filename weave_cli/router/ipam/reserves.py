@@ -3,20 +3,22 @@
 A reserve is ordinary free space in the ring. It is not stored separately, and any host that needs an address
 can request it. On each host, a subnet is in one of these states:
 
-    stocked     The host has at least the minimum. Allocations and grants can make it short.
+    stocked     The host has enough: see `ReserveSize`. Allocations and grants can make it short.
     short       It asks the reachable host with the most free addresses there, as soon as there is one.
     requested   It waits for that donor's ring, or for a timeout. Then the subnet is stocked or short.
 
 A donor that has denied a request is not asked again until its free addresses in the subnet change.
 
-Invariant: granting a reserve never makes the donor short. So each grant reduces what the mesh lacks, and
-space stops moving when containers stop starting. See docs/protocol/addresses.md#reserves.
+Invariant: granting a reserve never takes the donor below the level that the requester tries to reach. So no
+grant is requested back, and space stops moving when containers stop starting.
+See docs/protocol/addresses.md#reserves.
 """
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections import defaultdict
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -24,7 +26,7 @@ from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import Cidr, Range, parse_cidr
 from weave_cli.router.ipam.allocator import Allocator
 from weave_cli.router.ipam.free_space import subtract_ranges
-from weave_cli.router.ipam.reserve_policy import choose_reserve, find_area, rank_parts, size_reserve
+from weave_cli.router.ipam.reserve_policy import Demand, choose_reserve, find_area, rank_parts, size_reserve
 from weave_cli.router.ipam.ring import Holding, as_cidr, join_ranges
 
 #: Keeps the review off the path of the allocation that causes it.
@@ -51,7 +53,7 @@ class ReserveView:
 class _Request:
     """An unanswered request. window: the part of the first subnet that older routers serve."""
 
-    subnets: Sequence[Cidr]
+    demands: Mapping[Cidr, Demand]
     window: Range
     deadline: float
     free_before: int = 0
@@ -76,14 +78,14 @@ class Reserves:
         self._count_peers = count_peers
         self._areas: dict[Cidr, list[Range]] = {}
         self._requests: dict[PeerName, _Request] = {}
-        #: What each donor had in a subnet when it denied a request.
-        self._denials: dict[tuple[Cidr, PeerName], Holding] = {}
+        #: What each donor had in a subnet when it denied a request, and how much it was to keep.
+        self._denials: dict[tuple[Cidr, PeerName], tuple[Holding, int]] = {}
         #: The windows in which older routers had nothing free.
         self._empty_windows: dict[Cidr, list[Range]] = {}
         #: Donors that did not respond in time are asked last.
         self._slow: set[PeerName] = set()
         self._share_donor: PeerName | None = None
-        self._received: dict[PeerName, Mapping[Cidr, int]] = {}
+        self._received: dict[PeerName, Mapping[Cidr, Demand]] = {}
         self._review_at: float | None = None
         self._grant_at: float | None = None
         allocator.reserves = self
@@ -121,14 +123,14 @@ class Reserves:
     def expect_share(self, donor: PeerName) -> None:
         self._share_donor = donor
 
-    def on_request(self, requester: PeerName, counts: Mapping[Cidr, int], now: float) -> None:
-        self._received[requester] = counts
+    def on_request(self, requester: PeerName, demands: Mapping[Cidr, Demand], now: float) -> None:
+        self._received[requester] = demands
         if self._grant_at is None:
             self._grant_at = now + _BATCH_PER_HOST_S * self._count_peers()
 
     def on_denied(self, donor: PeerName, part: Range) -> None:
         request = self._requests.get(donor)
-        if request and part in (request.window, *(subnet.network for subnet in request.subnets)):
+        if request and part in (request.window, *(subnet.network for subnet in request.demands)):
             request.denied.add(part)
 
     def on_ring_update(self, donor: PeerName) -> None:
@@ -138,12 +140,14 @@ class Reserves:
         request = self._requests.pop(donor, None)
         if request is None:
             return
-        for subnet in self._areas.keys() & request.subnets:
+        for subnet in self._areas.keys() & request.demands.keys():
             if subnet.network in request.denied:
-                self._denials[subnet, donor] = self._pool.ring.survey(self._areas[subnet])[donor]
+                holding = self._pool.ring.survey(self._areas[subnet])[donor]
+                self._denials[subnet, donor] = (holding, request.demands[subnet].keep)
         if request.window in request.denied:
-            windows = self._empty_windows.get(request.subnets[0], [])
-            self._empty_windows[request.subnets[0]] = join_ranges(sorted([*windows, request.window]))
+            first = next(iter(request.demands))
+            windows = self._empty_windows.get(first, [])
+            self._empty_windows[first] = join_ranges(sorted([*windows, request.window]))
 
     def wake(self, now: float) -> None:
         due = now + _REVIEW_DELAY_S
@@ -176,21 +180,23 @@ class Reserves:
         if not self._takes_reserves():
             return
         self._update_requests(now)
-        requested = {subnet for request in self._requests.values() for subnet in request.subnets}
+        requested = {subnet for request in self._requests.values() for subnet in request.demands}
         hosts = self._count_hosts()
-        batches: dict[PeerName, dict[Cidr, int]] = defaultdict(dict)
-        for subnet in self._areas:
-            size = size_reserve(subnet, hosts)
-            if self._count_free(subnet) >= size.minimum:
+        batches: dict[PeerName, dict[Cidr, Demand]] = defaultdict(dict)
+        used = sorted(self._pool.allocations.addresses())
+        for subnet, area in self._areas.items():
+            is_used = any(bisect_left(used, part.start) < bisect_left(used, part.end) for part in area)
+            demand = size_reserve(subnet, hosts).find_demand(self._count_free(subnet), is_used=is_used)
+            if demand is None:
                 self._empty_windows.pop(subnet, None)
-            elif donors := self._find_donors(subnet, size.minimum):
+            elif donors := self._find_donors(subnet, demand.keep):
                 self._review_at = now + _POLL_S
                 donor = self._choose_donor(donors)
                 if donor is not None and donor not in self._requests and subnet not in requested:
-                    batches[donor][subnet] = size.block
+                    batches[donor][subnet] = demand
         if self._allocator.may_move_space():
-            for donor, counts in batches.items():
-                self._request(donor, counts, now)
+            for donor, demands in batches.items():
+                self._request(donor, demands, now)
 
     def _update_requests(self, now: float) -> None:
         for donor, request in list(self._requests.items()):
@@ -202,20 +208,21 @@ class Reserves:
                 self._slow.add(donor)
         if self._share_donor is not None:
             # The share will probably make further requests unnecessary.
-            request = _Request(list(self._areas), self._pool.whole, now + _RESPONSE_S)
+            demands = dict.fromkeys(self._areas, Demand(0, keep=0))
+            request = _Request(demands, self._pool.whole, now + _RESPONSE_S)
             self._requests[self._share_donor] = request
             self._share_donor = None
 
-    def _find_donors(self, subnet: Cidr, minimum: int) -> dict[PeerName, Holding]:
-        """The hosts that may have more than their own reserve, whether or not they are reachable."""
+    def _find_donors(self, subnet: Cidr, keep: int) -> dict[PeerName, Holding]:
+        """The hosts that may have more than `keep` free addresses, whether or not they are reachable."""
         ring = self._pool.ring
         if len(ring.entries) >= MAX_RING_ENTRIES:
             return {}
         return {
             peer: holding
             for peer, holding in ring.survey(self._areas[subnet]).items()
-            if peer != self._us and holding.max_free > minimum
-            if self._denials.get((subnet, peer)) != holding
+            if peer != self._us and holding.max_free > keep
+            if self._denials.get((subnet, peer)) != (holding, keep)
         }
 
     def _choose_donor(self, donors: Mapping[PeerName, Holding]) -> PeerName | None:
@@ -224,22 +231,22 @@ class Reserves:
 
         return max(filter(self._allocator.is_reachable, donors), key=rank, default=None)
 
-    def _request(self, donor: PeerName, counts: Mapping[Cidr, int], now: float) -> None:
-        subnet, count = next(iter(counts.items()))
+    def _request(self, donor: PeerName, demands: Mapping[Cidr, Demand], now: float) -> None:
+        subnet, demand = next(iter(demands.items()))
         holding = self._pool.ring.survey(self._areas[subnet])[donor]
         untried = subtract_ranges(holding.parts, self._empty_windows.get(subnet, []))
         if not untried:
-            self._denials[subnet, donor] = holding
+            self._denials[subnet, donor] = (holding, demand.keep)
             self._empty_windows.pop(subnet, None)
             self.wake(now)
             return
         part = next(rank_parts(subnet, untried))
         # Older routers grant up to half of the window. It has at least two addresses, because a request for
         # a single one would take it from a stopped container.
-        window = Range(part.end - max(2, min(part.size, 2 * count)), part.end)
-        if self._allocator.ask_for_reserves(donor, window, counts):
+        window = Range(part.end - max(2, min(part.size, 2 * demand.size)), part.end)
+        if self._allocator.ask_for_reserves(donor, window, demands):
             free = self._pool.count_free([window])
-            self._requests[donor] = _Request(list(counts), window, now + _RESPONSE_S, free)
+            self._requests[donor] = _Request(demands, window, now + _RESPONSE_S, free)
 
     # Donor
 
@@ -253,8 +260,8 @@ class Reserves:
         has_granted = False
         for requester in filter(self._allocator.is_reachable, received):
             denials[requester] = []
-            for subnet, count in received[requester].items():
-                parts = self._choose_grant(subnet, count, hosts)
+            for subnet, demand in received[requester].items():
+                parts = self._choose_grant(subnet, demand, hosts)
                 for part in parts:
                     self._pool.grant(part, requester)
                     has_granted = True
@@ -266,7 +273,7 @@ class Reserves:
         for requester, denied in denials.items():
             self._allocator.respond(requester, denied, now)
 
-    def _choose_grant(self, subnet: Cidr, count: int, hosts: int) -> list[Range]:
+    def _choose_grant(self, subnet: Cidr, demand: Demand, hosts: int) -> list[Range]:
         if len(self._pool.ring.entries) >= MAX_RING_ENTRIES:
             return []
         area = self._areas.get(subnet)
@@ -274,9 +281,9 @@ class Reserves:
             area = find_area(subnet, self._pool.whole, (known.network for known in self._areas))
         free = self._pool.list_free(area)
         size = size_reserve(subnet, hosts)
-        surplus = sum(part.size for part in free) - size.minimum
+        surplus = sum(part.size for part in free) - max(size.minimum, demand.keep)
         # A new host may not know yet how large the mesh is.
-        return choose_reserve(subnet, free, min(count, size.block, surplus))
+        return choose_reserve(subnet, free, min(demand.size, size.working, surplus))
 
     # Both
 

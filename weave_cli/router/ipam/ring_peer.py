@@ -29,6 +29,7 @@ from weave_cli.router.ipam.messages import (
 )
 from weave_cli.router.ipam.nicknames import Nicknames
 from weave_cli.router.ipam.operations import Operations
+from weave_cli.router.ipam.reserve_policy import Demand
 from weave_cli.router.ipam.ring import Ring
 from weave_cli.router.mesh.gossip import Gossiper, PeerDirectory
 
@@ -81,7 +82,7 @@ class ReserveKeeper(Protocol):
     def networks_changed(self, now: float) -> None: ...
     def is_awaiting(self, donor: PeerName) -> bool: ...
     def expect_share(self, donor: PeerName) -> None: ...
-    def on_request(self, requester: PeerName, counts: Mapping[Cidr, int], now: float) -> None: ...
+    def on_request(self, requester: PeerName, demands: Mapping[Cidr, Demand], now: float) -> None: ...
     def on_denied(self, donor: PeerName, part: Range) -> None: ...
     def on_ring_update(self, donor: PeerName) -> None: ...
     def wake(self, now: float) -> None: ...
@@ -379,7 +380,9 @@ class RingPeer(Gossiper):
             self._operations.on_gained(now)
             self._review_reserves(now)
 
-    def _donate(self, wanted: Range, reserves: Mapping[Cidr, int], requester: PeerName, now: float) -> None:
+    def _donate(
+        self, wanted: Range, reserves: Mapping[Cidr, Demand], requester: PeerName, now: float
+    ) -> None:
         """Handle a space request. The requester learns from our ring what it was granted."""
         if requester == UNKNOWN_PEER:
             raise RemoteProtocolError("space request from a peer without a name")

@@ -1,0 +1,34 @@
+"""Doctor's verdicts on this host's reserves."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from weave_cli.cli.doctor.checks.reserves import check_reserves
+from weave_cli.cli.doctor.findings import Verdict
+
+
+@pytest.mark.parametrize(
+    ("owner", "changes", "verdicts"),
+    [
+        ("other", {}, [Verdict.WARNING]),
+        ("other", {"Free": 1}, [Verdict.OK]),
+        ("other", {"IsRefilling": True}, [Verdict.NOTE]),
+        ("other", {"Minimum": 0}, [Verdict.NOTE]),
+        ("us", {}, []),
+    ],
+)
+def test_only_a_lasting_lack_is_a_warning(owner: str, changes: Any, verdicts: list[Verdict]) -> None:
+    report: Any = {
+        "Router": {"Name": "us", "Peers": []},
+        "IPAM": {
+            "Entries": [{"Peer": owner, "IsKnownPeer": True, "Size": 256}],
+            "PendingAllocates": None,
+            "Reserves": [{"Network": "shop", "Free": 0, "Minimum": 8, "IsRefilling": False, **changes}],
+        },
+    }
+    findings = list(check_reserves(report))
+    assert [finding.verdict for finding in findings] == verdicts
+    assert all("network shop" in finding.message for finding in findings)
