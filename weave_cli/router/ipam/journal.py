@@ -205,12 +205,17 @@ class RingOnDisk:
     entries: Mapping[int, Entry] = field(default_factory=dict)
 
     def after(self, ring: Ring, us: PeerName | None) -> RingOnDisk:
-        """The stored state after writing `ring`. Entries that are already covered stay unchanged."""
+        """The stored state after writing `ring`. Our entries stay unchanged while they are ahead."""
         entries = {}
         is_same_division = ring.seeds == self.seeds
         for entry in ring.entries:
             stored = self.entries.get(entry.token) if is_same_division else None
-            entries[entry.token] = stored if stored and _covers(stored, entry, us) else _to_store(entry, us)
+            if entry.peer != us:
+                entries[entry.token] = entry
+            elif stored and stored.peer == us and entry.version <= stored.version:
+                entries[entry.token] = stored
+            else:
+                entries[entry.token] = replace(entry, version=later_version(entry.version, VERSIONS_AHEAD))
         return RingOnDisk(ring.whole, ring.seeds, entries)
 
     def statements_since(self, before: RingOnDisk) -> Iterator[Statement]:
@@ -225,17 +230,8 @@ class RingOnDisk:
         for token in before.entries.keys() - self.entries.keys():
             yield "DELETE FROM ring_entry WHERE token = ?", (token,)
         for token, entry in self.entries.items():
-            if before.entries.get(token) != entry:
+            stored = before.entries.get(token)
+            # This runs for each allocation, and nearly all entries are the same objects as last time.
+            if stored is not entry and stored != entry:
                 values = (entry.token, entry.peer, entry.version, entry.free)
                 yield "INSERT OR REPLACE INTO ring_entry VALUES (?, ?, ?, ?)", values
-
-
-def _covers(stored: Entry, entry: Entry, us: PeerName | None) -> bool:
-    """Whether the stored entry needs no update: it is equal, or it is ours and its version is still ahead."""
-    return stored == entry or (stored.peer == entry.peer == us and entry.version <= stored.version)
-
-
-def _to_store(entry: Entry, us: PeerName | None) -> Entry:
-    if entry.peer != us:
-        return entry
-    return replace(entry, version=later_version(entry.version, VERSIONS_AHEAD))
