@@ -200,6 +200,8 @@ PURE = (
     "weave_cli.router.ipam.messages",
     "weave_cli.router.ipam.nicknames",
     "weave_cli.router.ipam.operations",
+    "weave_cli.router.ipam.reserve_policy",
+    "weave_cli.router.ipam.reserves",
     "weave_cli.router.ipam.ring",
     "weave_cli.router.ipam.ring_peer",
     "weave_cli.router.members.channel",

@@ -114,6 +114,7 @@ class Router:
             datapath,
             self._dns,
             survey=lambda: survey_blocks(self._inquiries, options.address_range, context.node.nickname_of),
+            list_available=lambda: self._ipam.allocator.list_available() if self._ipam else [],
             is_owner_away=lambda: self._ipam is not None and self._ipam.allocator.is_owner_away(),
             on_defined=self._on_network_defined,
         )
@@ -314,6 +315,8 @@ class Router:
         if self._ipam:
             report["IPAM"] = report_addresses(self._ipam.allocator)
             add_leases(report["IPAM"], self._ipam.leases)
+            if reserves := self._ipam.report_reserves(self._shared_networks.channel.networks):
+                report["IPAM"]["Reserves"] = reserves
         if self._dns:
             report["DNS"] = report_names(self._dns.registry, self._dns.server, self._dns.records.table)
         if exposures := self.expose.report():
@@ -405,7 +408,7 @@ class Router:
         if self.members:
             self.members.silent = silent
         if self._ipam:
-            self._ipam.silent = silent
+            self._ipam.allocator.silent = silent
         if self._dns:
             self._dns.registry.set_silent(silent)
         if self._datapath.ipv6.is_in_use:  # otherwise a short outage could move an IPv4 mesh to IPv6

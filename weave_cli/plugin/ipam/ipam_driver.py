@@ -27,6 +27,7 @@ from weave_cli.plugin.server import CallHandler, always
 from weave_cli.router_api.aio import AsyncRouterClient
 from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
 from weave_cli.router_api.responses import AllocatorState
+from weave_cli.router_api.unreachable_owners import describe_remedy, describe_unreachable_owners
 
 log = logging.getLogger(__name__)
 
@@ -185,12 +186,21 @@ class IpamDriver:
     async def _explain_timeout(self, request: Request) -> str:
         where = f" in {request.ip_range}" if request.ip_range else ""
         summary = f"no address{where} within {self._limit_s:.0f} s"
+        wanted = Cidr(request.required.address, Cidr.BITS) if request.required else request.ip_range
         try:
             status = await self._router.get_allocator_status()
+            hosts = await self._router.list_unreachable_owners(wanted)
         except RouterError as error:
             return f"{summary}: {error}"
         if status.state is AllocatorState.DISABLED:
             return f"{summary}: the router runs without an allocator"
+        if hosts and request.required:
+            return (
+                f"cannot get address {format_address(request.required.address)}: it belongs to {hosts[0]},"
+                f" which is unreachable; choose another address, or {describe_remedy(hosts[0])}"
+            )
+        if hosts:
+            return f"{summary}: allocator status: {describe_unreachable_owners(hosts)}"
         if status.state is not AllocatorState.READY or request.preferred:  # no other host was asked
             return f"{summary}: allocator status: {status.description}"
         if request.required is None:

@@ -14,6 +14,7 @@ from weave_cli.router.ipam.service import AllocatorService
 from weave_cli.router.networks.definitions import Definition, read_subnet
 from weave_cli.router.networks.placement import shift
 from weave_cli.router_api.error_reasons import RequestRefusedError
+from weave_cli.router_api.unreachable_owners import describe_unreachable_owners
 
 #: Followed by the network's name. A plain `weave hide` must not release these addresses.
 _OWNER_PREFIX: Final = f"{EXPOSE_OWNER}:"
@@ -53,7 +54,9 @@ class HostAddresses:
                 await self._allocator.allocate(owner, definition.reserved, is_container=False)
         if cidr := self.find(name, definition):
             return cidr
-        raise RouterError(f"no address is available on network {name}: see 'weave status ipam'")
+        hosts = self._allocator.list_unreachable_owners(definition.reserved)
+        advice = describe_unreachable_owners(hosts) if hosts else "see 'weave status ipam'"
+        raise RouterError(f"no address is available on network {name}: {advice}")
 
     def release_others(self, names: Collection[str]) -> None:
         """Release the addresses on all networks but these."""

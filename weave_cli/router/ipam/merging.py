@@ -222,13 +222,14 @@ class Merging(Gossiper):
 
     def _on_contact(self, other: OtherMesh, now: float) -> None:
         """Handle this host's own connection to another mesh."""
+        # Even if this host is orphaned: the other one may have missed a commit, and wait for its leader here.
+        if not self._vote.has_older_neighbour():
+            sighting = Message(kind=Kind.SIGHTING, seeds=self._seeds, **other._asdict())
+            self.channel.broadcast(Latest.of(sighting))
         if self._vote.promised_to is None and self._find_leader(other.members) is None:
             self._on_orphaned(other, now)
         else:
             self._orphaned_at = None
-            if not self._vote.has_older_neighbour():
-                sighting = Message(kind=Kind.SIGHTING, seeds=self._seeds, **other._asdict())
-                self.channel.broadcast(Latest.of(sighting))
             self._on_sighting(other, now)
 
     def _on_orphaned(self, other: OtherMesh, now: float) -> None:

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from weave_cli.base.errors import UsageError
 from weave_cli.base.names import IPV6_OPTION, MTU_OPTION, PeerName, format_peer_name
-from weave_cli.net.addresses import Cidr, Fixed, check_assignable, parse_any_cidr
+from weave_cli.net.addresses import Cidr, Fixed, Range, check_assignable, parse_any_cidr
 from weave_cli.net.ipv6 import MIN_IPV6_MTU, check_ipv6_mtu, derive_subnet6, parse_subnet6
 from weave_cli.net.networks import derive_isolated_network
 from weave_cli.router.networks.channel import NetworkChannel
@@ -63,11 +63,13 @@ class NetworkDirectory:
         pump: Callable[[], None],
         survey: Callable[[], Awaitable[SubnetSurvey]],
         find_mtu: Callable[[], int | None],
+        list_available: Callable[[], list[Range]] = list,
     ) -> None:
         """Create the directory of mesh-wide networks.
 
         whole: the allocation range. default: its default subnet, used by the automatic network. survey:
         asks all hosts which blocks outside the range are free. find_mtu: this host's container MTU, if known.
+        list_available: the free ranges of reachable hosts, which are preferred for new subnets.
         """
         self._channel = channel
         self._store = store
@@ -78,6 +80,7 @@ class NetworkDirectory:
         self._pump = pump
         self._run_survey = survey
         self._find_mtu = find_mtu
+        self._list_available = list_available
         self._cached_survey: SubnetSurvey | None = None
         self._surveyed_at = 0.0
 
@@ -219,7 +222,8 @@ class NetworkDirectory:
         if is_inside:
             return Placement(subnet)
         check_assignable([Fixed(Cidr(subnet.usable.start, subnet.prefix_len))])
-        part = next(find_free_parts(whole, subnet.prefix_len, str(subnet), self._reserved()), None)
+        available = self._list_available()
+        part = next(find_free_parts(whole, subnet.prefix_len, str(subnet), self._reserved(), available), None)
         if part is None:
             raise UsageError(
                 f"the range {whole} has no free block of {subnet.network.size} addresses for {subnet}",
@@ -243,12 +247,13 @@ class NetworkDirectory:
         """
         if whole.prefix_len >= _CHOSEN_PREFIX_LEN:
             raise UsageError(f"the range {whole} is too small to choose a subnet", hint="Specify --subnet.")
+        available = self._list_available()
         if self._default is not None and not contains(self._default, whole):
             taken = [self._default, *self._reserved()]
-            inside = next(find_free_parts(whole, _CHOSEN_PREFIX_LEN, name, taken), None)
+            inside = next(find_free_parts(whole, _CHOSEN_PREFIX_LEN, name, taken, available), None)
             if inside is not None:
                 return Placement(inside)
-        parts = partial(find_free_parts, whole, _CHOSEN_PREFIX_LEN, name, self._reserved())
+        parts = partial(find_free_parts, whole, _CHOSEN_PREFIX_LEN, name, self._reserved(), available)
         first = next(parts(), None)
         if first is None:
             raise UsageError(f"no free subnet is left in {whole}", hint="Specify --subnet.")

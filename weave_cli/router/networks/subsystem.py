@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from weave_cli.base.names import PeerName, format_peer_name
 from weave_cli.host.netlink.routes import list_routes
-from weave_cli.net.addresses import Cidr
+from weave_cli.net.addresses import Cidr, Range
 from weave_cli.router.context import RouterContext
 from weave_cli.router.datapath.datapath import DataPath
 from weave_cli.router.dns.subsystem import DnsSubsystem
@@ -32,6 +32,7 @@ class NetworksSubsystem:
         dns: DnsSubsystem | None,
         *,
         survey: Callable[[], Awaitable[SubnetSurvey]],
+        list_available: Callable[[], list[Range]],
         is_owner_away: Callable[[], bool],
         on_defined: Callable[[], None],
     ) -> None:
@@ -60,6 +61,7 @@ class NetworksSubsystem:
             clock=context.clock,
             pump=context.pump.run_for_caller,
             survey=survey,
+            list_available=list_available,
             find_mtu=datapath.upkeep.find_mtu,
         )
         self.directory.restore()

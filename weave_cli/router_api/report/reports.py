@@ -301,6 +301,16 @@ class PauseCode(StrEnum):
     INTERRUPTED_MERGE = "interrupted-merge"
 
 
+class Reserve(TypedDict):
+    """This host's free addresses on one network. Below `Minimum`, it requests more."""
+
+    Network: str
+    Subnet: str
+    Free: int
+    Minimum: int
+    IsRefilling: bool
+
+
 class Ipam(TypedDict):
     """The allocator's part of a report."""
 
@@ -319,6 +329,7 @@ class Ipam(TypedDict):
     Pause: NotRequired[str]
     """A PauseCode. Never present together with Refusal."""
     Leases: NotRequired[list[Lease]]
+    Reserves: NotRequired[list[Reserve]]
 
 
 class DnsEntry(TypedDict):
