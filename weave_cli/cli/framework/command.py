@@ -45,6 +45,21 @@ def help_option(function: Function, *, is_short: bool = True) -> Function:
     )(function)
 
 
+class _Number(click.types.IntParamType):
+    """Checks a range without showing it in the help, where click would print `[0<=x<=2147483647]`."""
+
+    def __init__(self, limits: click.IntRange) -> None:
+        self._limits = limits
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
+        number = super().convert(value, param, ctx)
+        if self._limits.min is not None and number < self._limits.min:
+            self.fail(f"must be at least {self._limits.min}, not {number}.", param, ctx)
+        if self._limits.max is not None and number > self._limits.max:
+            self.fail(f"must be at most {self._limits.max}, not {number}.", param, ctx)
+        return number
+
+
 class WeaveCommand(click.Command):
     """The base class of weave's commands.
 
@@ -154,6 +169,8 @@ def command(
         for parameter in declared.params:
             if isinstance(parameter.type, click.Choice):
                 parameter.type.case_sensitive = False
+            elif isinstance(parameter.type, click.IntRange):
+                parameter.type = _Number(parameter.type)
         return declared if is_passthrough else output_option(declared)
 
     return declare
