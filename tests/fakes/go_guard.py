@@ -9,7 +9,9 @@ from __future__ import annotations
 
 from weave_cli.base.names import PeerName, format_peer_name
 from weave_cli.router.dns.registry.gossip import decode_message
+from weave_cli.router.ipam import merge_messages
 from weave_cli.router.ipam.messages import CHANNEL, UnicastKind, decode_range, decode_state
+from weave_cli.router.ipam.ring import Ring
 from weave_cli.router.wire.messages import Tag, decode_gossip, decode_unicast
 
 
@@ -18,7 +20,9 @@ class GoGuard:
 
     def __init__(self) -> None:
         self._seen: set[int] = set()
-        #: For each token, the owner of every version seen so far.
+        #: For each ring's seeds and each token, the owner of every version seen so far.
+        self._histories: dict[tuple[PeerName, ...], dict[int, dict[int, PeerName]]] = {}
+        #: The history of the ring that is being checked.
         self._owners: dict[int, dict[int, PeerName]] = {}
         self._taken_over: set[PeerName] = set()
 
@@ -37,6 +41,8 @@ class GoGuard:
             assert unicast.data, "an empty unicast crashes the receiver"
             if unicast.channel == CHANNEL:
                 self._check_unicast(sender, unicast.data)
+            elif unicast.channel == merge_messages.CHANNEL:  # a vote can be the first to carry a change
+                self._check_ring(sender, merge_messages.decode_message(unicast.data).ring)
             return
         gossip = decode_gossip(payload)
         if gossip.channel == CHANNEL:
@@ -54,12 +60,15 @@ class GoGuard:
             decode_range(data[1:])
 
     def _check_state(self, sender: PeerName, data: bytes) -> None:
-        state = decode_state(data)
-        if state.ring is None:
+        self._check_ring(sender, decode_state(data).ring)
+
+    def _check_ring(self, sender: PeerName, ring: Ring | None) -> None:
+        if ring is None:
             return
-        assert state.ring.entries, "an empty ring is never sent"
-        state.ring.check()
-        for entry in state.ring.entries:
+        assert ring.entries, "an empty ring is never sent"
+        ring.check()
+        self._owners = self._histories.setdefault(ring.seeds, {})
+        for entry in ring.entries:
             versions = self._owners.setdefault(entry.token, {})
             known = versions.get(entry.version)
             if known is None:

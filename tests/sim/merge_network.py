@@ -30,7 +30,10 @@ class MergeNetwork(LeaseNetwork):
         self._owned: dict[int, Seeds] = {}
         self._retired: set[Seeds] = set()
         super().__init__(seed, kinds, whole="10.32.0.0/12", discovery=discovery)
-        self.delay_s, self.spread = 0.005, 20
+        self.delay_s = 0.005
+        self.spread = 20
+        if "e" not in kinds:  # without leases, the author of each change is known
+            self.guard = GoGuard()
 
     def add(self, count: int, **options: Any) -> list[Station]:
         self.make_setup = lambda _: IpamInit()
@@ -49,7 +52,7 @@ class MergeNetwork(LeaseNetwork):
             assert self.allocates(number)
             self.remove(number, *self.hosts[number].containers)
         self.run_for(40)
-        assert self.count_rings() == len(meshes)
+        assert len({*map(self.seeds_of, itertools.chain(*meshes))}) == len(meshes)
 
     def seeds_of(self, number: int) -> Seeds:
         return self.cores[number].allocator.ring.seeds
@@ -85,7 +88,6 @@ class MergeNetwork(LeaseNetwork):
         assert all("seeded by different peers" in error for error in self.errors), self.errors
 
     def on_message(self, station: Station, tag: int, payload: bytes) -> None:
-        self.guard = GoGuard()  # its history of versions is that of a single ring
         super().on_message(station, tag, payload)
         if tag == Tag.UNICAST and (unicast := decode_unicast(payload)).channel == CHANNEL:
             self.on_vote(station.number, decode_message(unicast.data).kind)

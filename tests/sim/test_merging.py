@@ -4,14 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
+from unittest.mock import patch
 
 import pytest
 
+from tests.fakes.mesh_nodes import peer_name
 from tests.sim.lease_network import EXPIRY_S
 from tests.sim.merge_network import MergeNetwork
 from tests.sim.seeds import with_seeds
 from weave_cli.base.connection_failures import MergeObstacle
-from weave_cli.router.ipam.merge_messages import Kind
+from weave_cli.router.ipam.merge_messages import Kind, Message, encode_message
 from weave_cli.router.reporting import report_addresses
 
 pytestmark = pytest.mark.sim
@@ -145,6 +147,62 @@ def test_container_before_the_promise_ends_the_vote() -> None:
     assert network.allocates(3)
     network.run_for(60)
     assert network.seeds_of(3) == network.seeds_of(4) != network.seeds_of(1)
+
+
+@pytest.mark.parametrize("used", [(1,), (1, 4)])
+def test_owner_ignores_the_result_of_a_vote_in_which_it_has_not_promised(used: tuple[int, ...]) -> None:
+    """The leader does not ask a host that it has removed with `weave rmpeer`, but that host may be alive."""
+    network = form_pairs(used=used)
+    seeds = network.seeds_of(4)
+    commit = Message(kind=Kind.COMMIT, seeds=seeds, level=1, ring=network.cores[1].allocator.ring)
+    network.cores[4].merging.on_unicast(peer_name(3), encode_message(commit), network.now)
+    assert network.seeds_of(4) == seeds
+
+
+def test_leader_asks_an_owner_that_it_learns_of_from_a_promise() -> None:
+    network = MergeNetwork(1, "ppppp", discovery=False)
+    network.form((1, 2), (3, 4))
+    assert network.allocates(1)
+    network.connect(5, 4)
+    network.run_for(40)
+    # Gossip may be slower than the vote. Here, none of it reaches the leader.
+    leader = network.cores[3].allocator
+    with patch.object(leader, "on_broadcast", return_value=None):
+        part = max(leader.ring.owned_by(peer_name(4)), key=lambda part: part.size)
+        network.cores[5].allocator.ask_for_space(peer_name(4), part)
+        network.drain(network.stations[5])
+        assert network.run_until(lambda: 5 in network.owners(5), 1)
+        assert network.allocates(5)
+        network.connect(3, 1)
+        at_first(network, Kind.PREPARE, lambda: None)
+        network.run_for(10)
+    assert network.seeds_of(3) == network.seeds_of(4) == network.seeds_of(5) != network.seeds_of(1)
+
+
+def test_host_that_has_promised_hands_nothing_over_when_it_leaves() -> None:
+    """Its heir has not promised, and would allocate from a ring that the leader gives up."""
+    network = MergeNetwork(1, "ppppp")
+    network.form((1, 2), (3, 4))
+    assert network.allocates(1)
+    network.connect(5, 4)
+    network.run_for(40)
+    network.connect(3, 1)
+    at_first(network, Kind.COMMIT, lambda: network.partition([], [4, 5]))
+    network.run_for(3)
+    network.leave(4)
+    assert network.owners(5) == {3, 4}
+    assert not network.allocates(5)
+
+
+def test_simulation_notices_a_takeover_that_the_test_has_not_declared() -> None:
+    network = form_pairs(used=(1,))
+    network.connect(3, 1)
+    network.check_merged()
+    network.stop(4)
+    network.run_for(10)
+    with patch.object(network.guard, "takes_over"), pytest.raises(AssertionError, match=r"takes 0x\w+ from"):
+        network.take_over(1, 4)
+        network.run_for(1)
 
 
 def test_promise_survives_a_restart() -> None:
