@@ -26,7 +26,7 @@ from typing import Final
 import dns.message
 
 from tests.bench.growth import Figures, render_growth
-from tests.bench.measure import BenchError, prepare_process
+from tests.bench.measure import BenchError, prepare_process, process_cpu_s
 from tests.bench.routers import GoNode, Node, nodes
 from tests.interop.go_version import WEAVER
 from tests.kernel.namespaces import udp_socket
@@ -198,12 +198,7 @@ def _wait_for_name(resolvers: Sequence[socket.socket], name: str) -> None:
 
 
 def cpu_seconds(routers: Sequence[Node]) -> float:
-    """Sum the CPU time of all threads. schedstat has nanoseconds; /proc/PID/stat only has 10 ms ticks."""
-    total = 0
-    for pid in (pid for node in routers for pid in node.router_pids):
-        for thread in os.listdir(f"/proc/{pid}/task"):
-            total += int(Path(f"/proc/{pid}/task/{thread}/schedstat").read_text().split()[0])
-    return total / 1e9
+    return sum(process_cpu_s(pid) for node in routers for pid in node.router_pids)
 
 
 def _memory_mb(node: Node) -> float:

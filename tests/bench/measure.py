@@ -7,6 +7,7 @@ comparison of the two.
 from __future__ import annotations
 
 import argparse
+import ctypes
 import os
 import signal
 import statistics
@@ -127,3 +128,11 @@ def prepare_process() -> None:
 
     for handled in (signal.SIGINT, signal.SIGTERM):
         signal.signal(handled, end)
+
+
+def process_cpu_s(pid: int) -> float:
+    """Return a process's CPU time, including threads that have ended. /proc/PID/stat has only 10 ms ticks."""
+    clock = ctypes.c_int()
+    if error := ctypes.CDLL(None).clock_getcpuclockid(pid, ctypes.byref(clock)):
+        raise BenchError(f"cannot read the CPU time of process {pid}: {os.strerror(error)}")
+    return time.clock_gettime(clock.value)
