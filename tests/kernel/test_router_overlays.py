@@ -5,6 +5,7 @@ from __future__ import annotations
 import itertools
 import json
 import socket
+import struct
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -22,6 +23,7 @@ from weave_cli.router.datapath.vxlan import heartbeat
 Launch = Callable[..., Router]
 
 HEARTBEAT_ETHERTYPE = heartbeat.ETHERTYPE.to_bytes(2)
+SO_TIMESTAMP = 29  # from asm/socket.h
 
 
 def overlays(router: Router) -> list[str]:
@@ -110,6 +112,22 @@ def test_vxlan_traffic_continues_while_a_router_restarts(router: Launch, ending:
     assert lost <= 3, f"{lost} of {pinger.requests}"
 
 
+def read_heartbeat_times(seen: socket.socket) -> Iterator[float]:
+    """Yield the kernel's send times of regular heartbeats, but not of the retries to a busy neighbour."""
+    seen.setsockopt(socket.SOL_SOCKET, SO_TIMESTAMP, 1)
+    started_at = time.time()
+    last_at: dict[bytes, float] = {}
+    while True:
+        frame, ((_, _, stamp),), _, (_, _, direction, *_) = seen.recvmsg(100, 100)
+        seconds, microseconds = struct.unpack("ll", stamp)
+        sent_at = seconds + microseconds / 1e6
+        assert sent_at < started_at + 60, "too few regular heartbeats"
+        if direction == socket.PACKET_OUTGOING and frame[12:14] == HEARTBEAT_ETHERTYPE:
+            if sent_at - last_at.get(frame[:6], started_at) > 2:
+                yield sent_at
+            last_at[frame[:6]] = sent_at
+
+
 def test_heartbeats_to_a_few_neighbours_go_out_together(router: Launch) -> None:
     one, two, three = router(), router(), router()
     one.start()
@@ -118,19 +136,12 @@ def test_heartbeats_to_a_few_neighbours_go_out_together(router: Launch) -> None:
     time.sleep(1)
     three.start(one.host.address)
     eventually(lambda: overlays(one) == ["vxlan"] * 2, one.log)
-    time.sleep(6)
-    sent_at: list[tuple[float, bytes]] = []
     with packet_socket(one.host.namespace, "weave-vxlan", timeout=30) as seen:
-        started_at = time.monotonic()
-        while time.monotonic() < started_at + 10:
-            frame, (_, _, direction, *_) = seen.recvfrom(100)
-            if direction == socket.PACKET_OUTGOING and frame[12:14] == HEARTBEAT_ETHERTYPE:
-                sent_at.append((time.monotonic(), frame[:6]))
-    gaps = [later - earlier for (earlier, _), (later, _) in itertools.pairwise(sent_at)]
-    assert len({mac for _, mac in sent_at}) == 2
+        # The first round brings the paths into step. Counting rounds allows for a busy machine's longer ones.
+        times = list(itertools.islice(read_heartbeat_times(seen), 2, 7))
+    gaps = [later - earlier for earlier, later in itertools.pairwise(times)]
     # Heartbeats come in pairs: a short gap within a pair, and a long one between pairs.
-    assert len(gaps) >= 3, sent_at
-    assert all(min(pair) < max(pair) / 3 for pair in itertools.pairwise(gaps)), gaps
+    assert all(min(pair) < max(pair) / 10 for pair in itertools.pairwise(gaps)), gaps
 
 
 def test_sleeve_traffic_resumes_after_a_router_restart(router: Launch) -> None:

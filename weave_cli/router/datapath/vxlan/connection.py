@@ -226,7 +226,9 @@ class VxlanConnection:
 
     def send_heartbeat_early(self, now: float) -> bool:
         """Send the next heartbeat now if it is due soon, to save a wake-up. Returns whether it was sent."""
-        if not self.is_working or now - self._sent_at < self._interval_s / 2:
+        # Half of the shortest interval. With more, two paths could alternate without ever falling into step.
+        min_age_s = self._interval_s * (1 - _JITTER) / 2
+        if not self.is_working or now - self._sent_at < min_age_s:
             return False
         self._send_heartbeat(now)
         return True

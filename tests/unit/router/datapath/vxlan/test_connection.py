@@ -68,15 +68,15 @@ def test_working_path_has_a_heartbeat_about_every_five_seconds(pair: Pair) -> No
 
 def test_a_heartbeat_may_come_early_but_not_right_after_another(pair: Pair) -> None:
     pair.start("a", "b")
-    pair.run_until(2.4)
+    pair.run_until(2.2)
     assert not pair.ends["a"].send_heartbeat_early(pair.now)
-    pair.run_until(2.6)
+    pair.run_until(2.3)  # another path's heartbeat, halfway through the shortest interval
     assert pair.ends["a"].send_heartbeat_early(pair.now)
     assert not pair.ends["a"].send_heartbeat_early(pair.now)
     pair.settle()
     pair.run_until(9)
     times = [when for when, kind in pair.heartbeats["a"] if kind is PLAIN]
-    assert times[1] == pytest.approx(2.6) and 4.5 <= times[2] - times[1] <= 5.5
+    assert times[1] == pytest.approx(2.3) and 4.5 <= times[2] - times[1] <= 5.5
 
 
 def test_an_unacknowledged_heartbeat_is_soon_followed_by_another(pair: Pair) -> None:
