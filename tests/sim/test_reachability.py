@@ -138,3 +138,20 @@ def test_silence_without_unacknowledged_packets_is_no_failure():
         mesh.stations[1].node, lambda names: [Sample(n, 3600, 1, 0, None) for n in names], mesh.rng
     )
     assert core.check(0).delay_s == TICK_S and not core.unreachable
+
+
+def test_idle_neighbours_are_read_about_once_per_keepalive_probe():
+    mesh = Mesh(12)
+    node = mesh.stations[1].node
+    phases = {name: index / 11 for index, name in enumerate(node.local_peer.linked)}
+    reads = []
+    now = 0.0
+
+    def read(names):
+        reads.extend(names)
+        return [Sample(name, (now + phases[name]) % 1, 0, 0.001, 0) for name in names]
+
+    core = Reachability(node, read, mesh.rng)
+    while now < 100:
+        now += core.check(now).delay_s
+    assert len(reads) == pytest.approx(100 * len(phases), rel=0.05)

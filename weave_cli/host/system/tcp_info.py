@@ -33,6 +33,10 @@ def read_round_trip_us(connection: socket.socket) -> int | None:
         info = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 256)
     except OSError:
         return None  # closed meanwhile
+    return _decode_round_trip_us(info)
+
+
+def _decode_round_trip_us(info: bytes) -> int | None:
     if len(info) < _MIN_RTT.size:
         return None
     min_rtt: int = _MIN_RTT.unpack_from(info)[0]
@@ -47,6 +51,8 @@ class Silence(NamedTuple):
 
     seconds: float
     unanswered: int
+    round_trip_s: float
+    """The minimum; 0 if unknown."""
 
 
 def enable_keepalive(connection: socket.socket) -> None:
@@ -66,8 +72,9 @@ def set_first_probe(connection: socket.socket, idle_s: int) -> None:
 def read_silence(connection: socket.socket) -> Silence | None:
     """Return None if the connection has been closed."""
     try:
-        info = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size)
-        retransmits, probes, data_ms, ack_ms = _TCP_INFO.unpack(info)
+        info = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _MIN_RTT.size)
+        retransmits, probes, data_ms, ack_ms = _TCP_INFO.unpack_from(info)
     except (OSError, struct.error):
         return None
-    return Silence(min(data_ms, ack_ms) / 1000, retransmits + probes)
+    round_trip_us = _decode_round_trip_us(info) or 0
+    return Silence(min(data_ms, ack_ms) / 1000, retransmits + probes, round_trip_us / 1e6)

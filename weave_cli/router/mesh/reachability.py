@@ -1,5 +1,19 @@
 """Decides which hosts can be reached, for weaveDNS, discovery and the data path. No I/O; `now` is monotonic.
 
+Each neighbour is in one of these states. A TCP packet returns it to the first, unless it was bypassed.
+
+    heard        its last TCP packet is younger than _LATE_S plus a round trip.
+    late         the reply to a keepalive probe is overdue. It gets UDP echo requests for the next _ECHO_S.
+    stalled      TCP is silent (failure_detector.py), but echo replies arrive. It still counts as reachable,
+                 for up to _STALL_LIMIT_S.
+    unreachable  TCP is silent, and echo replies are missing or no longer count. Witnesses are asked about it.
+    bypassed     witnesses have heard it for _PROOF_S, and this host has not. The connection is closed.
+
+An unreachable host without a connection stays unreachable until a peer relays for it, or for _RETENTION_S.
+
+Invariant: silence alone closes no connection here, and a busy router is never unreachable, because its kernel
+replies to the probes.
+
 docs/internals/reachability.md gives the reasons.
 """
 
@@ -18,8 +32,6 @@ from weave_cli.router.mesh.witnesses import Witnesses
 TICK_S: Final = 0.2
 #: The kernel sends a keepalive probe after one second, so by now its acknowledgement is overdue.
 _LATE_S: Final = 1.2
-#: A neighbour may be checked this much early, so that checks are batched.
-_EARLY_S: Final = 0.4
 #: Echo requests continue for this long, because a congested link will be late again.
 _ECHO_S: Final = 30.0
 _MAX_ECHOES_PER_TICK: Final = 16
@@ -97,9 +109,10 @@ class Reachability:
 
     def check(self, now: float) -> Actions:
         self._checked_at = now
-        connected = {connection.remote for connection in self._node.connections()}
+        connected = self._node.local_peer.linked
         self._expire(connected, now)
-        samples = list(self._read({name for name, due in self._due.items() if due <= now + _EARLY_S}))
+        # The next check is at least a tick away. Reading any earlier would precede the reply to the probe.
+        samples = list(self._read({name for name, due in self._due.items() if due <= now + TICK_S}))
         for sample in samples:
             self._assess(sample, now)
         self._ask_witnesses(connected, now)
@@ -111,8 +124,9 @@ class Reachability:
         return Actions(echo, bypass, None if due is None else max(due - now, TICK_S))
 
     def _expire(self, connected: Set[PeerName], now: float) -> None:
-        self.stalled &= connected
-        self._due = {name: self._due.get(name, now) for name in connected}
+        if self._due.keys() != connected:
+            self.stalled &= connected
+            self._due = {name: self._due.get(name, now) for name in connected}
         self._late_at = {n: at for n, at in self._late_at.items() if n in connected and now < at + _ECHO_S}
         self._proofs = {
             n: p for n, p in self._proofs.items() if n in connected and now < p.last_at + _PROOF_S
@@ -131,7 +145,10 @@ class Reachability:
             self._late_at[name] = now
         is_stalled = is_silent(sample.silence_s, sample.unanswered)
         has_echo = sample.echo_age_s is not None and sample.echo_age_s < SILENCE_LIMIT_S
-        (self.stalled.add if is_stalled else self.stalled.discard)(name)
+        if is_stalled:
+            self.stalled.add(name)
+        else:
+            self.stalled.discard(name)
         if has_echo or not is_stalled:
             self._proofs.pop(name, None)
         if is_stalled and not (has_echo and sample.silence_s < _STALL_LIMIT_S):

@@ -8,13 +8,14 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Container, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Final
 
 from weave_cli.base.connection_failures import Failure, FailureCode
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName, format_peer_name
 from weave_cli.daemon.rate_limited_log import RateLimitedLog, message_kind
+from weave_cli.host.system.tcp_info import Silence
 from weave_cli.net.addresses import is_ipv6
 from weave_cli.router.datapath.control_messages import CONTROL_TAGS
 from weave_cli.router.datapath.overlay.interface import choose_frame_key
@@ -123,7 +124,7 @@ class MeshRunner:
             link.close(_GO_WITHOUT_IPV6)
             return
         earlier = (old.silence() for old in self._links.values() if old.peer == features.name)
-        is_old_silent = any(silence is not None and is_silent(*silence) for silence in earlier)
+        is_old_silent = any(is_silent(old.seconds, old.unanswered) for old in earlier if old)
         self._links[link.number] = link
         link.peer = features.name
         link.label = f"{link.address}|{format_peer_name(features.name)}({features.nickname})"
@@ -171,7 +172,7 @@ class MeshRunner:
                     nickname=self._node.nickname_of(connection.remote),
                     uid=connection.remote_uid,
                     since=connection.name_since,
-                    silence=link.silence(),
+                    silence=(silence.seconds, silence.unanswered) if (silence := link.silence()) else None,
                 )
         return None
 
@@ -233,18 +234,16 @@ class MeshRunner:
         link = self._links.get(conn_id)
         return None if link is None else link.round_trip_us()
 
-    def silences(self, excluded: Container[PeerName] = ()) -> Iterator[tuple[PeerName, float, int]]:
-        """Yield each neighbour, the seconds since its last packet, and the number of unanswered packets.
-
-        The seconds exclude the extra delay of the first keepalive probe.
-        """
-        idle_s = choose_idle_s(len(self._links))
-        for link in self._links.values():
-            if link.peer in excluded:
-                continue
-            delay_s = link.probe_after(idle_s) - 1
-            if (silence := link.silence()) is not None:
-                yield link.peer, silence.seconds - delay_s, silence.unanswered
+    def silence(self, conn_id: int) -> Silence | None:
+        """How long a neighbour has been silent, excluding the extra delay of the first keepalive probe."""
+        link = self._links.get(conn_id)
+        if link is None:
+            return None
+        delay_s = link.probe_after(choose_idle_s(len(self._links))) - 1
+        silence = link.silence()
+        if silence is not None and delay_s:
+            return silence._replace(seconds=silence.seconds - delay_s)
+        return silence
 
     def close_connection(self, conn_id: int, failure: Failure) -> None:
         if link := self._links.get(conn_id):

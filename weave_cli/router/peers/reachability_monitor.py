@@ -78,13 +78,13 @@ class ReachabilityMonitor:
 
     def _read(self, names: Set[PeerName]) -> Iterator[Sample]:
         now = asyncio.get_running_loop().time()
-        for name, silence_s, unanswered in self._runner.silences(self._connections.keys() - names):
-            if connection := self._connections.get(name):
-                round_trip_s = (self._runner.round_trip_us(connection.conn_id) or 0) / 1e6
-                sleeve = self._datapath.connections.sleeve.overlays.get(connection.conn_id)
-                yield Sample(
-                    name, silence_s, unanswered, round_trip_s, sleeve.echo_age_s(now) if sleeve else None
-                )
+        sleeves = self._datapath.connections.sleeve.overlays
+        for name in names:
+            connection = self._connections.get(name)
+            if connection and (silence := self._runner.silence(connection.conn_id)):
+                sleeve = sleeves.get(connection.conn_id)
+                echo_age_s = sleeve.echo_age_s(now) if sleeve else None
+                yield Sample(name, silence.seconds, silence.unanswered, silence.round_trip_s, echo_age_s)
 
     def _check(self) -> None:
         loop = asyncio.get_running_loop()

@@ -285,7 +285,8 @@ async def test_with_many_neighbours_the_first_probe_is_later_unless_one_is_watch
         (link,) = host1.links
 
         def read_idle_s() -> int:
-            ((_, silence_s, _),) = host1.runner.silences()
+            (connection,) = host1.node.connections()
+            silence_s = host1.runner.silence(connection.conn_id).seconds
             assert link._socket is not None
             idle_s = link._socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE)
             assert silence_s >= 1 - idle_s
