@@ -9,7 +9,6 @@ import json
 import re
 import shlex
 import sys
-import webbrowser
 from collections.abc import Iterator
 from contextlib import suppress
 from functools import partial
@@ -22,16 +21,12 @@ from weave_cli.base.names import SWARM_DRIVER
 from weave_cli.base.settings import Settings, has_desktop, read_settings
 from weave_cli.cli.framework.location import Needs, runs_remotely
 from weave_cli.cli.framework.output_options import get_output
-from weave_cli.cli.members.table import format_members
 from weave_cli.cli.output.console import paint, print_stderr, print_wrapped, show, show_raw, write_file
 from weave_cli.cli.output.result import Output
-from weave_cli.cli.status.json_output import emit_status
-from weave_cli.cli.status.topology import read_topology
 from weave_cli.cli.status.watch import watch_page
 from weave_cli.deploy.router_call import call_router
 from weave_cli.deploy.status import read_daemon_status, read_report
 from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
-from weave_cli.router_api.report.connections import may_be_blocked
 from weave_cli.router_api.responses import NoAllocatorError, NoDnsError
 
 #: The style of each state that ends a line in the router's pages.
@@ -47,6 +42,8 @@ def emit_page(page: str, settings: Settings, output: Output) -> bool:
 
         emit_config(output)
     elif output.is_json:
+        from weave_cli.cli.status.json_output import emit_status
+
         is_ready = emit_status(page, settings, output)
     elif page:
         is_ready, text = _read_page(page, settings)
@@ -101,6 +98,8 @@ def _list_services(settings: Settings) -> Iterator[str]:
 def _read_page(page: str, settings: Settings) -> tuple[bool, str]:
     """Return whether the router is ready, and the page's text."""
     if page == "members":
+        from weave_cli.cli.members.table import format_members
+
         return True, format_members(read_report(settings))
     if page == "topology" or (page in ("connections", "dns") and sys.stdout.isatty()):
         return True, _draw(page, settings)
@@ -150,6 +149,7 @@ def _describe_pending(settings: Settings) -> list[str]:
 
 def write_picture(settings: Settings, svg: str | None, *, wants_dot: bool) -> None:
     """Write the topology to an SVG file, print it for Graphviz, or both."""
+    from weave_cli.cli.status.topology import read_topology
     from weave_cli.cli.status.topology_picture import draw_dot, draw_svg
 
     topology = read_topology(read_report(settings))
@@ -163,6 +163,8 @@ def write_picture(settings: Settings, svg: str | None, *, wants_dot: bool) -> No
 
 def open_web_page(settings: Settings) -> None:
     """Print the web page's URL, and open it if there is a desktop."""
+    import webbrowser
+
     host, port = parse_listener(settings.http_address)
     address = join_host_port({"0.0.0.0": "127.0.0.1", "::": "::1"}.get(host, host), port)
     tunnel = shlex.join(["ssh", "-L", f"{port}:{address}", "HOST"])
@@ -185,6 +187,8 @@ def open_web_page(settings: Settings) -> None:
 
 def _warn_about_firewall(settings: Settings, output: Output) -> None:
     """If a connection is missing or slow, warn if this host's firewall is the cause."""
+    from weave_cli.router_api.report.connections import may_be_blocked
+
     with suppress(WeaveError):  # already reported
         report = read_report(settings)
         if may_be_blocked(report["Router"]["Connections"]):
