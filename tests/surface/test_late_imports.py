@@ -37,6 +37,7 @@ _PROGRAMS = {
     "cli.launch.recovery_main": set(_HEAVY),
     "lifecycle.change lifecycle.reset": {*_HEAVY, "asyncio"} - {"click", *_CLIENTS},
     "cli.framework.completion_queries": {*_HEAVY, "asyncio"},
+    "cli.status.pages": {"rich", "webbrowser", "weave_cli.cli.status.topology"},
     "attach.container": {*_HEAVY, "asyncio"} - _CLIENTS,
     # `weave status connections` runs it when a host is not connected.
     "cli.doctor.firewall_facts": set(_HEAVY) - {"click", *_CLIENTS},

@@ -1,4 +1,21 @@
-"""The states of an address, and all transitions between them. No I/O."""
+"""The states of an address, and all transitions between them. No I/O.
+
+An address usually passes through the states in this order:
+
+    (no entry) -> GRANTED -> IN_USE -> KEPT -> RELEASING -> (no entry)
+
+    GRANTED    the router has allocated it, and it is not known to be on an interface.
+    IN_USE     it is on a container's interface.
+    KEPT       its container is stopped. It is granted again when that container starts.
+    RELEASING  no container needs it. The entry stays until the router confirms, so a crash leaks nothing.
+
+Docker's calls can get lost or arrive late, so observations of Docker, kernel and router also cause
+transitions. TRANSITIONS lists all that are allowed; any other is a bug.
+
+Invariant: an address that is on an interface is neither granted to another container nor released. The table
+may be out of date, so the kernel is asked before both. See
+docs/internals/docker.md#one-state-machine-for-addresses.
+"""
 
 from __future__ import annotations
 
