@@ -27,7 +27,8 @@ class DamagedFileError(StoreError):
     """A file exists, but its content is invalid."""
 
     def __init__(self, path: object, reason: str, hint: str) -> None:
-        super().__init__(f"{path} is damaged{': ' * bool(reason)}{reason}", hint=hint)
+        detail = f": {reason}" if reason else ""
+        super().__init__(f"{path} is damaged{detail}", hint=hint)
         self.reason = reason
 
 

@@ -60,7 +60,8 @@ def _parse_device(text: str) -> list[dict[str, str]]:
     outside, _, rest = text.partition(":")
     inside, _, permissions = rest.partition(":")
     if not permissions and re.fullmatch("[rwm]+", inside):
-        inside, permissions = "", inside
+        permissions = inside
+        inside = ""
     return [
         {
             "PathOnHost": outside,

@@ -115,7 +115,7 @@ class HostNetworkConfig:
     def overhead(self) -> int:
         """The header bytes added to a container's packet on its way to another host."""
         tunnel = 0 if self.tunnel is None else WIREGUARD_OVERHEAD
-        return VXLAN_OVERHEAD + tunnel + IPV6_OVERHEAD * self.uses_ipv6
+        return VXLAN_OVERHEAD + tunnel + (IPV6_OVERHEAD if self.uses_ipv6 else 0)
 
     @property
     def wants_vxlan6(self) -> bool:
@@ -167,7 +167,7 @@ def ensure_network(config: HostNetworkConfig) -> HostNetwork:
     # Set up both guards before the VXLAN device, which accepts frames from any sender once it is up.
     rules_changed = ensure_rules(config.firewall)
     ipv6_rules_changed, ipv6_error = _try_ipv6_rules(config.firewall)
-    tunnel_mtu = underlay_mtu - WIREGUARD_OVERHEAD - IPV6_OVERHEAD * config.uses_ipv6
+    tunnel_mtu = underlay_mtu - WIREGUARD_OVERHEAD - (IPV6_OVERHEAD if config.uses_ipv6 else 0)
     tunnel, tunnel_failure = _try_tunnel(config.tunnel if config.makes_tunnel else None, tunnel_mtu)
     guard_error = _try_guard(config)
     has_vxlan6 = config.wants_vxlan6 and not ipv6_error

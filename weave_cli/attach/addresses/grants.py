@@ -88,7 +88,8 @@ class Grants:
     def add(self, request: Request, now: float) -> None:
         pending = _Pending(request, request.required or request.preferred)
         if pending.cidr is None and self.unread:
-            pending.not_before, pending.unread = now + _NEW_CONTAINERS_S, frozenset(self.unread)
+            pending.not_before = now + _NEW_CONTAINERS_S
+            pending.unread = frozenset(self.unread)
         # A container that has not been read yet may have the same `--ip`.
         if pending.cidr and not request.endpoint and not (request.required and self.unread):
             is_configured = request.required is not None

@@ -53,7 +53,7 @@ def print_wrapped(text: str) -> None:
 def print_error(error: WeaveError) -> None:
     """Print an error's message and hint. In a pipe, the message has no prefix, because scripts match it."""
     is_marked = sys.stderr.isatty() and not error.message.lower().startswith("error")
-    print_wrapped("Error: " * is_marked + error.message)
+    print_wrapped(f"Error: {error.message}" if is_marked else error.message)
     if error.hint:
         print_wrapped(error.hint)
 

@@ -20,7 +20,9 @@ def emit_config(output: Output) -> None:
     has_old_password = split_passwords(config.password or b"")[1] is not None
     encryption = "member" if config.is_member else "password" if config.password else "none"
     rows = {
-        "Encryption": [encryption + " (an old password is also accepted)" * has_old_password],
+        "Encryption": [
+            f"{encryption} (an old password is also accepted)" if has_old_password else encryption
+        ],
         "Peers": list(config.peers) or ["none"],
     }
     daemons: list[dict[str, Any]] = []
@@ -29,7 +31,10 @@ def emit_config(output: Output) -> None:
             values = config.values(section)
             is_enabled = config.should_run(section)
             daemons.append({"name": section, "enabled": is_enabled, "options": redact_values(values)})
-            rows[section.capitalize()] = ["off"] * (not is_enabled) + format_values(values) or ["defaults"]
+            shown = format_values(values)
+            if not is_enabled:
+                shown = ["off", *shown]
+            rows[section.capitalize()] = shown or ["defaults"]
     for label, lines in rows.items():
         for index, line in enumerate(lines):
             output.show(f"{'' if index else f'{label}:':>16} {line}")

@@ -88,7 +88,10 @@ def _add(
     tar: tarfile.TarFile, name: str, kind: bytes, mode: int, data: bytes = b"", target: str = ""
 ) -> None:
     member = tarfile.TarInfo(name.lstrip("/"))
-    member.type, member.mode, member.linkname, member.size = kind, mode, target, len(data)
+    member.type = kind
+    member.mode = mode
+    member.linkname = target
+    member.size = len(data)
     tar.addfile(member, io.BytesIO(data))
 
 

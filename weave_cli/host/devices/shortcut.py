@@ -46,7 +46,9 @@ _ETH_P_ALL: Final = 3
 _PRIORITY: Final = 65530
 
 #: A u32 handle has 12 bits for the table, 8 for the bucket and 12 for the node.
-_DISPATCH, _BY_SOURCE, _BY_DESTINATION = 0x7E1 << 20, 0x7E2 << 20, 0x7E3 << 20
+_DISPATCH: Final = 0x7E1 << 20
+_BY_SOURCE: Final = 0x7E2 << 20
+_BY_DESTINATION: Final = 0x7E3 << 20
 _BUCKET_SIZE: Final = 8
 
 #: Compares four bytes: their offset from the IP header, a mask and a value.

@@ -27,7 +27,9 @@ from weave_cli.host.netlink.netlink_socket import (
 from weave_cli.net.addresses import is_ipv6
 
 #: From `enum nf_inet_hooks`.
-PREROUTING, INPUT, FORWARD = 0, 1, 2
+PREROUTING: Final = 0
+INPUT: Final = 1
+FORWARD: Final = 2
 
 #: The NFPROTO_* values, with their names in nft(8).
 FAMILIES: Final = {1: "inet", 2: "ip", 3: "arp", 5: "netdev", 7: "bridge", 10: "ip6"}
@@ -178,7 +180,8 @@ def find_dropping_chain(events: socket.socket) -> DroppingChain | None:
     with suppress(BlockingIOError):
         while True:
             for _, _, body in split_messages(events.recv(MAX_DATAGRAM_SIZE)):
-                family, attributes = body[0], read_attributes(body[4:])  # after struct nfgenmsg
+                family = body[0]
+                attributes = read_attributes(body[4:])  # after struct nfgenmsg
                 table, chain = (read_text(attributes.get(kind)) for kind in (_TRACE_TABLE, _TRACE_CHAIN))
                 if _TRACE_PACKET in attributes:  # sent once per base chain, at its first rule or policy
                     base_chain = chain

@@ -95,7 +95,9 @@ class Founding(Gossiper):
         self._store = store
         self._setup = setup
         self._list_targets = list_targets
-        flags = _ABSTAINS * setup.is_observer | _EPHEMERAL * is_ephemeral
+        flags = _ABSTAINS if setup.is_observer else 0
+        if is_ephemeral:
+            flags |= _EPHEMERAL
         self._known = Announcements(allocator.ring.whole, {node.local_peer.uid: flags})
         self._stored = store.find_text(_VOTERS_KEY)
         #: The other hosts that count even while they are absent.
@@ -180,7 +182,7 @@ class Founding(Gossiper):
         self._remember(self._reached)
         is_founder = not self._node.count_hosts(self._list_targets())
         if self._is_ready():
-            self._announce(_READY | _FOUNDER * is_founder)
+            self._announce((_READY | _FOUNDER) if is_founder else _READY)
         if self._has_news:
             self._has_news = False
             self.channel.gossip(self._known)

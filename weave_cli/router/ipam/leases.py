@@ -166,7 +166,8 @@ class Leases(LeasePeer):
                 self._table.delete(host)
         self._rounds.clear()
         self._forced.clear()
-        self._valid_until, self._started_at = float("-inf"), self._uptime()
+        self._valid_until = float("-inf")
+        self._started_at = self._uptime()
         self._announce_until = self._started_at + _ANNOUNCE_S
         self.wake(now)
 
@@ -301,7 +302,8 @@ class Leases(LeasePeer):
         voters = lease.voters
         former = frozenset() if is_chosen else lease.former
         if not former and (wanted := self._choose_voters(voters)) != voters:
-            voters, former = wanted, voters
+            former = voters
+            voters = wanted
         seconds = 0 if self._is_leaving else self._seconds
         return Lease(seconds=seconds, voters=voters, former=former, has_left=self._is_leaving)
 

@@ -55,7 +55,8 @@ class MemberFile:
             log.info("the peer name has changed, so this host gets a new key")
             new_key = HostKey(os.urandom(SEED_SIZE))
             self.roster.admit(new_key.public, nickname, now)
-            self.roster.key, self.invitations = new_key, Invitations(())
+            self.roster.key = new_key
+            self.invitations = Invitations(())
 
     def write(self, roster: Roster) -> None:
         document = {

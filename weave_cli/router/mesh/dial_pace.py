@@ -57,7 +57,8 @@ class DialPace:
     def began(self, now: float) -> None:
         """Record the start of an attempt, which also starts a pause."""
         if self.pause_s:
-            self._paused_at, self._jitter = now, self._rng.uniform(0.5, 1.5)
+            self._paused_at = now
+            self._jitter = self._rng.uniform(0.5, 1.5)
 
     def responded(self, took_s: float, round_trip_s: float, now: float) -> None:
         """Record the end, successful or not, of an attempt whose TCP connection was accepted."""
@@ -83,7 +84,9 @@ class DialPace:
             self._first_pause_s = 0.0
         elif missing >= _PAUSE_THRESHOLD:
             if not self._first_pause_s:
-                self._scale, self._paused_at, self._jitter = 1.0, now, self._rng.random()
+                self._scale = 1.0
+                self._paused_at = now
+                self._jitter = self._rng.random()
             self._first_pause_s = max(self._first_pause_s, missing * _FIRST_PAUSE_PER_CONNECTION_S)
         is_known = waiting > _UNPACED_BACKLOG and 0 <= now - self._measured_at < _MEASUREMENT_LIFETIME_S
         self._delay_s = delay_s if is_known and (delay_s := sorted(self._delays_s)[1]) >= _BUSY_S else 0.0

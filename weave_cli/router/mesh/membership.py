@@ -120,5 +120,5 @@ class Membership:
         elif result.improved:
             self._routes.invalidate()
             is_large = len(self._peers) >= _LARGE_MESH
-            self._shortcuts.gap_s = _SHORTCUTS_GAP_PER_PEER_S * len(self._peers) * is_large
+            self._shortcuts.gap_s = _SHORTCUTS_GAP_PER_PEER_S * len(self._peers) if is_large else 0.0
             self._shortcuts.request(now)

@@ -310,7 +310,8 @@ def _add_addresses(router: Router, entries: list[_Evidence]) -> None:
 
 
 def _assess(evidence: _Evidence, router: Router) -> Host:
-    host, port = replace(evidence.host, is_dialled=evidence.target is not None), router["Port"]
+    host = replace(evidence.host, is_dialled=evidence.target is not None)
+    port = router["Port"]
     if not host.is_in_mesh or evidence.silent_s is not None:
         return _assess_absent(host, evidence, router)
     if evidence.connection is not None and (
@@ -388,9 +389,11 @@ def _assess_absent(host: Host, evidence: _Evidence, router: Router) -> Host:
         # A refused host never counts as gone: it is running, and its containers use its addresses.
         return replace(host, state=HostState.REFUSED, reason=refusal, fix=fix, seconds=seconds, may_run=True)
     if evidence.silent_s is not None and reason != _NO_ROUTER:
-        reason, fix = NO_RESPONSE, "# check its power, and the network between the two hosts"
+        reason = NO_RESPONSE
+        fix = "# check its power, and the network between the two hosts"
     elif evidence.absent_s is not None and evidence.absent_s < _RESTART_S and reason in ("", _NO_ROUTER):
-        reason, fix = "restarting or stopped", "# wait, or run 'weave launch --resume' there"
+        reason = "restarting or stopped"
+        fix = "# wait, or run 'weave launch --resume' there"
     elif host.owned:
         reason = reason or ("not connected" if evidence.absent_s is None else "it does not try to connect")
     elif not failure.message and (seconds or 0) < _CONNECT_S:

@@ -40,10 +40,8 @@ def explain_relay(router: Router, name: str, label: str, relay: str) -> NatEffec
         obstacle = f"it does not respond at {' or '.join(theirs['Own'])}"
         fix = f"# if they are on one network, open {ports} between them"
     else:
-        obstacle, fix = (
-            "discovery is off",
-            "# for a direct path, run 'weave connect' with its private address",
-        )
+        obstacle = "discovery is off"
+        fix = "# for a direct path, run 'weave connect' with its private address"
     return NatEffect("behind the same NAT", f"{hosts} are behind the same NAT, but {obstacle}, {effect}", fix)
 
 

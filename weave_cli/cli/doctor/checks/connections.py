@@ -85,7 +85,11 @@ def check_connections(router: Router, *, mtu: int | None, underlay_mtu: int) -> 
         has_ipv6 = any(
             connection["Address"].startswith("[") and connection["Attrs"] for connection in connections
         )
-        overhead = VXLAN_OVERHEAD + WIREGUARD_OVERHEAD * has_wireguard + IPV6_OVERHEAD * has_ipv6
+        overhead = VXLAN_OVERHEAD
+        if has_wireguard:
+            overhead += WIREGUARD_OVERHEAD
+        if has_ipv6:
+            overhead += IPV6_OVERHEAD
         yield _check_own_mtu(mtu, underlay_mtu, overhead)
 
 

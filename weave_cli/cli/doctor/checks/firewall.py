@@ -281,7 +281,9 @@ def _open_ports(dropping_chain: DroppingChain | None, ports: Sequence[Port], *, 
     if dropping_chain is None:
         return _accept_ports("iptables-legacy -I INPUT", ports)
     if dropping_chain.is_firewalld:
-        added = " ".join([f"--zone={zone}"] * bool(zone) + [f"--add-port={n}/{name}" for name, n in ports])
+        added = " ".join(f"--add-port={n}/{name}" for name, n in ports)
+        if zone:
+            added = f"--zone={zone} {added}"
         return _configure_firewalld(added)
     if dropping_chain.is_iptables:
         return _accept_ports(f"{_NFT} -t {dropping_chain.table} -I {dropping_chain.base_chain}", ports)

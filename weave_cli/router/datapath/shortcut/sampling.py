@@ -16,15 +16,19 @@ from typing import Final
 from weave_cli.host.netlink.packet_sockets import attach_filter, open_filtered_socket
 
 #: A packet socket slows down every frame. A sample ends after this long without a new flow, or at the limit.
-_QUIET_S, _LIMIT_S = 0.05, 0.2
+_QUIET_S: Final = 0.05
+_LIMIT_S: Final = 0.2
 #: Frames are read in batches, because the kernel compiles each new filter.
-_BATCH_S, _BATCH_FRAMES = 0.005, 4096
+_BATCH_S: Final = 0.005
+_BATCH_FRAMES: Final = 4096
 #: Two filters for this many flows fit into `net.core.optmem_max`, which is 20 kB on older kernels.
-_MAX_KNOWN, _MAX_NEW = 600, 300
+_MAX_KNOWN: Final = 600
+_MAX_NEW: Final = 300
 _SO_RCVBUFFORCE: Final = 33
 _MACS_SIZE: Final = 12
 #: The filter compares a hash of the last four bytes of both addresses. A collision only delays a shortcut.
-_HASH_FACTOR, _HASH_MASK = 0x61C88647, 0x7FFFFFFF
+_HASH_FACTOR: Final = 0x61C88647
+_HASH_MASK: Final = 0x7FFFFFFF
 _MAX_JUMP: Final = 255
 _ACCEPT = (0x06, 0, 0, _MACS_SIZE)
 _REJECT = (0x06, 0, 0, 0)

@@ -32,7 +32,8 @@ log = logging.getLogger(__name__)
 T = TypeVar("T")
 
 #: The time between two samples, normally and while an obstacle exists.
-_PAUSE_S, _BLOCKED_PAUSE_S = 0.45, 4.0
+_PAUSE_S: Final = 0.45
+_BLOCKED_PAUSE_S: Final = 4.0
 #: Flows that do not qualify are looked up after every sample. This limits that to a few percent of a core.
 _PAUSE_PER_REFUSAL_S: Final = 0.01
 #: The minimum time between two readings of the firewall.

@@ -214,7 +214,8 @@ class SleeveConnection:
     def on_path_mtu(self, path_mtu: int, now: float) -> None:
         """Handle the path MTU that the kernel reported when it rejected a DF packet."""
         if self._has_started and not self._has_failed:
-            self._search.on_path_mtu(path_mtu - IPV6_OVERHEAD * is_ipv6(self.neighbour.address), now)
+            overhead = IPV6_OVERHEAD if is_ipv6(self.neighbour.address) else 0
+            self._search.on_path_mtu(path_mtu - overhead, now)
             self._apply_search()
 
     def verify(self, now: float) -> None:

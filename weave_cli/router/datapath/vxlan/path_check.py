@@ -69,7 +69,8 @@ class CheckedConnection(VxlanConnection):
         super().on_wake(now)
         if (check := self._check) and check.due is not None and now >= check.due:
             self._send_heartbeat(now)
-            check.due, check.request = None, self._number.to_bytes(4, "big")
+            check.due = None
+            check.request = self._number.to_bytes(4, "big")
             self._events.append(ControlReady(SUB_TAG_ECHO_REQUEST, check.request))
 
     def _receive_reply(self, body: bytes, now: float) -> None:

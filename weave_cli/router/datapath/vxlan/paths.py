@@ -285,7 +285,7 @@ class PathProbe:
         """
         #: The VXLAN device for this address family.
         self.device = AUTOMATIC.vxlan_to(address)
-        self._overhead = IPV6_OVERHEAD * is_ipv6(address)
+        self._overhead = IPV6_OVERHEAD if is_ipv6(address) else 0
         self._socket = socket.socket(family_of(address), socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
         try:
             set_fragmentation(self._socket, address, PMTUDISC_PROBE)
