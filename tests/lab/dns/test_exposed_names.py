@@ -73,6 +73,7 @@ def test_launch_names_the_settings_for_a_stock_dnsmasq(hosts: tuple[LabHost, Lab
     host.run(_RESTART_DNSMASQ)
     refusal = host.sh("weave launch-router", timeout=180)
     assert "bind-interfaces and listen-address=127.0.0.1" in refusal.stderr, refusal
+    assert "bind-interfaces" in list_findings(host, "ports.udp-weavedns")[0]["mend"]
     host.run("cat >/etc/dnsmasq.d/weave.conf", stdin="bind-interfaces\nlisten-address=127.0.0.1\n")
     host.run(f"{_RESTART_DNSMASQ} && weave launch-router", timeout=180)
 
