@@ -11,6 +11,7 @@ from weave_cli.base.host_port import join_host_port, parse_host_port
 from weave_cli.host.system.listeners import INVISIBLE_OWNER, find_listener
 from weave_cli.net.addresses import Cidr
 from weave_cli.net.overlays import choose_ports, list_kernel_ports
+from weave_cli.router_api.report.exposures import DNSMASQ_BINDING, DNSMASQ_FILE
 
 Protocol = Literal["tcp", "udp"]
 _PROTOCOLS: Final[tuple[Protocol, ...]] = ("tcp", "udp")
@@ -61,6 +62,16 @@ def list_needed_ports(
             yield NeededPort(protocol, dns_port, dns_host, "weaveDNS", "launch with --no-dns")
 
 
+def advise_on_dnsmasq(needed: NeededPort, owner: str) -> str | None:
+    """Say how to keep dnsmasq off weaveDNS's address. Stopping it could leave the host without names."""
+    if needed.purpose != "weaveDNS" or not owner.startswith("dnsmasq"):
+        return None
+    return (
+        f"add the lines {' and '.join(DNSMASQ_BINDING)} to {DNSMASQ_FILE}, with a listen-address for each"
+        " LAN address that dnsmasq serves, and restart dnsmasq"
+    )
+
+
 def check_port(needed: NeededPort) -> None:
     """Raise HostError if another program uses the port."""
     protocol = needed.protocol
@@ -78,6 +89,8 @@ def check_port(needed: NeededPort) -> None:
                 f"A container publishes port {port}; 'weave doctor' names it. Publish the port on one other"
                 f" address of this host (-p ADDRESS:{port}:53/{protocol}), or {needed.remedy}."
             )
+        elif advice := advise_on_dnsmasq(needed, owner):
+            hint = f"To free the port, {advice}, or {needed.remedy}."
         raise HostError(
             f"cannot use {endpoint} for {needed.purpose}: in use by {owner}",
             hint=hint,

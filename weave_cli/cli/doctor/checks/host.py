@@ -22,7 +22,7 @@ from weave_cli.host.firewall.kernel_modules import MissingModulesError
 from weave_cli.host.netlink.interfaces import find_dns_address
 from weave_cli.host.netlink.routes import list_routes
 from weave_cli.host.system.listeners import find_listener, find_owner
-from weave_cli.lifecycle.checks.ports import PORT_PUBLISHERS, list_needed_ports
+from weave_cli.lifecycle.checks.ports import PORT_PUBLISHERS, advise_on_dnsmasq, list_needed_ports
 from weave_cli.net.addresses import Cidr, is_in_subnets, parse_cidr
 from weave_cli.router_api.report.advice import START_OVER, advise_on_wireguard
 from weave_cli.router_api.sync import RouterClient
@@ -120,6 +120,8 @@ def check_ports(context: CheckContext) -> Iterator[Finding]:
             stop = f"kill {process.pid}{then}  #" if process else f"# stop that program{then},"
             if str(owner).startswith(PORT_PUBLISHERS):  # killing dockerd would stop all containers
                 stop = f"# publish the container's port on another address or port{then},"
+            elif advice := advise_on_dnsmasq(needed, str(owner)):
+                stop = f"# {advice}{then},"
             yield failure(code, f"{label} is taken by {owner}", why=why, fix=f"{stop} or {needed.remedy}")
 
 
