@@ -175,6 +175,7 @@ class Machine:
         card = self._lab.switch.attach_tap(self.number)
         settings = self._settings(
             f"console={architecture.console}", "panic=-1", "mitigations=off",
+            "norandmaps",  # lets QEMU reuse translated code in new processes, which then start sooner
             "DISK=/dev/vda", "MODULES=/dev/vdb", "AGENT=/dev/virtio-ports/agent",
         )  # fmt: skip
         command = [
