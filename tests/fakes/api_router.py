@@ -44,7 +44,9 @@ from weave_cli.router.mesh.name_conflicts import NameConflicts
 from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.networks.channel import NetworkChannel
 from weave_cli.router.networks.directory import NetworkDirectory
+from weave_cli.router.networks.monitor import NetworkMonitor
 from weave_cli.router.networks.placement import SubnetSurvey
+from weave_cli.router.networks.status import NetworkStatus
 from weave_cli.router.options import parse_options
 from weave_cli.router.peers.configured_peers import resolve_targets
 from weave_cli.router.peers.peer_contacts import UnreachablePeer
@@ -211,6 +213,17 @@ class ApiRouter:
             US, self.node, on_change=lambda: None, on_defined=lambda: None, is_owner_away=lambda: False
         )
         self.node.open_channel("networks", channel)
+        monitor = NetworkMonitor(
+            self.node,
+            channel,
+            clock=self.clock,
+            pump=self.pump,
+            on_applied=lambda: None,
+            on_sync=lambda: None,
+        )
+        self.network_status = NetworkStatus(
+            self.node, channel, monitor, ask=lambda *_: asyncio.sleep(0, {}), count_free=lambda _: 0
+        )
         self.networks = NetworkDirectory(
             channel,
             self.store,

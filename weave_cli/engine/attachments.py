@@ -6,7 +6,7 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 from weave_cli.engine.client import Docker
-from weave_cli.engine.facts import read_endpoints
+from weave_cli.engine.facts import read_endpoints, read_networks
 from weave_cli.engine.lookup import list_container_rows, list_network_rows
 from weave_cli.engine.networks import inspect_network
 from weave_cli.net.addresses import is_ipv6
@@ -26,6 +26,18 @@ class DockerNetwork(NamedTuple):
     """The first IPv4 subnet in CIDR notation; empty if there is none."""
     subnet6: str = ""
     scope: str = ""
+    is_internal: bool = False
+
+
+class Attachment(NamedTuple):
+    """A container on the network with this name. Its addresses are meaningful only while it runs."""
+
+    network: str
+    container_id: str
+    container_name: str
+    is_running: bool
+    address: str
+    mac: str
 
 
 class ResourcesInUse(NamedTuple):
@@ -50,6 +62,7 @@ def list_driver_networks(client: Docker) -> Sequence[DockerNetwork]:
             subnet=next((subnet for subnet in list_subnets(row) if not is_ipv6(subnet)), ""),
             subnet6=next(filter(is_ipv6, list_subnets(row)), ""),
             scope=row.get("Scope") or "",
+            is_internal=bool(row.get("Internal")),
         )
         for row in list_network_rows(client)
     )
@@ -72,6 +85,28 @@ def list_running_networks(client: Docker) -> dict[str, set[str]]:
         row["Id"]: {endpoint.network_id for endpoint in read_endpoints(row)}
         for row in list_container_rows(client)
     }
+
+
+def list_attachments(client: Docker) -> list[Attachment]:
+    """The networks of all containers, including stopped ones."""
+    return [
+        Attachment(
+            network=network,
+            container_id=row["Id"],
+            container_name=_read_name(row),
+            is_running=row.get("State") in RUNNING_STATES,
+            address=entry.get("IPAddress") or "",
+            mac=entry.get("MacAddress") or "",
+        )
+        for row in list_container_rows(client, all=True)
+        for network, entry in read_networks(row).items()
+    ]
+
+
+def _read_name(row: Mapping[str, Any]) -> str:
+    """The container's own name. Docker also lists `/OTHER/ALIAS` for each `--link` to it."""
+    names = (name.removeprefix("/") for name in row.get("Names") or ())
+    return str(next((name for name in names if name and "/" not in name), row["Id"][:12]))
 
 
 def has_endpoint(client: Docker, network_id: str, endpoint_id: str) -> bool:

@@ -14,6 +14,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from weave_cli.base.names import ISOLATED_OPTION
+from weave_cli.net.networks import FALSE_VALUES
 
 #: The value of ISOLATED_OPTION, among both the driver's and the IPAM driver's options.
 ISOLATE_CONTAINERS: Final = "containers"
@@ -26,3 +27,13 @@ POOL_ID_SUFFIX: Final = "-needs-weave-0.6.0-or-later"
 def isolates_containers(options: Mapping[str, object]) -> bool:
     """Whether the network with these options lets ordinary containers talk only with hubs."""
     return options.get(ISOLATED_OPTION) == ISOLATE_CONTAINERS
+
+
+def list_restrictions(options: Mapping[str, str], *, is_internal: bool) -> set[str]:
+    """What a shared network's containers are kept away from."""
+    restrictions = {
+        "outside": is_internal,
+        "automatic network": options.get(ISOLATED_OPTION) not in FALSE_VALUES,
+        "each other": isolates_containers(options),
+    }
+    return {name for name, applies in restrictions.items() if applies}

@@ -1,29 +1,21 @@
-"""The networks that the plugin itself creates in Docker: the default one, and those of `weave network`.
+"""Creates the default network in Docker, and reconnects the stopped containers of a recreated network.
 
-Docker calls the plugin while it creates such a network, so the plugin's sockets must already be listening.
+Docker calls the plugin while it creates a network, so the plugin's sockets must already be listening.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Mapping, Sequence
-from typing import Any, Final
+from collections.abc import Sequence
+from typing import Final
 
 from weave_cli.base.errors import DockerError, RouterError
-from weave_cli.base.names import (
-    GLOBAL_DRIVER,
-    IPV6_OPTION,
-    MESH_DRIVER,
-    MULTICAST_OPTION,
-    SHARED_KEY_OPTION,
-    SHARED_LABEL,
-)
+from weave_cli.base.names import MESH_DRIVER, MULTICAST_OPTION
 from weave_cli.engine.async_client import AsyncDockerClient
-from weave_cli.engine.attachments import DockerNetwork, list_driver_networks
+from weave_cli.engine.attachments import list_driver_networks
 from weave_cli.engine.networks import create_network, remove_network
 from weave_cli.engine.recovery import list_disconnected, reconnect
-from weave_cli.host.netlink.ip_sockets import has_ipv6
 from weave_cli.router_api.aio import AsyncRouterClient
 
 log = logging.getLogger(__name__)
@@ -33,13 +25,11 @@ _MAX_RETRY_S: Final = 10.0
 
 #: By then Docker has finished any request that a killed predecessor of this process sent.
 _RECHECK_S: Final = 30.0
-#: Interval for polling the router's list of networks.
-_INTERVAL_S: Final = 2.0
-
-Row = Mapping[str, Any]
 
 
-class _Networks:
+class NetworkKeeper:
+    """Base of the classes that create networks in Docker."""
+
     def __init__(self, docker: AsyncDockerClient, router: AsyncRouterClient) -> None:
         self._docker = docker
         self._router = router
@@ -73,7 +63,7 @@ class _Networks:
             log.warning("%s", text)
 
 
-class DefaultNetwork(_Networks):
+class DefaultNetwork(NetworkKeeper):
     """Creates the default network `weave`, and recreates it after `docker network prune`.
 
     After an explicit `docker network rm` it is not recreated until the plugin restarts.
@@ -170,86 +160,3 @@ class DefaultNetwork(_Networks):
                 driver,
                 MESH_DRIVER,
             )
-
-
-class MeshWideNetworks(_Networks):
-    """Keeps the networks of `weave network` in sync with the router's list.
-
-    They carry a label in Docker, so that other networks are never touched.
-    """
-
-    def __init__(self, docker: AsyncDockerClient, router: AsyncRouterClient) -> None:
-        super().__init__(docker, router)
-        self._synced: Sequence[tuple[object, ...]] | None = None
-
-    def check_again(self) -> None:
-        """Force a comparison: Docker or the router was unavailable, or networks were pruned."""
-        self._synced = None
-
-    async def run(self) -> None:
-        while True:
-            try:
-                await self.sync()
-            except (DockerError, RouterError) as error:
-                log.debug("cannot synchronize mesh-wide networks yet: %s", error)
-            await asyncio.sleep(_INTERVAL_S)
-
-    async def sync(self) -> None:
-        """Synchronize once; whatever Docker refuses is retried next time."""
-        rows = await self._router.list_network_entries()
-        wanted = [(row["name"], row["version"], row["removed"]) for row in rows]
-        if wanted == self._synced:
-            return
-        existing = {network.name: network for network in await self._docker.call(list_driver_networks)}
-        self._synced = None
-        outcomes = [await self._sync_network(row, existing.get(row["name"])) for row in rows]
-        if all(outcomes):
-            self._synced = wanted
-
-    async def _sync_network(self, row: Row, existing: DockerNetwork | None) -> bool:
-        """Create or remove one network; False if it has to be retried."""
-        try:
-            if row["removed"]:
-                return await self._remove(row, existing)
-            return await self._create(row, existing)
-        except DockerError as error:
-            self._warn_once(f"network {row['name']}: {error.message}")
-            return False
-
-    async def _create(self, row: Row, existing: DockerNetwork | None) -> bool:
-        name = row["name"]
-        subnet6 = row["options"].get(IPV6_OPTION, "") if has_ipv6() else ""
-        if existing is not None:
-            if existing.labels.get(SHARED_LABEL) != name:
-                self._warn_once(
-                    f"cannot create shared network {name}: this host has a different network of that name"
-                )
-            elif (existing.subnet, existing.subnet6, existing.options.get(SHARED_KEY_OPTION)) != (
-                row["subnet"],
-                subnet6,
-                row["key"],
-            ):
-                # Recreated while this host was offline, or created by a release without IPv6.
-                await self._remove(row, existing)
-                return False
-            return True
-        was_created = await self._docker.call(
-            create_network,
-            name,
-            driver=GLOBAL_DRIVER,
-            subnet=row["subnet"],
-            subnet6=subnet6,
-            options={**row["options"], SHARED_KEY_OPTION: row["key"]},
-            labels={SHARED_LABEL: name},
-            is_internal=row["internal"],
-        )
-        if was_created:
-            log.info("created shared network %s with subnet %s", name, row["subnet"])
-            await self._reconnect(name)
-        return was_created
-
-    async def _remove(self, row: Row, existing: DockerNetwork | None) -> bool:
-        if existing is not None and existing.labels.get(SHARED_LABEL) == row["name"]:
-            await self._docker.call(remove_network, existing.id)
-            log.info("removed shared network %s", row["name"])
-        return True

@@ -122,6 +122,7 @@ class MeshWideNetwork(NamedTuple):
             "options": dict(self.options),
             "internal": self.is_internal,
             "hosts": list(self.hosts),
+            "hostStates": None,  # only `weave network inspect` asks the hosts
         }
 
 

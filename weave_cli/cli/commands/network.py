@@ -33,6 +33,8 @@ def network() -> None:
 def create() -> None:
     """Create a network on all hosts.
 
+    Waits up to 10 s for the connected hosts, and names those that are offline or could not follow.
+
     Containers on an --internal network cannot reach the host, so they query weaveDNS at the first address of
     the subnet: for 10.48.0.0/24, run them with --dns 10.48.0.0. It answers only with addresses on that
     network, and forwards nothing. This needs Linux 5.14 or later.
@@ -51,7 +53,7 @@ def list_networks() -> None:
 @network.subcommand("inspect", runs="commands.network_actions:inspect")
 @click.argument("names", nargs=-1, required=True, metavar="NAME...")
 def inspect() -> None:
-    """Print networks as JSON.
+    """Print networks as JSON, with their state on each host.
 
     Like docker, prints those that exist, then fails for the others.
     """
@@ -62,5 +64,15 @@ def inspect() -> None:
 def remove() -> None:
     """Remove a network from all hosts.
 
-    No container on any host may use it.
+    No container on any host may use it. If an offline host returns with running containers on it, the network
+    is restored.
+    """
+
+
+@network.subcommand("wait", runs="commands.network_hosts:wait")
+@click.argument("name")
+def wait() -> None:
+    """Wait until Docker on this host has a network as it is defined.
+
+    Fails after 30 s, or at once if running containers or a local network prevent it.
     """

@@ -15,6 +15,7 @@ from weave_cli.base.escaping import escape_line
 from weave_cli.base.interrupts import FINISHED, uninterruptible
 from weave_cli.base.names import IPV6_OPTION, ISOLATED_OPTION, MESH_NETWORK, PLUGIN_CONTAINER, SHARED_LABEL
 from weave_cli.base.settings import read_settings
+from weave_cli.cli.commands.network_hosts import explain_local_state, read_hosts, wait_for_hosts
 from weave_cli.cli.framework.output_options import get_output
 from weave_cli.cli.framework.session import docker_session
 from weave_cli.cli.output.console import format_list
@@ -74,7 +75,7 @@ def list_networks(*, names: tuple[str, ...]) -> None:
 
 def inspect(*, names: tuple[str, ...]) -> None:
     known = {net.name: net.as_data() for net in _read_networks()}
-    networks = [known[name] for name in names if name in known]
+    networks = [{**known[name], "hostStates": read_hosts(name)} for name in names if name in known]
     get_output().emit("Networks", {"networks": networks}, text=json.dumps(networks, indent=4) + "\n")
     if missing := [name for name in names if name not in known]:
         raise UsageError(
@@ -95,14 +96,19 @@ def _create(name: str, subnet: str | None, options: Sequence[str], *, is_interna
             if "=" not in option:
                 raise UsageError(f"option has no value: {option}", hint="Use KEY=VALUE.")
         if any(network.name == name for network in list_driver_networks(docker)):
-            raise UsageError(f"network {name} already exists in Docker on this host")
+            raise UsageError(
+                f"network {name} already exists in Docker on this host",
+                hint="To share a local network, stop its containers and remove it first.",
+            )
         progress.progress(f"waiting for network {name}")
         with uninterruptible(FINISHED):  # other hosts may create it immediately
             reason = call_router(
                 lambda api: api.create_network(name, subnet, options, is_internal=is_internal), settings
             )
             _wait_for_docker(docker, name, exists=True)
-    created = next(net for net in _read_networks() if net.name == name)
+        created = next(net for net in _read_networks() if net.name == name)
+        progress.progress("waiting for the other hosts")
+        wait_for_hosts(name)
     default_subnet = call_router(lambda api: api.default_subnet(), settings)
     if parse_subnet(created.subnet).network.overlaps(default_subnet.network):
         # Docker saves the network in the container's settings before it rejects the connection, and then
@@ -129,7 +135,7 @@ def remove(*, name: str) -> None:
                 with uninterruptible(FINISHED):
                     call_router(lambda api: api.remove_network(name), settings)
                     _wait_for_docker(docker, name, exists=False)
-                return
+                break
             except RequestRefusedError as error:
                 if error.reason is not Reason.NETWORK_IN_USE:
                     raise
@@ -140,6 +146,13 @@ def remove(*, name: str) -> None:
                     raise
             is_first = False
             time.sleep(_POLL_S)
+        progress.progress("waiting for the other hosts")
+        wait_for_hosts(name)
+    if any(network.name == name for network in _read_networks()):
+        get_output().notice(
+            f"WARNING: network {name} exists again: another host still uses it, or has created it.",
+            NoticeCode.NETWORK_KEPT,
+        )
 
 
 def _refuse_if_exposed(api: RouterClient, name: str) -> None:
@@ -171,6 +184,6 @@ def _wait_for_docker(docker: Docker, name: str, *, exists: bool) -> None:
                 f"network {name} was created in the mesh, but Docker on this host does not have it yet"
                 if exists
                 else f"network {name} was removed from the mesh, but Docker on this host still has it",
-                hint=f"See 'docker logs {PLUGIN_CONTAINER}'.",
+                hint=explain_local_state(name) or f"See 'docker logs {PLUGIN_CONTAINER}'.",
             )
         time.sleep(_POLL_S)

@@ -22,6 +22,7 @@ from weave_cli.cli.doctor.checks.discovery import check_discovery
 from weave_cli.cli.doctor.checks.exposures import check_exposures
 from weave_cli.cli.doctor.checks.firewall import check_firewall
 from weave_cli.cli.doctor.checks.gateway import check_gateway
+from weave_cli.cli.doctor.checks.networks import check_networks, check_versions
 from weave_cli.cli.doctor.checks.plugin import check_plugin
 from weave_cli.cli.doctor.checks.resolvers import check_resolvers
 from weave_cli.cli.doctor.context import CheckContext, DockerRequiredError, read_context
@@ -42,7 +43,9 @@ CATEGORIES: Final[Mapping[str, Callable[[CheckContext], Iterable[Finding]]]] = {
     "connections": connections.check_mesh,
     "clocks": lambda context: peers.check_clocks(context.peers, context.report),
     "names": peers.check_names,
+    "versions": lambda context: check_versions(context.report),
     "plugin": check_plugin,
+    "networks": lambda context: check_networks(context.report),
     "gateway": check_gateway,
     "containers": containers.check_containers,
     "dns": check_resolvers,

@@ -21,7 +21,9 @@ from weave_cli.router_api.report.host_states import (
     list_notes,
     summarize,
 )
+from weave_cli.router_api.report.networks import describe_with_fix
 from weave_cli.router_api.report.reports import ROUND_TRIP, LocalConnection, Report
+from weave_cli.router_api.report.versions import describe_versions
 
 #: Up to this many healthy hosts get a line each.
 _MAX_HEALTHY_ROWS: Final = 4
@@ -45,7 +47,8 @@ def draw_hosts(
     """Yield a summary line, then hosts with problems, then healthy hosts."""
     hosts = list_hosts(report)
     local = [*list_local_problems(report), *pending]
-    is_healthy, summary = summarize(hosts, local)
+    networks = report.get("NetworkProblems", [])
+    is_healthy, summary = summarize(hosts, local, networks)
     if is_healthy:
         headline = [styled("OK", "good"), styled(summary)]
     else:
@@ -53,7 +56,7 @@ def draw_hosts(
         spare = min(width, _HEADLINE_WIDTH) - sum(map(len, headline)) - 2 * _GAP
         headline[1].pad_right(max(0, spare))
     yield from render(make_table([headline], gap=_GAP), colour=colour)
-    for problem in local:
+    for problem in (*local, *map(describe_with_fix, networks[:_MAX_PROBLEMS])):
         yield from wrap_prose(escape_line(problem), width)
     healthy = [host for host in hosts if host.state is HostState.OK]
     unhealthy = [host for host in hosts if host.state is not HostState.OK]
@@ -66,7 +69,7 @@ def draw_hosts(
         yield f"{len(rest)} more: {', '.join(dict.fromkeys(host.state for host in rest))}"
     if len(healthy) > _MAX_HEALTHY_ROWS:
         yield f"{len(healthy)} {'more' if listed else 'other'} hosts: {_describe_healthy(healthy)}"
-    for note in list_notes(hosts):
+    for note in filter(None, (*list_notes(hosts), describe_versions(report))):
         lines = wrap_prose(escape_line(note), width - len("note: "))
         yield from render(make_table([("note:", Text("\n".join(lines)))], gap=1))
 

@@ -18,6 +18,7 @@ from weave_cli.router_api.container_records import Health
 from weave_cli.router_api.report.exposures import ExposureStatus
 from weave_cli.router_api.report.leaks import Leaks
 from weave_cli.router_api.report.named_addresses import map_named_addresses
+from weave_cli.router_api.report.networks import NetworkProblem, format_fix
 from weave_cli.router_api.report.report_states import (
     CONNECTION_STATES,
     find_ring_state,
@@ -57,6 +58,8 @@ def overview(report: Report | None, services: DaemonStatus) -> dict[str, Any]:
         "ipam": None if report is None or "IPAM" not in report else _ipam_overview(report["IPAM"]),
         "dns": None if report is None or "DNS" not in report else _dns_overview(report["DNS"]),
         "exposures": [] if report is None else list(map(_exposure, report.get("Exposures", ()))),
+        "networkProblems": [] if report is None else list(map(_problem, report.get("NetworkProblems", ()))),
+        "otherVersions": {} if report is None else report.get("OtherVersions", {}),
         "plugin": {"driver": "weave", "leaks": _leaks(services.leaks)} if services.has_plugin else None,
         "proxy": {"addresses": list(services.proxy)} if services.proxy else None,
         "storage": None if report is None or "Storage" not in report else _storage(report["Storage"]),
@@ -71,6 +74,16 @@ def _exposure(exposure: ExposureStatus) -> dict[str, Any]:
         "allowFrom": exposure["AllowFrom"],
         "dnsServer": exposure["DNSServer"] or None,
         "error": exposure["Error"] or None,
+    }
+
+
+def _problem(problem: NetworkProblem) -> dict[str, Any]:
+    return {
+        "network": problem["Network"],
+        "host": problem["NickName"],
+        "state": problem["State"],
+        "details": problem["Details"],
+        "fix": format_fix(problem) or None,
     }
 
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+
 from aiohttp import web
 
 from weave_cli.base.errors import UsageError, WeaveError
@@ -17,6 +19,8 @@ from weave_cli.router.http.parameters import (
     text_response,
 )
 from weave_cli.router.http.roles import RouterService
+from weave_cli.router.networks.definitions import is_valid_name
+from weave_cli.router_api.network_copies import decode_copy
 
 
 class NetworkRoutes:
@@ -34,6 +38,9 @@ class NetworkRoutes:
             web.get("/network", self.list_networks, allow_head=False),
             web.put("/network/{name}", self.create),
             web.delete("/network/{name}", self.remove),
+            web.get("/network/{name}/hosts", self.list_hosts, allow_head=False),
+            web.post("/network-watch", self.watch),
+            web.put("/network-copies", self.put_copies),
         ]
 
     # The host's own addresses on the network
@@ -91,6 +98,31 @@ class NetworkRoutes:
 
     async def remove(self, request: web.Request) -> web.Response:
         self._router.networks.remove(request.match_info["name"])
+        return web.Response(status=204)
+
+    async def list_hosts(self, request: web.Request) -> web.Response:
+        name = request.match_info["name"]
+        status = self._router.network_status
+        if read_flag(await read_form(request), "local"):
+            return json_response([await status.inspect_local(name)])
+        return json_response(await status.inspect(name, self._router.report()))
+
+    async def watch(self, request: web.Request) -> web.Response:
+        feed = self._router.network_status.feed
+        if not await feed.watch((await read_form(request)).get("revision", "")):
+            return text_response("the router is stopping\n", status=503)
+        return json_response({"revision": feed.revision, "networks": self._router.networks.networks()})
+
+    async def put_copies(self, request: web.Request) -> web.Response:
+        form = await read_form(request)
+        try:
+            rows = json.loads(form.get("copies", ""))
+        except (ValueError, RecursionError):
+            rows = None
+        if not isinstance(rows, dict):
+            raise UsageError("copies is not a JSON object")
+        copies = {name: decode_copy(row) for name, row in rows.items() if is_valid_name(name)}
+        self._router.network_status.feed.report(form.get("revision", ""), copies)
         return web.Response(status=204)
 
 

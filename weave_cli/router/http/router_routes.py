@@ -127,7 +127,12 @@ class RouterRoutes:
 
     async def overview(self, _request: web.Request) -> web.Response:
         router = self._router
-        overview = make_overview(router.report(), router.networks.networks(), router.ipv6_subnets.find())
+        overview = make_overview(
+            router.report(),
+            router.networks.networks(),
+            router.ipv6_subnets.find(),
+            router.network_status.list_exposures(),
+        )
         return web.json_response(overview, headers={"Cache-Control": "no-store"})
 
     async def metrics(self, _request: web.Request) -> web.Response:

@@ -23,7 +23,9 @@ from weave_cli.net.addresses import (
     parse_any_address,
     parse_any_cidr,
 )
+from weave_cli.net.container_isolation import isolates_containers
 from weave_cli.net.ipv6 import find_ipv4
+from weave_cli.net.roles import Role
 from weave_cli.router_api.report.host_states import (
     Host,
     list_hosts,
@@ -33,8 +35,10 @@ from weave_cli.router_api.report.host_states import (
 )
 from weave_cli.router_api.report.mesh_lines import choose_lines
 from weave_cli.router_api.report.named_addresses import map_named_addresses
+from weave_cli.router_api.report.networks import HostExposure, describe_reason, format_fix
 from weave_cli.router_api.report.report_states import describe_joining
 from weave_cli.router_api.report.reports import Member, Report
+from weave_cli.router_api.report.versions import describe_versions
 
 
 @cache
@@ -59,18 +63,24 @@ def load_page() -> tuple[bytes, Mapping[str, str]]:
 
 
 def make_overview(
-    report: Report, networks: Sequence[Mapping[str, Any]], subnet6: Cidr | None = None
+    report: Report,
+    networks: Sequence[Mapping[str, Any]],
+    subnet6: Cidr | None = None,
+    exposures: Mapping[str, Mapping[str, HostExposure]] | None = None,
 ) -> dict[str, Any]:
     """Build the data that the status page shows.
 
     networks: as `GET /network` lists them. subnet6: the IPv6 subnet of the automatic network.
+    exposures: by peer name and network.
     """
     router = report["Router"]
     others = list_hosts(report)
     problems = list(list_local_problems(report))
     own = Host(key=router["Name"], label=router["NickName"], is_in_mesh=True)
     hosts = sorted([own, *others], key=lambda host: not host.needs_attention)
-    is_healthy, summary = summarize(others, problems)
+    network_problems = report.get("NetworkProblems", [])
+    affected = {problem["Name"] for problem in network_problems} | ({own.key} if problems else set())
+    is_healthy, summary = summarize(others, problems, network_problems)
     lines = choose_lines(router, others)
     labels = {host.key: host.label for host in hosts if host.is_in_mesh}
     unlinked = defaultdict(list)
@@ -91,13 +101,15 @@ def make_overview(
         "summary": summary,
         "about": " · ".join(about),
         "problems": problems,
-        "notes": list_notes(others),
+        "notes": list(filter(None, (*list_notes(others), describe_versions(report)))),
+        "networks": _list_networks(report, networks, exposures or {}, labels),
         "lines": lines.pairs,
         "note": lines.note,
         "hosts": [
             {
                 **_describe(host),
-                "state": "needs attention" if host is own and problems else host.state,
+                "state": "needs attention" if host.key in affected and not host.has_problem else host.state,
+                "version": report.get("OtherVersions", {}).get(host.key, ""),
                 "containers": containers[host.key],
                 "networks": sorted({container["network"] for container in containers[host.key]} - {""}),
                 "ranges": ranges[host.key],
@@ -108,6 +120,47 @@ def make_overview(
             for host in hosts
         ],
     }
+
+
+def _list_networks(
+    report: Report,
+    networks: Sequence[Mapping[str, Any]],
+    exposures: Mapping[str, Mapping[str, HostExposure]],
+    labels: Mapping[str, str],
+) -> list[dict[str, Any]]:
+    """The automatic network, the shared ones, and removed ones that still have a problem."""
+    facts = {MESH_NETWORK: [report["IPAM"]["DefaultSubnet"], "automatic"]} if "IPAM" in report else {}
+    facts |= {network["name"]: _list_facts(network) for network in networks if not network["removed"]}
+    problems = defaultdict(list)
+    for problem in report.get("NetworkProblems", ()):
+        facts.setdefault(problem["Network"], ["removed"])
+        problems[problem["Network"]].append(
+            {"host": problem["NickName"], "reason": describe_reason(problem), "fix": format_fix(problem)}
+        )
+    with_hubs = {network["name"] for network in networks if isolates_containers(network["options"])}
+    return [
+        {
+            "name": name,
+            "facts": facts[name],
+            "problems": problems[name],
+            "exposures": [
+                {"host": labels.get(host, host), "isHub": name in with_hubs, **by_network[name]}
+                for host, by_network in sorted(exposures.items())
+                if name in by_network
+            ],
+        }
+        for name in sorted(facts, key=lambda name: not problems[name])
+    ]
+
+
+def _list_facts(network: Mapping[str, Any]) -> list[str]:
+    facts = [
+        network["subnet"],
+        network["options"].get(IPV6_OPTION),
+        "internal" if network["internal"] else "",
+        "containers isolated" if isolates_containers(network["options"]) else "",
+    ]
+    return list(filter(None, facts))
 
 
 def _describe_encryption(report: Report) -> str:
@@ -174,6 +227,13 @@ def _list_containers(
     Routers know remote containers only through weaveDNS.
     """
     rows = map_named_addresses(report["DNS"]) if "DNS" in report else {}
+    hubs = {
+        (record["Origin"], address)
+        for record in (report["DNS"].get("Containers", ()) if "DNS" in report else ())
+        for endpoint in record["Endpoints"]
+        if endpoint.get("Role") == Role.HUB
+        for address in endpoint["Addresses"]
+    }
     containers = defaultdict(list)
     for (host, container, address), row in rows.items():
         containers[host].append(
@@ -182,6 +242,7 @@ def _list_containers(
                 "names": row.names,
                 "address": address,
                 "network": row.network or _find_network(parse_any_address(address), subnets),
+                "isHub": (host, address) in hubs,
                 "service": row.service,
                 "health": row.health,
             }

@@ -9,6 +9,7 @@ from collections import Counter
 from collections.abc import Iterable
 
 from weave_cli.router_api.report.exposures import describe_exposure
+from weave_cli.router_api.report.networks import describe_with_fix
 from weave_cli.router_api.report.report_states import (
     CONNECTION_STATES,
     REVOKED,
@@ -21,6 +22,7 @@ from weave_cli.router_api.report.report_states import (
     list_owners,
 )
 from weave_cli.router_api.report.reports import ROUND_TRIP, Ipam, LocalConnection, Report, Router
+from weave_cli.router_api.report.versions import describe_versions
 
 
 class NoSuchPageError(Exception):
@@ -129,6 +131,8 @@ def _router_block(report: Report) -> str:
         ("TrustedSubnets", ", ".join(router["TrustedSubnets"]) or "none"),
         *(("NameConflict", describe_conflict(conflict)) for conflict in router.get("NameConflicts", ())),
         *(("Exposed", describe_exposure(exposure)) for exposure in report.get("Exposures", ())),
+        *(("NetworkProblem", describe_with_fix(problem)) for problem in report.get("NetworkProblems", ())),
+        *([("Note", describe_versions(report))] if "OtherVersions" in report else []),
         *_describe_old_password(router),
         *([] if router.get("IsAdmitted", True) else [("Revoked", REVOKED)]),
         *([("Storage", describe_storage(report["Storage"]))] if "Storage" in report else []),

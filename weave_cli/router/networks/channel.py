@@ -13,7 +13,13 @@ from typing import Final
 
 from weave_cli.base.names import PeerName
 from weave_cli.router.mesh.gossip import Gossiper, PeerDirectory
-from weave_cli.router.networks.definitions import MAX_NETWORKS, Definition, merge_definitions, next_version
+from weave_cli.router.networks.definitions import (
+    MAX_NETWORKS,
+    Definition,
+    Held,
+    merge_definitions,
+    next_version,
+)
 from weave_cli.router.networks.messages import NetworkUpdate, Presence, decode_update
 
 log = logging.getLogger(__name__)
@@ -42,6 +48,10 @@ class NetworkChannel(Gossiper):
         self._on_defined = on_defined
         self._is_owner_away = is_owner_away
         self._networks: dict[str, Definition] = {}
+        self.held: dict[str, Held] = {}
+        """Maintained by the arbiter."""
+        self.removed: dict[str, Definition] = {}
+        """The definition that last lost against each tombstone in a merge."""
         self._ignored: set[str] = set()
         """Networks for which the clock warning was logged."""
         self._us = us
@@ -69,9 +79,16 @@ class NetworkChannel(Gossiper):
         return frozenset(name for name, presence in self._presences.items() if vni in presence.vnis)
 
     @property
-    def networks(self) -> Mapping[str, Definition]:
-        """Definitions by name, including removed ones."""
+    def latest(self) -> Mapping[str, Definition]:
+        """The mesh's definitions by name, including removed ones."""
         return self._networks
+
+    @property
+    def networks(self) -> Mapping[str, Definition]:
+        """Like `latest`, but with the definitions that this host's containers still use."""
+        if not self.held:
+            return self._networks
+        return self._networks | {name: held.definition for name, held in self.held.items()}
 
     def restore(self, networks: Mapping[str, Definition]) -> None:
         self._networks = dict(networks)
@@ -87,15 +104,33 @@ class NetworkChannel(Gossiper):
         if expired and not self._is_owner_away():
             for name in expired:
                 del self._networks[name]
+                self.removed.pop(name, None)
             self._on_defined()
 
     def define(self, name: str, definition: Definition, now: float) -> None:
         """Create or change a network on all hosts; the version is chosen here."""
         before = self._networks.get(name)
         version = next_version(now, -1 if before is None else before.version)
-        self._networks[name] = replace(definition, version=version)
+        origin = version if before is None else min(before.origin, self.networks[name].origin)
+        self._networks[name] = replace(definition, version=version, origin=origin)
+        self.removed.pop(name, None)
         self._on_defined()
-        self.channel.broadcast(NetworkUpdate({}, {name: self._networks[name]}))
+        self.publish(name)
+
+    def reinstate(self, name: str, definition: Definition) -> None:
+        """Override the latest definition, but no later one that is still on its way. The caller stores it."""
+        self._networks[name] = replace(definition, version=next_version(0, self._networks[name].version))
+        self.removed.pop(name, None)
+        self.publish(name)
+
+    def publish(self, name: str) -> None:
+        self.channel.broadcast(self._select([name]))
+
+    def send_to(self, peer: PeerName, name: str) -> None:
+        self.channel.unicast(peer, self._select([name]).encode(0))
+
+    def _select(self, names: Iterable[str]) -> NetworkUpdate:
+        return NetworkUpdate({}, {name: self._networks[name] for name in names if name in self._networks})
 
     def peers_forgotten(self, names: Iterable[PeerName]) -> None:
         removed = [name for name in names if self._presences.pop(name, None) is not None]
@@ -160,10 +195,17 @@ class NetworkChannel(Gossiper):
         changed = {
             name: definition for name, definition in merged.items() if self._networks.get(name) != definition
         }
+        for name in received.keys() & self._networks.keys():
+            loser = self._networks[name] if name in changed else received[name]
+            if not merged[name].is_removed:
+                self.removed.pop(name, None)
+            elif not loser.is_removed:
+                self.removed[name] = loser
         if changed:
             self._networks = merged
             self._on_defined()
-        return changed
+        # A definition may just have been reinstated.
+        return {name: self._networks[name] for name in changed}
 
     def _announce(self, vnis: frozenset[int], now: float, *, above: int = 0) -> None:
         before = self._presences.get(self._us)

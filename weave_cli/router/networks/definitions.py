@@ -14,15 +14,17 @@ without coordinating with other hosts, so these networks are in a separate table
 
 from __future__ import annotations
 
+import hashlib
+import json
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import lru_cache
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from weave_cli.base.errors import UsageError
 from weave_cli.net.addresses import Cidr, parse_subnet
-from weave_cli.net.container_isolation import KEY_PREFIX, isolates_containers
+from weave_cli.net.container_isolation import KEY_PREFIX, isolates_containers, list_restrictions
 
 MAX_VERSION: Final = (1 << 63) - 1
 #: Limit for known names and for names in a message, including tombstones. weave 0.2.0 and earlier close the
@@ -61,6 +63,11 @@ class Definition:
     is_removed: bool = False
     allocated_from: str | None = None
     """The part of the allocation range that the subnet maps to; None if the subnet is inside the range."""
+    origin: int = field(default=0, repr=False)
+    """The version at which the name was first used; 0 if a release before 0.6.0 has dropped this field.
+
+    It is not part of `repr`, so that all releases order definitions alike.
+    """
 
     @property
     def reserved(self) -> Cidr:
@@ -71,12 +78,16 @@ class Definition:
     def isolates_containers(self) -> bool:
         return isolates_containers(dict(self.options))
 
+    @property
+    def restrictions(self) -> set[str]:
+        return list_restrictions(dict(self.options), is_internal=self.is_internal)
+
     def overrides(self, other: Definition) -> bool:
         """Whether this definition takes precedence over another.
 
         The order is total, so that all hosts pick the same definition regardless of arrival order.
         """
-        return (self.version, repr(self)) > (other.version, repr(other))
+        return (self.version, repr(self), self.origin) > (other.version, repr(other), other.origin)
 
     def is_expired(self, now: float) -> bool:
         """Whether this is a tombstone that is old enough for all hosts to know it, or is dated far ahead."""
@@ -84,6 +95,28 @@ class Definition:
 
     def is_from_the_future(self, now: float) -> bool:
         return self.version > (now + _CLOCK_MARGIN_S) * 1000
+
+
+class Held(NamedTuple):
+    """A definition that this host still applies, although there is a later one."""
+
+    definition: Definition
+    yields_to: str = ""
+    """The fingerprint of the definition that replaces it when its containers stop; empty while undecided."""
+
+
+@lru_cache(maxsize=4 * MAX_NETWORKS)
+def fingerprint(name: str, definition: Definition) -> str:
+    """Identify a network's settings, regardless of when they were defined."""
+    settings = [
+        name,
+        definition.subnet,
+        definition.allocated_from,
+        definition.options,
+        definition.is_internal,
+        definition.is_removed,
+    ]
+    return hashlib.sha256(json.dumps(settings).encode()).hexdigest()[:12]
 
 
 def next_version(now: float, above: int) -> int:
@@ -94,9 +127,13 @@ def next_version(now: float, above: int) -> int:
     return min(max(int(now * 1000), above + 1), MAX_VERSION)
 
 
+def is_valid_name(name: str) -> bool:
+    return _NAME.fullmatch(name) is not None
+
+
 def check_name(name: str) -> None:
     """Validate a network name. Raises UsageError for an invalid name."""
-    if not _NAME.fullmatch(name):
+    if not is_valid_name(name):
         raise UsageError(
             f"invalid network name {name!r:.80}",
             hint="Use up to 63 letters, digits, '.', '_' and '-', starting with a letter or digit.",
@@ -127,6 +164,7 @@ def encode_definitions(definitions: Mapping[str, Definition]) -> dict[str, Any]:
             "internal": definition.is_internal,
             "removed": definition.is_removed,
             **({"allocatedFrom": definition.allocated_from} if definition.allocated_from else {}),
+            **({"origin": definition.origin} if definition.origin else {}),
         }
         for name, definition in sorted(definitions.items())
     }
@@ -171,8 +209,15 @@ def _decode_definition(row: Any) -> Definition:
                 is_internal=is_internal,
                 is_removed=is_removed,
                 allocated_from=_decode_allocated_from(row.get("allocatedFrom"), parse_subnet(subnet)),
+                origin=_decode_origin(row.get("origin", 0), version),
             )
     raise UsageError(f"malformed network definition: {row!r:.80}")
+
+
+def _decode_origin(origin: Any, version: int) -> int:
+    if type(origin) is not int or origin < 0:
+        raise UsageError(f"invalid origin of a network definition: {origin!r:.40}")
+    return min(origin, version)
 
 
 def _decode_allocated_from(text: Any, subnet: Cidr) -> str | None:

@@ -1,6 +1,6 @@
 """Creates, lists, removes and stores the networks of `weave network` for the HTTP API.
 
-The plugin on each host polls the list and creates the networks in its Docker daemon.
+The plugin on each host watches the list and creates the networks in its Docker daemon.
 """
 
 from __future__ import annotations
@@ -21,6 +21,7 @@ from weave_cli.router.networks.definitions import (
     MAX_NETWORKS,
     TOMBSTONE_S,
     Definition,
+    Held,
     check_name,
     decode_definitions,
     decode_tables,
@@ -43,6 +44,8 @@ log = logging.getLogger(__name__)
 
 #: Keys in the store. weave 0.2.0 and earlier read only the first.
 _KEYS: Final = ("networks", "networksOutside")
+#: Since 0.6.0: the definitions that this host holds, each with `yieldsTo`.
+_HELD_KEY: Final = "networksHeld"
 _SURVEY_CACHE_S: Final = 5.0
 #: Prefix length of automatically chosen subnets.
 _CHOSEN_PREFIX_LEN: Final = 24
@@ -89,18 +92,25 @@ class NetworkDirectory:
         try:
             tables = {key: json.loads(text) for key, text in texts.items() if text is not None}
             self._channel.restore(decode_tables(tables))
+            rows = json.loads(self._store.find_text(_HELD_KEY) or "{}")
+            for name, definition in decode_definitions(rows).items():
+                self._channel.held[name] = Held(definition, rows[name].get("yieldsTo", ""))
         except (ValueError, UsageError) as error:
             log.error("cannot load the stored networks: %s", error)
 
     def save(self) -> None:
         """Store the current definitions."""
-        tables = encode_tables(self._channel.networks)
+        tables = encode_tables(self._channel.latest)
         for key in _KEYS:
             self._store.save_text(key, json.dumps(tables.get(key, {})))
+        rows = encode_definitions({name: held.definition for name, held in self._channel.held.items()})
+        for name, held in self._channel.held.items():
+            rows[name]["yieldsTo"] = held.yields_to
+        self._store.save_text(_HELD_KEY, json.dumps(rows))
 
     def networks(self) -> Sequence[Mapping[str, Any]]:
         """All networks by name, with their options for Docker and the hosts that have containers on them."""
-        rows = encode_definitions(self._channel.networks)
+        rows = encode_definitions({name: self._accepted(name) for name in self._channel.latest})
         return [
             {"name": name, "key": self._key(name), **row, "hosts": self._hosts(name)}
             for name, row in rows.items()
@@ -160,7 +170,7 @@ class NetworkDirectory:
         check_name(name)
         if self._whole is None:
             raise UsageError("cannot create a network: the address allocator is disabled")
-        known = self._channel.networks.get(name)
+        known = self._channel.latest.get(name)
         if known is not None and not known.is_removed:
             raise UsageError(f"network {name} already exists, with subnet {known.subnet}")
         if not self._channel.has_room(name, self._clock()):
@@ -195,8 +205,13 @@ class NetworkDirectory:
         self._channel.define(name, removed, self._clock())
         self._pump()
 
+    def _accepted(self, name: str) -> Definition:
+        """The definition that Docker should have: the latest, unless this host may still dispute it."""
+        held = self._channel.held.get(name)
+        return held.definition if held and not held.yields_to else self._channel.latest[name]
+
     def _key(self, name: str) -> str:
-        return network_key(name, self._channel.networks[name])
+        return network_key(name, self._accepted(name))
 
     def _hosts(self, name: str) -> list[str]:
         holders = self._channel.holders(derive_isolated_network(self._key(name)).vni)
@@ -261,7 +276,8 @@ class NetworkDirectory:
         return place_outside(whole, blocks, parts(), self.subnets()) or Placement(first)
 
     def _active(self) -> list[Definition]:
-        return [network for network in self._channel.networks.values() if not network.is_removed]
+        held = (entry.definition for entry in self._channel.held.values())
+        return [network for network in (*self._channel.latest.values(), *held) if not network.is_removed]
 
     def _reserved(self) -> list[Cidr]:
         return [network.reserved for network in self._active()]

@@ -1,4 +1,4 @@
-"""Builds the parts for `weave network`. They need no start or stop."""
+"""Builds the parts for `weave network`."""
 
 from __future__ import annotations
 
@@ -15,7 +15,10 @@ from weave_cli.router.dns.subsystem import DnsSubsystem
 from weave_cli.router.networks.channel import NetworkChannel
 from weave_cli.router.networks.directory import NetworkDirectory
 from weave_cli.router.networks.internal_dns_sockets import InternalDnsSockets
+from weave_cli.router.networks.monitor import NetworkMonitor
+from weave_cli.router.networks.peer_versions import Ask
 from weave_cli.router.networks.placement import SubnetSurvey, list_blocks, overlaps_any
+from weave_cli.router.networks.status import NetworkStatus
 from weave_cli.router.peers.inquiries import InquiryService
 
 #: The inquiry topic. weave 0.2.0 and earlier respond with an error; Go routers do not respond.
@@ -33,23 +36,26 @@ class NetworksSubsystem:
         *,
         survey: Callable[[], Awaitable[SubnetSurvey]],
         list_available: Callable[[], list[Range]],
+        ask: Ask,
+        count_free: Callable[[Cidr], int],
         is_owner_away: Callable[[], bool],
         on_defined: Callable[[], None],
     ) -> None:
         """Build the network channel and directory, and connect them to the data path.
 
-        dns: None without weaveDNS. For the callbacks, see NetworkChannel and NetworkDirectory.
+        dns: None without weaveDNS. For the callbacks, see NetworkChannel, NetworkDirectory and NetworkStatus.
         """
         options = context.options
         self._context = context
+        self._datapath = datapath
         self._registry = dns.registry if dns else None
         self._internal_dns = InternalDnsSockets(context.name, dns, ttl=options.dns_ttl) if dns else None
         self._on_defined = on_defined
         self.channel: NetworkChannel = NetworkChannel(
             context.name,
             context.node,
-            on_change=lambda: datapath.set_isolated_members(self.channel.members()),
-            on_defined=self._definitions_changed,
+            on_change=self._members_changed,
+            on_defined=lambda: self.monitor.definitions_changed(),
             is_owner_away=is_owner_away,
         )
         self.directory = NetworkDirectory(
@@ -65,11 +71,39 @@ class NetworksSubsystem:
             find_mtu=datapath.upkeep.find_mtu,
         )
         self.directory.restore()
+        self.monitor: NetworkMonitor = NetworkMonitor(
+            context.node,
+            self.channel,
+            clock=context.clock,
+            pump=context.pump.run,
+            on_applied=self._definitions_changed,
+            on_sync=lambda: self.status.versions.check_soon(),
+        )
+        self.status: NetworkStatus = NetworkStatus(
+            context.node, self.channel, self.monitor, ask=ask, count_free=count_free
+        )
         self._update_registry()
         datapath.upkeep.has_ipv6_networks = lambda: (
             options.ipv6 or bool(options.ipv6_subnet) or self.directory.has_ipv6()
         )
         datapath.report_isolated_networks_to(self._announce)
+
+    def start(self) -> None:
+        self.monitor.start()
+        self.status.versions.start()
+
+    def stop(self) -> None:
+        self.monitor.stop()
+        self.status.versions.stop()
+
+    def peers_forgotten(self, names: frozenset[PeerName]) -> None:
+        self.channel.peers_forgotten(names)
+        self.monitor.reports.peers_forgotten(names)
+
+    def _members_changed(self) -> None:
+        self._datapath.set_isolated_members(self.channel.members())
+        if any(network.is_removed for network in self.channel.latest.values()):
+            self.monitor.update_soon()
 
     def _definitions_changed(self) -> None:
         self.directory.save()
@@ -88,6 +122,7 @@ class NetworksSubsystem:
     def _announce(self, vnis: frozenset[int]) -> None:
         self._update_internal_dns()
         self.channel.set_ours(vnis, self._context.clock())
+        self.monitor.update_soon()
         self._context.pump.run()
 
 

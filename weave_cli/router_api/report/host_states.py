@@ -30,6 +30,7 @@ from weave_cli.router_api.report.connections import (
     find_slowdown,
     is_needed,
 )
+from weave_cli.router_api.report.networks import NetworkProblem
 from weave_cli.router_api.report.report_states import (
     REVOKED,
     RingState,
@@ -209,9 +210,14 @@ def list_notes(hosts: Sequence[Host]) -> list[str]:
     return notes if rest <= 1 else [*notes[:_MAX_NOTES], f"{rest} more paths are slower; see 'weave doctor'"]
 
 
-def summarize(hosts: Sequence[Host], local_problems: Sequence[str]) -> tuple[bool, str]:
+def summarize(
+    hosts: Sequence[Host], local_problems: Sequence[str], network_problems: Sequence[NetworkProblem] = ()
+) -> tuple[bool, str]:
     """Return whether all hosts are healthy, and a summary whose count includes this host."""
-    unhealthy = sum(host.needs_attention for host in hosts) + bool(local_problems)
+    affected = {problem["Name"] for problem in network_problems}
+    unhealthy = sum(host.needs_attention or host.key in affected for host in hosts)
+    if local_problems or any(problem["IsLocal"] for problem in network_problems):
+        unhealthy += 1
     if not hosts:
         return not unhealthy, "this host is the only one"
     total = f"{len(hosts) + 1} hosts"

@@ -38,7 +38,7 @@ def test_inspect_prints_json_and_fails_for_unknown_names(api: CannedRouterApi, c
     api.answers["GET /network"] = _LISTED
     assert root.run(["network", "inspect", "nosuch", "shop"]) == 1
     out, err = capsys.readouterr()
-    assert json.loads(out) == [_SHOP]
+    assert json.loads(out) == [{**_SHOP, "hostStates": []}]
     assert err.startswith("no such shared network: nosuch\n")
     assert root.run(["network", "inspect", "shop"]) == 0
 
@@ -99,6 +99,34 @@ def test_interrupt_before_the_request_creates_nothing(
     _change_at_third_poll(engine, interrupted_poll=1)
     assert root.run(["network", "create", "shop"]) == 130
     assert NOTHING in capsys.readouterr().err and not api.asked
+
+
+def test_create_waits_a_limited_time_and_names_the_hosts_that_did_not_follow(
+    engine: FakeEngine, api: CannedRouterApi, capsys: Output, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    states = {"a": "ready", "b": "pending", "c": "offline"}
+    hosts = [
+        {"name": name, "nickname": name, "state": state, "details": [], "containers": []}
+        for name, state in states.items()
+    ]
+    api.answers["GET /network/shop/hosts"] = (200, json.dumps(hosts))
+    api.answers["GET /ipinfo/defaultsubnet"] = (200, "10.32.0.0/12")
+    monkeypatch.setattr("weave_cli.cli.commands.network_hosts._LIMITS_S", {"pending": 0.1})
+    _change_at_third_poll(engine)
+    assert root.run(["network", "create", "shop"]) == 0
+    out, err = capsys.readouterr()
+    assert (out, err.count("WARNING")) == ("10.48.0.0/24\n", 2)
+    assert "b has not applied" in err and "c is offline" in err
+
+
+def test_isolate_containers_excludes_the_isolation_option(capsys: Output) -> None:
+    assert (
+        root.run(
+            ["--local", "network", "create", "--isolate-containers", "--opt=works.weave.isolated=0", "a"]
+        )
+        == 1
+    )
+    assert "cannot be combined" in capsys.readouterr().err
 
 
 def test_help_accepts_a_subcommand(capsys: Output) -> None:

@@ -30,7 +30,13 @@ def test_addresses_of_both_families_are_listed_with_their_network() -> None:
         for address in expected
     ]
     networks = [
-        {"name": name, "subnet": subnet, "removed": False, "options": {IPV6_OPTION: subnet6}}
+        {
+            "name": name,
+            "subnet": subnet,
+            "internal": False,
+            "removed": False,
+            "options": {IPV6_OPTION: subnet6},
+        }
         for name, subnet, subnet6 in (("shop", "10.48.0.0/24", "fd00:2::/64"), ("bad", "10.48.1.0/24", "?"))
     ]
     (host,) = make_overview(report, networks, parse_any_cidr("fd00:1::/64"))["hosts"]

@@ -6,10 +6,17 @@ import asyncio
 import json
 from collections.abc import Awaitable, Callable
 from typing import Any
+from unittest.mock import patch
+
+import pytest
 
 from tests.fakes.docker_engine import FakeDocker, FakeEngine
 from tests.fakes.router_api import FakeRouterApi, running_router
-from weave_cli.plugin.docker_networks import MeshWideNetworks
+from tests.fakes.until import until
+from weave_cli.base.errors import DockerError, UsageError
+from weave_cli.daemon.tasks import cancel
+from weave_cli.plugin.journal import Journal
+from weave_cli.plugin.shared_networks import SharedNetworks
 from weave_cli.router_api.aio import AsyncRouterClient
 
 
@@ -30,12 +37,16 @@ def row(name: str, version: int = 1, **changes: Any) -> dict[str, Any]:
 class Host:
     def __init__(self, router: FakeRouterApi, client: AsyncRouterClient) -> None:
         self.engine, self.router = FakeEngine(), router
-        self.shared = MeshWideNetworks(FakeDocker(self.engine), client)
+        self.client = client
+        self.journal = Journal(":memory:")
+        self.start_plugin()
+
+    def start_plugin(self) -> None:
+        self.shared = SharedNetworks(FakeDocker(self.engine), self.client, self.journal, lambda: None)
 
     async def sync(self, entry: dict[str, Any]) -> None:
         """Synchronize while the router lists this one network."""
-        self.router.answers["GET /network"] = (200, json.dumps([entry]))
-        await self.shared.sync()
+        self.copies = await self.shared.sync([entry])
 
     def names(self) -> set[str]:
         return {network["Name"] for network in self.engine.network_rows}
@@ -56,9 +67,6 @@ async def test_networks_follow_the_routers_list(host: Host) -> None:
     assert (network["Driver"], network["IPAM"]["Driver"]) == ("weave", "weave")
     assert network["Options"] == {"works.weave.multicast": "true", "works.weave.network": "name:shop"}
     assert network["Labels"]["works.weave.network"] == "shop"
-    host.engine.queries.clear()
-    await host.sync(row("shop"))
-    assert host.engine.queries == [], "nothing changed, so Docker is not called"
     await host.sync(row("shop", 2, removed=True))
     assert host.engine.network_rows == []
 
@@ -74,18 +82,37 @@ async def test_foreign_network_of_the_same_name_is_kept(host: Host) -> None:
 @with_host
 async def test_recreated_network_is_recreated_here(host: Host) -> None:
     await host.sync(row("shop"))
-    for _ in range(2):
-        await host.sync(row("shop", 3, subnet="10.33.9.0/24"))
+    await host.sync(row("shop", 3, subnet="10.33.9.0/24"))
     (network,) = host.engine.network_rows
     assert network["IPAM"]["Config"][0]["Subnet"] == "10.33.9.0/24"
 
 
 @with_host
-async def test_docker_is_checked_again_after_an_outage(host: Host) -> None:
+async def test_a_less_restricted_copy_refuses_containers_also_after_a_restart(host: Host) -> None:
     await host.sync(row("shop"))
-    host.engine.network_rows.clear()
+    with patch(
+        "weave_cli.plugin.shared_networks.remove_network", side_effect=DockerError("active endpoints")
+    ):
+        await host.sync(row("shop", 2, internal=True))
+    assert (host.copies["shop"].state, host.copies["shop"].details) == ("failed", ("active endpoints",))
+    host.start_plugin()
+    with pytest.raises(UsageError, match="outdated definition"):
+        host.shared.check_start("shop")
+    await host.sync(row("shop", 3))
+    host.shared.check_start("shop")
+
+
+@with_host
+async def test_a_network_that_the_router_does_not_know_is_kept(host: Host) -> None:
     await host.sync(row("shop"))
-    assert host.engine.network_rows == []
-    host.shared.check_again()
-    await host.sync(row("shop"))
+    await host.shared.sync([])
     assert host.names() == {"shop"}
+
+
+@with_host
+async def test_a_router_of_an_earlier_release_is_polled(host: Host) -> None:
+    host.router.answers["POST /network-watch"] = (404, "")
+    host.router.answers["GET /network"] = (200, json.dumps([row("shop")]))
+    tasks = [asyncio.create_task(host.shared.watch()), asyncio.create_task(host.shared.run())]
+    await until(host.names)
+    await cancel(*tasks)

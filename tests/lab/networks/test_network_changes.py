@@ -1,0 +1,201 @@
+"""Hosts follow each change of a shared network, or say why they cannot."""
+
+from __future__ import annotations
+
+import json
+import re
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.lab.browser import open_page
+from tests.lab.checks import assert_refused, until, wait_for_ping
+from tests.lab.doctor.test_fixes import find_fix
+from tests.lab.hosts import Lab, LabHost
+from tests.lab.operations import address, at_once, networks, report, start, wait_for_connections
+from tests.lab.other_builds import OTHER, install_release
+from tests.lab.queries import ask_router
+
+Pair = tuple[LabHost, LabHost]
+
+_GUIDE = Path(__file__).parents[3] / "docs/guides/networks.md"
+_RELEASE_0_5 = "cd061dc1"
+
+pytestmark = pytest.mark.timeout(600)
+
+
+def run_on(host: LabHost, name: str, network: str, options: str = "") -> str:
+    host.run(f"docker run -d --init --name {name} --net={network} {options} busybox sleep 1d")
+    return address(host, name)
+
+
+def subnets(host: LabHost) -> dict[str, str]:
+    return {row["name"]: row["subnet"] for row in ask_router(host, "/network") if not row["removed"]}
+
+
+def problems(host: LabHost) -> list[tuple[str, str, str]]:
+    return [
+        (row["Network"], row["NickName"], row["State"]) for row in report(host).get("NetworkProblems", ())
+    ]
+
+
+def inspect(host: LabHost, name: str) -> list[dict[str, Any]]:
+    return json.loads(host.run(f"weave network inspect {name}"))[0]["hostStates"]
+
+
+def test_create_and_rm_return_when_all_hosts_have_followed(launched_pair: Pair) -> None:
+    host1, host2 = launched_pair
+    for _ in range(2):
+        assert "WARNING" not in host1.run("weave network create shop 2>&1")
+        assert networks(host2) == {"shop"}
+        assert "WARNING" not in host1.run("weave network rm shop 2>&1")
+        assert not networks(host2)
+
+
+def test_a_network_that_docker_removed_comes_back(launched_pair: Pair) -> None:
+    host1, host2 = launched_pair
+    host2.run("weave network create shop")
+    host2.run("docker run --name job --net=shop busybox true && docker network rm shop")
+    until(lambda: networks(host2) == {"shop"}, 20, "the network is back")
+    host2.run("weave network wait shop && docker start -a job")
+    assert_refused(host1.sh("weave network wait nosuch"), "no such shared network")
+
+
+def test_a_local_network_is_reported_and_becomes_shared_as_in_the_guide(launched_pair: Pair) -> None:
+    host1, host2 = launched_pair
+    for host, name in ((host1, "traefik"), (host2, "app")):
+        host.run("docker network create proxy")
+        run_on(host, name, "proxy", f"--network-alias {name}-alias")
+    section = _GUIDE.read_text().partition("## Sharing an existing network")[2].partition("\n## ")[0]
+    output = host1.run(f"exec 2>&1; {' && '.join(re.findall('host1[$] (.*)', section))}")
+    assert "host2 has a local network of that name" in output
+    fix = find_fix(host2, "has a local network")
+    assert fix in output and fix in section and fix in host1.run("weave status")
+    host2.run(fix)
+    wait_for_ping(host1, "traefik", address(host2, "app"))
+    assert "app-alias" in host2.run("docker inspect app")
+    _, other = inspect(host1, "proxy")
+    assert other["state"] == "ready" and other["freeAddresses"] > 0
+    assert other["containers"] == [{"name": "app", "address": address(host2, "app"), "hub": False}]
+    assert not problems(host1)
+
+
+def test_a_returning_host_keeps_used_networks_but_not_lesser_restrictions(launched_pair: Pair) -> None:
+    host1, host2 = launched_pair
+    host2.run("weave network create shop")
+    tightened = {"back": "10.60.1.0/24", "idle": "10.60.2.0/24"}
+    for name, subnet in tightened.items():
+        host2.run(f"weave network create --subnet {subnet} {name}")
+    web = run_on(host2, "web", "shop")
+    run_on(host2, "db", "back")
+    host2.run("weave stop", timeout=120)
+    removal = host1.run("weave network rm shop 2>&1")
+    for name, subnet in tightened.items():
+        host1.run(f"weave network rm {name} && weave network create --internal --subnet {subnet} {name}")
+    host2.run("weave launch --resume", timeout=120)
+
+    until(
+        lambda: "true" in host2.sh("docker network inspect -f {{.Internal}} idle").stdout, 30, "idle follows"
+    )
+    until(lambda: problems(host1) == [("back", "host2", "blocked")], 30, "host1 learns of the conflict")
+    assert_refused(
+        host2.sh("docker run --rm --net=back busybox true"), "outdated definition of network back", 125
+    )
+    host2.run(find_fix(host2, "(internal=false)"))
+    assert "default" not in host2.run("docker exec db ip route")
+
+    assert "host2 is offline" in removal
+    until(lambda: "shop" in networks(host1), 40, "the network in use is restored")
+    run_on(host1, "client", "shop")
+    wait_for_ping(host1, "client", web)
+    assert not problems(host1)
+
+
+def test_a_joining_host_neither_removes_nor_redefines_a_network(two_hosts: Pair) -> None:
+    host1, host2 = two_hosts
+    at_once(*(lambda host=host: host.run("weave launch", timeout=120) for host in two_hosts))
+    host1.run("weave network create shop && weave network create blog")
+    web = run_on(host1, "web", "shop")
+    host1.run("docker network connect blog web")
+    before = subnets(host1)
+    host2.run("weave network create shop && weave network rm shop")
+    host2.run("weave network create --internal --subnet 10.60.0.0/24 blog")
+    host2.run("weave connect $HOST1")
+    until(lambda: subnets(host2) == before, 40, "the new host has the mesh's networks")
+    assert subnets(host1) == before
+    host1.run("docker restart web")
+    host2.run("weave network wait shop && weave network wait blog")
+    run_on(host2, "client", "shop")
+    wait_for_ping(host2, "client", web)
+    assert not problems(host1)
+
+
+@pytest.mark.night
+def test_both_sides_of_a_partition_keep_working(lab: Lab, launched_pair: Pair, tmp_path: Path) -> None:
+    host1, host2 = launched_pair
+    host1.run("weave network create --isolate-containers edge && weave expose --network edge")
+    start(host2, "traefik", "--network name=edge,driver-opt=works.weave.hub=true")
+    start(host2, "app", "--net=edge")
+    first, second = inspect(host1, "edge")
+    assert first["exposure"]["addresses"]
+    assert {row["name"]: row["hub"] for row in second["containers"]} == {"app": False, "traefik": True}
+
+    lab.cut(host2)
+    for host in launched_pair:
+        until(lambda host=host: report(host)["Router"].get("SilentPeers"), 60, "the other host is silent")
+        assert "is offline" in host.run("weave network create shop 2>&1")
+    web = run_on(host1, "web", "shop")
+    db = run_on(host2, "db", "shop")
+    lab.heal(host2)
+    expected = [("shop", "host2", "conflict")]
+    until(lambda: problems(host1) == problems(host2) == expected, 120, "both hosts name the conflict")
+    host2.run("docker restart weave")
+    until(lambda: problems(host2) == expected, 60, "the conflict outlasts a restart")
+    run_on(host2, "cache", "shop")
+    wait_for_ping(host2, "cache", db)
+    url = host1.run("weave status --web")
+    with open_page(url, namespace=host1.outside("/proc/1/ns/net"), directory=tmp_path) as page:
+        page.shows("Problems: 1 of 2 hosts")
+        page.shows("Fix, on host2: docker stop cache db")
+        page.shows("Exposed on host1 (hub)")
+        page.shows("Hubs: traefik")
+        page.save_screenshot(tmp_path / "conflict.png")
+    host2.run(find_fix(host2, "conflicting definition"))
+    wait_for_ping(host2, "db", web)
+    until(lambda: not problems(host1), 20, "the conflict is resolved")
+    host1.run("weave hide --network edge")
+
+
+@pytest.mark.night
+def test_a_downgraded_host_follows_but_stays_off_networks_with_hubs(two_hosts: Pair) -> None:
+    host1, host2 = two_hosts
+    try:
+        host1.run("weave launch", timeout=120)
+        host2.run("weave launch --wait $HOST1", timeout=120)
+        host1.run("weave network create --isolate-containers edge")
+        host2.run("docker run --name app --net=edge busybox true")
+        install_release(host2, _RELEASE_0_5)
+        host2.run(f"weave stop && {OTHER} launch $HOST1", timeout=300)
+        wait_for_connections(host1, 1)
+        for command in ("docker start app", "docker run --rm --net=edge busybox true"):
+            result = host2.sh(command)
+            assert result.status and "needs-weave-0.6.0-or-later" in result.stderr
+        assert "host2 needs weave 0.6.0" in host1.run("weave network create --isolate-containers dmz 2>&1")
+        assert "host2 runs an earlier release" in host1.run("weave network create shop 2>&1")
+        until(lambda: networks(host2) == {"edge", "shop"}, 20, "0.5.0 follows")
+        find_fix(host1, "0.5.0 on host2")
+        assert "0.5.0 on host2" in host1.run("weave status")
+        assert ("edge", "host2", "unsupported") in problems(host1)
+
+        run_on(host2, "web", "shop")
+        host2.run("docker stop weave")
+        host1.run("weave network rm shop")
+        host2.run("docker start weave")
+        until(lambda: "shop" in subnets(host1), 60, "the network is restored for the earlier release")
+        host2.run(f"{OTHER} network create blog")
+        until(lambda: "blog" in networks(host1), 20, "this release follows 0.5.0")
+        host2.run("weave relaunch && weave network wait dmz && docker start -a app", timeout=300)
+        assert [row["state"] for row in inspect(host1, "shop")] == ["ready", "ready"]
+    finally:
+        host2.replace()

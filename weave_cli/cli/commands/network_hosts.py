@@ -1,0 +1,71 @@
+"""Waits until hosts have applied a network's definition, and names those that have not."""
+
+from __future__ import annotations
+
+import time
+from typing import Final
+
+from weave_cli.base.error_codes import NoticeCode
+from weave_cli.base.errors import DockerError, RouterError, UsageError
+from weave_cli.base.settings import read_settings
+from weave_cli.cli.framework.output_options import get_output
+from weave_cli.deploy.router_call import call_router
+from weave_cli.router_api.network_calls import list_host_copies
+from weave_cli.router_api.network_copies import CopyState
+from weave_cli.router_api.report.networks import HostCopy, describe_with_fix, to_problem
+
+_POLL_S: Final = 0.3
+_LOCAL_LIMIT_S: Final = 30.0
+#: How long to wait for other hosts, by state. Earlier releases poll every 2 s, and a plugin may be starting.
+_LIMITS_S: Final[dict[str, float]] = {
+    CopyState.PENDING: 10.0,
+    CopyState.UNKNOWN: 3.0,
+    CopyState.NO_PLUGIN: 3.0,
+}
+
+
+def read_hosts(name: str, *, is_local: bool = False) -> list[HostCopy]:
+    """The network's state on each host, this one first; empty if the router is older than 0.6.0."""
+    return call_router(lambda api: api.send(list_host_copies(name, is_local=is_local)), read_settings()) or []
+
+
+def wait_for_hosts(name: str) -> None:
+    """Wait a limited time for the connected hosts, and warn about each one that did not follow."""
+    began = time.monotonic()
+    try:
+        hosts = read_hosts(name)
+        while any(time.monotonic() - began < _LIMITS_S.get(host["state"], 0.0) for host in hosts):
+            time.sleep(_POLL_S)
+            hosts = read_hosts(name)
+    except RouterError as error:  # the change itself has succeeded
+        get_output().notice(f"WARNING: cannot check the other hosts: {error.message}", NoticeCode.NOT_APPLIED)
+        return
+    for host in hosts:
+        if host["state"] != CopyState.READY:
+            problem = to_problem(name, host, is_local=host is hosts[0])
+            get_output().notice(f"WARNING: {describe_with_fix(problem)}", NoticeCode.NOT_APPLIED)
+
+
+def explain_local_state(name: str) -> str:
+    """Why this host does not match the definition; empty if it does, or if the router cannot tell."""
+    for host in read_hosts(name, is_local=True):
+        if host["state"] != CopyState.READY:
+            return describe_with_fix(to_problem(name, host, is_local=True))
+    return ""
+
+
+def wait(*, name: str) -> None:
+    networks = call_router(lambda api: api.list_networks(), read_settings())
+    if all(network.name != name for network in networks):
+        raise UsageError(f"no such shared network: {name}", hint="'weave network ls' lists them.")
+    deadline = time.monotonic() + _LOCAL_LIMIT_S
+    while hosts := read_hosts(name, is_local=True):
+        if hosts[0]["state"] == CopyState.READY:
+            return
+        if hosts[0]["state"] not in (*_LIMITS_S, CopyState.FAILED) or time.monotonic() > deadline:
+            raise DockerError(describe_with_fix(to_problem(name, hosts[0], is_local=True)))
+        time.sleep(_POLL_S)
+    raise RouterError(
+        "the running router is an earlier version, which does not report the state of networks",
+        hint="Upgrade it with 'weave relaunch'.",
+    )

@@ -1,0 +1,231 @@
+"""Applies the networks of `weave network` to Docker when either side changes, and reports the results."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import logging
+from collections import defaultdict
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, Final
+
+from weave_cli.base.errors import DockerError, RouterError, StoreError, UsageError
+from weave_cli.base.names import SHARED_LABEL
+from weave_cli.daemon.tasks import wait_for_event
+from weave_cli.engine.async_client import AsyncDockerClient
+from weave_cli.engine.attachments import Attachment, DockerNetwork, list_attachments, list_driver_networks
+from weave_cli.engine.events import Event, NetworkEvent
+from weave_cli.engine.networks import create_network, remove_network
+from weave_cli.engine.recovery import OUTDATED_NETWORK
+from weave_cli.host.netlink.ip_sockets import has_ipv6
+from weave_cli.net.container_isolation import isolates_containers
+from weave_cli.net.roles import Role, read_role
+from weave_cli.plugin.docker_networks import NetworkKeeper
+from weave_cli.plugin.journal import Journal
+from weave_cli.plugin.network_comparison import Action, Comparison, NetworkSpec, compare, make_spec
+from weave_cli.router_api.aio import AsyncRouterClient
+from weave_cli.router_api.network_calls import put_copies, watch_networks
+from weave_cli.router_api.network_copies import Copy, CopyState, Member
+
+log = logging.getLogger(__name__)
+
+_RETRY_S: Final = 2.0
+_MAX_RETRY_S: Final = 30.0
+#: Delay after a container's event, so that a burst takes one comparison, and a restart keeps its network.
+_DEBOUNCE_S: Final = 2.0
+#: Journal key of the networks that refuse new containers, which must also hold while Docker starts.
+_REFUSING_KEY: Final = "outdated networks"
+
+
+class SharedNetworks(NetworkKeeper):
+    """Keeps Docker's copies in line with the router's list. Networks without our label are never touched."""
+
+    def __init__(
+        self,
+        docker: AsyncDockerClient,
+        router: AsyncRouterClient,
+        journal: Journal,
+        on_replaced: Callable[[], None],
+    ) -> None:
+        super().__init__(docker, router)
+        self._journal = journal
+        self._on_replaced = on_replaced
+        self._refusing: dict[str, str] = json.loads(journal.find_fact(_REFUSING_KEY) or "{}")
+        """Names by network ID."""
+        self._revision = ""
+        self._rows: Sequence[Mapping[str, Any]] | None = None
+        self._watched_ids: set[str] = set()
+        """The networks and containers whose events matter."""
+        self._wake = asyncio.Event()
+        self._reconnect_now = asyncio.Event()
+        self._debounce: asyncio.TimerHandle | None = None
+
+    def check_start(self, network_id: str) -> None:
+        """Raise UsageError if no new container may join this network."""
+        if name := self._refusing.get(network_id):
+            raise UsageError(f"{OUTDATED_NETWORK} {name}: 'weave doctor' shows how to replace it")
+
+    def check_again(self) -> None:
+        """Compare again, because Docker or the router was unavailable."""
+        self._wake.set()
+        self._reconnect_now.set()
+
+    def on_event(self, event: Event) -> None:
+        if isinstance(event, NetworkEvent):
+            if event.action not in ("connect", "disconnect"):
+                self._wake.set()
+            elif event.network_id in self._watched_ids:
+                self._wake_later()
+        elif event.action in ("die", "destroy", "rename") and event.container_id in self._watched_ids:
+            self._wake_later()
+
+    def _wake_later(self) -> None:
+        if self._debounce is None:
+            self._debounce = asyncio.get_running_loop().call_later(_DEBOUNCE_S, self._wake.set)
+
+    async def watch(self) -> None:
+        """Follow the router's list, forever. The open request also tells it that the plugin runs."""
+        while True:
+            self._reconnect_now.clear()
+            try:
+                while update := await self._router.send(watch_networks(self._revision)):
+                    self._set_rows(update["revision"], update["networks"])
+                # During an upgrade, the router may still be a release that has to be polled.
+                self._set_rows("", await self._router.list_network_entries())
+            except RouterError as error:
+                log.debug("cannot read the shared networks yet: %s", error)
+                self._set_rows("", None)
+            await wait_for_event(self._reconnect_now, _RETRY_S)
+
+    def _set_rows(self, revision: str, rows: Sequence[Mapping[str, Any]] | None) -> None:
+        if (revision, rows) != (self._revision, self._rows):
+            self._revision = revision
+            self._rows = rows
+            self._wake.set()
+
+    async def run(self) -> None:
+        """Compare after each change, and retry failures, forever."""
+        retry_s = _RETRY_S
+        while True:
+            self._wake.clear()
+            if self._debounce:
+                self._debounce.cancel()
+                self._debounce = None
+            if await self._sync_and_report():
+                retry_s = _RETRY_S
+                await self._wake.wait()
+            elif not await wait_for_event(self._wake, retry_s):
+                retry_s = min(2 * retry_s, _MAX_RETRY_S)
+
+    async def _sync_and_report(self) -> bool:
+        """Returns False if it has to be retried."""
+        if self._rows is None:
+            return True
+        revision = self._revision
+        try:
+            copies = await self.sync(self._rows)
+            await self._router.send(put_copies(revision, copies))
+        except (DockerError, RouterError) as error:
+            log.debug("cannot synchronize shared networks yet: %s", error)
+            return False
+        return all(copy.state is not CopyState.FAILED for copy in copies.values())
+
+    async def sync(self, rows: Sequence[Mapping[str, Any]]) -> dict[str, Copy]:
+        """Apply the router's list once, and return the results by name. Raises DockerError."""
+        supports_ipv6 = has_ipv6()
+        wanted = {row["name"]: make_spec(row, has_ipv6=supports_ipv6) for row in rows}
+        networks = [
+            network
+            for network in await self._docker.call(list_driver_networks)
+            if network.name in wanted or network.labels.get(SHARED_LABEL) == network.name
+        ]
+        self._watched_ids.update(network.id for network in networks)
+        members = defaultdict(list)
+        for attachment in await self._docker.call(list_attachments) if networks else ():
+            members[attachment.network].append(attachment)
+        self._watched_ids = {network.id for network in networks}
+        self._watched_ids.update(
+            entry.container_id for network in networks for entry in members[network.name]
+        )
+
+        def compare_with(name: str, network: DockerNetwork | None) -> Comparison:
+            is_in_use = any(entry.is_running for entry in members[name])
+            return compare(
+                name, wanted.get(name), _to_spec(network) if network else None, is_in_use=is_in_use
+            )
+
+        self._set_refusing(
+            {net.id: net.name for net in networks if compare_with(net.name, net).refuses_starts}
+        )
+        existing = await self._remove_duplicates(networks)
+        versions = {row["name"]: row["version"] for row in rows}
+        copies = {}
+        for name in sorted(wanted.keys() | existing.keys()):
+            network = existing.get(name)
+            comparison = compare_with(name, network)
+            copy = _describe(comparison, versions.get(name, 0), network, members[name])
+            try:
+                if name in wanted:  # otherwise the router may have lost its data
+                    await self._apply(name, comparison.action, wanted[name], network)
+            except DockerError as error:
+                self._warn_once(f"network {name}: {error.message}")
+                copy = copy._replace(state=CopyState.FAILED, details=(error.message,))
+            copies[name] = copy
+        return copies
+
+    async def _remove_duplicates(self, networks: Sequence[DockerNetwork]) -> dict[str, DockerNetwork]:
+        """Return one network for each name. Before Docker 25, concurrent requests can create two."""
+        by_name: dict[str, DockerNetwork] = {}
+        for network in sorted(networks, key=lambda network: SHARED_LABEL in network.labels):
+            if by_name.setdefault(network.name, network) is not network and SHARED_LABEL in network.labels:
+                try:
+                    await self._docker.call(remove_network, network.id)
+                except DockerError as error:
+                    self._warn_once(f"duplicate network {network.name}: {error.message}")
+        return by_name
+
+    async def _apply(
+        self, name: str, action: Action, spec: NetworkSpec | None, network: DockerNetwork | None
+    ) -> None:
+        if network and action in (Action.REMOVE, Action.REPLACE):
+            await self._docker.call(remove_network, network.id, name=name)
+            log.info("removed shared network %s", name)
+        if spec and action in (Action.CREATE, Action.REPLACE):
+            if not await self._docker.call(create_network, name, **spec._asdict()):
+                raise DockerError(f"another network {name} was created at the same time")
+            log.info("created shared network %s with subnet %s", name, spec.subnet)
+            await self._reconnect(name)
+        if action is Action.REPLACE:
+            self._on_replaced()
+
+    def _set_refusing(self, refusing: dict[str, str]) -> None:
+        if refusing != self._refusing:
+            self._refusing = refusing
+            try:
+                self._journal.save_fact(_REFUSING_KEY, json.dumps(refusing))
+            except StoreError as error:
+                log.error("%s", error)
+
+
+def _to_spec(network: DockerNetwork) -> NetworkSpec:
+    return NetworkSpec(
+        network.driver, network.subnet, network.subnet6, network.is_internal, network.options, network.labels
+    )
+
+
+def _describe(
+    comparison: Comparison, version: int, network: DockerNetwork | None, attachments: Sequence[Attachment]
+) -> Copy:
+    has_hubs = network is not None and isolates_containers(network.options)
+    running = (
+        Member(entry.container_name, entry.address, is_hub=has_hubs and read_role(entry.mac) is Role.HUB)
+        for entry in attachments
+        if entry.is_running
+    )
+    return Copy(
+        state=comparison.state,
+        version=version,
+        details=comparison.differences,
+        running=tuple(sorted(running)),
+        has_stopped=not all(entry.is_running for entry in attachments),
+    )

@@ -1,0 +1,256 @@
+"""Decides whether this host follows a changed definition (docs/protocol/overlay.md#network-reports). No I/O.
+
+The latest definition wins the gossip, but its author may not have known that the network was in use. So a
+host holds its previous definition until it has chosen one of the outcomes below.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import replace
+from enum import Enum, auto
+from typing import Final, NamedTuple
+
+from weave_cli.base.names import PeerName
+from weave_cli.net.networks import derive_isolated_network
+from weave_cli.router.networks.channel import NetworkChannel
+from weave_cli.router.networks.definitions import Definition, Held, fingerprint, network_key
+from weave_cli.router.networks.host_reports import HostReports
+from weave_cli.router_api.network_copies import Copy, CopyState
+from weave_cli.router_api.report.networks import HostExposure
+
+log = logging.getLogger(__name__)
+
+#: Time for the other side's reports to arrive; the maximum applies while some are missing.
+_MIN_WAIT_S: Final = 1.5
+_MAX_WAIT_S: Final = 5.0
+#: After a boot, containers need this long to run again.
+_STARTUP_S: Final = 20.0
+#: A definition that the plugin has not applied after this time is reported as a problem.
+_OVERDUE_S: Final = 30.0
+
+
+class _Outcome(Enum):
+    WAIT = auto()
+    FOLLOW = auto()
+    """Apply the latest definition, as soon as no running container needs the previous one."""
+    RESTORE = auto()
+    """Make the previous definition the latest again, on all hosts."""
+
+
+class _Users(NamedTuple):
+    """How many hosts use a definition."""
+
+    running: int
+    stopped: int
+
+
+class NetworkArbiter:
+    """Call `update` after each change of its inputs, and regularly while `is_waiting`."""
+
+    def __init__(
+        self,
+        us: PeerName,
+        channel: NetworkChannel,
+        reports: HostReports,
+        list_peers: Callable[[], Collection[PeerName]],
+        now: float,
+    ) -> None:
+        self._us = us
+        self._channel = channel
+        self._reports = reports
+        self._list_peers = list_peers
+        self._started_at = now
+        self._applied = dict(channel.networks)
+        self._timers: dict[tuple[str, str], float] = {}
+        """When each wait began, by purpose and network."""
+        self._used_timers: set[tuple[str, str]] = set()
+        self._restored: set[str] = set()
+        self.copies: Mapping[str, Copy] | None = None
+        """The plugin's results; None while no plugin runs."""
+        self.exposures: Mapping[str, HostExposure] = {}
+        self.is_waiting = False
+
+    def update(self, now: float) -> bool:
+        """Decide what can be decided, and publish our report. Returns whether that changed any definition."""
+        channel = self._channel
+        before = (dict(channel.latest), dict(channel.held))
+        self.is_waiting = False
+        self._used_timers.clear()
+        self._hold_changed()
+        self._publish_use(now)
+        for name in list(channel.held):
+            self._settle(name, now)
+        self._restore_removed(now)
+        self._repeat_restored(now)
+        self._publish_use(now)
+        self._publish_problems(now)
+        self._applied = dict(channel.networks)
+        self._timers = {key: self._timers[key] for key in self._used_timers}
+        return before != (channel.latest, channel.held)
+
+    def find_copy(self, name: str) -> Copy:
+        """This host's state for the latest definition."""
+        if self.copies is None:
+            return Copy(CopyState.NO_PLUGIN)
+        copy = self.copies.get(name, Copy(CopyState.PENDING))
+        latest = self._channel.latest.get(name)
+        if latest and copy.version != latest.version:
+            return copy._replace(state=CopyState.PENDING, details=())
+        return copy
+
+    def _hold_changed(self) -> None:
+        for name, ours in self._applied.items():
+            if not ours.is_removed and self._channel.latest.get(name) != ours:
+                self._channel.held.setdefault(name, Held(ours))
+
+    def _settle(self, name: str, now: float) -> None:
+        held = self._channel.held
+        ours = held[name].definition
+        latest = self._channel.latest.get(name)
+        if latest is None or fingerprint(name, latest) == fingerprint(name, ours):
+            del held[name]
+            return
+        # A conflict is decided once, or the mesh would change sides whenever the other side redeploys.
+        is_decided = held[name].yields_to == fingerprint(name, latest)
+        match _Outcome.FOLLOW if is_decided else self._decide(name, ours, latest, now):
+            case _Outcome.RESTORE:
+                del held[name]
+                self._restore(name, ours)
+            case _Outcome.FOLLOW if self._has_containers(name, ours) and not self._has_followed(name):
+                if ours.subnet == latest.subnet:  # an address must have one counterpart on all hosts
+                    ours = replace(ours, allocated_from=latest.allocated_from)
+                held[name] = Held(ours, yields_to=fingerprint(name, latest))
+            case _Outcome.FOLLOW:
+                del held[name]
+            case _Outcome.WAIT:
+                self.is_waiting = True
+
+    def _decide(self, name: str, ours: Definition, latest: Definition, now: float) -> _Outcome:
+        # Whoever first used the name after our definition was written cannot have known it.
+        is_unrelated = latest.origin > ours.version
+        is_tightened = not latest.is_removed and not latest.restrictions <= ours.restrictions
+        if is_tightened and not is_unrelated:
+            return _Outcome.FOLLOW
+        if latest.is_removed and is_unrelated:
+            return _Outcome.RESTORE
+        if self._may_start_containers(name, latest, now):
+            return _Outcome.WAIT
+        if latest.is_removed:
+            return _Outcome.RESTORE if self._is_in_use(name, ours) else _Outcome.FOLLOW
+        our_users = self._count_users(name, ours)
+        if not is_unrelated and not our_users.running:
+            return _Outcome.FOLLOW
+        has_all_reports = self._reports.current().keys() >= set(self._list_peers())
+        if not self._has_waited("reports", name, _MIN_WAIT_S if has_all_reports else _MAX_WAIT_S, now):
+            return _Outcome.WAIT
+        their_users = self._count_users(name, latest)
+        # Earlier releases do not say which definition they use.
+        has_unknown_users = self._has_unreported_users(name, latest)
+        if not is_unrelated:
+            prevails = not their_users.running and not has_unknown_users
+        elif not any(our_users) or (has_unknown_users and not our_users.running):
+            prevails = False
+        else:
+            prevails = our_users > their_users or (our_users == their_users and not is_tightened)
+        return _Outcome.RESTORE if prevails else _Outcome.FOLLOW
+
+    def _may_start_containers(self, name: str, latest: Definition, now: float) -> bool:
+        """Whether this host missed the change, and started too recently to know if it uses the network."""
+        if latest.version > self._started_at * 1000 or abs(now - self._started_at) > _STARTUP_S:
+            return False
+        copy = (self.copies or {}).get(name)
+        return copy is None or (copy.has_stopped and not copy.running)
+
+    def _restore_removed(self, now: float) -> None:
+        """Undo removals for hosts with earlier releases, and for a container that started at that moment."""
+        for name, definition in list(self._channel.removed.items()):
+            is_orphaned = self.find_copy(name).state is CopyState.ORPHANED and self._is_present(
+                name, definition
+            )
+            is_used = is_orphaned or self._has_unreported_users(name, definition)
+            if is_used and self._has_waited("removal", name, _MAX_WAIT_S, now):
+                self._restore(name, definition)
+
+    def _restore(self, name: str, definition: Definition) -> None:
+        log.warning("keeping network %s: it was removed or redefined without contact to its users", name)
+        self._channel.reinstate(name, definition)
+        self._restored.add(name)
+
+    def _repeat_restored(self, now: float) -> None:
+        """Broadcast once more, because the first time there may have been no route to a joining host."""
+        for name in sorted(self._restored):
+            if self._has_waited("repeat", name, _MIN_WAIT_S, now):
+                self._restored.remove(name)
+                self._channel.publish(name)
+
+    def _has_waited(self, purpose: str, name: str, duration_s: float, now: float) -> bool:
+        """Whether every update has asked for this long. A clock that is set back ends the wait."""
+        key = (purpose, name)
+        self._used_timers.add(key)
+        if 0 <= now - self._timers.setdefault(key, now) < duration_s:
+            self.is_waiting = True
+            return False
+        return True
+
+    def _has_followed(self, name: str) -> bool:
+        return self.find_copy(name).state is CopyState.READY
+
+    def _holders(self, name: str, definition: Definition) -> frozenset[PeerName]:
+        return self._channel.holders(derive_isolated_network(network_key(name, definition)).vni)
+
+    def _is_present(self, name: str, definition: Definition) -> bool:
+        return self._us in self._holders(name, definition)
+
+    def _has_unreported_users(self, name: str, definition: Definition) -> bool:
+        holders = self._holders(name, definition)
+        return bool(holders) and not holders <= self._reports.current().keys()
+
+    def _has_containers(self, name: str, definition: Definition) -> bool:
+        copy = (self.copies or {}).get(name)
+        if copy is None:
+            return self._is_present(name, definition)
+        return bool(copy.running) and copy.state is not CopyState.NAME_TAKEN
+
+    def _is_in_use(self, name: str, definition: Definition) -> bool:
+        # `weave network rm` checks the devices, so a removal that it has allowed is never undone.
+        has_users = name in self.exposures or self._has_containers(name, definition)
+        return has_users and self._is_present(name, definition)
+
+    def _count_users(self, name: str, definition: Definition) -> _Users:
+        key = fingerprint(name, definition)
+        reports = self._reports.current().values()
+        return _Users(
+            running=sum(key in report.running for report in reports),
+            stopped=sum(key in report.stopped for report in reports),
+        )
+
+    def _publish_use(self, now: float) -> None:
+        running = set()
+        stopped = set()
+        for name, definition in self._channel.networks.items():
+            if definition.is_removed:
+                continue
+            copy = self.find_copy(name)
+            if self._is_in_use(name, definition):
+                running.add(fingerprint(name, definition))
+            elif copy.has_stopped and copy.state is not CopyState.NAME_TAKEN:
+                stopped.add(fingerprint(name, definition))
+        report = replace(
+            self._reports.ours,
+            running=frozenset(running),
+            stopped=frozenset(stopped),
+            exposures=self.exposures,
+        )
+        self._reports.set_ours(report, now)
+
+    def _publish_problems(self, now: float) -> None:
+        problems = {}
+        for name in sorted({*self._channel.latest, *(self.copies or ())}):
+            copy = self.find_copy(name)
+            if copy.state is CopyState.PENDING and not self._has_waited("plugin", name, _OVERDUE_S, now):
+                continue
+            if copy.state not in (CopyState.READY, CopyState.NO_PLUGIN):
+                problems[name] = copy
+        self._reports.set_ours(replace(self._reports.ours, problems=problems), now)

@@ -1,0 +1,202 @@
+"""The gossip channel `network-hosts` (docs/protocol/overlay.md#network-reports). No I/O.
+
+Each host reports its version of weave, the definitions that its containers use, its exposures, and the
+networks that it cannot apply. It is a separate channel, so that earlier releases relay it unchanged.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from functools import cached_property
+from typing import Any, Final, Self
+
+from weave_cli.base.errors import RemoteProtocolError, UsageError
+from weave_cli.base.names import PeerName, format_peer_name, parse_peer_name
+from weave_cli.router.mesh.gossip import GossipData, Gossiper
+from weave_cli.router.networks.definitions import MAX_VERSION, check_name, next_version
+from weave_cli.router_api.network_copies import Copy, decode_copy, decode_text, encode_copy
+from weave_cli.router_api.report.networks import HostExposure
+
+CHANNEL: Final = "network-hosts"
+
+_MAX_REPORT_BYTES: Final = 1 << 20
+_PART_BYTES: Final = 4 << 20
+#: A report may arrive before the topology names its host.
+_MAX_EARLY_REPORTS: Final = 64
+
+
+@dataclass(frozen=True, kw_only=True)
+class HostReport:
+    version: int = 0
+    uid: int
+    """Identifies the router process, whose successor may be an earlier release."""
+    release: str
+    running: frozenset[str] = frozenset()
+    """Fingerprints of the definitions that have running containers or an exposure."""
+    stopped: frozenset[str] = frozenset()
+    """Fingerprints of those that have only stopped containers."""
+    problems: Mapping[str, Copy] = field(default_factory=dict)
+    exposures: Mapping[str, HostExposure] = field(default_factory=dict)
+
+    @cached_property
+    def text(self) -> str:
+        """The encoded report. Messages carry it as a string, so that known reports are not parsed again."""
+        row = {
+            "uid": self.uid,
+            "release": self.release,
+            "running": sorted(self.running),
+            "stopped": sorted(self.stopped),
+            "problems": {name: encode_copy(copy) for name, copy in self.problems.items()},
+            "exposures": self.exposures,
+        }
+        return json.dumps(row, separators=(",", ":"))
+
+
+@dataclass(frozen=True, slots=True)
+class ReportUpdate(GossipData):
+    reports: Mapping[PeerName, HostReport]
+
+    def merge(self, other: Self) -> Self:
+        entries = sorted([*self.reports.items(), *other.reports.items()], key=lambda entry: entry[1].version)
+        return type(self)(dict(entries))
+
+    def split(self) -> Sequence[Self]:
+        parts: list[dict[PeerName, HostReport]] = [{}]
+        size = 0
+        for name, report in self.reports.items():
+            size += len(report.text)
+            if size > _PART_BYTES:
+                parts.append({})
+                size = len(report.text)
+            parts[-1][name] = report
+        return [type(self)(part) for part in parts]
+
+    def encode(self, now: float) -> bytes:
+        rows = {
+            format_peer_name(name): [report.version, report.text] for name, report in self.reports.items()
+        }
+        return json.dumps({"hosts": rows}, separators=(",", ":")).encode()
+
+
+class HostReports(Gossiper):
+    """The latest report of each host."""
+
+    def __init__(
+        self, us: PeerName, ours: HostReport, uid_of: Callable[[PeerName], int], on_sync: Callable[[], None]
+    ) -> None:
+        """Create the channel with this host's first report.
+
+        uid_of: a peer's UID in the topology, or 0. on_sync: called for each new neighbour and gossip round.
+        """
+        self._us = us
+        self._uid_of = uid_of
+        self._on_sync = on_sync
+        self._reports = {us: ours}
+
+    @property
+    def ours(self) -> HostReport:
+        return self._reports[self._us]
+
+    def current(self) -> dict[PeerName, HostReport]:
+        """The reports of the routers that are in the mesh, including this one."""
+        return {name: report for name, report in self._reports.items() if report.uid == self._uid_of(name)}
+
+    def set_ours(self, report: HostReport, now: float) -> None:
+        if report != self.ours:
+            self._announce(report, now)
+
+    def peers_forgotten(self, names: Iterable[PeerName]) -> None:
+        for name in names:
+            self._reports.pop(name, None)
+
+    # Methods of Gossiper
+
+    def on_unicast(self, source: PeerName, data: bytes, now: float) -> None:
+        self._merge(data, now)
+
+    def on_broadcast(self, source: PeerName, data: bytes, now: float) -> ReportUpdate | None:
+        return self._merge(data, now)
+
+    def on_gossip(self, data: bytes, now: float) -> ReportUpdate | None:
+        return self._merge(data, now)
+
+    def complete_state(self, now: float) -> ReportUpdate:
+        self._on_sync()
+        return ReportUpdate(self.current())
+
+    def _announce(self, report: HostReport, now: float) -> None:
+        self._reports[self._us] = replace(report, version=next_version(now, report.version))
+        self.channel.broadcast(ReportUpdate({self._us: self.ours}))
+
+    def _merge(self, data: bytes, now: float) -> ReportUpdate | None:
+        try:
+            received = {
+                name: _decode_report(version, text)
+                for name, version, text in _decode_rows(data)
+                if len(text) <= _MAX_REPORT_BYTES and self._may_be_new(name, version)
+            }
+        except (ValueError, RecursionError, UsageError) as error:
+            raise RemoteProtocolError(f"malformed network report: {error}") from error
+        if earlier := received.pop(self._us, None):  # from a run whose clock was ahead
+            self._announce(replace(self.ours, version=earlier.version), now)
+        relayed = {name: report for name, report in received.items() if report.uid == self._uid_of(name)}
+        self._reports.update(received)
+        if len(relayed) < len(received):
+            current = self.current()
+            early = [name for name in self._reports if name not in current]
+            self.peers_forgotten(early[:-_MAX_EARLY_REPORTS])
+        return ReportUpdate(relayed) if relayed else None
+
+    def _may_be_new(self, name: PeerName, version: int) -> bool:
+        known = self._reports.get(name)
+        return known is None or version > known.version or known.uid != self._uid_of(name)
+
+
+def _decode_rows(data: bytes) -> list[tuple[PeerName, int, str]]:
+    match json.loads(data):
+        case {"hosts": dict(rows)}:
+            return [_decode_row(name, row) for name, row in rows.items()]
+    raise ValueError("no table of hosts")
+
+
+def _decode_row(name: str, row: Any) -> tuple[PeerName, int, str]:
+    match row:
+        case [int(version), str(text)] if 0 <= version <= MAX_VERSION:
+            return parse_peer_name(name), version, text
+    raise ValueError(f"{row!r:.80}")
+
+
+def _decode_report(version: int, text: str) -> HostReport:
+    match json.loads(text):
+        case {
+            "uid": int(uid),
+            "release": release,
+            "running": list(running),
+            "stopped": list(stopped),
+            "problems": dict(problems),
+            "exposures": dict(exposures),
+        } if uid > 0:
+            for name in (*problems, *exposures):
+                check_name(name)
+            return HostReport(
+                version=version,
+                uid=uid,
+                release=decode_text(release),
+                running=frozenset(map(decode_text, running)),
+                stopped=frozenset(map(decode_text, stopped)),
+                problems={name: decode_copy(row) for name, row in problems.items()},
+                exposures={name: _decode_exposure(row) for name, row in exposures.items()},
+            )
+    raise ValueError(f"{text!r:.80}")
+
+
+def _decode_exposure(row: Any) -> HostExposure:
+    match row:
+        case {"addresses": list(addresses), "allowFrom": list(allow_from)}:
+            return {
+                "addresses": list(map(decode_text, addresses)),
+                "allowFrom": list(map(decode_text, allow_from)),
+            }
+    raise ValueError(f"{row!r:.80}")

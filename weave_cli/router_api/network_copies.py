@@ -1,0 +1,104 @@
+"""A host's copy of a shared network: how Docker's network compares with the definition. No I/O.
+
+The plugin reports its copies to the router, and routers report them to each other.
+"""
+
+from __future__ import annotations
+
+import re
+from enum import StrEnum
+from typing import Any, Final, NamedTuple
+
+from weave_cli.base.errors import UsageError
+from weave_cli.base.escaping import escape_line
+
+_MAX_TEXT_LENGTH: Final = 300
+#: Docker's rule. These names become arguments of suggested commands.
+_CONTAINER_NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]*", re.ASCII)
+
+
+class CopyState(StrEnum):
+    """The state of a network on one host. The values are part of the API."""
+
+    READY = "ready"
+    """Docker matches the definition; for a removed network, it has no copy."""
+    PENDING = "pending"
+    CONFLICT = "conflict"
+    """Running containers use another definition."""
+    BLOCKED = "blocked"
+    """A conflict in which no further container may start."""
+    NAME_TAKEN = "name-taken"
+    ORPHANED = "orphaned"
+    """Running containers use a network that the mesh does not list."""
+    FAILED = "failed"
+    NO_PLUGIN = "no-plugin"
+    UNSUPPORTED = "unsupported"
+    """The host's release cannot apply this definition."""
+    UNKNOWN = "unknown"
+    """The host's release does not report its state."""
+    OFFLINE = "offline"
+
+
+class Member(NamedTuple):
+    """A running container on the network."""
+
+    name: str
+    address: str = ""
+    is_hub: bool = False
+
+
+class Copy(NamedTuple):
+    state: CopyState
+    version: int = 0
+    """The version of the definition that it was compared with."""
+    details: tuple[str, ...] = ()
+    """Docker's settings that differ, as KEY=VALUE, or its error."""
+    running: tuple[Member, ...] = ()
+    has_stopped: bool = False
+    """Whether stopped containers need the network."""
+
+
+def encode_copy(copy: Copy) -> dict[str, Any]:
+    return {
+        "state": copy.state,
+        "version": copy.version,
+        "details": list(copy.details),
+        "running": [
+            {"name": member.name, "address": member.address, "hub": member.is_hub} for member in copy.running
+        ],
+        "hasStopped": copy.has_stopped,
+    }
+
+
+def decode_copy(row: Any) -> Copy:
+    """Decode a copy. Raises UsageError for malformed data. A state of a later release counts as a failure."""
+    match row:
+        case {
+            "state": str(state),
+            "version": int(version),
+            "details": list(details),
+            "running": list(running),
+            "hasStopped": bool(has_stopped),
+        }:
+            return Copy(
+                state=CopyState(state) if state in list(CopyState) else CopyState.FAILED,
+                version=version,
+                details=tuple(map(decode_text, details)),
+                running=tuple(map(_decode_member, running)),
+                has_stopped=has_stopped,
+            )
+    raise UsageError(f"malformed network state: {row!r:.80}")
+
+
+def decode_text(text: Any) -> str:
+    """Return text from another program as one short line. Raises UsageError for other types."""
+    if not isinstance(text, str):
+        raise UsageError(f"not a string: {text!r:.80}")
+    return escape_line(text)[:_MAX_TEXT_LENGTH]
+
+
+def _decode_member(row: Any) -> Member:
+    match row:
+        case {"name": str(name), "address": address, "hub": bool(is_hub)} if _CONTAINER_NAME.fullmatch(name):
+            return Member(name, decode_text(address), is_hub)
+    raise UsageError(f"malformed container: {row!r:.80}")

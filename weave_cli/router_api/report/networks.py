@@ -1,0 +1,105 @@
+"""The state of shared networks on each host, with the texts and fixes that all views show. No I/O."""
+
+from __future__ import annotations
+
+from typing import Final, TypedDict
+
+from weave_cli.router_api.network_copies import CopyState
+
+
+class HostExposure(TypedDict):
+    addresses: list[str]
+    allowFrom: list[str]
+
+
+class HostContainer(TypedDict):
+    name: str
+    address: str
+    hub: bool
+
+
+class HostCopy(TypedDict):
+    """An entry of `GET /network/NAME/hosts`. Values that the host did not report are None."""
+
+    name: str
+    nickname: str
+    state: str
+    details: list[str]
+    containers: list[HostContainer]
+    containerCount: int | None
+    freeAddresses: int | None
+    exposure: HostExposure | None
+
+
+class NetworkProblem(TypedDict):
+    """A host that does not follow a network's definition, in the router's report."""
+
+    Network: str
+    Name: str
+    NickName: str
+    IsLocal: bool
+    State: str
+    Details: list[str]
+    Containers: list[str]
+    """The running containers that prevent the change."""
+
+
+_REASONS: Final[dict[str, str]] = {
+    CopyState.PENDING: "has not applied the latest change",
+    CopyState.CONFLICT: "runs containers on a conflicting definition",
+    CopyState.BLOCKED: "runs containers on a conflicting definition, and starts no new ones",
+    CopyState.NAME_TAKEN: "has a local network of that name",
+    CopyState.ORPHANED: "runs containers on it, although it was removed",
+    CopyState.FAILED: "cannot apply the definition",
+    CopyState.NO_PLUGIN: "does not run the plugin, and follows when it does",
+    CopyState.UNSUPPORTED: "needs weave 0.6.0 or later for --isolate-containers",
+    CopyState.UNKNOWN: "runs an earlier release, which does not confirm changes",
+    CopyState.OFFLINE: "is offline; it gets the change when it returns",
+}
+
+
+def to_problem(network: str, host: HostCopy, *, is_local: bool) -> NetworkProblem:
+    return {
+        "Network": network,
+        "Name": host["name"],
+        "NickName": host["nickname"],
+        "IsLocal": is_local,
+        "State": host["state"],
+        "Details": host["details"],
+        "Containers": [container["name"] for container in host["containers"]],
+    }
+
+
+def describe_reason(problem: NetworkProblem) -> str:
+    reason = _REASONS.get(problem["State"], problem["State"])
+    details = f" ({', '.join(problem['Details'])})" if problem["Details"] else ""
+    return f"{problem['NickName']} {reason}{details}"
+
+
+def describe_problem(problem: NetworkProblem) -> str:
+    return f"network {problem['Network']}: {describe_reason(problem)}"
+
+
+def describe_with_fix(problem: NetworkProblem) -> str:
+    command = format_fix(problem)
+    fix = f". On {problem['NickName']}, run: {command}" if command else ""
+    return describe_problem(problem) + fix
+
+
+def format_fix(problem: NetworkProblem) -> str:
+    """The command to run on the affected host; empty if there is none."""
+    network = problem["Network"]
+    containers = " ".join(problem["Containers"])
+    match problem["State"]:
+        case CopyState.CONFLICT | CopyState.BLOCKED:
+            return _while_stopped(containers, f"weave network wait {network}")
+        case CopyState.NAME_TAKEN:
+            return _while_stopped(containers, f"docker network rm {network} && weave network wait {network}")
+        case CopyState.ORPHANED:
+            return f"docker stop {containers}"
+    return ""
+
+
+def _while_stopped(containers: str, command: str) -> str:
+    # They are started again even if the command fails.
+    return f"docker stop {containers} && {command}; docker start {containers}" if containers else command
