@@ -34,6 +34,7 @@ PARSERS: Final = (
     "members",
     "join",
     "networks",
+    "network_hosts",
     "daemon_json",
     "forward",
     "internal_dns",

@@ -48,6 +48,8 @@ _PERSISTENT_SETTINGS: Final = ("IPAMConfig", "Links", "GwPriority")
 STARTS_LATER: Final = "the weave plugin starts this container when Docker is up"
 #: The plugin's response to a call that Docker began with its previous process.
 WAS_RESTARTED: Final = "the weave plugin was restarted during this call"
+#: The plugin's response, followed by a network's name, until it has replaced an unsafe copy of that network.
+OUTDATED_NETWORK: Final = "this host has an outdated definition of network"
 #: Start errors caused by a missing plugin, router or peer. Docker stores only the text, so there is no code
 #: to match. Each pattern names a weave driver or message, because the container may also use other plugins.
 _PLUGIN_MISSING: Final = re.compile(
@@ -69,6 +71,7 @@ _PLUGIN_MISSING: Final = re.compile(
             rf"{_CALL}\S+ bridge not present\. Did you launch weave\?",
             rf"{_CALL}{STARTS_LATER}",
             rf"{_CALL}{WAS_RESTARTED}",
+            rf"{_CALL}{OUTDATED_NETWORK}",
             # The container can start after the rejoin.
             rf"{_CALL}this host \S+ is a copy of .*: run 'weave rejoin' here",
             rf"{_CALL}.*this ephemeral host has lost contact with the majority",

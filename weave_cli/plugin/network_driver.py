@@ -52,6 +52,7 @@ class NetworkDriver:
         isolating_addresses: set[int],
         on_unknown_network: Callable[[], Awaitable[None]],
         on_unused: Callable[[str], None],
+        check_network: Callable[[str], None],
         check_other_hosts: Callable[[str, Sequence[int]], Awaitable[None]],
     ) -> None:
         """Create the network driver with this name.
@@ -62,8 +63,10 @@ class NetworkDriver:
 
         on_unknown_network: awaited when a container joins a network without a record. on_unused:
         called with the key of an isolated network that was deleted or that a container has left.
+        check_network: raises UsageError if no container may join the network with this ID.
         check_other_hosts: raises UsageError if another host uses one of the addresses on that bridge.
         """
+        self._check_network = check_network
         self._check_other_hosts = check_other_hosts
         self._on_unused = on_unused
         self._on_unknown_network = on_unknown_network
@@ -122,6 +125,7 @@ class NetworkDriver:
 
     async def create_endpoint(self, body: Mapping[str, Any]) -> Reply:
         request = protocol.parse_create_endpoint(body)
+        self._check_network(request.network_id)
         if self._journal.find_network(request.network_id) is None:
             # Created on another host. Use the defaults unless Docker provides the options quickly.
             self._journal.save_network(request.network_id, default_config(self._name, request.network_id))

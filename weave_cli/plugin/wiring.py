@@ -28,7 +28,7 @@ from weave_cli.host.devices.bridge_addresses import list_addresses_or_warn
 from weave_cli.host.system.firewall_lock import keep_lock_shared
 from weave_cli.host.system.host_names import keep_copies_current
 from weave_cli.host.system.run_directory import keep_router_linked
-from weave_cli.plugin.docker_networks import DefaultNetwork, MeshWideNetworks
+from weave_cli.plugin.docker_networks import DefaultNetwork
 from weave_cli.plugin.hosts_files import HostsFiles
 from weave_cli.plugin.ipam.ipam_driver import IpamDriver
 from weave_cli.plugin.ipam.last_address import StartGuesser
@@ -42,6 +42,7 @@ from weave_cli.plugin.recovery.cleanup import Cleaner
 from weave_cli.plugin.recovery.container_restarter import ContainerRestarter
 from weave_cli.plugin.registrar import PluginRegistrar
 from weave_cli.plugin.server import CallHandler, DriverServer, always
+from weave_cli.plugin.shared_networks import SharedNetworks
 from weave_cli.plugin.shutdown import drain_endpoints, is_docker_ending
 from weave_cli.plugin.veth_pairs import VethPairs
 from weave_cli.router_api.aio import AsyncRouterClient, keep_daemon_registered
@@ -91,7 +92,6 @@ class Plugin:
             settings, docker, journal, addresses.table, drivers=drivers, defers_starts=is_container
         )
         self._ipam = IpamDriver(router, journal, addresses, self._starts)
-        self._mesh_wide = MeshWideNetworks(docker, router)
         self._default = DefaultNetwork(
             docker, router, options.mesh_network_name, wants_multicast_route=options.wants_multicast_route
         )
@@ -102,6 +102,7 @@ class Plugin:
             wait_until_connected=self._wait_until_connected,
             on_started=self._starts.verify,
         )
+        self._shared = SharedNetworks(docker, router, journal, self._restarter.wake)
         self._remote_conflicts = RemoteConflicts(router)
         self._cleaner = Cleaner(
             docker, router, journal, addresses.table, links, drivers=drivers, interval_s=RECONCILE_INTERVAL_S
@@ -120,7 +121,8 @@ class Plugin:
             asyncio.get_running_loop().add_signal_handler(signal.SIGHUP, self._default.check_again)
             if options.global_socket:  # last, as it may wait for Docker
                 await self.open_driver(GLOBAL_DRIVER, options.global_socket)
-                self._tasks.add(supervise("mesh-wide networks", self._mesh_wide.run))
+                self._tasks.add(supervise("network definitions", self._shared.watch))
+                self._tasks.add(supervise("shared networks", self._shared.run))
             await stop.wait()
             log.info("stopping")
             await drain_endpoints(self._journal, partial(is_docker_ending, self._docker, self._settings))
@@ -149,6 +151,7 @@ class Plugin:
             isolating_addresses=self._ipam.isolating_addresses,
             on_unknown_network=self._cleaner.refresh_options,
             on_unused=self._drop_isolated_network_later,
+            check_network=self._shared.check_start,
             check_other_hosts=self._remote_conflicts.check,
         ).calls()
         if name != SWARM_DRIVER:
@@ -203,7 +206,7 @@ class Plugin:
         """
         self._cleaner.wake()
         self._addresses.resync()
-        self._mesh_wide.check_again()
+        self._shared.check_again()
         self._restarter.wake()
 
     def _on_subscribed(self) -> None:
@@ -215,8 +218,8 @@ class Plugin:
     def _on_event(self, event: Event) -> None:
         self._registrar.on_event(event)
         self._addresses.on_event(event)
+        self._shared.on_event(event)
         if event.action == "prune":
-            self._mesh_wide.check_again()
             self._default.check_again()
 
     async def _wait_until_connected(self, container_id: str, waiting: int) -> None:

@@ -46,6 +46,8 @@ from weave_cli.router.mesh.name_conflicts import CHANNEL as CONFLICT_CHANNEL
 from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.mesh.whereabouts import CHANNEL as WHEREABOUTS_CHANNEL
 from weave_cli.router.networks.channel import CHANNEL as NETWORK_CHANNEL
+from weave_cli.router.networks.host_reports import CHANNEL as NETWORK_HOST_CHANNEL
+from weave_cli.router.networks.status import NETWORK_STATE
 from weave_cli.router.networks.subsystem import (
     FREE_BLOCKS,
     NetworksSubsystem,
@@ -115,6 +117,8 @@ class Router:
             self._dns,
             survey=lambda: survey_blocks(self._inquiries, options.address_range, context.node.nickname_of),
             list_available=lambda: self._ipam.allocator.list_available() if self._ipam else [],
+            ask=lambda want, about, peers: self._inquiries.ask_all(want, about, peers),
+            count_free=lambda part: self._ipam.service.count_free(part) if self._ipam else 0,
             is_owner_away=lambda: self._ipam is not None and self._ipam.allocator.is_owner_away(),
             on_defined=self._on_network_defined,
         )
@@ -140,6 +144,8 @@ class Router:
         )
         self.isolated_networks = datapath.isolated_networks
         self.networks = self._shared_networks.directory
+        self.network_status = self._shared_networks.status
+        self.expose.on_change = self._shared_networks.monitor.set_exposures
 
         label = responder_label(context.name, options.nickname)
         self._responder = Responder(
@@ -201,6 +207,7 @@ class Router:
                 SEEN: lambda _: self._responder.seen(),
                 FREE_BLOCKS: lambda _: report_free_blocks(whole),
                 EXPOSED: self.expose.respond,
+                NETWORK_STATE: self.network_status.respond,
                 IN_USE: report_in_use,
             },
             lambda: [peer.name for peer in context.node.peers() if peer.name != context.name],
@@ -234,6 +241,7 @@ class Router:
             pump.add_timer_source(self._dns.registry)
             pump.add_timer_source(self._dns.records)
         node.open_channel(IPV6_CHANNEL, self._datapath.ipv6)
+        node.open_channel(NETWORK_HOST_CHANNEL, self._shared_networks.monitor.reports)
         node.open_channel(NETWORK_CHANNEL, self._shared_networks.channel)
         node.open_channel(WITHDRAWAL_CHANNEL, self._datapath.mac_withdrawal.channel)
         node.open_channel(INQUIRY_CHANNEL, self._inquiries)
@@ -276,6 +284,7 @@ class Router:
         if self._dns and not resumes:
             await self._dns.start()
         await self.expose.start()
+        self._shared_networks.start()
         await self._peers.start(stopping)
         with contextlib.suppress(OSError):
             SENTINEL.touch()
@@ -284,6 +293,7 @@ class Router:
 
     async def stop(self) -> None:
         """Stop all subsystems, also after a failed start. Containers stay connected to each other."""
+        self._shared_networks.stop()
         await self.expose.stop()
         await self.discovery.stop()
         if self._dns:
@@ -321,6 +331,7 @@ class Router:
             report["DNS"] = report_names(self._dns.registry, self._dns.server, self._dns.records.table)
         if exposures := self.expose.report():
             report["Exposures"] = exposures
+        self.network_status.add_to(report)
         if storage := self._context.store.find_warning():
             report["Storage"] = storage
         if self.members:
@@ -399,7 +410,7 @@ class Router:
             self._ipam.allocator.peers_forgotten(forgotten)
         if self._dns:
             self._dns.registry.peers_forgotten(forgotten, self._context.clock())
-        self._shared_networks.channel.peers_forgotten(forgotten)
+        self._shared_networks.peers_forgotten(forgotten)
         self._peers.contacts.forgotten(forgotten)
 
     def _on_silence_change(self, silent: frozenset[PeerName]) -> None:

@@ -120,6 +120,7 @@ def with_host(
                 isolating_addresses=addresses.isolating_addresses,
                 on_unused=unused.append,
                 on_unknown_network=lambda: asyncio.sleep(0),
+                check_network=lambda _: None,
                 check_other_hosts=lambda bridge, addresses: asyncio.sleep(0),
             )
             try:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import Any, Final
@@ -70,6 +70,7 @@ class ExposeSubsystem:
         self._listening = asyncio.Lock()
         self._is_started = asyncio.Event()
         self._is_used = asyncio.Event()
+        self.on_change: Callable[[list[ExposureStatus]], None] = lambda _: None
         self._task: asyncio.Task[None] | None = None
 
     async def recall(self) -> None:
@@ -300,6 +301,7 @@ class ExposeSubsystem:
         )
 
     async def _update_listeners(self) -> None:
+        self.on_change(self.report())
         if self._listeners:
             async with self._listening:
                 named = (name for name, exposure in self._stored.items() if exposure.wants_dns)

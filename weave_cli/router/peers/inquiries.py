@@ -76,16 +76,18 @@ class InquiryService(Gossiper):
         self._tasks = Tasks("cannot respond to a peer's inquiry")
         self._active_requests = 0
 
-    async def ask_all(self, want: str, about: Sequence[str] = ()) -> dict[PeerName, dict[str, Any] | None]:
+    async def ask_all(
+        self, want: str, about: Sequence[str] = (), only: Collection[PeerName] | None = None
+    ) -> dict[PeerName, dict[str, Any] | None]:
         """Return each peer's response with `skewS` (its clock minus ours), or None if it did not respond.
 
-        Raises UsageError for an unknown topic.
+        only: the peers to ask instead of all. Raises UsageError for an unknown topic.
         """
         if want not in self._handlers:
             raise UsageError(f"unknown inquiry {want!r}")
         number = self._rng.randrange(1 << 52)
         data = encode_message(InquiryRequest(number=number, want=want, about=tuple(about)))
-        peers = list(self._list_peers())
+        peers = list(self._list_peers() if only is None else only)
         reached = {peer for peer in peers if self.channel.unicast(peer, data)}
         inquiry = _Inquiry(reached, self._clock())
         if reached:

@@ -11,6 +11,7 @@ from typing import Any, Final, NotRequired, TypedDict
 
 from weave_cli.router_api.container_records import ContainerData
 from weave_cli.router_api.report.exposures import ExposureStatus
+from weave_cli.router_api.report.networks import NetworkProblem
 from weave_cli.router_api.report.shortcut import ShortcutReport
 
 
@@ -427,6 +428,10 @@ class Report(TypedDict):
     Plugin: NotRequired[Plugin]
     Exposures: NotRequired[list[ExposureStatus]]
     """The addresses from `weave expose`; present only if there are any."""
+    NetworkProblems: NotRequired[list[NetworkProblem]]
+    """The hosts that do not follow a shared network's definition; present only if there are any."""
+    OtherVersions: NotRequired[dict[str, str]]
+    """The versions that differ from this router's, by peer name; present only if there are any."""
     RefusedPrograms: NotRequired[list[RefusedProgram]]
     """The programs whose changes the router refused; present only if there are any."""
     Storage: NotRequired[Storage]
