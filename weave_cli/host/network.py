@@ -36,6 +36,7 @@ from weave_cli.host.devices.wireguard import (
     remove_tunnel,
 )
 from weave_cli.host.firewall.iptables import ensure_rules, ensure_rules_without_router, remove_rules
+from weave_cli.host.firewall.kernel_modules import MissingModulesError
 from weave_cli.host.firewall.rules import FirewallFacts
 from weave_cli.host.firewall.vxlan_guard import ensure_guard, remove_guard
 from weave_cli.host.netlink.ip_sockets import has_ipv6
@@ -270,6 +271,9 @@ def _try_ipv6_rules(facts: FirewallFacts) -> tuple[bool, str]:
         return False, "its kernel has no IPv6"
     try:
         return ensure_rules(facts, ipv6=True), ""
+    except MissingModulesError as error:
+        remedy = f"run '{error.command}', add them to /etc/modules-load.d, and restart the router"
+        return False, f"{error.message}; {remedy}"
     except HostError as error:
         return False, error.message
 

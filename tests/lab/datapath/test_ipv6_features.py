@@ -39,9 +39,9 @@ def test_doctor_and_web_page_work_on_an_exposed_host(lab: Lab, host: LabHost) ->
     for command in ("status", "status dns", "status ipam", "ps", "report"):
         host.run(f"weave {command} && weave {command} -o json")
     assert "weave_dns_entries 4" in host.run("curl -sf localhost:6784/metrics")
-    rules = host.run("ip6tables -S WEAVE-FORWARD; ip6tables -t nat -S WEAVE")
+    rules = host.run("ip6tables -S WEAVE-ROUTED; ip6tables -t nat -S WEAVE")
     host.run("docker rm -f web; weave stop; weave expose 10.2.1.1/24")
-    assert host.run("ip6tables -S WEAVE-FORWARD; ip6tables -t nat -S WEAVE") == rules
+    assert host.run("ip6tables -S WEAVE-ROUTED; ip6tables -t nat -S WEAVE") == rules
 
 
 def test_the_mtu_never_falls_below_the_minimum_of_ipv6(lab: Lab, two_hosts: TwoHosts) -> None:

@@ -24,6 +24,7 @@ FLUSH_FILTER = """for program in iptables ip6tables; do
     $program -w -F; $program -w -P FORWARD ACCEPT
     $program -w -t nat -I POSTROUTING -o weaveex-+ -j MASQUERADE
 done"""
+FLUSH_MANGLE = "iptables -w -t mangle -F; ip6tables -w -t mangle -F"
 FLUSH_REST = "for program in iptables ip6tables; do $program -w -t nat -F; $program -w -t raw -F; done"
 
 
@@ -158,7 +159,8 @@ def test_only_the_host_and_admitted_machines_get_in(lab, hosts):
             wait_for_path(*path)
         assert to(api)[1] in resolve(client, "api.shop.weave.local", server)
         assert list_open(closed) == []
-    assert list_problems(host1, "expose", "firewall", "ranges", "containers", "leftovers") == []
+    (problem,) = list_problems(host1, "expose", "firewall", "ranges", "containers", "leftovers")
+    assert problem.endswith(f"shop: host2 ({host2.ip}), host2 ({lab.switch.address6(2)})")
     assert "on shop, with DNS, open to 0.0.0.0/0 ::/0" in host1.run("weave status")
     for member in (host1, host2):
         assert_refused(member.sh("weave network rm shop"), "network shop is exposed on host1")
@@ -166,7 +168,9 @@ def test_only_the_host_and_admitted_machines_get_in(lab, hosts):
     shop, vault = (read_exposure(host1, name)["Device"] for name in subnets)
     at_vault = own_address(host1, "vault", 4)
     host1.run("docker stop weave")
-    for flush in (FLUSH_FILTER, FLUSH_REST):
+    host1.run(FLUSH_FILTER)
+    assert list_open(closed | admitted) == list(admitted)
+    for flush in (FLUSH_MANGLE, FLUSH_REST):
         host1.run(flush)
         for container, family in product((api, db), FAMILIES):
             wait_for_path(host, *to(container, family))
@@ -194,7 +198,7 @@ def test_an_exposure_lasts_until_it_is_hidden(two_hosts):
     api = run(host2, "api", "shop")
 
     def read_state():
-        return host1.run("ls /sys/class/net; iptables -w -S | grep WEAVE; curl -s 127.0.0.1:6784/ip")
+        return host1.run("ls /sys/class/net; iptables-save | grep WEAVE; curl -s 127.0.0.1:6784/ip")
 
     before = read_state()
     host1.run(f"ip route add {subnet} via {host2.ip}")

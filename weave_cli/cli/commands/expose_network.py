@@ -13,6 +13,8 @@ from weave_cli.base.plan import PlannedAction, removal
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.cli.commands.expose_dns import explain_names, updating_resolved
+from weave_cli.cli.doctor.checks.exposure_routing import check_admitted_hosts, check_exposed_routes
+from weave_cli.cli.doctor.peer_facts import read_peers
 from weave_cli.deploy.router_call import call_router
 from weave_cli.host.system.sysctls import list_disabled_forwarding
 from weave_cli.net.addresses import Cidr, parse_cidr
@@ -48,9 +50,22 @@ def expose_network(
         reporter.notice(
             f"WARNING: this host does not route for other machines: {sysctl} is 0. See 'weave doctor'."
         )
+    if exposure := _find(after, name):
+        _warn_about_routing(settings, exposure, reporter)
     if wants_dns:
         explain_names(after, name, reporter)
-    return _list_ipv4(_find(after, name))
+    return _list_ipv4(exposure)
+
+
+def _warn_about_routing(settings: Settings, exposure: ExposureStatus, reporter: Reporter) -> None:
+    findings = list(check_exposed_routes(exposure))
+    if exposure["AllowFrom"]:
+        reporter.progress("asking other hosts for their addresses")
+        router = RouterClient(settings.http_address).read_report()["Router"]
+        findings += check_admitted_hosts(exposure, router, read_peers(settings))
+    for finding in findings:
+        remedy = f"\nTo fix it: {finding.fix.removeprefix('# ')}" if finding.fix else ""
+        reporter.notice(f"WARNING: {finding.message}, so {finding.why}.{remedy}")
 
 
 def hide_network(settings: Settings, name: str, reporter: Reporter) -> tuple[Cidr, ...]:

@@ -30,6 +30,8 @@ class PeerFacts:
     skew_s: float | None
     overlaps: tuple[tuple[Cidr, str], ...] = ()
     """The host's routes that overlap with the allocation range, with their devices."""
+    addresses: tuple[str, ...] = ()
+    """The addresses of the host itself, as it reports them. Empty before 0.6.0."""
     responds: bool = False
     """Whether the host responds to inquiries."""
 
@@ -47,6 +49,7 @@ def read_peers(settings: Settings) -> Iterator[PeerFacts]:
             nickname=escape_line(response["nickname"] or response["name"]),
             skew_s=_find_skew(content),
             overlaps=tuple(_parse_overlaps(content.get("overlappingRoutes"))),
+            addresses=_parse_addresses(content.get("addresses")),
             responds=response["content"] is not None,
         )
 
@@ -54,6 +57,10 @@ def read_peers(settings: Settings) -> Iterator[PeerFacts]:
 def _find_skew(content: dict[str, Any]) -> float | None:
     skew_s = content.get("skewS")
     return float(skew_s) if isinstance(skew_s, int | float) and math.isfinite(skew_s) else None
+
+
+def _parse_addresses(addresses: Any) -> tuple[str, ...]:
+    return tuple(map(str, addresses)) if isinstance(addresses, list) else ()
 
 
 def _parse_overlaps(routes: Any) -> Iterator[tuple[Cidr, str]]:

@@ -18,6 +18,7 @@ from weave_cli.host.devices.bridge import get_bridge
 from weave_cli.host.devices.exposure_filters import DROP_ALL, OWN_HOP_LIMIT, TO_NETWORK, make_host_filter
 from weave_cli.host.devices.port_guard import guard_port
 from weave_cli.host.devices.tc_bpf import EGRESS, INGRESS, attach_program
+from weave_cli.host.firewall.conntrack import remove_unmasqueraded
 from weave_cli.host.netlink.iproute import call_iproute
 from weave_cli.host.netlink.links import (
     Link,
@@ -82,6 +83,9 @@ def ensure_exposure_link(wanted: ExposureLink) -> None:
         call_iproute(lambda netlink: _set_hop_limit(netlink, link, wanted.cidr))
         if added:
             announce(name, wanted.mac, added)
+    if added:
+        for cidr in wanted.cidrs:
+            remove_unmasqueraded(cidr)
 
 
 def remove_exposure_links(*, keep: Collection[str]) -> None:

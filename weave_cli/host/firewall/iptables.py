@@ -20,10 +20,13 @@ from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_files import on_host
 from weave_cli.base.names import BRIDGE, BRIDGE_VETH_PREFIX, find_network_id
+from weave_cli.host.firewall.conntrack import remove_unmasqueraded
 from weave_cli.host.firewall.kernel_modules import MissingModulesError, find_missing_modules
 from weave_cli.host.firewall.nftables import has_docker_table, list_chain_names, list_docker_bridges
+from weave_cli.host.firewall.placement import Position, place_jump, read_chain
 from weave_cli.host.firewall.rules import (
     FILTER,
+    MANGLE,
     NAT,
     RAW,
     Chain,
@@ -38,6 +41,7 @@ from weave_cli.host.netlink.links import NEEDS_ROOT, find_link, list_addresses
 from weave_cli.host.system.binaries import find_program, run_program
 from weave_cli.host.system.firewall_lock import share_lock
 from weave_cli.host.system.own_addresses import list_ipv6_addresses
+from weave_cli.net.addresses import Cidr6
 from weave_cli.net.ipv6 import list_derived_addresses
 
 log = logging.getLogger(__name__)
@@ -52,8 +56,8 @@ _LEGACY_TABLES: Final = {
     "ip6tables-legacy": Path("/proc/thread-self/net/ip6_tables_names"),
 }
 _PROGRAMS: Final = (NFT, "ip6tables-nft", *_LEGACY_TABLES)
-#: The network does not work without these tables.
-_REQUIRED_TABLES: Final = (FILTER, NAT)
+#: The network does not work without our chains in these tables.
+_REQUIRED_TABLES: Final = (MANGLE, FILTER, NAT)
 _TABLES: Final = (*_REQUIRED_TABLES, RAW)
 #: Exists once the kernel module br_netfilter is loaded.
 _BR_NETFILTER: Final = Path("/proc/sys/net/bridge")
@@ -82,7 +86,12 @@ def for_ipv6(backend: str) -> str:
 def ensure_rules(facts: FirewallFacts, *, ipv6: bool = False) -> bool:
     """Create or repair our chains and jumps, and return whether anything changed. Cheap if nothing did."""
     backend = find_backend()
-    return apply_rules(for_ipv6(backend) if ipv6 else backend, _with_host_state(facts, backend))
+    if not apply_rules(for_ipv6(backend) if ipv6 else backend, _with_host_state(facts, backend, ipv6=ipv6)):
+        return False
+    for exposure in facts.isolated_exposures:
+        if exposure.allow_from and isinstance(exposure.cidr, Cidr6) == ipv6 and find_link(exposure.device):
+            remove_unmasqueraded(exposure.cidr)
+    return True
 
 
 def ensure_rules_without_router(facts: FirewallFacts) -> None:
@@ -97,7 +106,7 @@ def ensure_rules_without_router(facts: FirewallFacts) -> None:
 def find_repairs(facts: FirewallFacts, backend: str, *, ipv6: bool = False) -> list[str]:
     """Return what `ensure_rules` would change, as input for `iptables-restore`."""
     facts = replace(_with_ipv6_exposures(facts), mesh_address=read_mesh_address(backend))
-    chains = wanted_chains(_with_host_state(facts, backend), ipv6=ipv6)
+    chains = wanted_chains(_with_host_state(facts, backend, ipv6=ipv6), ipv6=ipv6)
     program = for_ipv6(backend) if ipv6 else backend
     return [
         line for table in _REQUIRED_TABLES for line in plan_repair(list_rules(program, table), chains, table)
@@ -144,7 +153,7 @@ def apply_rules(backend: str, facts: FirewallFacts) -> bool:
         try:
             has_changed |= _restore(backend, plan(list_rules(backend, table), table))
         except HostError as error:  # a kernel without that table or target
-            log.debug("cannot disable connection tracking between containers: %s", error)
+            log.debug("cannot update the optional table %s: %s", table, error)
     return has_changed
 
 
@@ -198,22 +207,23 @@ def plan_repair(listing: Sequence[str], chains: Iterable[Chain], table: str = FI
     `listing` is the output of `iptables -S` for that table.
     """
     lines: list[str] = []
+    built_in: dict[str, list[str]] = {}
     for chain in _in_table(chains, table):
-        prefix = f"-A {chain.name} "
-        if f"-N {chain.name}" not in listing or chain.rules != tuple(
-            line.removeprefix(prefix) for line in listing if line.startswith(prefix)
-        ):
+        if f"-N {chain.name}" not in listing or chain.rules != tuple(read_chain(listing, chain.name)):
             # Declaring a chain also flushes it.
             lines.insert(0, f":{chain.name} - [0:0]")
-            lines += (prefix + rule for rule in chain.rules)
-        if chain.entered_from is None:
+            lines += (f"-A {chain.name} {rule}" for rule in chain.rules)
+        if (parent := chain.entered_from) is None:
             continue
-        entered = [line for line in listing if line.startswith(f"-A {chain.entered_from} ")]
-        jump = f"{chain.entered_from} -j {chain.name}"
-        is_in_place = not chain.comes_first or entered[:1] == [f"-A {jump}"]
-        if not is_in_place or entered.count(f"-A {jump}") != 1:
-            lines += [f"-D {jump}"] * entered.count(f"-A {jump}")
-            lines.append(f"-I {chain.entered_from} 1 -j {chain.name}" if chain.comes_first else f"-A {jump}")
+        jump = f"-j {chain.name}"
+        before = built_in.get(parent) or read_chain(listing, parent)
+        built_in[parent] = after = place_jump(before, jump, chain.position, listing)
+        if after != before:
+            lines += [f"-D {parent} {jump}"] * before.count(jump)
+            if after[-1] == jump and chain.position is not Position.FIRST:
+                lines.append(f"-A {parent} {jump}")
+            else:
+                lines.append(f"-I {parent} {after.index(jump) + 1} {jump}")
     return _as_transaction(table, lines)
 
 
@@ -237,7 +247,7 @@ def _as_transaction(table: str, lines: list[str]) -> list[str]:
     return [f"*{table}", *lines, "COMMIT"] if lines else []
 
 
-def _with_host_state(facts: FirewallFacts, backend: str) -> FirewallFacts:
+def _with_host_state(facts: FirewallFacts, backend: str, *, ipv6: bool) -> FirewallFacts:
     """Add the facts that are read from the host."""
     interfaces = [name for _, name in socket.if_nameindex()]
     return replace(
@@ -245,7 +255,17 @@ def _with_host_state(facts: FirewallFacts, backend: str) -> FirewallFacts:
         is_joined=any(name.startswith(BRIDGE_VETH_PREFIX) for name in interfaces),
         docker_bridges=find_docker_bridges(list_rules(backend), interfaces, list_docker_bridges()),
         has_br_netfilter=has_br_netfilter(),
+        # Listing a legacy table creates it, and every packet then passes through it.
+        has_mangle=bool(facts.isolated_exposures)
+        and _can_list(for_ipv6(backend) if ipv6 else backend, MANGLE),
     )
+
+
+def _can_list(program: str, table: str) -> bool:
+    try:
+        return any(line.startswith("-P ") for line in _list(program, table))
+    except HostError:
+        return False
 
 
 def _with_ipv6_exposures(facts: FirewallFacts) -> FirewallFacts:

@@ -13,12 +13,21 @@ from weave_cli.base.errors import HostError
 _EXTENSION: Final = re.compile(
     r"Extension (\w+) (?:revision \d+|is) not supported|Couldn't load (?:match|target) `(\w+)'"
 )
+_LEGACY_TABLE: Final = re.compile(
+    r"can't initialize (ip6?)tables table .(\w+)': (?:Table does not exist|ip6?tables who)"
+)
 #: The modules that are not named `xt_EXTENSION`.
-_MODULES: Final = {"tcp": "xt_tcpudp", "udp": "xt_tcpudp", "DNAT": "xt_nat", "SNAT": "xt_nat"}
+_MODULES: Final = {
+    "tcp": "xt_tcpudp",
+    "udp": "xt_tcpudp",
+    "DNAT": "xt_nat",
+    "SNAT": "xt_nat",
+    "MARK": "xt_mark",
+}
 
 
 class MissingModulesError(HostError):
-    """The kernel cannot load matches or targets. `command` is the remedy."""
+    """The kernel cannot load tables, matches or targets. `command` is the remedy."""
 
     code = Code.FIREWALL
 
@@ -31,12 +40,16 @@ class MissingModulesError(HostError):
         if re.search(r"\.el\d+[._]", release := os.uname().release):
             self.command = f"dnf install kernel-modules-extra-{release} && {self.command}"
             hint = f"Run: {self.command}"
+        if any(not module.startswith("xt_") for module in modules):
+            hint += "\nTo load them at boot, list them in /etc/modules-load.d/weave.conf."
         noun = "module" if len(modules) == 1 else "modules"
         super().__init__(f"the firewall rules need the kernel {noun} {', '.join(modules)}", hint=hint)
 
 
 def find_missing_modules(stderr: str) -> list[str]:
-    """Return the modules of the matches and targets that iptables has reported as unavailable."""
+    """Return the modules of the tables, matches and targets that iptables has reported as unavailable."""
+    if table := _LEGACY_TABLE.search(stderr):
+        return [f"{table[1]}_tables", f"{table[1]}table_{table[2]}"]
     extensions = (match[1] or match[2] for match in _EXTENSION.finditer(stderr))
     # iptables takes a missing chain for a target.
     return sorted({_MODULES.get(name, f"xt_{name}") for name in extensions if name != "WEAVE"})

@@ -6,6 +6,7 @@ RULES is written as `iptables-save` prints it, so that comparing lines detects c
                     same names repeat together. {name.field} is a field of the value
     ...  if name    the line appears only if the condition holds; rules and jumps depend on their chain
     -I              the jump must be the first rule, ahead of Docker's; with -A it may be anywhere
+    -L              the jump must follow the operator's rules, and precede only the default policy
 
 The same lines serve ip6tables, with IPv6 addresses. All rules are in our own chains, which makes them easy to
 remove.
@@ -28,12 +29,14 @@ from weave_cli.base.names import (
     MESH_PORT,
     TUNNEL_DEVICE,
 )
+from weave_cli.host.firewall.placement import Position
 from weave_cli.net.addresses import Cidr, Cidr6, is_ipv6, parse_any_cidr
 from weave_cli.net.networks import ADMITTED_MARK
 from weave_cli.net.overlays import choose_ports, list_closed_ports
 
 DNS_PORT: Final = 53
 FILTER = "filter"
+MANGLE = "mangle"
 NAT = "nat"
 RAW = "raw"
 #: Common prefixes of the interfaces through which local containers send.
@@ -59,19 +62,27 @@ RULES: Final = """
 -A WEAVE-FORWARD -i docker_gwbridge -o docker_gwbridge -j DROP  if ipv6
 # Masqueraded as this host, a container could otherwise inject frames into any network on other hosts.
 -A WEAVE-FORWARD -i {bridge} ! -o {bridge} -j WEAVE-MESH-PORTS
--A WEAVE-FORWARD -d {exposed} -o weave -j ACCEPT
-# Containers that use this host as their gateway, and the responses to them.
--A WEAVE-FORWARD -i weave ! -o weave -j ACCEPT  if exposed
--A WEAVE-FORWARD -o weave -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT  if exposed
 
-# The tc filters of the host's interface on an isolated network drop routed packets without the mark.
+# Drops what --allow-from does not admit. The rest goes on to the operator's rules.
 :WEAVE-EXPOSED  if own
--A WEAVE-EXPOSED -i weaveex-+ -m conntrack --ctstate RELATED,ESTABLISHED --ctdir REPLY -j ACCEPT
+-A WEAVE-EXPOSED -i weaveex-+ -m conntrack --ctstate RELATED,ESTABLISHED --ctdir REPLY -j RETURN
 # Local containers are never admitted, whatever their source address.
 -A WEAVE-EXPOSED -i {container_side} -j DROP
--A WEAVE-EXPOSED {admitted.match}-o {admitted.device} -j MARK --set-xmark {mark}/0xffffffff
--A WEAVE-EXPOSED {admitted.match}-o {admitted.device} -j ACCEPT
+-A WEAVE-EXPOSED -j MARK --set-xmark {mark}/0xffffffff  if admitted and no_mangle
+-A WEAVE-EXPOSED {admitted.match}-o {admitted.device} -j RETURN
+# Any router on the way to an admitted machine may report that a packet is too big.
+-A WEAVE-EXPOSED -o weaveex-+ {icmp_error} -j RETURN  if admitted
 -A WEAVE-EXPOSED -j DROP
+
+# Explicit drops apply to routed traffic, as they do for Docker's bridges, but a default policy does not.
+:WEAVE-ROUTED  if routes
+-L FORWARD -j WEAVE-ROUTED
+-A WEAVE-ROUTED -o weaveex-+ -j ACCEPT  if admitted
+-A WEAVE-ROUTED -i weaveex-+ -m conntrack --ctstate RELATED,ESTABLISHED --ctdir REPLY -j ACCEPT  if admitted
+-A WEAVE-ROUTED -d {exposed} -o weave -j ACCEPT
+# Containers that use this host as their gateway, and the responses to them.
+-A WEAVE-ROUTED -i weave ! -o weave -j ACCEPT  if exposed
+-A WEAVE-ROUTED -o weave -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT  if exposed
 
 # All frames from other hosts pass through this chain, so it is short, and the most common match is first.
 :WEAVE-INPUT
@@ -99,9 +110,14 @@ RULES: Final = """
 :WEAVE-TO-EXPOSED  if own
 -A WEAVE-TO-EXPOSED -i lo -j RETURN
 -A WEAVE-TO-EXPOSED -i {container_side} -j DROP
--A WEAVE-TO-EXPOSED {admitted.match}-d {admitted.host} -p {protocol} -m {protocol} --dport 53 -j ACCEPT
 -A WEAVE-TO-EXPOSED {admitted.match}-d {admitted.host} -j RETURN
+-A WEAVE-TO-EXPOSED -m conntrack --ctstate RELATED -j RETURN  if admitted
 -A WEAVE-TO-EXPOSED -j DROP
+
+:WEAVE-EXPOSED-DNS  if admitted
+-L INPUT -j WEAVE-EXPOSED-DNS
+-A WEAVE-EXPOSED-DNS {admitted.match}-d {admitted.host} ! -i weave+ -p {protocol} -m {protocol} --dport 53 \
+-j ACCEPT
 
 :WEAVE-FROM-CONTAINERS
 -A WEAVE-FROM-CONTAINERS -i weaveex-+ -j WEAVE-MESH-PORTS  if own
@@ -135,13 +151,31 @@ RULES: Final = """
 -A WEAVE-DNS-GUARD -i br-+ -j RETURN
 -A WEAVE-DNS-GUARD -p {protocol} -m {protocol} --dport 53 -j DROP
 
+*mangle
+# The tc filters of the host's interface on an isolated network drop routed packets without the mark. It is
+# set after the filter table, where VPNs and the operator use marks of their own.
+:WEAVE-MARK  if own and mangle
+-L POSTROUTING -j WEAVE-MARK
+-A WEAVE-MARK ! -o weaveex-+ -j RETURN
+-A WEAVE-MARK {admitted.match}-o {admitted.device} -j MARK --set-xmark {mark}/0xffffffff
+-A WEAVE-MARK {icmp_error} -j MARK --set-xmark {mark}/0xffffffff  if admitted
+# To those filters, the host's own packets look routed if a program has chosen their TTL.
+-A WEAVE-MARK -m addrtype --src-type LOCAL -j MARK --set-xmark {mark}/0xffffffff
+
+# POSTROUTING does not see where a packet came from, and the filter table may be flushed on its own.
+:WEAVE-MARK-GUARD  if own and mangle
+-I FORWARD -j WEAVE-MARK-GUARD
+-A WEAVE-MARK-GUARD ! -o weaveex-+ -j RETURN
+-A WEAVE-MARK-GUARD -i {container_side} -j DROP
+-A WEAVE-MARK-GUARD -m addrtype --src-type LOCAL -j DROP
+
 *nat
 # Docker inserts a rule at the top for each network that it creates, but those match other packets.
 :WEAVE  if translates
 -A POSTROUTING -j WEAVE
 -A WEAVE -o weave -j ACCEPT  if joined
-# Containers have no route back to admitted machines.
--A WEAVE -o weaveex-+ -m mark --mark {mark} -j MASQUERADE  if admitted
+# Containers have no route back to admitted machines, or to the host's other addresses.
+-A WEAVE -o weaveex-+ -m mark --mark {mark} -j MASQUERADE  if own
 # Bridged traffic is not translated. On a bridge without an address, MASQUERADE would even drop it.
 -A WEAVE -m physdev --physdev-is-bridged -j RETURN  if masqueraded and br_netfilter
 -A WEAVE -s {masqueraded} -d {multicast} -j RETURN
@@ -232,6 +266,8 @@ class FirewallFacts:
     """
     has_br_netfilter: bool = True
     """Whether iptables also sees frames between bridge ports."""
+    has_mangle: bool = True
+    """Whether iptables can use that table. It cannot if nft has created one of the same name."""
     docker_bridges: tuple[str, ...] = ()
     """The current bridges of all Docker networks."""
     dns_listen_address: str = ""
@@ -247,15 +283,14 @@ class FirewallFacts:
 class Chain(NamedTuple):
     """One of our chains, the built-in chain that jumps to it, and its rules without `-A CHAIN`.
 
-    `entered_from` is None if only our own chains jump to it. `comes_first` means that the jump must be the
-    first rule.
+    `entered_from` is None if only our own chains jump to it. `position` is that of the jump.
     """
 
     name: str
     entered_from: str | None
     rules: tuple[str, ...]
     table: str = FILTER
-    comes_first: bool = True
+    position: Position = Position.FIRST
 
 
 def _values(facts: FirewallFacts, *, ipv6: bool) -> dict[str, Any]:
@@ -282,6 +317,10 @@ def _values(facts: FirewallFacts, *, ipv6: bool) -> dict[str, Any]:
     return {
         "own": isolated,
         "admitted": admitted,
+        "routes": admitted or exposures,
+        "icmp_error": ["-m conntrack --ctstate RELATED -m conntrack --ctstate SNAT"],
+        "mangle": facts.has_mangle,
+        "no_mangle": not facts.has_mangle,
         "mark": [hex(ADMITTED_MARK)],
         "container_side": ("weave+", "veth+", *(name for name in bridges if name != BRIDGE)),
         "bridge": bridges,
@@ -310,7 +349,7 @@ def _values(facts: FirewallFacts, *, ipv6: bool) -> dict[str, Any]:
         "ipv6": ipv6,
         "password": has_password,
         "multicast": ["ff00::/8" if ipv6 else "224.0.0.0/4"],
-        "translates": not ipv6 or exposures or admitted,
+        "translates": not ipv6 or exposures or isolated,
         "tunnel": has_password and not ipv6,  # the tunnel carries only IPv4
         "some_untrusted": has_password and all(subnet.prefix_len for subnet in trusted),
         "joined": facts.is_joined,
@@ -348,13 +387,13 @@ def wanted_chains(facts: FirewallFacts, *, ipv6: bool = False) -> tuple[Chain, .
             if chain := chains.get(name):
                 chains[name] = chain._replace(rules=(*chain.rules, rule))
             elif chain := chains.get(rule.removeprefix("-j ")):
-                chains[chain.name] = chain._replace(entered_from=name, comes_first=verb == "-I")
+                chains[chain.name] = chain._replace(entered_from=name, position=Position(verb))
     return tuple(chains.values())
 
 
 def removable_chains() -> tuple[Chain, ...]:
     """Return every chain that we may have created. Their rules are irrelevant."""
-    exposures = (IsolatedExposure("any", Cidr(0, 0), ()),)
+    exposures = (IsolatedExposure("any", Cidr(0, 0), (Cidr(0, 0),)),)
     facts = FirewallFacts(
         dns_address="any", dns_listen_address="any", clear_sources=(), isolated_exposures=exposures
     )

@@ -15,8 +15,8 @@ from weave_cli.base.names import BRIDGE, EXPOSE_OWNER, IPV6_OPTION, MTU_OPTION
 from weave_cli.daemon.tasks import cancel, supervise, time_to_tick
 from weave_cli.host.devices.exposure_link import ExposureLink, ensure_exposure_link, remove_exposure_links
 from weave_cli.host.firewall.rules import IsolatedExposure
-from weave_cli.host.netlink.links import remove_link
-from weave_cli.host.netlink.routes import list_routes
+from weave_cli.host.netlink.links import find_link, remove_link
+from weave_cli.host.netlink.route_conflicts import check_connected_subnets, check_routes
 from weave_cli.net.addresses import Address, Cidr, Cidr6, format_address
 from weave_cli.net.ipv6 import derive_address6, parse_subnet6
 from weave_cli.net.networks import Network, derive_isolated_network
@@ -29,7 +29,7 @@ from weave_cli.router.expose.dns_listeners import DnsListeners
 from weave_cli.router.expose.stored import StoredExposure, decode_stored, encode_stored
 from weave_cli.router.ipam.service import AllocatorService
 from weave_cli.router.networks.channel import NetworkChannel
-from weave_cli.router.networks.definitions import Definition, network_key, read_subnet
+from weave_cli.router.networks.definitions import Definition, network_key
 from weave_cli.router_api.exposures import EXPOSED
 from weave_cli.router_api.report.exposures import ExposureStatus
 
@@ -40,8 +40,6 @@ _KEY: Final = "network exposures"
 #: How often addresses are compared with the allocator's records, and how often devices are repaired.
 _CHECK_INTERVAL_S: Final = 2.0
 _REPAIR_INTERVAL_S: Final = 20.0
-#: Shorter prefixes stand in for a default route, as OpenVPN's 0.0.0.0/1 does.
-_MIN_ROUTE_PREFIX_LEN: Final = 8
 
 
 class ExposeSubsystem:
@@ -112,9 +110,13 @@ class ExposeSubsystem:
                     wants_dns=wants_dns,
                     hostnames=tuple(dict.fromkeys((*(old.hostnames if old else ()), *hostnames))),
                 )
+                if old is None and (link := self._plan(name)):
+                    for cidr in link.cidrs:
+                        await asyncio.to_thread(check_connected_subnets, cidr, link.network.exposure)
                 self._save({**before, name: exposure})
                 await self._apply()
-                if name in self._errors:
+                # A route that came later must not keep the operator from changing who is admitted.
+                if name in self._errors and (old is None or name not in self._links):
                     raise HostError(self._errors[name])
             except WeaveError:
                 with suppress(WeaveError):
@@ -177,7 +179,6 @@ class ExposeSubsystem:
         for cidr in allow_from:
             if isinstance(cidr, Cidr6) and self._find_subnet6(definition) is None:
                 raise UsageError(f"cannot admit {cidr}: network {name} has no IPv6 on this host")
-        _check_routes(read_subnet(definition.subnet))
         return definition
 
     def _find_definition(self, name: str) -> Definition | None:
@@ -256,11 +257,12 @@ class ExposeSubsystem:
         for name, link in planned.items():
             try:
                 await self._connect(name, link)
+                # The interface stays, so the exposure works again as soon as the route is gone.
+                await asyncio.to_thread(_check_routes, link)
             except HostError as error:
                 errors[name] = ". ".join(filter(None, (error.message, error.hint)))
                 if errors[name] != self._errors.get(name):
                     log.error("cannot expose this host on network %s: %s", name, error.message)
-                await self._disconnect(name)
         self._errors = errors
         await self._update_listeners()
         with suppress(StoreError):  # the disk is full: the pump retries
@@ -268,10 +270,14 @@ class ExposeSubsystem:
 
     async def _connect(self, name: str, link: ExposureLink) -> None:
         is_new = name not in self._links
-        if is_new:
-            _check_routes(link.cidr.subnet)
-        async with self._datapath.isolated_networks.hold(link.network.key):
-            await asyncio.to_thread(ensure_exposure_link, link)
+        try:
+            if await asyncio.to_thread(find_link, link.network.exposure) is None:
+                await asyncio.to_thread(_check_routes, link)
+            async with self._datapath.isolated_networks.hold(link.network.key):
+                await asyncio.to_thread(ensure_exposure_link, link)
+        except HostError:
+            await self._disconnect(name)
+            raise
         self._links[name] = link
         if is_new:
             log.info("exposed on network %s: %s", name, link.cidr)
@@ -312,11 +318,6 @@ class ExposeSubsystem:
                 await self._listeners.update(wanted)
 
 
-def _check_routes(subnet: Cidr) -> None:
-    """Raise HostError if a route to the subnet would cut this host off from other machines."""
-    for route, device in list_routes():
-        if route.prefix_len >= _MIN_ROUTE_PREFIX_LEN and route.network.overlaps(subnet.network):
-            raise HostError(
-                f"subnet {subnet} overlaps with this host's route {route} on {device}",
-                hint="Remove the route, or create the network with another --subnet.",
-            )
+def _check_routes(link: ExposureLink) -> None:
+    for cidr in link.cidrs:
+        check_routes(cidr, link.network.exposure)

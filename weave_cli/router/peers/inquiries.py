@@ -17,6 +17,7 @@ from weave_cli.host.devices.bridge import read_bridge
 from weave_cli.host.devices.bridge_addresses import list_bridge_addresses, list_bridge_macs
 from weave_cli.host.netlink.links import kernel_errors
 from weave_cli.host.netlink.routes import list_routes
+from weave_cli.host.system.own_addresses import list_external_ipv4, list_external_ipv6
 from weave_cli.net.addresses import Cidr
 from weave_cli.router.mesh.gossip import Gossiper
 from weave_cli.router.peers.inquiry_messages import (
@@ -33,7 +34,8 @@ log = logging.getLogger(__name__)
 _RESPONSE_TIMEOUT_S: Final = 3.0
 #: Further requests are ignored.
 _MAX_CONCURRENT_REQUESTS: Final = 8
-#: Maximum number of routes in a response.
+#: Maximum numbers of addresses per family, and of routes, in a response.
+_MAX_ADDRESSES: Final = 16
 _MAX_ROUTES: Final = 50
 #: The year 9999 in Unix seconds. NaN and infinity also fail a comparison with it.
 _MAX_TIMESTAMP: Final = 253_402_300_800
@@ -156,7 +158,7 @@ async def report_in_use(keys: Sequence[str]) -> dict[str, Any]:
 
 
 async def report_facts(subnets: Collection[Cidr]) -> dict[str, Any]:
-    """The version, the MTU, and the host's routes that overlap any of these subnets."""
+    """The version, the MTU, the host's addresses, and its routes that overlap any of these subnets."""
     return await asyncio.to_thread(_read_facts, subnets)
 
 
@@ -171,4 +173,5 @@ def _read_facts(subnets: Collection[Cidr]) -> dict[str, Any]:
         "version": __version__,
         "mtu": None if bridge is None else bridge.mtu,
         "overlappingRoutes": overlapping[:_MAX_ROUTES],
+        "addresses": [*list_external_ipv4()[:_MAX_ADDRESSES], *list_external_ipv6()[:_MAX_ADDRESSES]],
     }

@@ -34,3 +34,13 @@ def test_doctor_and_the_error_give_the_remedy(release: str, installation: str, m
     *_, finding = check_kernel(release, {"rules": error})
     assert finding.fix == f"{installation}modprobe -a xt_CT xt_owner"
     assert finding.fix in str(error.hint)
+
+
+def test_a_missing_legacy_table_names_its_modules() -> None:
+    stderr = (
+        "ip6tables v1.8.9 (legacy): can't initialize ip6tables table `filter':"
+        " Table does not exist (do you need to insmod?)"
+    )
+    error = MissingModulesError(find_missing_modules(stderr))
+    assert error.command.endswith("modprobe -a ip6_tables ip6table_filter")
+    assert "/etc/modules-load.d" in str(error.hint)

@@ -272,11 +272,9 @@ def test_exposed_subnets_are_accepted_and_translated() -> None:
         Exposure(parse_cidr("10.3.0.1/16"), masquerades=False),
     )
     facts = FirewallFacts(exposures=exposures)
-    forward, nat = chain("WEAVE-FORWARD", facts), chain("WEAVE", facts)
-    assert forward.rules == (
-        "-i weave -o weave -j ACCEPT",
-        *ISOLATED_NETWORKS,
-        *OTHERS,
+    nat = chain("WEAVE", facts)
+    assert chain("WEAVE-FORWARD", facts) == chain("WEAVE-FORWARD", FirewallFacts())
+    assert chain("WEAVE-ROUTED", facts).rules == (
         "-d 10.2.1.0/24 -o weave -j ACCEPT",
         "-d 10.3.0.0/16 -o weave -j ACCEPT",
         "-i weave ! -o weave -j ACCEPT",

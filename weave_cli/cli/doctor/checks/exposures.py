@@ -4,15 +4,23 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from weave_cli.cli.doctor.checks.exposure_routing import check_admitted_hosts, check_exposed_routes
 from weave_cli.cli.doctor.checks.host_names import check_host_names
 from weave_cli.cli.doctor.context import CheckContext
-from weave_cli.cli.doctor.findings import Finding, failure, ok, warning
+from weave_cli.cli.doctor.findings import Finding, Verdict, failure, ok, warning
 from weave_cli.host.system.sysctls import list_disabled_forwarding
 from weave_cli.router_api.report.exposures import describe_exposure
 
 
 def check_exposures(context: CheckContext) -> Iterator[Finding]:
-    for exposure in context.report.get("Exposures", ()) if context.report else ():
+    if context.report is None:
+        return
+    for exposure in context.report.get("Exposures", ()):
+        yield from check_admitted_hosts(exposure, context.report["Router"], context.peers)
+        routes = list(check_exposed_routes(exposure))
+        yield from routes
+        if any(finding.verdict is Verdict.FAILURE for finding in routes):
+            continue  # the router's error has the same cause
         message = f"this host has {describe_exposure(exposure)}"
         if exposure["Error"]:
             yield failure(

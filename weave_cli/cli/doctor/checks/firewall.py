@@ -15,7 +15,7 @@ from weave_cli.net.networks import BRIDGE_PREFIX
 
 _DROPS: Final = re.compile(r"-j (DROP|REJECT)\b")
 _PORTS: Final = re.compile(r"--dports? (\S+)")
-_JUMP: Final = re.compile(r"-(?:D|I|A) \S+ (?:1 )?-j WEAVE\S*")
+_JUMP: Final = re.compile(r"-(?:D|I|A) \S+ (?:\d+ )?-j WEAVE\S*")
 #: A rule that an operator added as an exception to the FORWARD policy.
 _ACCEPTED: Final = re.compile(r"-A (FORWARD|DOCKER-USER) .*-j ACCEPT$")
 _CHECKED_CHAINS: Final = ("INPUT", "OUTPUT")

@@ -9,11 +9,12 @@ from ipaddress import IPv4Interface
 from weave_cli.base.docker_service import find_docker_service
 from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE
 from weave_cli.cli.doctor.context import CheckContext
-from weave_cli.cli.doctor.findings import Finding, note, warning
+from weave_cli.cli.doctor.findings import Finding, failure, note, warning
 from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker
 from weave_cli.engine.facts import Facts
 from weave_cli.host.devices.port_guard import HAIRPIN, ISOLATED, has_flag
+from weave_cli.host.firewall.docker_rules import DOCKER_RULES_LOST, has_lost_docker_rules
 from weave_cli.host.netlink.interfaces import find_interface_address
 from weave_cli.host.netlink.links import find_link, list_links
 from weave_cli.host.netlink.netns import call_in_namespace, read_guest_addresses
@@ -29,7 +30,15 @@ from weave_cli.lifecycle.operations.gateway_bridge import (
 def check_gateway(context: CheckContext) -> Iterator[Finding]:
     if context.client is None:
         return
-    yield from _check_ipv6(context.client)
+    if has_lost_docker_rules(context.settings.docker_socket):
+        yield failure(
+            "gateway.nat",
+            DOCKER_RULES_LOST,
+            why="containers have no external connectivity, and new ones cannot publish ports",
+            fix=f"{find_docker_service().restart}  # also remove 'flush ruleset' from /etc/nftables.conf",
+        )
+    else:
+        yield from _check_ipv6(context.client)
     if bridge := lookup.inspect_network(context.client, DOCKER_GATEWAY_BRIDGE):
         endpoints = bridge.get("Containers") or {}
         yield from _check_published_ports(context.client, endpoints)

@@ -22,6 +22,7 @@ from weave_cli.host.firewall.kernel_modules import MissingModulesError
 from weave_cli.host.netlink.interfaces import find_dns_address
 from weave_cli.host.netlink.routes import list_routes
 from weave_cli.host.system.listeners import find_listener, find_owner
+from weave_cli.host.system.user_namespace import PASS_TUN_ADVICE, is_in_user_namespace
 from weave_cli.lifecycle.checks.ports import PORT_PUBLISHERS, advise_on_dnsmasq, list_needed_ports
 from weave_cli.net.addresses import Cidr, is_in_subnets, parse_cidr
 from weave_cli.router_api.report.advice import START_OVER, advise_on_wireguard
@@ -71,7 +72,10 @@ def _advise_on_feature(feature: str, error: HostError) -> str:
         return as_comment(ISOLATED_PORTS_ADVICE)
     if error.code == Code.PROGRAM_MISSING and error.hint:
         return as_comment(error.hint)
-    return f"modprobe {_MODULES[feature]}"
+    command = f"modprobe {_MODULES[feature]}"
+    if is_in_user_namespace():
+        return as_comment(PASS_TUN_ADVICE if feature == "tap" else f"outside this container, run: {command}")
+    return command
 
 
 def check_ports(context: CheckContext) -> Iterator[Finding]:

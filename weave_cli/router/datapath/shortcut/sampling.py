@@ -25,6 +25,8 @@ _BATCH_FRAMES: Final = 4096
 _MAX_KNOWN: Final = 600
 _MAX_NEW: Final = 300
 _SO_RCVBUFFORCE: Final = 33
+#: A frame can count as 64 kB.
+_BUFFER_BYTES: Final = 1 << 21
 _MACS_SIZE: Final = 12
 #: The filter compares a hash of the last four bytes of both addresses. A collision only delays a shortcut.
 _HASH_FACTOR: Final = 0x61C88647
@@ -57,7 +59,10 @@ async def find_new_flows(device: str, known: Sequence[bytes], timeout_s: float |
     limit = len(seen) + _MAX_NEW
     frames = open_filtered_socket(device, _build_filter(()))
     try:
-        frames.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, 1 << 21)  # a frame can count as 64 kB
+        try:
+            frames.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, _BUFFER_BYTES)
+        except PermissionError:  # in a user namespace, net.core.rmem_max applies
+            frames.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, _BUFFER_BYTES)
         with suppress(TimeoutError):
             seen.add(await _receive(frames, timeout_s))
             async with asyncio.timeout(_LIMIT_S):

@@ -1,0 +1,151 @@
+"""Finds the routes, in any table and either family, that compete with an exposed network's subnet."""
+
+from __future__ import annotations
+
+import errno
+import socket
+import struct
+from collections.abc import Iterator
+from contextlib import suppress
+from typing import Final, NamedTuple
+
+from weave_cli.base.errors import HostError
+from weave_cli.base.names import BRIDGE
+from weave_cli.host.netlink.links import find_link, kernel_errors
+from weave_cli.host.netlink.netlink_socket import (
+    encode_attributes,
+    list_objects,
+    read_attributes,
+    read_number,
+    request,
+)
+from weave_cli.net.addresses import Cidr, Cidr6
+
+# From linux/rtnetlink.h.
+_GETROUTE: Final = 26
+_RTA_DST: Final = 1
+_RTA_OIF: Final = 4
+_RTA_TABLE: Final = 15
+_RTPROT_KERNEL: Final = 2
+_RTN_THROW: Final = 9
+_RTM_F_CLONED: Final = 0x200
+_RTM_F_LOOKUP_TABLE: Final = 0x1000
+_MAIN_TABLE: Final = 254
+_LOCAL_TABLE: Final = 255
+#: rtmsg: family, prefix length, protocol, type, flags.
+_RTMSG: Final = struct.Struct("=BBxxxBxBI")
+#: How a lookup fails at an unreachable, prohibit or blackhole route.
+_NO_ROUTE: Final = (errno.ENETUNREACH, errno.EHOSTUNREACH, errno.EACCES, errno.EINVAL)
+#: Shorter prefixes stand in for a default route, as OpenVPN's 0.0.0.0/1 does.
+_MIN_PREFIX_LEN: Final = 8
+
+
+class Route(NamedTuple):
+    destination: Cidr
+    device: str
+    """Empty for a route with no next hop, or with several."""
+    table: int
+    is_connected: bool
+    """Whether the host has an address in the destination."""
+
+    def __str__(self) -> str:
+        return f"{self.destination} on {self.device}" if self.device else str(self.destination)
+
+
+class RouteConflictError(HostError):
+    """Traffic for the subnet would go the wrong way. `command` is the remedy, if there is a safe one."""
+
+    def __init__(self, message: str, command: str = "") -> None:
+        self.command = command
+        remedy = f"Run '{command}', also at each boot" if command else "Remove the route"
+        super().__init__(message, hint=f"{remedy}, or create the network with another subnet.")
+
+
+def check_routes(own: Cidr, device: str) -> None:
+    """Raise RouteConflictError if another route takes traffic from the subnet of the host's address.
+
+    Routing rules decide whether other tables apply, so the kernel is asked, once the device is up.
+    """
+    inner = [route for route in _list_overlaps(own, device) if route.destination.prefix_len >= own.prefix_len]
+    for route in inner:
+        if route.table == _MAIN_TABLE:
+            raise _overlap_error(own, route)
+    if (link := find_link(device)) is None or not link.is_up:
+        return
+    for target in (own.subnet, *(route.destination for route in inner)):
+        # The first and last address of the subnet, and the host's own, have special routes.
+        candidates = range(max(target.address, own.usable.start), min(target.network.end, own.usable.end))
+        address = next((address for address in candidates if address != own.address), None)
+        if address is None:
+            continue
+        chosen = _look_up(type(own)(address, own.BITS))
+        if chosen is None or (chosen.device != device and chosen.table not in (_MAIN_TABLE, _LOCAL_TABLE)):
+            raise _diversion_error(own, chosen)
+
+
+def check_connected_subnets(own: Cidr, device: str) -> None:
+    """Raise RouteConflictError if a route to the subnet could cut this host off from its neighbours."""
+    for route in list_wider_routes(own, device):
+        if route.is_connected:
+            raise _overlap_error(own, route)
+
+
+def list_wider_routes(own: Cidr, device: str) -> list[Route]:
+    """Return the routes from which the subnet takes a part, except default routes."""
+    overlaps = _list_overlaps(own, device)
+    return [route for route in overlaps if _MIN_PREFIX_LEN <= route.destination.prefix_len < own.prefix_len]
+
+
+def _overlap_error(own: Cidr, route: Route) -> RouteConflictError:
+    return RouteConflictError(f"subnet {own.subnet} overlaps with this host's route {route}")
+
+
+def _diversion_error(own: Cidr, chosen: Route | None) -> RouteConflictError:
+    message = f"this host's routing rules discard traffic for {own.subnet}"
+    if chosen:
+        message = f"routing table {chosen.table} sends traffic for {own.subnet} to {chosen.device}"
+    program = "ip -6" if isinstance(own, Cidr6) else "ip"
+    # Without a priority, a rule is placed ahead of the existing ones.
+    return RouteConflictError(message, f"{program} rule add to {own.subnet} lookup main")
+
+
+def _list_overlaps(own: Cidr, device: str) -> Iterator[Route]:
+    with kernel_errors("read the routes"):
+        messages = list_objects(_GETROUTE, _RTMSG.pack(_family(own), 0, 0, 0, 0))
+    for message in messages:
+        family, _, _, kind, flags = _RTMSG.unpack_from(message)
+        if family != _family(own) or kind == _RTN_THROW or flags & _RTM_F_CLONED:
+            continue
+        route = _parse_route(message)
+        is_foreign = route.table != _LOCAL_TABLE and route.device not in (device, BRIDGE)
+        if is_foreign and route.destination.network.overlaps(own.network):
+            yield route
+
+
+def _look_up(target: Cidr) -> Route | None:
+    """Return the route that the host's own packets take, like `ip route get`."""
+    header = _RTMSG.pack(_family(target), target.BITS, 0, 0, _RTM_F_LOOKUP_TABLE)
+    destination = encode_attributes({_RTA_DST: target.address.to_bytes(target.BITS // 8)})
+    route = None
+    with kernel_errors(f"find the route to {target}", dict.fromkeys(_NO_ROUTE)):
+        route = _parse_route(request(_GETROUTE, header + destination))
+    return route
+
+
+def _parse_route(message: bytes) -> Route:
+    family, prefix_len, protocol, _, _ = _RTMSG.unpack_from(message)
+    attributes = read_attributes(message[_RTMSG.size :])
+    cidr_type = Cidr6 if family == socket.AF_INET6 else Cidr
+    device = ""
+    with suppress(OSError):
+        device = socket.if_indextoname(read_number(attributes.get(_RTA_OIF)))
+    return Route(
+        destination=cidr_type(int.from_bytes(attributes.get(_RTA_DST, b"")), prefix_len),
+        device=device,
+        table=read_number(attributes.get(_RTA_TABLE)),
+        is_connected=protocol == _RTPROT_KERNEL,
+    )
+
+
+def _family(cidr: Cidr) -> int:
+    return socket.AF_INET6 if isinstance(cidr, Cidr6) else socket.AF_INET
