@@ -20,6 +20,7 @@ from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import is_older
 from weave_cli.engine import lookup, networks
 from weave_cli.engine.client import Docker, read_engine_facts
+from weave_cli.host.firewall.docker_rules import DOCKER_RULES_LOST, has_lost_docker_rules
 from weave_cli.host.firewall.iptables import docker_manages_ipv6
 from weave_cli.host.system.own_addresses import list_external_ipv6
 from weave_cli.host.system.sysctls import list_autoconfigured_interfaces
@@ -56,7 +57,9 @@ def needs_ipv6(client: Docker) -> bool:
 
 def list_obstacles(client: Docker) -> Iterator[Obstacle]:
     engine = read_engine_facts(client)
-    if not docker_manages_ipv6():
+    if has_lost_docker_rules(client.settings.docker_socket):
+        yield Obstacle(DOCKER_RULES_LOST, find_docker_service().restart, is_command=True)
+    elif not docker_manages_ipv6():
         experimental = ' and "experimental": true' if is_older(engine.version, "27") else ""
         yield Obstacle(
             "Docker does not manage ip6tables",
