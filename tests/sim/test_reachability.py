@@ -140,18 +140,36 @@ def test_silence_without_unacknowledged_packets_is_no_failure():
     assert core.check(0).delay_s == TICK_S and not core.unreachable
 
 
-def test_idle_neighbours_are_read_about_once_per_keepalive_probe():
+def test_idle_neighbours_cost_few_checks_and_a_dead_one_is_found_in_time():
     mesh = Mesh(12)
     node = mesh.stations[1].node
     phases = {name: index / 11 for index, name in enumerate(node.local_peer.linked)}
+    last_packet_at = {}
     reads = []
     now = 0.0
 
     def read(names):
-        reads.extend(names)
-        return [Sample(name, (now + phases[name]) % 1, 0, 0.001, 0) for name in names]
+        reads.append(len(names))
+        for name in names:
+            silence_s = now - last_packet_at[name] if name in last_packet_at else (now + phases[name]) % 1
+            yield Sample(name, silence_s, int(silence_s), 0, echo_age_s=60)
 
-    core = Reachability(node, read, mesh.rng)
-    while now < 100:
-        now += core.check(now).delay_s
-    assert len(reads) == pytest.approx(100 * len(phases), rel=0.05)
+    for dying, phase in phases.items():
+        core = Reachability(node, read, mesh.rng)
+        core.witnesses.channel = mesh.cores[1].witnesses.channel
+        last_packet_at.clear()
+        reads.clear()
+        now = 0.0
+        while now < 100:
+            now += core.check(now).delay_s
+        assert len(reads) <= 255
+        assert sum(reads) <= 105 * len(phases)
+
+        last_packet_at[dying] = now - (now + phase) % 1
+        while not (actions := core.check(now)).echo:
+            now += actions.delay_s
+        assert now - last_packet_at[dying] < 1.41
+        while not core.unreachable:
+            now += actions.delay_s
+            actions = core.check(now)
+        assert now - last_packet_at[dying] < 2.41

@@ -121,7 +121,7 @@ class Reachability:
             self._late_at[name] = self._late_at.pop(name)
         due = now if echo or self._unreachable_at else min(self._due.values(), default=None)
         bypass = [sample.name for sample in samples if self._is_broken(sample)]
-        return Actions(echo, bypass, None if due is None else max(due - now, TICK_S))
+        return Actions(echo, bypass, None if due is None else _choose_delay_s(due - now))
 
     def _expire(self, connected: Set[PeerName], now: float) -> None:
         if self._due.keys() != connected:
@@ -182,3 +182,14 @@ class Reachability:
         for name in names & self.stalled:
             first_at = self._proofs[name].first_at if name in self._proofs else now
             self._proofs[name] = _Proof(first_at, now, witness)
+
+
+def _choose_delay_s(due_in_s: float) -> float:
+    """Return the time until the next check, which is at most a tick after it is due.
+
+    Among many neighbours, one is always due soon, and waking up costs more than reading them all. So checks
+    are two ticks apart where that limit allows it.
+    """
+    if due_in_s < TICK_S:
+        return max(due_in_s, 0) + TICK_S
+    return max(due_in_s, 2 * TICK_S)
