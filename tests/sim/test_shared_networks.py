@@ -152,3 +152,14 @@ def test_a_conflict_is_decided_for_the_larger_side_and_stays_decided() -> None:
     mesh.join()
     assert first.list_problems() == {("host3", "shop", "conflict")}
     assert third.channel.networks["shop"].subnet == "10.32.2.0/24", "its containers still get addresses"
+
+
+def test_a_definition_is_held_for_a_container_that_the_plugin_has_not_reported_yet() -> None:
+    mesh = Mesh(1, 1)
+    (host,) = mesh.hosts
+    host.create("shop", 1)
+    earlier_report = host.arbiter.copies
+    assert host.run("shop")
+    host.arbiter.copies = earlier_report
+    host.create("shop", 2)
+    assert host.channel.networks["shop"].subnet == "10.32.1.0/24"

@@ -141,18 +141,19 @@ def test_both_sides_of_a_partition_keep_working(lab: Lab, launched_pair: Pair, t
     assert first["exposure"]["addresses"]
     assert {row["name"]: row["hub"] for row in second["containers"]} == {"app": False, "traefik": True}
 
+    # No other test uses this name, so the definitions are independent, and the earlier one wins.
     lab.cut(host2)
     for host in launched_pair:
         until(lambda host=host: report(host)["Router"].get("SilentPeers"), 60, "the other host is silent")
-        assert "is offline" in host.run("weave network create shop 2>&1")
-    web = run_on(host1, "web", "shop")
-    db = run_on(host2, "db", "shop")
+        assert "is offline" in host.run("weave network create wiki 2>&1")
+    web = run_on(host1, "web", "wiki")
+    db = run_on(host2, "db", "wiki")
     lab.heal(host2)
-    expected = [("shop", "host2", "conflict")]
+    expected = [("wiki", "host2", "conflict")]
     until(lambda: problems(host1) == problems(host2) == expected, 120, "both hosts name the conflict")
     host2.run("docker restart weave")
     until(lambda: problems(host2) == expected, 60, "the conflict outlasts a restart")
-    run_on(host2, "cache", "shop")
+    run_on(host2, "cache", "wiki")
     wait_for_ping(host2, "cache", db)
     url = host1.run("weave status --web")
     with open_page(url, namespace=host1.outside("/proc/1/ns/net"), directory=tmp_path) as page:

@@ -108,7 +108,7 @@ def make_overview(
         "hosts": [
             {
                 **_describe(host),
-                "state": "needs attention" if host.key in affected and not host.has_problem else host.state,
+                **_describe_state(host, is_affected=host.key in affected),
                 "version": report.get("OtherVersions", {}).get(host.key, ""),
                 "containers": containers[host.key],
                 "networks": sorted({container["network"] for container in containers[host.key]} - {""}),
@@ -179,6 +179,13 @@ def _describe_member(member: Member | None) -> dict[str, Any]:
     }
 
 
+def _describe_state(host: Host, *, is_affected: bool) -> dict[str, str]:
+    """is_affected: the host has a problem other than its connection, whose age is unknown."""
+    if is_affected and not host.has_problem:
+        return {"state": "needs attention", "since": ""}
+    return {"state": host.state, "since": "" if host.seconds is None else describe_duration(host.seconds)}
+
+
 def _describe(host: Host) -> dict[str, Any]:
     return {
         "key": host.key,
@@ -187,7 +194,6 @@ def _describe(host: Host) -> dict[str, Any]:
         "isInMesh": host.is_in_mesh,
         "reason": host.reason,
         "fix": host.fix.removeprefix("# "),
-        "since": "" if host.seconds is None else describe_duration(host.seconds),
         "path": host.path,
         "roundTrip": "" if host.round_trip_ms is None else f"{format_milliseconds(host.round_trip_ms)} ms",
     }

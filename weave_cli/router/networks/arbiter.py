@@ -10,12 +10,13 @@ import logging
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import replace
 from enum import Enum, auto
+from functools import lru_cache
 from typing import Final, NamedTuple
 
 from weave_cli.base.names import PeerName
 from weave_cli.net.networks import derive_isolated_network
 from weave_cli.router.networks.channel import NetworkChannel
-from weave_cli.router.networks.definitions import Definition, Held, fingerprint, network_key
+from weave_cli.router.networks.definitions import MAX_NETWORKS, Definition, Held, fingerprint, network_key
 from weave_cli.router.networks.host_reports import HostReports
 from weave_cli.router_api.network_copies import Copy, CopyState
 from weave_cli.router_api.report.networks import HostExposure
@@ -44,6 +45,11 @@ class _Users(NamedTuple):
 
     running: int
     stopped: int
+
+
+@lru_cache(maxsize=2 * MAX_NETWORKS)
+def _derive_vni(name: str, definition: Definition) -> int:
+    return derive_isolated_network(network_key(name, definition)).vni
 
 
 class NetworkArbiter:
@@ -79,7 +85,8 @@ class NetworkArbiter:
         self.is_waiting = False
         self._used_timers.clear()
         self._hold_changed()
-        self._publish_use(now)
+        if channel.held:  # the decisions also count this host
+            self._publish_use(now)
         for name in list(channel.held):
             self._settle(name, now)
         self._restore_removed(now)
@@ -118,7 +125,7 @@ class NetworkArbiter:
             case _Outcome.RESTORE:
                 del held[name]
                 self._restore(name, ours)
-            case _Outcome.FOLLOW if self._has_containers(name, ours) and not self._has_followed(name):
+            case _Outcome.FOLLOW if self._is_still_needed(name, ours):
                 if ours.subnet == latest.subnet:  # an address must have one counterpart on all hosts
                     ours = replace(ours, allocated_from=latest.allocated_from)
                 held[name] = Held(ours, yields_to=fingerprint(name, latest))
@@ -194,11 +201,15 @@ class NetworkArbiter:
             return False
         return True
 
-    def _has_followed(self, name: str) -> bool:
-        return self.find_copy(name).state is CopyState.READY
+    def _is_still_needed(self, name: str, definition: Definition) -> bool:
+        """Whether containers may run on a definition that the latest one replaces."""
+        state = self.find_copy(name).state
+        if state is CopyState.PENDING and self._is_present(name, definition):
+            return True  # one may have started since the plugin's last report
+        return state is not CopyState.READY and self._has_containers(name, definition)
 
     def _holders(self, name: str, definition: Definition) -> frozenset[PeerName]:
-        return self._channel.holders(derive_isolated_network(network_key(name, definition)).vni)
+        return self._channel.holders(_derive_vni(name, definition))
 
     def _is_present(self, name: str, definition: Definition) -> bool:
         return self._us in self._holders(name, definition)
@@ -247,10 +258,10 @@ class NetworkArbiter:
 
     def _publish_problems(self, now: float) -> None:
         problems = {}
-        for name in sorted({*self._channel.latest, *(self.copies or ())}):
+        for name in () if self.copies is None else sorted({*self._channel.latest, *self.copies}):
             copy = self.find_copy(name)
             if copy.state is CopyState.PENDING and not self._has_waited("plugin", name, _OVERDUE_S, now):
                 continue
-            if copy.state not in (CopyState.READY, CopyState.NO_PLUGIN):
+            if copy.state is not CopyState.READY:
                 problems[name] = copy
         self._reports.set_ours(replace(self._reports.ours, problems=problems), now)

@@ -1,0 +1,42 @@
+"""Doctor, status and the page agree on network problems and mixed versions."""
+
+from __future__ import annotations
+
+from tests.fakes.mesh_reports import mesh_report
+from weave_cli.cli.doctor.checks.networks import check_networks, check_versions
+from weave_cli.cli.doctor.findings import Verdict
+from weave_cli.cli.status.host_table import draw_hosts
+from weave_cli.router.http.status_page import make_overview
+
+
+def test_mixed_versions_are_a_note() -> None:
+    report = mesh_report(2)
+    assert not list(check_versions(report))
+    other = report["Router"]["Peers"][1]
+    report["OtherVersions"] = {other["Name"]: "0.4.0"}
+    (finding,) = check_versions(report)
+    assert finding.verdict is Verdict.NOTE and f"0.4.0 on {other['NickName']}" in finding.message
+    assert finding.message in "".join(draw_hosts(report, width=200))
+    assert finding.message in make_overview(report, [])["notes"]
+
+
+def test_the_fix_for_another_host_does_nothing_when_pasted_here() -> None:
+    report = mesh_report(2)
+    other = report["Router"]["Peers"][1]
+    report["NetworkProblems"] = [
+        {
+            "Network": "shop",
+            "Name": other["Name"],
+            "NickName": "far",
+            "IsLocal": False,
+            "State": "conflict",
+            "Details": [],
+            "Containers": ["db"],
+        }
+    ]
+    command = "docker stop db && weave network wait shop; docker start db"
+    (finding,) = check_networks(report)
+    assert finding.fix == f"# on far: {command}"
+    headline, *lines = draw_hosts(report, width=60)
+    assert "PROBLEMS  1 of 2 hosts" in headline and command in lines
+    assert make_overview(report, [])["networks"][0]["problems"][0]["fix"] == command
