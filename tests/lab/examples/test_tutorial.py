@@ -114,6 +114,7 @@ def _follow_host_down_guide(
     until(lambda: f"db={new} " in follow(check_moved), 60, "the shop uses the new database")
 
     host2.boot()
+    compose_plugin.install(host2)  # it is not on the part of the disk that a lab host keeps
     wait_for_connections(host1, 1, timeout=120)
     until(lambda: {old, new} <= {entry["Address"] for entry in names(host1)}, 90, "both databases run")
     until(lambda: resolves(host2, "shop-api-1", "db") == old, 60, "host2 uses its own database")

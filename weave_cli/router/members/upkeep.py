@@ -122,7 +122,18 @@ class Upkeep:
         A host that was reset and invited again has its former name.
         """
         revoked = {name for revocation in self._roster.revocations for name in revocation.names}
-        return revoked - self._list_names()
+        return (revoked | self._list_locked_out()) - self._list_names()
+
+    def _list_locked_out(self) -> set[PeerName]:
+        """The hosts that a revoked one has admitted too late. They may have fetched reserves meanwhile."""
+        roster = self._roster
+        revoked = {key for revocation in roster.revocations for key in revocation.keys}
+        return {
+            profile.name
+            for key, profile in roster.profiles.items()
+            if key not in roster.trusted
+            if any(admission.signer in revoked for admission in roster.admissions.get(key, ()))
+        }
 
     def _reclaim(self) -> bool:
         """Take over the ranges of revoked hosts if that falls to us. Returns whether there are any.
