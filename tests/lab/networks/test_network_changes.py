@@ -15,7 +15,7 @@ from tests.lab.doctor.test_fixes import find_fix
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.operations import address, at_once, networks, report, start, wait_for_connections
 from tests.lab.other_builds import OTHER, install_release
-from tests.lab.queries import ask_router
+from tests.lab.queries import ask_router, find_pid
 
 Pair = tuple[LabHost, LabHost]
 
@@ -46,11 +46,22 @@ def inspect(host: LabHost, name: str) -> list[dict[str, Any]]:
 
 def test_create_and_rm_return_when_all_hosts_have_followed(launched_pair: Pair) -> None:
     host1, host2 = launched_pair
-    for _ in range(2):
+    plugin = find_pid(host2, "weaveplugin")
+
+    def create() -> None:
         assert "WARNING" not in host1.run("weave network create shop 2>&1")
         assert networks(host2) == {"shop"}
-        assert "WARNING" not in host1.run("weave network rm shop 2>&1")
-        assert not networks(host2)
+
+    def resume_later() -> None:
+        try:
+            until(lambda: networks(host1), 30, "the first host has the network")
+        finally:
+            host2.run(f"sleep 3; kill -CONT {plugin}")
+
+    host2.run(f"kill -STOP {plugin}")  # otherwise it could be in time by chance
+    at_once(create, resume_later)
+    assert "WARNING" not in host1.run("weave network rm shop 2>&1")
+    assert not networks(host2)
 
 
 def test_a_network_that_docker_removed_comes_back(launched_pair: Pair) -> None:
