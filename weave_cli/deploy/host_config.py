@@ -98,9 +98,20 @@ def read_config() -> HostConfig | None:
     """
     try:
         document = read_secret_file(config_path(_FILE), "password")
-        return _parse(document) if document else None
+        return parse_config(document) if document else None
     except DamagedFileError as error:
         raise _describe_damage(error.reason) from error
+
+
+def list_ignored() -> list[str]:
+    """Describe the entries of a valid file that have no effect, such as misspelled keys."""
+    document = read_secret_file(config_path(_FILE))
+    entries = [f"key {json.dumps(key)}" for key in sorted(document.keys() - {*_KEYS, "format", "password"})]
+    for key in ("disabled", "stopped"):
+        entries += (
+            f'daemon {json.dumps(name)} in "{key}"' for name in document.get(key, ()) if name not in NAMES
+        )
+    return [f"{CONFIG_FILE} has the unknown {entry}, which is ignored" for entry in entries]
 
 
 def _describe_damage(reason: str) -> DamagedFileError:
@@ -126,7 +137,7 @@ def _check_daemons(daemons: Mapping[Section, Any]) -> None:
             _check_type(f"daemons.{section}.{name}", value, find_type(name))
 
 
-def _parse(document: Mapping[str, Any]) -> HostConfig:
+def parse_config(document: Mapping[str, Any]) -> HostConfig:
     _check_type("format", document.get("format"), int)
     if document["format"] > _FORMAT:
         raise StoreError(
@@ -163,7 +174,11 @@ def write_config(config: HostConfig) -> None:
         with suppress(OSError):
             config_path().rmdir()
         return
-    document = {
+    write_secret_file(config_path(_FILE), format_config(config), indent=2)
+
+
+def format_config(config: HostConfig) -> dict[str, Any]:
+    return {
         "format": _FORMAT,
         "daemons": config.daemons,
         "peers": config.peers,
@@ -172,7 +187,11 @@ def write_config(config: HostConfig) -> None:
         "disabled": sorted(config.disabled),
         "stopped": sorted(config.stopped),
     }
-    write_secret_file(config_path(_FILE), document, indent=2)
+
+
+def replace_config(source: Path) -> None:
+    """Make a file in the same directory the stored configuration. This needs no free disk space."""
+    source.replace(config_path(_FILE))
 
 
 def list_config_files() -> list[str]:

@@ -27,7 +27,7 @@ class Instance:
     """A container or service of a daemon, and what it was created with."""
 
     process: OurContainer
-    values: Values
+    values: Values = field(default_factory=dict)
     """In the form of `select_applied`."""
     password: bytes | None = field(default=None, repr=False)
     is_outdated: bool = False
@@ -44,8 +44,10 @@ class Instance:
     def list_differences(self, component: Component, config: HostConfig) -> list[str]:
         """Return the flags and variables in which it differs from the configuration."""
         wanted = select_applied(component, config, is_service=self.process.is_service)
-        has_other_password = component == "router" and self.password != config.password
-        return list_changed(self.values, wanted) + [PASSWORD] * has_other_password
+        names = list_changed(self.values, wanted)
+        if component == "router" and self.password != config.password:
+            names.append(PASSWORD)
+        return names
 
 
 def select_applied(component: Component, config: HostConfig, *, is_service: bool) -> dict[str, Any]:
@@ -143,7 +145,6 @@ class HostState:
     managed: ManagedInstance | None = None
     networks: Mapping[str, DefaultNetwork] = field(default_factory=dict)
     resumers: tuple[str, ...] = ()
-    has_recovery_job: bool = False
     has_image: bool = True
     """Whether Docker has a current image of this build."""
     outdated_images: tuple[str, ...] = ()
@@ -156,10 +157,6 @@ class HostState:
     def has_units(self) -> bool:
         """Whether router and plugin are services. This also decides where their state is."""
         return ROUTER_UNIT in self.units
-
-    @property
-    def is_interrupted(self) -> bool:
-        return self.has_recovery_job or bool(self.staged)
 
     def list_instances(self, component: Component) -> list[Instance]:
         groups = (self.services, self.containers, self.staged)
@@ -181,9 +178,6 @@ class Pending(NamedTuple):
 def list_pending(state: HostState) -> Iterator[Pending]:
     """Compare a host with its stored configuration. Nothing is pending while weave is stopped."""
     config = state.config
-    if state.is_interrupted:
-        yield Pending("a change of the daemons is in progress, or was interrupted")
-        return
     if state.find_running("router") is None:
         return
     for component in COMPONENTS:

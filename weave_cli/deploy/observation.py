@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import json
 import socket
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from contextlib import suppress
 from dataclasses import replace
 
-from weave_cli.base.errors import HostError, RouterError, StoreError, UsageError
+from weave_cli.base.errors import HostError, RouterError, StoreError
 from weave_cli.base.names import (
     BRIDGE,
     LABEL,
@@ -19,16 +19,10 @@ from weave_cli.base.names import (
     WAIT_VOLUME,
     image_name,
 )
-from weave_cli.base.settings import Settings, host_root
-from weave_cli.deploy import own_containers, recovery_job, services
+from weave_cli.base.settings import Settings
+from weave_cli.deploy import own_containers, services
 from weave_cli.deploy.builds import is_outdated
-from weave_cli.deploy.config_migration import (
-    find_config,
-    has_password,
-    parse_command,
-    parse_managed,
-    use_stored_name,
-)
+from weave_cli.deploy.config_migration import has_password, parse_command, parse_managed
 from weave_cli.deploy.config_values import Values, expand_values
 from weave_cli.deploy.container_copies import read_file
 from weave_cli.deploy.host_config import HostConfig, read_config
@@ -39,8 +33,6 @@ from weave_cli.deploy.host_state import (
     Instance,
     ManagedInstance,
     NetworkSpec,
-    Pending,
-    list_pending,
     select_applied,
 )
 from weave_cli.deploy.image.builder import find_image, list_outdated_images
@@ -70,70 +62,75 @@ def find_component(client: Docker, name: str) -> OurContainer | None:
     """Return the named container or its service. Raises NameInUseError if it is not ours."""
     daemon = services.find_service(name) or lookup.find_our_container(client, name)
     if daemon is not None and not daemon.is_ours:
-        raise own_containers.NameInUseError(
-            f"container {name} was not created by weave (image {daemon.image})",
-            hint=f"Remove it with the program that created it, or with 'docker rm -f {name}'.",
-        )
+        raise describe_foreign(daemon)
     return daemon
 
 
-def observe_daemons(
+def describe_foreign(container: OurContainer) -> own_containers.NameInUseError:
+    return own_containers.NameInUseError(
+        f"container {container.name} was not created by weave (image {container.image})",
+        hint=f"Remove it with the program that created it, or with 'docker rm -f {container.name}'.",
+    )
+
+
+def observe_processes(
     client: Docker, settings: Settings, config: HostConfig, components: Collection[Component] = COMPONENTS
 ) -> HostState:
-    """Read what `list_pending` needs. Raises HostError for services in a helper container."""
+    """Find the containers and services, which is all that stop and reset need.
+
+    Raises HostError for services in a helper container.
+    """
     names = {component: container_name(component, settings) for component in COMPONENTS}
-    units = services.read_units()
-    password = services.read_password()
     containers: dict[Component, Instance] = {}
     staged: dict[Component, Instance] = {}
     foreign = {}
     enabled = {}
     for component in components:
         if service := services.find_service(names[component]):
-            values = _read_unit_values(component, service, units[service.id], config)
-            secret = (password or b"") if has_password(service.command) else None
-            enabled[component] = Instance(process=service, values=values, password=secret)
-        for group, suffix in ((containers, ""), (staged, STAGED_SUFFIX)):
+            enabled[component] = Instance(process=service)
+        for group, suffix in ((staged, STAGED_SUFFIX), (containers, "")):
             container = lookup.find_our_container(client, names[component] + suffix)
             if container is not None and container.is_ours:
-                group[component] = _read_container(client, component, container, config)
+                group[component] = Instance(process=container)
             elif container is not None:
                 foreign[component] = container
-    for group in (enabled, containers, staged):
-        if "router" in group:
-            group["router"] = _add_shared_range(group["router"], settings, config)
-    managed = None
-    if plugin := find_ours(client):
-        managed = ManagedInstance(parse_managed(plugin), plugin.is_enabled, is_outdated(plugin))
     return HostState(
-        config=config,
-        names=names,
-        containers=containers,
-        staged=staged,
-        foreign=foreign,
-        services=enabled,
-        units=units,
-        service_password=password,
-        managed=managed,
-        networks=read_default_networks(client),
-        has_recovery_job=recovery_job.exists(client),
+        config=config, names=names, containers=containers, staged=staged, foreign=foreign, services=enabled
     )
 
 
-def observe_stored(client: Docker, settings: Settings) -> HostState:
-    """Like `observe_daemons`, for the stored configuration."""
-    config = find_config(client, settings)
-    return observe_daemons(client, use_stored_name(settings, config), config)
+def observe_daemons(
+    client: Docker, settings: Settings, config: HostConfig, components: Collection[Component] = COMPONENTS
+) -> HostState:
+    """Also read the daemons' options and networks, for `list_pending`."""
+    units = services.read_units()
+    password = services.read_password()
+
+    def add_options(component: Component, instance: Instance) -> Instance:
+        process = instance.process
+        if process.is_service:
+            values = _read_unit_values(component, process, units.get(process.id, ""), config)
+            secret = (password or b"") if has_password(process.command) else None
+            instance = Instance(process=process, values=values, password=secret)
+        else:
+            instance = _read_container(client, component, process, config)
+        return _add_shared_range(instance, settings, config) if component == "router" else instance
+
+    state = _map_instances(observe_processes(client, settings, config, components), add_options)
+    managed = None
+    if plugin := find_ours(client):
+        managed = ManagedInstance(parse_managed(plugin), plugin.is_enabled, is_outdated(plugin))
+    networks = read_default_networks(client)
+    return replace(state, units=units, service_password=password, managed=managed, networks=networks)
 
 
-def read_pending(client: Docker, settings: Settings) -> list[Pending]:
-    """Return the parts of the stored configuration that are not in effect."""
-    if host_root() is not None and services.are_installed():  # a helper container cannot reach systemd
-        return []
-    try:
-        return list(list_pending(observe_stored(client, settings)))
-    except UsageError as error:
-        return [Pending(f"the stored configuration has an invalid value: {error.message}")]
+def _map_instances(state: HostState, change: Callable[[Component, Instance], Instance]) -> HostState:
+    return replace(
+        state,
+        containers={name: change(name, instance) for name, instance in state.containers.items()},
+        staged={name: change(name, instance) for name, instance in state.staged.items()},
+        services={name: change(name, instance) for name, instance in state.services.items()},
+    )
 
 
 def observe(
@@ -145,15 +142,12 @@ def observe(
     with suppress(HostError):  # reported if the image is needed
         image_id = lookup.find_image_id(client, image_name()) if find_image(client) == "current" else None
 
-    def add_build(instance: Instance) -> Instance:
+    def add_build(_: Component, instance: Instance) -> Instance:
         has_other_image = not instance.process.is_service and instance.process.image_id != image_id
         return replace(instance, is_outdated=has_other_image or is_outdated(instance.process))
 
     return replace(
-        state,
-        containers={name: add_build(instance) for name, instance in state.containers.items()},
-        staged={name: add_build(instance) for name, instance in state.staged.items()},
-        services={name: add_build(instance) for name, instance in state.services.items()},
+        _map_instances(state, add_build),
         resumers=tuple(list_resumers(client)),
         has_image=image_id is not None,
         outdated_images=tuple(list_outdated_images(client)),

@@ -7,6 +7,8 @@ releases the lock. The job is a container, or a unit if it must control services
 
 from __future__ import annotations
 
+import os
+from collections.abc import Iterator
 from typing import Final
 
 from weave_cli.base.names import image_name
@@ -15,47 +17,64 @@ from weave_cli.base.settings import Settings
 from weave_cli.deploy import own_containers, services
 from weave_cli.deploy.container_copies import create_from_config
 from weave_cli.deploy.resumer import make_job_config
-from weave_cli.deploy.service_units import RECOVERY_UNIT, make_recovery_unit
+from weave_cli.deploy.service_units import RECOVERY_UNIT, make_recovery_unit, read_command
 from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker, docker_errors
+from weave_cli.engine.facts import OurContainer
 from weave_cli.host.system import systemd
 
 CONTAINER: Final = "weave-recovery"
+#: Units of earlier releases name this module and run the installed build, so it must not move.
 _MODULE: Final = "weave_cli.cli.launch.recovery_main"
+#: An argument that only distinguishes the job from that of 0.5.0.
+_HAS_RECORD: Final = "--recorded"
 
 
 def exists(client: Docker) -> bool:
-    return _has_unit() or _has_container(client)
+    return _has_unit() or _find_container(client) is not None
 
 
-def start_container(client: Docker, settings: Settings) -> None:
-    if not _has_container(client):
+def is_legacy(client: Docker) -> bool:
+    """Whether there is a job of 0.5.0, which stored no record of its change."""
+    container = _find_container(client)
+    command = container.command if container else read_command(systemd.read_unit(RECOVERY_UNIT) or "")
+    return bool(command) and _HAS_RECORD not in command
+
+
+def start(client: Docker, settings: Settings, *, as_service: bool) -> None:
+    if is_legacy(client):
+        remove(client)
+    if as_service:
+        systemd.write_units(
+            {RECOVERY_UNIT: make_recovery_unit((_MODULE, _HAS_RECORD), settings.docker_socket)}
+        )
+        systemd.control("enable", "--now", RECOVERY_UNIT)
+        return
+    if not _find_container(client):
         config = make_job_config(settings, image_name(), _MODULE, "recovery")
+        config["Cmd"] += (_HAS_RECORD,)
         config["HostConfig"]["RestartPolicy"] = {"Name": "always"}
         with docker_errors(f"create container {CONTAINER}"):
             create_from_config(client, config, CONTAINER)
     own_containers.start_container(client, CONTAINER, name=CONTAINER)
 
 
-def start_service(settings: Settings) -> None:
-    systemd.write_units({RECOVERY_UNIT: make_recovery_unit(_MODULE, settings.docker_socket)})
-    systemd.control("enable", "--now", RECOVERY_UNIT)
+def list_removals(client: Docker) -> Iterator[PlannedAction]:
+    if _has_unit():
+        yield removal("file", str(systemd.UNITS / RECOVERY_UNIT))
+    if _find_container(client):
+        yield removal("container", CONTAINER)
 
 
-def list_removals(client: Docker) -> list[PlannedAction]:
-    unit = removal("file", str(systemd.UNITS / RECOVERY_UNIT))
-    container = removal("container", CONTAINER)
-    return [unit] * _has_unit() + [container] * _has_container(client)
-
-
-def remove(client: Docker, *, is_caller: bool = False) -> None:
-    """Remove the job. is_caller: this process is the job, which must outlive the removal of its unit."""
+def remove(client: Docker) -> None:
     if _has_unit():
         services.check_not_in_container()
+        # The job itself must outlive the removal of its unit.
+        is_caller = systemd.read_properties(RECOVERY_UNIT, "MainPID").get("MainPID") == str(os.getpid())
         systemd.control("disable", "--no-reload", *([] if is_caller else ["--now"]), RECOVERY_UNIT)
         systemd.remove_units(RECOVERY_UNIT)
         systemd.control("daemon-reload")
-    if _has_container(client):
+    if _find_container(client):
         own_containers.remove_container(client, CONTAINER)
 
 
@@ -63,6 +82,6 @@ def _has_unit() -> bool:
     return systemd.read_unit(RECOVERY_UNIT) is not None
 
 
-def _has_container(client: Docker) -> bool:
+def _find_container(client: Docker) -> OurContainer | None:
     container = lookup.find_our_container(client, CONTAINER)
-    return container is not None and container.is_ours
+    return container if container and container.is_ours else None

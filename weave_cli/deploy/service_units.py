@@ -225,8 +225,8 @@ def _format_service(daemon: Daemon, *arguments: str, **fields: str) -> str:
     )
 
 
-def make_recovery_unit(module: str, docker_socket: str) -> str:
-    command = _format_command((sys.executable, "-m", module))
+def make_recovery_unit(arguments: Iterable[str], docker_socket: str) -> str:
+    command = _format_command((sys.executable, "-m", *arguments))
     return _RECOVERY.format(command=command, variable=_quote(f"DOCKER_HOST=unix://{docker_socket}"))
 
 

@@ -118,7 +118,7 @@ def _discard_copy(settings: Settings) -> None:
     for path in (_copy_path(settings), _copy_path(settings, _RESTORING)):
         if path.exists():
             path.rename(partial)
-            _sync(config_path())
+            sync_path(config_path())
             shutil.rmtree(partial)
 
 
@@ -139,9 +139,9 @@ def copy_state(source: Path, target: Path) -> None:
         copy = target / path.relative_to(source)
         copy.unlink(missing_ok=True)
         shutil.copy2(path, copy)
-        _sync(copy)
-    _sync(target / PLUGIN_STATE)
-    _sync(target)
+        sync_path(copy)
+    sync_path(target / PLUGIN_STATE)
+    sync_path(target)
 
 
 def clear_state(directory: Path, keep: Collection[str] = ()) -> None:
@@ -151,7 +151,7 @@ def clear_state(directory: Path, keep: Collection[str] = ()) -> None:
             path.unlink()
 
 
-def _sync(path: Path) -> None:
+def sync_path(path: Path) -> None:
     descriptor = os.open(path, os.O_RDONLY)
     try:
         os.fsync(descriptor)

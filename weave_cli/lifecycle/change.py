@@ -1,29 +1,40 @@
-"""The path that all launch commands take: observe, choose a goal, check, plan, execute."""
+"""The path that all launch commands take: observe, recover, choose a goal, check, plan, execute."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
+from contextlib import ExitStack
 from dataclasses import replace
 from functools import partial
 
 from weave_cli.base.error_codes import Code, NoticeCode
-from weave_cli.base.errors import HostError
+from weave_cli.base.errors import HostError, WeaveError
+from weave_cli.base.interrupts import FINISHED, INCOMPLETE, Interrupted, undoing, uninterruptible
 from weave_cli.base.names import DEFAULT_RANGE
 from weave_cli.deploy.config_migration import find_config, use_stored_name
+from weave_cli.deploy.host_config import list_ignored
 from weave_cli.deploy.launch_options import COMPONENTS, Component, LaunchOptions
 from weave_cli.deploy.observation import find_component, observe
-from weave_cli.lifecycle import goals, notices
+from weave_cli.engine.docker_retry import DockerRetry
+from weave_cli.lifecycle import goals, notices, record, recovery
 from weave_cli.lifecycle.checks import daemons as checks
 from weave_cli.lifecycle.checks.proxy import find_proxy_obstacle
-from weave_cli.lifecycle.executor import Executor, Session
+from weave_cli.lifecycle.executor import execute
 from weave_cli.lifecycle.membership.enrolment import Enrolment
 from weave_cli.lifecycle.planner import plan_change
-from weave_cli.lifecycle.steps import Goal
+from weave_cli.lifecycle.reset import plan_reset
+from weave_cli.lifecycle.session import LaunchSession, Session
+from weave_cli.lifecycle.steps import Step
+from weave_cli.lifecycle.stop import observe_for_removal, plan_stop, prepare_next_launch
+from weave_cli.lifecycle.transaction import Goal, Phase, Snapshot, Transaction
 from weave_cli.net.addresses import parse_cidr
 
 
 class Change:
-    """A checked plan. The constructor changes nothing, and raises WeaveError to refuse the command."""
+    """A checked plan.
+
+    The constructor only recovers from an earlier change, and raises WeaveError to refuse the command.
+    """
 
     def __init__(
         self,
@@ -36,23 +47,48 @@ class Change:
         client = session.client
         reporter = session.reporter
         config = find_config(client, session.settings)
+        for message in list_ignored():
+            reporter.notice(f"WARNING: {message}.", NoticeCode.IGNORED)
         if not may_rename_router or goals.keeps_stored_options(config, options, "router"):
             session = replace(session, settings=use_stored_name(session.settings, config))
         self.session = session
-        self.state = state = observe(client, session.settings, config, session.components)
+        self.state = observe(client, session.settings, config, session.components)
+        interrupted = recovery.find_transaction(session, self.state)
+        unrestored = self._recover(interrupted)
+        state = self.state
         enrolment = Enrolment(client, session.settings, options, reporter)
-        self._request = goals.Request(options, session.settings, state, enrolment, reporter)
+        self._request = goals.Request(options, session.settings, state, enrolment, reporter, interrupted)
         goal = self._omit_unsupported_proxy(make_goal(self._request))
         config = goal.config
         checks.check_values(config, goal.run)
-        for name in plan_change(goal, state).list_created():
+        for name in plan_change(goal, state).created:
             if name in goal.run:
                 checks.check_name(state, name, is_service=goal.is_service(name))
                 config = checks.check_daemon(
                     client, session.host, session.settings, reporter, name, config, state
                 )
         self.goal = replace(goal, config=config)
-        self.plan = plan_change(self.goal, state)
+        self.plan = plan_change(self.goal, state, unrestored)
+
+    def _recover(self, transaction: Transaction | None) -> Snapshot | None:
+        """Finish or undo an earlier change. Returns its snapshot if that could not be fully restored."""
+        session = self.session
+        if transaction is None or transaction.phase is Phase.STARTING:
+            return None
+        if session.is_dry_run:
+            session.reporter.notice("An earlier change is incomplete, and would be finished or undone first.")
+            return None
+        with uninterruptible(INCOMPLETE):
+            error = recovery.recover(session, transaction)
+        config = find_config(session.client, session.settings)
+        self.state = observe(session.client, session.settings, config, session.components)
+        if error is None:
+            return None
+        if self.state.staged:
+            raise error
+        # This command's options may be what the daemon needs.
+        session.reporter.notice(f"WARNING: an earlier change is incomplete: {error.message}")
+        return transaction.before if transaction.phase is Phase.SWITCHING else None
 
     def _omit_unsupported_proxy(self, goal: Goal) -> Goal:
         if "proxy" not in goal.run or not (obstacle := find_proxy_obstacle(self.session.client)):
@@ -71,19 +107,20 @@ class Change:
         session = self.session
         goal = self.goal
         request = self._request
-        created = self.plan.list_created()
+        created = self.plan.created
         if "router" in goal.kept:
             request.enrolment.confirm(goal.config)
         elif "router" in created and goal.resumes:
             notices.warn_about_losses(session, self.state.config)
         with notices.watching_connections(session, self.state, goal):
-            executor = Executor(session, goal, self.state, request.enrolment)
-            executor.execute(self.plan)
+            launch = LaunchSession(**vars(session), config=goal.config, enrolment=request.enrolment)
+            self._execute(launch)
             if goal.upgrades:
                 notices.report_changes(self.plan, session.reporter)
-        config = executor.config
+        config = launch.config
         running = goal.run | goal.kept
-        if goal.scope == "launch":
+        notices.explain_password_change(request, config)
+        if goal.is_launch:
             notices.report_launch_options(request, replace(goal, config=config))
         if created and "router" in running:
             subnet = config.get("router", "--ipalloc-default-subnet") or config.get(
@@ -92,6 +129,35 @@ class Change:
             session.host.check_firewall(parse_cidr(subnet or DEFAULT_RANGE), session.reporter)
         daemons = {name: find_component(session.client, self.state.names[name]) for name in running}
         return {name: daemon.id for name, daemon in daemons.items() if daemon}
+
+    def _execute(self, session: LaunchSession) -> None:
+        with ExitStack() as finishing:
+            try:
+                execute(session, self.plan.change)
+                finishing.enter_context(uninterruptible(FINISHED))
+            except BaseException as error:
+                with undoing(error):
+                    if isinstance(error, WeaveError):
+                        session.on_error(error)
+                    is_rolled_back = self._roll_back(session)
+                if isinstance(error, Interrupted) and not is_rolled_back:
+                    error.outcome = INCOMPLETE
+                raise
+            if failure := recovery.conclude(session, self.plan.finish):
+                raise failure
+
+    def _roll_back(self, session: LaunchSession) -> bool:
+        """Restore as much as possible, and return whether that was everything."""
+        try:
+            failure = recovery.roll_back(session, self.plan.transaction, self.state.config)
+        except WeaveError as error:
+            failure = error
+        if failure:
+            session.reporter.notice(
+                f"WARNING: the rollback is incomplete: {failure.message}\n"
+                "Fix the cause, then run 'weave relaunch'."
+            )
+        return failure is None
 
 
 def prepare_launch(session: Session, options: LaunchOptions, only: Component | None = None) -> Change:
@@ -111,12 +177,38 @@ def prepare_relaunch(
     return Change(session, options, partial(goals.make_relaunch_goal, recreate=recreate, force=force))
 
 
-def prepare_recovery(session: Session) -> Change:
-    def make_goal(request: goals.Request) -> Goal:
-        return replace(goals.make_relaunch_goal(request, (), force=False), scope="recovery")
-
-    return Change(session, LaunchOptions(), make_goal)
-
-
 def prepare_services(session: Session, *, as_services: bool) -> Change:
     return Change(session, LaunchOptions(), partial(goals.make_service_goal, as_services=as_services))
+
+
+def prepare_stop(session: Session, only: Component | None = None) -> list[Step]:
+    """Plan a stop. It stores no transaction, because it must work on a full disk and can be repeated."""
+    session = _select_daemons(session, only)
+    if not session.is_dry_run:
+        try:
+            recovery.recover_host(session)
+        except WeaveError as error:
+            if record.exists():
+                session.reporter.notice(f"WARNING: an earlier change is incomplete: {error.message}")
+        if "router" in session.components:
+            prepare_next_launch(session)
+    return list(plan_stop(session, observe_for_removal(session), only))
+
+
+def prepare_reset(
+    session: Session,
+    retry: DockerRetry,
+    *,
+    force: bool,
+    keep_config: bool = False,
+    dns_steps: Collection[Step] = (),
+) -> list[Step]:
+    session = _select_daemons(session, None)
+    plan = partial(plan_reset, force=force, keep_config=keep_config, dns_steps=dns_steps)
+    return retry.run(lambda: list(plan(session, observe_for_removal(session), retry)))
+
+
+def _select_daemons(session: Session, only: Component | None) -> Session:
+    if only:
+        return replace(session, components=[only])
+    return replace(session, components=COMPONENTS if session.settings.wants_plugin else ["router", "proxy"])

@@ -30,7 +30,7 @@ from weave_cli.deploy.own_containers import AlreadyRunningError, RestartingError
 from weave_cli.deploy.service_units import UNITS
 from weave_cli.lifecycle.checks.router import check_peers
 from weave_cli.lifecycle.membership.enrolment import Enrolment
-from weave_cli.lifecycle.steps import Goal
+from weave_cli.lifecycle.transaction import Goal, Transaction
 
 
 @dataclass(frozen=True)
@@ -42,6 +42,13 @@ class Request:
     state: HostState
     enrolment: Enrolment
     reporter: Reporter
+    interrupted: Transaction | None
+    """The change that the previous command left open."""
+
+    def list_half_launched(self) -> frozenset[Component]:
+        """Return the daemons of a launch that was killed."""
+        change = self.interrupted
+        return change.goal.run if change and change.goal.is_launch else frozenset()
 
 
 def apply_options(
@@ -96,14 +103,16 @@ def make_launch_goal(request: Request, only: Component | None) -> Goal:
     if only is None:
         omitted = (name for name in COMPONENTS if name not in wanted and not state.find_running(name))
         config = replace(config, disabled=frozenset(omitted))
-    run = frozenset(wanted) - kept
+    new = frozenset(wanted) - kept
+    unfinished = kept & request.list_half_launched()
     return Goal(
         config=config,
         as_services=state.has_units,
-        run=run,
-        recreate=run,
-        kept=frozenset(kept),
-        managed="enable" if only is None and "plugin" in wanted else None,
+        run=new | unfinished,
+        recreate=new,
+        kept=frozenset(kept - unfinished),
+        enables_managed=only is None and "plugin" in wanted,
+        is_launch=True,
         resumes=keeps_stored and not (options.peers or enrolment.is_joining or enrolment.starts_new_network),
     )
 
@@ -122,7 +131,9 @@ def _configure_router(request: Request, *, keeps_stored: bool) -> HostConfig:
         config = config.with_values("router", {**config.values("router"), "--port": kept["--port"]})
     config = replace(config, peers=options.peers or (old.peers if keeps_stored else ()))
     config = request.enrolment.prepare(old, config, keeps_stored=keeps_stored, is_launch=True)
-    _check_not_running(request.state, "router", () if options.token else options.peers)
+    is_repeated = request.interrupted is not None and config == old
+    if not is_repeated:
+        _check_not_running(request.state, "router", () if options.token else options.peers)
     check_peers(options.peers, config.router_settings(request.settings))
     for conflict in _list_mesh_conflicts(request, old.values("router"), config):
         request.reporter.notice(f"WARNING: {conflict}. Change it on the other hosts as well.")
@@ -176,6 +187,10 @@ def _check_not_running(state: HostState, component: Component, peers: Sequence[s
     """Raise AlreadyRunningError if it is running. peers: those on the command line, for the hint."""
     if (existing := _find_launched(state, component)) is not None:
         hint = f"You can stop it with 'weave stop-{component}', or change options with 'weave relaunch'."
+        if down := [
+            name for name in filter(state.config.should_run, COMPONENTS) if not state.find_running(name)
+        ]:
+            hint = f"To start the {' and the '.join(down)}, run 'weave relaunch'.\n{hint}"
         if peers:
             hint = f"To add peers, run 'weave connect {' '.join(map(quote_word, peers))}'.\n{hint}"
         raise AlreadyRunningError(f"{existing.process.name} is already running", hint=hint)
@@ -187,7 +202,7 @@ def make_managed_goal(request: Request) -> Goal:
     config = apply_options(
         state.config, ["swarm-plugin"], request.options, request.settings, keeps_stored=False
     )
-    return Goal(config=config, as_services=state.has_units, managed="install")
+    return Goal(config=config, as_services=state.has_units, installs_managed=True, is_launch=True)
 
 
 def make_relaunch_goal(request: Request, recreate: Collection[Component], *, force: bool) -> Goal:
@@ -200,19 +215,28 @@ def make_relaunch_goal(request: Request, recreate: Collection[Component], *, for
         _check_stays_in_mesh(request, config, force=force)
         config = _move_peers(request, config)
     run = frozenset(filter(config.should_run, COMPONENTS))
-    # An interrupted install-service is rolled back unless it has removed the router's container.
-    is_half_installed = state.has_recovery_job and "router" in state.containers
+    installs_managed = _must_update_managed(request, config)
+    was_stopped = not state.list_instances("router")
+    if change := request.interrupted:
+        was_stopped |= change.goal.enables_managed
     return Goal(
         config=config,
-        as_services=state.has_units and not is_half_installed,
+        as_services=state.has_units,
         run=run,
         recreate=frozenset([*recreate, "router"] if enrolment.changes_key else recreate),
         remove=frozenset(name for name in COMPONENTS if name not in run and name != "router"),
-        managed="update",
+        installs_managed=installs_managed,
+        enables_managed=was_stopped and "plugin" in run and not installs_managed,
         resumes=not enrolment.is_joining,
-        scope="host",
         upgrades=True,
     )
+
+
+def _must_update_managed(request: Request, config: HostConfig) -> bool:
+    if managed := request.state.managed:
+        return managed.is_outdated or bool(list_changed(managed.values, config.values("swarm-plugin")))
+    # Docker cannot keep the old one while it creates the new one.
+    return request.interrupted is not None and request.interrupted.before.has_managed
 
 
 def _change_config(request: Request, recreate: Collection[Component]) -> HostConfig:
@@ -235,7 +259,7 @@ def _change_config(request: Request, recreate: Collection[Component]) -> HostCon
             request.reporter.notice(f"WARNING: {variable} has no effect on a service.", NoticeCode.IGNORED)
     switches = options.list_switched(settings)
     enabled = {*recreate, *(name for name, is_on in switches.items() if is_on)}
-    for component, instance in () if state.is_interrupted else {**state.containers, **state.services}.items():
+    for component, instance in {**state.containers, **state.services}.items():
         # It may have been started by hand. And 0.4.0 marked daemons as disabled that it left running.
         if component not in old.disabled or instance.is_outdated:
             enabled.add(component)
@@ -258,7 +282,7 @@ def _change_config(request: Request, recreate: Collection[Component]) -> HostCon
 def _check_stays_in_mesh(request: Request, config: HostConfig, *, force: bool) -> None:
     """Compare with the existing router, because the stored configuration may have been edited or restored."""
     state = request.state
-    routers = [] if state.is_interrupted else state.list_instances("router")
+    routers = state.list_instances("router")
     is_encrypted = any(router.password is not None for router in routers)
     if is_encrypted and config.password is None and PASSWORD not in request.options.unset:
         raise UsageError(
@@ -267,7 +291,7 @@ def _check_stays_in_mesh(request: Request, config: HostConfig, *, force: bool) -
             " To turn encryption off: weave relaunch --unset password",
             code=Code.BAD_PASSWORD,
         )
-    values = routers[0].values if routers else state.config.values("router")
+    values = routers[0].values if routers else request.enrolment.read_shared_options(state.config)
     if not force and (conflicts := _list_mesh_conflicts(request, values, config)):
         raise UsageError(
             conflicts[0],
@@ -282,15 +306,15 @@ def make_service_goal(request: Request, *, as_services: bool) -> Goal:
     config = request.state.config
     if as_services and not state.has_units and not state.list_instances("router"):
         is_stopped = "router" in config.daemons
+        launch = "weave launch --resume" if is_stopped else "weave launch"
         raise HostError(
             "weave is stopped" if is_stopped else "weave was never launched on this host",
-            hint=f"Run 'weave launch{' --resume' * is_stopped}', then 'weave install-service' again.",
+            hint=f"Run '{launch}', then 'weave install-service' again.",
             code=Code.ROUTER_ABSENT,
         )
+    request.enrolment.check_stored_password(config)
     _check_stays_in_mesh(request, config, force=False)
     run = frozenset(name for name in UNITS if name in state.services or state.find_running(name))
-    if state.is_interrupted:
-        run = frozenset(filter(config.should_run, COMPONENTS))
     existing = {name for name, unit in UNITS.items() if unit in state.units or name in state.containers}
     return Goal(
         config=config,
@@ -298,5 +322,4 @@ def make_service_goal(request: Request, *, as_services: bool) -> Goal:
         run=run,
         recreate=run.intersection(UNITS),
         idle=frozenset(existing - run if as_services else ()),
-        scope="host",
     )

@@ -14,9 +14,10 @@ from weave_cli.deploy.config_values import collect_values, expand_values, format
 from weave_cli.deploy.host_config import HostConfig
 from weave_cli.deploy.host_state import PASSWORD, HostState, Instance
 from weave_cli.deploy.state_files import find_state_directory, has_state
-from weave_cli.lifecycle.executor import Session
 from weave_cli.lifecycle.goals import Request
-from weave_cli.lifecycle.steps import Goal, Plan
+from weave_cli.lifecycle.planner import Plan
+from weave_cli.lifecycle.session import Session
+from weave_cli.lifecycle.transaction import Goal
 from weave_cli.router_api.report.connections import find_failure, find_peer, is_self
 from weave_cli.router_api.report.reports import LocalConnection
 from weave_cli.router_api.sync import RouterClient
@@ -48,6 +49,16 @@ def warn_about_losses(session: Session, old: HostConfig) -> None:
             "WARNING: the router has lost its state, and has no peers. If this host was in a network,"
             " run 'weave connect' with another host's address before you start containers.",
             NoticeCode.NOT_CONNECTED,
+        )
+
+
+def explain_password_change(request: Request, new: HostConfig) -> None:
+    enrolment = request.enrolment
+    is_changed = new.password not in (None, request.state.config.password) and not enrolment.changes_key
+    if is_changed and enrolment.has_revocations():
+        request.reporter.notice(
+            "Since a revocation, members connect with their keys and a generated secret, so a new password"
+            " locks none of them out.\nTo lock a host out and replace that secret: weave revoke HOST"
         )
 
 
@@ -139,7 +150,7 @@ def _explain_cut_off(
     warning = f"WARNING: this host is cut off after the change of {', '.join(changed)}{reason}."
     if config.is_member and not was.is_member:
         return f"{warning}\nRun 'weave invite' here, and 'weave relaunch --join TOKEN' on each other host."
-    arguments = ["--force"] * config.is_member
+    arguments = ["--force"] if config.is_member else []
     for name in changed:
         if name == PASSWORD and old.password is not None:
             arguments.append("--password-file OLD_PASSWORD_FILE")

@@ -12,19 +12,17 @@ from typing import Final
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import DockerError, RouterError, UsageError
 from weave_cli.base.host_port import host_of
-from weave_cli.base.names import COMPONENT_LABEL, PLUGIN_CONTAINER, PROXY_CONTAINER, WAIT_VOLUME
-from weave_cli.base.plan import PlannedAction, Step, removal, removals
+from weave_cli.base.names import COMPONENT_LABEL, PROXY_CONTAINER, WAIT_VOLUME
+from weave_cli.base.plan import PlannedAction, removal, removals
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.secret_files import MEMBERS_FILE, NETWORK_FILE
 from weave_cli.base.settings import Settings
-from weave_cli.deploy import own_containers, services
+from weave_cli.deploy import own_containers, recovery_job, services
 from weave_cli.deploy.config_migration import load_config
 from weave_cli.deploy.host_config import config_path, list_config_files, remove_config, write_config
-from weave_cli.deploy.host_state import STAGED_SUFFIX
+from weave_cli.deploy.host_state import STAGED_SUFFIX, HostState
 from weave_cli.deploy.image.builder import list_outdated_images, remove_outdated_images
-from weave_cli.deploy.launch_options import COMPONENTS
-from weave_cli.deploy.observation import find_component
-from weave_cli.deploy.resumer import list_resumers, remove_resumers
+from weave_cli.deploy.resumer import list_resumers
 from weave_cli.deploy.state_files import clear_state, find_state_directory, save_state, using_state
 from weave_cli.deploy.status import read_report
 from weave_cli.engine import lookup, networks
@@ -33,14 +31,16 @@ from weave_cli.engine.docker_retry import DockerRetry
 from weave_cli.engine.facts import OurContainer, RunningContainer, read_row_name
 from weave_cli.host.devices.guest import read_guest
 from weave_cli.host.system.discovery_directory import list_discovery_directory, remove_discovery_directory
-from weave_cli.lifecycle.local_host import Host
+from weave_cli.lifecycle.operations import host, storage
 from weave_cli.lifecycle.operations.gateway_bridge import list_gateway_removal, restore_gateway_bridge
 from weave_cli.lifecycle.operations.swarm_plugin import (
     list_disconnections,
     list_managed_plugin_removal,
     remove_managed_plugin,
 )
-from weave_cli.lifecycle.stop import plan_leftover_removal, plan_removal, warn_about_proxied
+from weave_cli.lifecycle.session import Session
+from weave_cli.lifecycle.steps import Step
+from weave_cli.lifecycle.stop import plan_removal, warn_about_proxied
 from weave_cli.router_api.discovery_settings import migrate_settings
 from weave_cli.router_api.report.connections import find_peer
 from weave_cli.router_api.report.report_states import list_owners
@@ -51,137 +51,135 @@ _GOSSIP_GRACE_S: Final = 0.5
 
 
 def plan_reset(
-    client: Docker,
-    host: Host,
-    settings: Settings,
-    reporter: Reporter,
+    session: Session,
+    state: HostState,
+    retry: DockerRetry,
     *,
     force: bool,
     keep_config: bool = False,
-    plan_dns_reset: Callable[[Reporter], Iterable[Step]] = lambda _: (),
-) -> list[Step]:
-    """Return the steps of a reset.
-
-    force: disconnect attached containers, and do not hand addresses over. If Docker restarts meanwhile,
-    failed steps are repeated.
-    """
-    retry = DockerRetry(client, reporter)
-    steps = retry.run(
-        lambda: list(
-            _plan_reset(
-                client, host, settings, reporter, retry, plan_dns_reset, force=force, keep_config=keep_config
-            )
-        )
-    )
-    return [Step(partial(retry.run, step.run), step.actions) for step in steps]
-
-
-def _plan_reset(
-    client: Docker,
-    host: Host,
-    settings: Settings,
-    reporter: Reporter,
-    retry: DockerRetry,
-    plan_dns_reset: Callable[[Reporter], Iterable[Step]],
-    *,
-    force: bool,
-    keep_config: bool,
+    dns_steps: Iterable[Step] = (),
 ) -> Iterator[Step]:
-    router = find_component(client, settings.router_container)
-    if router is None:
+    """Plan a reset.
+
+    force: disconnect attached containers, and do not hand addresses over.
+    dns_steps: undo `weave dns-default`.
+    """
+    client = session.client
+    settings = session.settings
+    routers = state.list_instances("router")
+    handover = _Handover()
+    if not routers:
         _check_router_name(client, settings)
-    plugin = find_component(client, PLUGIN_CONTAINER) if settings.wants_plugin else None
-    proxy = find_component(client, PROXY_CONTAINER)
-    gossip_ends_at = 0.0
-
-    def leave() -> None:
-        nonlocal gossip_ends_at
-        reporter.progress("handing addresses over")
-        try:
-            RouterClient(settings.http_address).leave()
-            gossip_ends_at = time.monotonic() + _GOSSIP_GRACE_S
-        except RouterError as error:
-            warning = f"WARNING: addresses were not handed over to other hosts: {error.message}"
-            reporter.notice(warning, NoticeCode.NOT_HANDED_OVER)
-
     if not force and settings.wants_plugin:
         _check_unused(client, keep_config=keep_config)
     if keep_config:
-        yield Step(partial(_store_peers, client, settings))
+        yield Step(store_peers)
     elif not force:
-        if router is not None:
-            _check_running(router)
-            yield Step(leave, _list_handover(settings, reporter))
+        if routers:
+            _check_running(routers[0].process)
+            yield Step(handover.leave).showing(_list_handover(settings, session.reporter))
         elif own_containers.has_volume(client, settings.state_volume) or services.list_files():
-            reporter.notice(
+            session.reporter.notice(
                 "The router is not running, so this host's addresses were not handed over to other hosts.",
                 NoticeCode.NOT_HANDED_OVER,
             )
-    _warn_about_disconnected(client, reporter)
+    _warn_about_disconnected(client, session.reporter)
 
-    def attempt(remove: Callable[[Docker, Reporter], None]) -> None:
-        """Run a removal, and only warn if it fails."""
-        try:
-            retry.run(partial(remove, client, reporter))
-        except DockerError as error:
-            reporter.notice(f"WARNING: {error.message}", NoticeCode.NETWORK_KEPT)
-
-    yield from plan_leftover_removal(client, settings, reporter, COMPONENTS)
-    if plugin is not None:
-        yield plan_removal(client, plugin, reporter)
+    yield Step(storage.close).showing(recovery_job.list_removals(client))
+    yield from (plan_removal(instance.process) for instance in state.list_instances("plugin"))
     if settings.wants_plugin:
-        yield Step(partial(attempt, partial(_remove_networks, host)), _list_network_removals(client))
+        yield Step(try_removal, _remove_networks, retry).showing(_list_network_removals(client))
         if not keep_config:
-            yield Step(partial(attempt, remove_managed_plugin), list_managed_plugin_removal(client))
-        yield Step(partial(attempt, restore_gateway_bridge), list_gateway_removal(client))
-        yield Step(host.remove_dead_sockets, removals("socket", host.list_sockets))
-    yield Step(lambda: host.sleep(max(0.0, gossip_ends_at - time.monotonic())))
-    for container in (router, proxy):
-        if container is not None:
-            yield plan_removal(client, container, reporter)
-    yield Step(partial(remove_resumers, client), removals("container", partial(list_resumers, client)))
-    yield Step(partial(warn_about_proxied, client, reporter))
-    now = time.time()
-    helpers = removals("container", partial(own_containers.list_stale_helpers, client, now))
-    yield Step(partial(own_containers.remove_stale_helpers, client, now), helpers)
-    yield Step(partial(reporter.progress, "removing volumes, interfaces and firewall rules"))
-    state = settings.state_volume
-    volumes = removals("volume", lambda: [state] if own_containers.has_volume(client, state) else [])
+            yield Step(try_removal, remove_managed_plugin, retry).showing(list_managed_plugin_removal(client))
+        yield Step(try_removal, restore_gateway_bridge, retry).showing(list_gateway_removal(client))
+        yield Step(remove_sockets).showing(removals("socket", session.host.list_sockets))
+    yield Step(handover.wait_for_gossip)
+    yield from (plan_removal(instance.process) for instance in (*routers, *state.list_instances("proxy")))
+    yield Step(host.remove_resumers).showing(removals("container", partial(list_resumers, client)))
+    yield Step(warn_about_proxied)
+    helpers = partial(own_containers.list_stale_helpers, client, time.time())
+    yield Step(remove_helpers).showing(removals("container", helpers))
     if keep_config:
-        yield Step(
-            partial(_clear_addresses, client, settings, reporter), [removal("state", "of router and plugin")]
-        )
+        yield Step(clear_addresses).showing([removal("state", "of router and plugin")])
     else:
-        yield Step(partial(own_containers.remove_volume, client, state), volumes)
-        yield Step(remove_config, removals("file", list_config_files))
-        yield Step(remove_discovery_directory, removals("directory", list_discovery_directory))
-        yield Step(
-            partial(remove_outdated_images, client), removals("image", partial(list_outdated_images, client))
-        )
-    yield Step(partial(own_containers.remove_unused_volume, client, WAIT_VOLUME), _list_wait_volume(client))
-    yield Step(host.remove_failfast_spec, removals("file", host.list_failfast_specs))
-    yield Step(partial(host.remove_network_setup, reporter), host.list_network_setup())
-    if keep_config:
-        return
-    yield from plan_dns_reset(reporter)
-    yield Step(host.uninstall_services, removals("file", services.list_files))  # last, because it may fail
+        yield Step(remove_data).showing(_list_data(session))
+    yield Step(storage.remove_wait_volume).showing(_list_wait_volume(client))
+    yield Step(remove_failfast_spec).showing(removals("file", session.host.list_failfast_specs))
+    yield Step(host.remove_bridge).showing(session.host.list_network_setup())
+    if not keep_config:
+        yield from dns_steps
+        yield Step(host.remove_units).showing(removals("file", services.list_files))  # last: it may fail
 
 
-def _store_peers(client: Docker, settings: Settings) -> None:
+class _Handover:
+    """Hands this host's addresses over. Other steps run while the gossip spreads."""
+
+    _gossip_ends_at = 0.0
+
+    def leave(self, session: Session) -> None:
+        session.reporter.progress("handing addresses over")
+        try:
+            RouterClient(session.settings.http_address).leave()
+            self._gossip_ends_at = time.monotonic() + _GOSSIP_GRACE_S
+        except RouterError as error:
+            warning = f"WARNING: addresses were not handed over to other hosts: {error.message}"
+            session.reporter.notice(warning, NoticeCode.NOT_HANDED_OVER)
+
+    def wait_for_gossip(self, session: Session) -> None:
+        session.host.sleep(max(0.0, self._gossip_ends_at - time.monotonic()))
+
+
+def try_removal(session: Session, remove: Callable[[Session], None], retry: DockerRetry) -> None:
+    """Run a removal, and only warn if it fails."""
+    try:
+        retry.run(partial(remove, session))
+    except DockerError as error:
+        session.reporter.notice(f"WARNING: {error.message}", NoticeCode.NETWORK_KEPT)
+
+
+def remove_sockets(session: Session) -> None:
+    session.host.remove_dead_sockets()
+
+
+def remove_failfast_spec(session: Session) -> None:
+    session.host.remove_failfast_spec()
+
+
+def remove_helpers(session: Session) -> None:
+    own_containers.remove_stale_helpers(session.client, time.time())
+    session.reporter.progress("removing volumes, interfaces and firewall rules")
+
+
+def remove_data(session: Session) -> None:
+    own_containers.remove_volume(session.client, session.settings.state_volume)
+    remove_config()
+    remove_discovery_directory()
+    remove_outdated_images(session.client)
+
+
+def _list_data(session: Session) -> Iterator[PlannedAction]:
+    if own_containers.has_volume(session.client, session.settings.state_volume):
+        yield removal("volume", session.settings.state_volume)
+    yield from removals("file", list_config_files)
+    yield from removals("directory", list_discovery_directory)
+    yield from removals("image", partial(list_outdated_images, session.client))
+
+
+def store_peers(session: Session) -> None:
     """Store the router's targets, or else its neighbours, so that it does not start a mesh of its own."""
-    config = load_config(client, settings)
+    config = load_config(session.client, session.settings)
     with suppress(RouterError):
-        router = RouterClient(config.router_settings(settings).http_address).read_report()["Router"]
+        router = RouterClient(config.router_settings(session.settings).http_address).read_report()["Router"]
         neighbours = [host_of(entry["Address"]) for entry in router["Connections"] if find_peer(entry)]
         write_config(replace(config, peers=tuple(router["Targets"] or neighbours)))
 
 
-def _clear_addresses(client: Docker, settings: Settings, reporter: Reporter) -> None:
-    with using_state(client, settings, reporter):
-        if (directory := find_state_directory(client, settings)) is not None:
+def clear_addresses(session: Session) -> None:
+    with using_state(session.client, session.settings, session.reporter):
+        if (directory := find_state_directory(session.client, session.settings)) is not None:
             migrate_settings(directory / "weave.db", config_path("discovery"))
             clear_state(directory, keep=(MEMBERS_FILE, NETWORK_FILE))
-    save_state(client, settings, reporter)
+    save_state(session.client, session.settings, session.reporter)
 
 
 def _list_wait_volume(client: Docker) -> Iterator[PlannedAction]:
@@ -265,22 +263,22 @@ def _is_attached_manually(container: RunningContainer) -> bool:
         return False
 
 
-def _remove_networks(host: Host, client: Docker, reporter: Reporter) -> None:
+def _remove_networks(session: Session) -> None:
     """Disconnect all containers and remove our networks, while a fallback server responds to Docker."""
-    ours = networks.list_our_networks(client)
+    ours = networks.list_our_networks(session.client)
     if not ours:
         return
-    with host.serve_fallback():
+    with session.host.serve_fallback():
         for network in ours:
             if network.describe_members():
-                reporter.notice(
+                session.reporter.notice(
                     f"Disconnected from network {network.name}: {network.describe_members()}.",
                     NoticeCode.CUT_OFF,
                 )
-            reporter.progress(f"removing network {network.name}")
+            session.reporter.progress(f"removing network {network.name}")
             for attached in network.attached:
-                networks.disconnect(client, network, attached)
-            networks.remove_network(client, network.id, name=network.name)
+                networks.disconnect(session.client, network, attached)
+            networks.remove_network(session.client, network.id, name=network.name)
 
 
 def _list_network_removals(client: Docker) -> Iterator[PlannedAction]:

@@ -1,30 +1,30 @@
 """A simulated machine for the real planner and executor: Docker, systemd and daemons, with real files."""
 
+import errno
 import itertools
 import shutil
 from contextlib import suppress
 from dataclasses import replace
+from pathlib import Path
 
 from tests.fakes import docker_client
 from tests.fakes.docker_engine import FakeEngine, FakeImage
 from tests.fakes.launch_host import make_fake_host
 from tests.fakes.reporter import FakeReporter
-from weave_cli.base.errors import RouterError
+from weave_cli.base.errors import DockerError, RouterError
 from weave_cli.base.host_files import on_host
 from weave_cli.base.names import COMPONENT_LABEL, CONTENT_LABEL, DEFAULT_RANGE, PASSWORD_FILE, image_name
-from weave_cli.base.plan import execute_plan
 from weave_cli.base.settings import read_settings
-from weave_cli.deploy import builds, recovery_job, services, state_files
+from weave_cli.deploy import builds, recovery_job, services
 from weave_cli.deploy.image.recipe import content_id
 from weave_cli.deploy.launch_options import make_launch_options
-from weave_cli.deploy.observation import read_pending
 from weave_cli.deploy.service_units import RECOVERY_UNIT, SERVICE_STATE, UNITS, read_command
 from weave_cli.deploy.specs import find_option
 from weave_cli.engine.networks import create_network
 from weave_cli.host.system import systemd
-from weave_cli.lifecycle import change, recovery
-from weave_cli.lifecycle.executor import Executor, Session
-from weave_cli.lifecycle.stop import plan_resumable_stop
+from weave_cli.lifecycle import change, executor, recovery
+from weave_cli.lifecycle.pending import read_pending
+from weave_cli.lifecycle.session import Session
 from weave_cli.router_api.sync import RouterClient
 
 #: Options with which the router or the plugin exits at its start.
@@ -49,7 +49,7 @@ class Machine:
         patch = monkeypatch.setattr
         patch("weave_cli.base.host_files.host_root", lambda: str(self.root))
         patch("weave_cli.deploy.host_config.CONFIG_DIRECTORY", "/weave-config")
-        patch("os.fsync", lambda _: None)
+        patch("os.fsync", self._sync)
         patch(builds, "has_changed_since", lambda _: False)
         patch(systemd, "control", self._control)
         patch(systemd, "read_journal", lambda *_, **__: [])
@@ -62,6 +62,8 @@ class Machine:
             real = getattr(owner, name)
 
             def call(*arguments, **named):
+                if self.is_disk_full and name in ("create_container", "start", "rename", "update_container"):
+                    raise DockerError("no space left on device")
                 result = real(*arguments, **named)
                 hook(result, *arguments[1:])
                 return result
@@ -81,9 +83,9 @@ class Machine:
         )
         for name in _CHANGES.split():
             after(docker_client._Api, name, lambda *_, name=name: self.on_change(name))
-        after(Executor, "run_step", lambda _, step: self.on_change(f"{step.action.name} {step.target}"))
-        roll_back = Executor._roll_back
-        patch(Executor, "_roll_back", lambda executor: self.is_killed or roll_back(executor))
+        after(executor, "run_step", lambda _, step: self.on_change(str(step)))
+        roll_back = change.Change._roll_back
+        patch(change.Change, "_roll_back", lambda *arguments: self.is_killed or roll_back(*arguments))
 
     def wipe(self):
         self.root = next(self._roots)
@@ -94,6 +96,9 @@ class Machine:
         self.on_change, self.is_killed = lambda _: None, False
         #: How often a router has started. Each counts this in its database as well.
         self.starts = 0
+        #: Modules of the daemons that exit at their start, whatever their options.
+        self.broken = set()
+        self.is_disk_full = False
 
     @property
     def session(self):
@@ -129,10 +134,9 @@ class Machine:
     def install(self, as_services=True):
         change.prepare_services(self.session, as_services=as_services).apply()
 
-    def stop(self):
+    def stop(self, only=None):
         session = self.session
-        execute_plan(plan_resumable_stop(session.client, session.host, session.settings, session.reporter))
-        state_files.save_state(session.client, session.settings, session.reporter)
+        executor.execute(session, change.prepare_stop(session, only))
 
     def list_pending(self):
         return [item.message for item in read_pending(self.engine.client, read_settings({}))]
@@ -141,22 +145,36 @@ class Machine:
         for container in self.engine.containers.values():
             container.labels[CONTENT_LABEL] = "older"
 
-    def run_recovery_job(self):
+    @property
+    def has_job(self):
         job = self.engine.containers.get(recovery_job.CONTAINER)
-        if (job and job.is_running) or RECOVERY_UNIT in self.active:
-            recovery.recover(self.session)
-            self.active.pop(RECOVERY_UNIT, None)
+        return bool(job and job.is_running) or RECOVERY_UNIT in self.active
+
+    def run_recovery_job(self, is_last_attempt=False):
+        if self.has_job:
+            recovery.run_job(self.session, is_last_attempt=is_last_attempt)
 
     def reboot(self):
+        self.active = {}
+        self.failed = set()
+        self.restart_docker(units=sorted(self.enabled, reverse=True))
+
+    def restart_docker(self, live_restore=False, units=()):
         """Docker starts the containers with the policy `always` that have run before, even stopped ones."""
-        self.active, self.failed = {}, set()
-        started = [item for item in self.engine.containers.values() if item.status != "created"]
-        for container in started:
+        starting = []
+        for container in self.engine.containers.values():
+            if container.status == "created" or (live_restore and container.is_running):
+                continue
+            policy = container.host_config["RestartPolicy"]["Name"]
+            if policy == "always" or (policy == "unless-stopped" and container.status != "exited"):
+                starting.append(container)
             container.status = "exited"
-        for unit in sorted(self.enabled, reverse=True):
+        for unit in units:
             self._start_unit(unit)
-        for container in started:
-            if container.host_config["RestartPolicy"]["Name"] == "always":
+        for container in starting:
+            if container.labels[COMPONENT_LABEL] in self.running:  # its ports are in use
+                container.status = "restarting"
+            else:
                 self.engine.client.api.start(container.id)
 
     @property
@@ -172,6 +190,11 @@ class Machine:
                 daemons.append((name, (container.command, password)))
         assert len(dict(daemons)) == len(daemons), "a daemon runs twice"
         return dict(daemons)
+
+    def _sync(self, descriptor):
+        path = Path(f"/proc/self/fd/{descriptor}").resolve()
+        if self.is_disk_full and path.is_file() and not path.is_relative_to(self.root / "run"):
+            raise OSError(errno.ENOSPC, "no space left on device")
 
     def _refuse_report(self):
         raise RouterError("the simulated router has no report")
@@ -202,7 +225,7 @@ class Machine:
 
     def _run_daemon(self, command, state):
         running = self.running
-        if any(argument.endswith("=crash") for argument in command):
+        if any(argument.endswith("=crash") or argument in self.broken for argument in command):
             return False
         if "weave_cli.router" in command:
             database, starts = on_host(state) / "weave.db", 0

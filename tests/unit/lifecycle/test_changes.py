@@ -222,3 +222,20 @@ def test_a_lost_list_of_members_never_meets_the_old_secret(machine):
 
 def test_the_launch_knows_the_processors_of_the_proxy():
     assert set(PROCESSORS) == set(WRAPPERS)
+
+
+@pytest.mark.parametrize(("key", "message"), [("disable", 'key "disable"'), ("disabled", 'daemon "proksy"')])
+def test_an_ignored_entry_causes_a_warning(machine, key, message):
+    machine.launch()
+    edit(lambda document: document.update({key: ["proksy"]}))
+    assert message in machine.list_pending()[0]
+    machine.relaunch()
+    assert message in machine.notices
+
+
+def test_an_edited_mesh_wide_option_needs_force_on_a_stopped_member(machine):
+    machine.launch(encrypt=True)
+    machine.stop()
+    edit(lambda document: document["daemons"]["router"].update({"--port": 7000}))
+    check_refused(machine, machine.relaunch, "--port must be the same")
+    machine.relaunch(force=True)

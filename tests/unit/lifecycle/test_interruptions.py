@@ -9,8 +9,11 @@ import pytest
 from tests.unit.lifecycle.machine import BAD_PLUGIN, BAD_ROUTER, Killed, Machine
 from weave_cli.base.errors import DockerError, WeaveError
 from weave_cli.base.names import CONTENT_LABEL
+from weave_cli.deploy import recovery_job
+from weave_cli.deploy.config_values import DOCKER_ARGS
 from weave_cli.deploy.host_config import read_config
 from weave_cli.deploy.service_units import RECOVERY_UNIT
+from weave_cli.lifecycle import record
 
 _FAULTS = ("error", "kill", "reboot")
 #: A fault at every third position from the given one. Each position gets one fault, and at night all.
@@ -74,6 +77,8 @@ def interrupt(machine, command, fault, position):
     machine.on_change = lambda _: None
     if fault == "reboot":
         machine.reboot()
+    elif fault in ("Docker restart", "live restore"):
+        machine.restart_docker(live_restore=fault == "live restore")
     return changes[-3:] if len(changes) > position else None
 
 
@@ -170,3 +175,92 @@ def test_interruptions_in_a_row(machine, seed):
         level = f"--log-level={machine.running['router'][1].decode()}"
         assert [level in command for command, _ in machine.running.values()] == [True] * 3
     check_finished(machine)
+
+
+def interrupt_everywhere(machine, name, fault, stride, variables=()):
+    """Yield after each interruption of a change, then check that recovery leaves the old or the new state."""
+    *preparations, command = _CHANGES[name]
+
+    def prepare():
+        machine.wipe()
+        machine.variables.update(variables)
+        machine.launch(password="old")
+        for preparation in preparations:
+            preparation(machine)
+        return take_snapshot(machine)
+
+    old = prepare()
+    with suppress(WeaveError):
+        command(machine)
+    new = take_snapshot(machine)
+    for position in itertools.count(stride // 2, stride):
+        prepare()
+        if (where := interrupt(machine, command, fault, position)) is None:
+            return
+        yield position
+        machine.run_recovery_job()
+        assert take_snapshot(machine) in (old, new), where
+        assert machine.list_pending() == [], where
+
+
+some_positions = pytest.mark.parametrize("stride", [11, pytest.param(2, marks=pytest.mark.night)])
+main_changes = pytest.mark.parametrize(
+    "name", ["options", "managed plugin", "install", "uninstall", "service options"]
+)
+
+
+@some_positions
+@main_changes
+def test_recovery_is_interrupted_too(machine, name, stride):
+    for position in interrupt_everywhere(machine, name, "reboot", stride):
+        for offset, fault in enumerate(_FAULTS):
+            interrupt(machine, Machine.run_recovery_job, fault, position * (offset + 2) % 17)
+
+
+@some_positions
+@main_changes
+def test_the_disk_stays_full(machine, name, stride):
+    for _ in interrupt_everywhere(machine, name, "kill", stride):
+        machine.is_disk_full = True
+        machine.run_recovery_job()
+        with suppress(WeaveError):
+            machine.relaunch()
+        machine.is_disk_full = False
+
+
+@some_positions
+@pytest.mark.parametrize(
+    ("fault", "policy"),
+    [
+        ("Docker restart", "always"),
+        ("Docker restart", "unless-stopped"),
+        ("live restore", "always"),
+        ("live restore", "no"),
+    ],
+)
+def test_docker_restarts_during_a_change(machine, fault, policy, stride):
+    variables = dict.fromkeys(DOCKER_ARGS.values(), f"--restart={policy}")
+    for _ in interrupt_everywhere(machine, "options", fault, stride, variables):
+        machine.run_recovery_job()
+        assert {item.host_config["RestartPolicy"]["Name"] for item in machine.engine.containers.values()} == {
+            policy
+        }
+
+
+@some_positions
+def test_stopped_containers_are_pruned_before_recovery(machine, stride):
+    for _ in interrupt_everywhere(machine, "options", "kill", stride):
+        for name, container in list(machine.engine.containers.items()):
+            if not container.is_running:
+                del machine.engine.containers[name]
+
+
+@some_positions
+@main_changes
+def test_a_change_without_a_record_is_recovered(machine, monkeypatch, name, stride):
+    """As after 0.5.0. tests/lab/launch/test_recovery.py runs that release itself."""
+    for _ in interrupt_everywhere(machine, name, "kill", stride):
+        record.close()
+        with monkeypatch.context() as patch:
+            patch.setattr(recovery_job, "is_legacy", recovery_job.exists)
+            machine.run_recovery_job()

@@ -10,9 +10,8 @@ import pytest
 from tests.fakes.docker_engine import FakeEngine
 from tests.fakes.launch_host import make_fake_host
 from tests.fakes.reporter import FakeReporter
-from tests.unit.lifecycle.plans import launch
+from tests.unit.lifecycle.plans import apply, launch, plan_stop_proxy
 from weave_cli.base.errors import DockerError, HostError, UsageError
-from weave_cli.base.plan import execute_plan
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli import root
 from weave_cli.cli.launch import stop_actions as stop
@@ -26,7 +25,6 @@ from weave_cli.engine.client import Docker
 from weave_cli.lifecycle import local_host
 from weave_cli.lifecycle.checks import ports, proxy
 from weave_cli.lifecycle.checks.ports import check_port
-from weave_cli.lifecycle.stop import plan_stop_proxy
 from weave_cli.net.proxy_listeners import advertise, parse_listen_address
 
 
@@ -89,7 +87,7 @@ def test_second_launch_and_foreign_containers_are_refused(engine: FakeEngine) ->
     _launch(engine)
     with pytest.raises(AlreadyRunningError, match="already running"):
         _launch(engine)
-    execute_plan(plan_stop_proxy(engine.client, make_fake_host(engine), read_settings({}), FakeReporter()))
+    apply(plan_stop_proxy, engine, read_settings({}))
     engine.add_container("weaveproxy")
     with pytest.raises(NameInUseError):
         _launch(engine)

@@ -12,7 +12,7 @@ from tests.fakes.docker_engine import FakeEngine
 from tests.fakes.mesh_reports import mesh_report, name_of
 from tests.fakes.reporter import FakeReporter
 from tests.fakes.router_http import CannedRouterApi, serving
-from tests.unit.lifecycle.plans import apply, dry_run
+from tests.unit.lifecycle.plans import apply, dry_run, plan_reset
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import DockerError, RouterError
 from weave_cli.base.names import COMPONENT_LABEL, LABEL
@@ -23,7 +23,6 @@ from weave_cli.engine import docker_retry
 from weave_cli.engine.client import Docker
 from weave_cli.engine.docker_retry import DockerRetry
 from weave_cli.lifecycle import reset
-from weave_cli.lifecycle.reset import plan_reset
 from weave_cli.net.addresses import parse_cidr
 
 

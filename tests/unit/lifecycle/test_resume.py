@@ -9,14 +9,14 @@ import pytest
 from tests.fakes.docker_engine import FakeEngine, FakeImage
 from tests.fakes.launch_host import make_fake_host
 from tests.fakes.reporter import FakeReporter
+from tests.unit.lifecycle.plans import apply, plan_stop
 from weave_cli.base.errors import DockerError
 from weave_cli.base.names import CONTENT_LABEL, PASSWORD_FILE, image_name
-from weave_cli.base.plan import execute_plan
 from weave_cli.base.settings import Settings, read_settings
-from weave_cli.cli.launch import resume_main
 from weave_cli.deploy import resumer
 from weave_cli.engine.lookup import find_our_container
-from weave_cli.lifecycle.stop import plan_resumable_stop
+from weave_cli.lifecycle.resume import resume
+from weave_cli.lifecycle.session import Session
 
 _RECORD = "/weave/resume"
 
@@ -38,7 +38,7 @@ def engine() -> FakeEngine:
 
 
 def stop_all(engine: FakeEngine, settings: Settings) -> None:
-    execute_plan(plan_resumable_stop(engine.client, make_fake_host(engine), settings, FakeReporter()))
+    apply(plan_stop, engine, settings)
 
 
 def test_stop_leaves_a_resumer_that_commands_ignore(engine: FakeEngine, settings: Settings) -> None:
@@ -59,7 +59,7 @@ def start_resumer(
     def start() -> None:
         (tmp_path / "resume").write_bytes(engine.containers["weave"].files[_RECORD][1])
         monkeypatch.setattr(resumer, "_RECORD", tmp_path / "resume")
-        resume_main.resume(engine.client, make_fake_host(engine), settings, FakeReporter())
+        resume(Session(engine.client, make_fake_host(engine), settings, FakeReporter()))
 
     return start
 
@@ -104,8 +104,7 @@ def test_different_build_is_resumed_with_its_own_image(
 
 def test_stop_warns_if_it_cannot_leave_a_resumer(engine: FakeEngine, settings: Settings) -> None:
     engine.containers["weave"].labels[CONTENT_LABEL] = "other"
-    reporter = FakeReporter()
-    execute_plan(plan_resumable_stop(engine.client, make_fake_host(engine), settings, reporter))
+    reporter = apply(plan_stop, engine, settings)
     assert engine.containers == {}
     assert "'docker start weave' will not work" in reporter.notices[-1]
 

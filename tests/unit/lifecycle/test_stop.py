@@ -6,11 +6,16 @@ import pytest
 
 from tests.fakes.docker_engine import FakeEngine
 from tests.fakes.router_http import CannedRouterApi, serving
-from tests.unit.lifecycle.plans import apply, dry_run
+from tests.unit.lifecycle.plans import (
+    apply,
+    dry_run,
+    plan_reset,
+    plan_stop,
+    plan_stop_plugin,
+    plan_stop_router,
+)
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.deploy.own_containers import NameInUseError
-from weave_cli.lifecycle.reset import plan_reset
-from weave_cli.lifecycle.stop import plan_stop, plan_stop_plugin, plan_stop_router
 
 
 @pytest.fixture
@@ -44,6 +49,7 @@ def test_stop_removes_the_network_while_the_plugin_serves(engine: FakeEngine, se
         "remove spec",
         "stop weave",
         "remove weave",
+        "create weave",  # for `docker start weave`
     ]
     assert reporter.notices == []
 

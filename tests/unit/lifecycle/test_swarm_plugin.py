@@ -9,17 +9,16 @@ import pytest
 from tests.fakes.docker_engine import FakeEngine, FakePlugin
 from tests.fakes.launch_host import make_fake_host
 from tests.fakes.reporter import FakeReporter
+from tests.unit.lifecycle.plans import apply, plan_stop_plugin
 from weave_cli.base.errors import DockerError
 from weave_cli.base.names import SWARM_DRIVER
-from weave_cli.base.plan import execute_plan
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.deploy.launch_options import make_launch_options
 from weave_cli.deploy.own_containers import NameInUseError
 from weave_cli.engine import lookup
 from weave_cli.lifecycle.change import prepare_managed
-from weave_cli.lifecycle.executor import Session
 from weave_cli.lifecycle.operations import swarm_plugin
-from weave_cli.lifecycle.stop import plan_stop_plugin
+from weave_cli.lifecycle.session import Session
 
 FOREIGN = {"entrypoint": ["x"], "env": [], "mounts": []}
 
@@ -77,8 +76,10 @@ def test_foreign_plugin_is_refused(engine: FakeEngine, settings: Settings) -> No
     engine.plugins[SWARM_DRIVER] = FakePlugin(id="x", config=FOREIGN, is_enabled=True)
     with pytest.raises(NameInUseError, match="not created by weave"):
         launch(engine, settings)
-    execute_plan(plan_stop_plugin(engine.client, make_fake_host(engine), settings, FakeReporter()))
-    swarm_plugin.remove_managed_plugin(engine.client, FakeReporter())
+    apply(plan_stop_plugin, engine, settings)
+    swarm_plugin.remove_managed_plugin(
+        Session(engine.client, make_fake_host(engine), settings, FakeReporter())
+    )
     assert engine.plugins[SWARM_DRIVER].is_enabled
 
 
@@ -98,19 +99,20 @@ def test_plugin_that_cannot_be_enabled_is_removed(
 def test_stop_disables_and_launch_enables_the_plugin(engine: FakeEngine, settings: Settings) -> None:
     launch(engine, settings)
     host = replace(make_fake_host(engine), list_sockets=list)
-    steps = list(plan_stop_plugin(engine.client, host, settings, FakeReporter()))
-    assert [str(action) for step in steps for action in step.actions] == [f"disable plugin {SWARM_DRIVER}"]
-    execute_plan(steps)
+    steps = plan_stop_plugin(Session(engine.client, host, settings, FakeReporter()))
+    assert [str(action) for step in steps for action in step.shown] == [f"disable plugin {SWARM_DRIVER}"]
+    apply(plan_stop_plugin, engine, settings)
     assert not engine.plugins[SWARM_DRIVER].is_enabled
-    swarm_plugin.enable_managed_plugin(engine.client, FakeReporter())
+    swarm_plugin.enable_managed_plugin(
+        Session(engine.client, make_fake_host(engine), settings, FakeReporter())
+    )
     assert engine.plugins[SWARM_DRIVER].is_enabled
 
 
 def test_stop_keeps_the_plugin_while_it_is_used(engine: FakeEngine, settings: Settings) -> None:
     launch(engine, settings)
     engine.add_network("shop", SWARM_DRIVER, {"1": "web"})
-    reporter = FakeReporter()
-    execute_plan(plan_stop_plugin(engine.client, make_fake_host(engine), settings, reporter))
+    reporter = apply(plan_stop_plugin, engine, settings)
     assert "shop: web" in "\n".join(reporter.notices)
     assert engine.plugins[SWARM_DRIVER].is_enabled
 
@@ -121,7 +123,7 @@ def test_reset_disconnects_containers_and_keeps_swarm_networks(
     launch(engine, settings)
     network = engine.add_network("shop", SWARM_DRIVER, {"1": "web"})
     reporter = FakeReporter()
-    swarm_plugin.remove_managed_plugin(engine.client, reporter)
+    swarm_plugin.remove_managed_plugin(Session(engine.client, make_fake_host(engine), settings, reporter))
     assert network.attached == {} and engine.plugins == {} and network.id in engine.networks
     notices = "\n".join(reporter.notices)
     assert "Disconnected from network shop: web." in notices

@@ -1,1 +1,1 @@
-"""Commands that start, stop, reset and install the daemons."""
+"""Options and output of the commands that start, stop, reset and install the daemons."""

@@ -33,11 +33,11 @@ from weave_cli.lifecycle.change import (
     prepare_services,
 )
 from weave_cli.lifecycle.checks.daemons import check_systemd, describe_daemon
-from weave_cli.lifecycle.executor import Session
 from weave_cli.lifecycle.local_host import LOCAL_HOST
 from weave_cli.lifecycle.membership.join import make_join_command, summarize, wait_until_joined
 from weave_cli.lifecycle.operations.supervisors import Services
 from weave_cli.lifecycle.operations.swarm_plugin import get_managed_id
+from weave_cli.lifecycle.session import Session
 from weave_cli.net.addresses import split_target
 from weave_cli.router_api.sync import RouterClient
 
@@ -50,7 +50,7 @@ def _open_session(*, dry_run: bool) -> Iterator[Session]:
             progress.clear()
             get_output().fail(error)
 
-        yield Session(docker, LOCAL_HOST, settings, progress, show_error)
+        yield Session(docker, LOCAL_HOST, settings, progress, show_error, is_dry_run=dry_run)
 
 
 def relaunch(*, recreate: tuple[Component, ...], force: bool, dry_run: bool, **values: Any) -> None:
@@ -181,7 +181,7 @@ def install_service(*, uninstall: bool, dry_run: bool) -> None:
 def _print_units(change: Change) -> None:
     session = change.session
     goal = change.goal
-    names = filter(goal.is_service, change.plan.list_created())
+    names = filter(goal.is_service, change.plan.created)
     daemons = [describe_daemon(name, goal.config, session.settings, is_service=True) for name in names]
     units = Services(session.client, session.host, session.settings, session.reporter).make_units(daemons)
     for name, text in units.items():

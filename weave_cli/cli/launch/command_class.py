@@ -15,6 +15,7 @@ from weave_cli.cli.framework.arguments import OptionalValue, list_false_flags, l
 from weave_cli.cli.framework.command import ARGUMENTS, WeaveCommand
 from weave_cli.cli.framework.location import RemoteCommand
 from weave_cli.cli.framework.output_options import get_output
+from weave_cli.cli.launch.help_sections import write_options
 
 #: Key of click's `Context.meta`: the flags given as `--flag=false`, which override stored ones.
 FALSE_FLAGS: Final = "weave.false_flags"
@@ -99,6 +100,9 @@ _VARIABLES: Final[Mapping[str, str]] = {
 
 class LaunchCommand(WeaveCommand):
     """A command that reads a local password or token file, and accepts options of Weave Net."""
+
+    def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        write_options(ctx, formatter)
 
     def make_remote_command(self, ctx: click.Context) -> RemoteCommand:
         from weave_cli.cli.launch import remote_launch  # help and completion must not load the SDK

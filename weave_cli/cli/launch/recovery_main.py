@@ -7,29 +7,40 @@ from typing import Final
 
 from weave_cli.base.errors import WeaveError
 from weave_cli.base.lock import host_lock
+from weave_cli.base.settings import read_settings
 from weave_cli.cli.output.console import print_error
 from weave_cli.cli.output.progress import Progress
 
-_FIRST_RETRY_S: Final = 5.0
-_MAX_RETRY_S: Final = 300.0
+#: The pauses between attempts.
+_DELAYS_S: Final = (5, 20, 60, 180)
+_DOCKER_POLL_S: Final = 10
 
 
 def main() -> None:
-    """Wait until the command has ended, then try until all daemons run."""
-    delay_s = _FIRST_RETRY_S
+    """Wait until the command has ended, then try a few times to finish or undo its change."""
     progress = Progress()
+    delays_s = list(_DELAYS_S)
     while True:
         try:
             with host_lock(progress):
-                # Imported late: the job is normally removed while it waits.
-                from weave_cli.lifecycle.recovery import recover_local_host
-
-                recover_local_host(progress)
-                return
-        except WeaveError as error:
+                if _attempt(progress, is_last=not delays_s):
+                    return
+            time.sleep(delays_s.pop(0))
+        except WeaveError as error:  # Docker is unavailable, which does not count as an attempt
             print_error(error)
-        time.sleep(delay_s)
-        delay_s = min(2 * delay_s, _MAX_RETRY_S)
+            time.sleep(_DOCKER_POLL_S)
+
+
+def _attempt(progress: Progress, *, is_last: bool) -> bool:
+    # Imported late: the job is normally removed while it waits.
+    from weave_cli.engine.client import open_docker
+    from weave_cli.lifecycle.local_host import LOCAL_HOST
+    from weave_cli.lifecycle.recovery import run_job
+    from weave_cli.lifecycle.session import Session
+
+    settings = read_settings().with_launch_variables({})
+    session = Session(open_docker(settings), LOCAL_HOST, settings, progress, print_error)
+    return run_job(session, is_last_attempt=is_last)
 
 
 if __name__ == "__main__":

@@ -11,6 +11,7 @@ import click
 
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import RouterError, UsageError
+from weave_cli.base.escaping import escape_line
 from weave_cli.base.plan import PlannedAction
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli.framework.output_options import get_output, print_dry_run
@@ -101,7 +102,10 @@ def revoke(*, host: str, force: bool, dry_run: bool) -> None:
         )
     if cut_off:
         output.notice(f"Cut off until upgraded and invited: {cut_off}.", NoticeCode.CUT_OFF)
-    if not _wait_until_reclaimed(settings, plan):
+    is_reclaimed = _wait_until_reclaimed(settings, plan)
+    if sys.stdout.isatty():
+        output.show(f"Revoked {escape_line(plan['host'])}, and replaced the network's secret.")
+    if not is_reclaimed:
         awaited = ", ".join([*plan["awaited"], *plan["cutOff"]]) or "the other hosts"
         output.notice(
             f"The addresses of {plan['host']} are reclaimed once {awaited} can be reached.\n"

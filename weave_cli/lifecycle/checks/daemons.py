@@ -42,6 +42,7 @@ from weave_cli.lifecycle.checks.router import (
     check_subnet,
 )
 from weave_cli.lifecycle.local_host import Host
+from weave_cli.net.addresses import split_target
 
 _DOCKER_UNIT: Final = "docker.service"
 _USE_LAUNCH_HINT: Final = "Use 'weave launch' instead, whose containers Docker starts at boot"
@@ -85,6 +86,8 @@ def _make_daemon(component: Component, config: HostConfig, settings: Settings, *
 
 def check_values(config: HostConfig, components: Iterable[Component]) -> None:
     """Raise UsageError for an invalid value. The command line was validated, but the file can be edited."""
+    for peer in config.peers:
+        split_target(peer)
     for component in components:
         values = config.values(component)
         variable = DOCKER_ARGS[component]

@@ -41,7 +41,9 @@ def check_ipv6(settings: Settings, *, has_password: bool) -> None:
         check_ipv6_mtu(settings.mtu_bytes, "WEAVE_MTU", hint)
         return
     underlay = read_underlay_mtu()
-    overhead = VXLAN_OVERHEAD + WIREGUARD_OVERHEAD * (has_password and settings.wants_fastdp)
+    overhead = VXLAN_OVERHEAD
+    if has_password and settings.wants_fastdp:
+        overhead += WIREGUARD_OVERHEAD
     subject = f"this host's MTU of {underlay} minus {overhead} bytes of headers"
     check_ipv6_mtu(underlay - overhead, subject, hint)
 

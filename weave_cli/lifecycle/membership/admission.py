@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import time
 from contextlib import suppress
 from enum import Enum, auto
@@ -10,7 +11,9 @@ from typing import TYPE_CHECKING, Final
 from weave_cli.base.connection_failures import FailureCode
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import RouterError, WeaveError
+from weave_cli.base.names import format_peer_name
 from weave_cli.base.reporter import Reporter
+from weave_cli.host.system.identity import derive_peer_name
 from weave_cli.lifecycle.membership.join import find_missing, resolve
 from weave_cli.router_api.report.connections import find_failure, find_peer
 from weave_cli.router_api.sync import RouterClient
@@ -39,7 +42,7 @@ def wait_for_inviter(api: RouterClient, inviter: str, reporter: Reporter) -> Non
     reporter.progress(f"waiting for {inviter}")
     deadline = time.monotonic() + _JOIN_S
     while reason := find_missing(report := api.read_report(), [resolve(inviter, 0)]).get(inviter):
-        failures = map(find_failure, report["Router"]["Connections"])
+        failures = [*map(find_failure, report["Router"]["Connections"])]
         if any(failure.code in _OTHER_RING and not failure.is_merging for failure in failures):
             raise RouterError(
                 "this host has allocated addresses on its own or in another network, so it cannot join",
@@ -47,12 +50,23 @@ def wait_for_inviter(api: RouterClient, inviter: str, reporter: Reporter) -> Non
                 code=Code.JOIN_FAILED,
             )
         if time.monotonic() >= deadline:
+            if any(failure.code is FailureCode.NAME_CONFLICT for failure in failures):
+                raise describe_clone("a member")
             raise RouterError(
                 f"cannot connect to the inviter at {inviter}: {reason}",
                 hint="Check its TCP and UDP ports with 'weave doctor' there, then repeat this command.",
                 code=Code.JOIN_FAILED,
             )
         time.sleep(_POLL_S)
+
+
+def describe_clone(original: str) -> RouterError:
+    name = format_peer_name(derive_peer_name(os.urandom(16)))
+    return RouterError(
+        f"this host has the same peer name as {original}, as a clone with the same machine ID does",
+        hint=f"Repeat this command with the same token and a name of its own: --name {name}",
+        code=Code.JOIN_FAILED,
+    )
 
 
 def reconnect(api: RouterClient, inviter: JoinClient, reporter: Reporter) -> None:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import base64
 import os
+import random
 import re
 import socket
 from collections.abc import Mapping
@@ -19,6 +20,7 @@ from typing import Any, Final
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import StoreError, UsageError, WeaveError
 from weave_cli.base.host_files import on_host
+from weave_cli.base.names import format_peer_name, parse_peer_name
 from weave_cli.base.password_file import split_passwords
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.secret_files import (
@@ -35,15 +37,17 @@ from weave_cli.deploy import own_containers
 from weave_cli.deploy.config_values import (
     INHERITED,
     MESH_WIDE,
+    Values,
     are_valid,
     collect_values,
     describe_value,
     list_changed,
 )
-from weave_cli.deploy.host_config import HostConfig, read_config, write_config
+from weave_cli.deploy.host_config import CONFIG_FILE, HostConfig, read_config, write_config
 from weave_cli.deploy.launch_options import LaunchOptions
-from weave_cli.deploy.state_files import find_state_directory
+from weave_cli.deploy.state_files import find_state_directory, has_state
 from weave_cli.engine.client import Docker
+from weave_cli.host.system.identity import choose_peer_name
 from weave_cli.lifecycle.membership import admission
 from weave_cli.lifecycle.membership.join_client import JoinClient
 from weave_cli.lifecycle.membership.passwords import choose_password
@@ -197,8 +201,11 @@ class Enrolment:
             with suppress(WeaveError):
                 address = self._make_client(self._token, new).locate()
             new = replace(new, peers=(address,))
-        if password is None or _includes(password, old):  # a password change also gives the old one
-            return replace(new, password=password or old.password)
+        if password is None:
+            self.check_stored_password(old)
+            return replace(new, password=old.password)
+        if self._includes_current(password, old):  # a password change also gives the old one
+            return replace(new, password=password)
         # A generated secret exists nowhere else, so it is never replaced.
         if not (is_launch and self._options.encrypt) or _GENERATED.fullmatch(old.password or b""):
             raise UsageError(
@@ -212,10 +219,49 @@ class Enrolment:
         self._reporter.notice(warning, NoticeCode.OPTION_DROPPED)
         return replace(new, password=password)
 
+    def check_stored_password(self, config: HostConfig) -> None:
+        """Refuse an edited or restored file with which a member's router would discard its key."""
+        if config.is_member and not self._includes_current(config.password or b"", config):
+            raise UsageError(
+                f"the password in {CONFIG_FILE} is not the one that this member last used",
+                hint="If the file is from before a password change, give the current password:"
+                " weave relaunch --password-file FILE",
+                code=Code.OTHER_NETWORK,
+            )
+
+    def _includes_current(self, passwords: bytes, stored: HostConfig) -> bool:
+        """Whether a password file includes the password of the last launch, or that of the host's key."""
+        members = self._read_members()
+        if "check" not in members:  # no router has used this key yet
+            return _includes(passwords, stored)
+        launched = self._read_network().get("password")
+        return any(
+            password.hex() == launched or digest_password(members["key"], password) == members["check"]
+            for password in filter(None, split_passwords(passwords))
+        )
+
+    def read_shared_options(self, stored: HostConfig) -> Values:
+        """Return the mesh-wide options of a member's last launch; the configuration may have been edited."""
+        options: Any = self._read_network().get("options")
+        return dict(options) if are_valid("router", options) else stored.values("router")
+
+    def has_revocations(self) -> bool:
+        return bool(self._read_members().get("secret"))
+
+    def _check_not_a_clone(self, config: HostConfig, inviter: object) -> None:
+        """Refuse the inviter's peer name before the token is used, so that no absent member is listed."""
+        if has_state(find_state_directory(self._client, self._settings)):
+            return  # only the router knows its stored name
+        given = config.get("router", "--name")
+        name = parse_peer_name(given) if given else choose_peer_name(random.Random(), root=on_host("/"))
+        if format_peer_name(name) == inviter:
+            raise admission.describe_clone("the inviter")
+
     def _ask_inviter(self, token: Token, config: HostConfig) -> HostConfig:
         self._reporter.progress("contacting the inviter")
         self._joining = self._make_client(token, config)
         offered = self._joining.read_options()
+        self._check_not_a_clone(config, self._joining.peer_name)
         shared = {flag: offered[flag] for flag in INHERITED if offered.get(flag) is not None}
         if not are_valid("router", shared):
             raise UsageError("the inviter sent invalid options", code=Code.PROTOCOL)
@@ -288,12 +334,8 @@ class Enrolment:
         if config.is_member and config.password is not None:
             shared = {flag: value for flag, value in config.values("router").items() if flag in INHERITED}
             network = {"password": split_passwords(config.password)[0].hex(), "options": shared}
-            path = self._ensure_directory() / NETWORK_FILE
-            current = {}
-            with suppress(DamagedFileError):
-                current = read_secret_file(path)
-            if current != network:
-                write_secret_file(path, network)
+            if self._read_network() != network:
+                write_secret_file(self._ensure_directory() / NETWORK_FILE, network)
         if self._joining is not None:
             self._joining.finish()
 
@@ -313,6 +355,12 @@ class Enrolment:
         A member that was launched with a password needs the token for the secret, but keeps its key.
         """
         return self._read_members() if self.is_member() else {}
+
+    def _read_network(self) -> dict[str, Any]:
+        if directory := find_state_directory(self._client, self._settings):
+            with suppress(DamagedFileError):
+                return read_secret_file(directory / NETWORK_FILE)
+        return {}
 
     def _read_members(self) -> dict[str, Any]:
         if (directory := find_state_directory(self._client, self._settings)) is None:

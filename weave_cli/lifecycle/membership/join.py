@@ -170,7 +170,9 @@ def summarize(report: Report, daemons: Iterable[str]) -> str:
     entries = report["IPAM"]["Entries"] if "IPAM" in report else None
     has_others = any(entry["Peer"] != router["Name"] for entry in entries or ())
     is_waiting = len(router["Peers"]) == 1 and (has_others or any(map(is_needed, router["Connections"])))
-    return f"Running {', '.join(daemons)}; {encryption}; {hosts}{', not connected yet' * is_waiting}."
+    if is_waiting:
+        hosts += ", not connected yet"
+    return f"Running {', '.join(daemons)}; {encryption}; {hosts}."
 
 
 def _choose_address() -> str | None:

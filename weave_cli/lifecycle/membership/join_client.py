@@ -52,7 +52,7 @@ _REFUSALS: Final = {
 class JoinClient:
     """The client that redeems a join token at the inviting host.
 
-    `address` is where the inviter has responded.
+    `address` is where the inviter has responded. `peer_name` is its name; empty before 0.6.0.
     """
 
     def __init__(self, token: Token, nickname: str, source: str | None, key_seed: bytes = b"") -> None:
@@ -65,13 +65,16 @@ class JoinClient:
         self._nickname = nickname
         self._source = source
         self.address = ""
+        self.peer_name = ""
         path = on_host(_SEED_FILE)
         self._seed = read_secret_file(path, "seed").get("seed") or os.urandom(SEED_SIZE).hex()
         self.key = HostKey(key_seed or sha256(self._seed.encode() + token.secret).digest())
 
     def read_options(self) -> dict[str, Any]:
         """Check the token without using it, and return the options that all hosts share."""
-        return dict(self._ask(redeem=False)["options"])
+        response = self._ask(redeem=False)
+        self.peer_name = response.get("peer", "")
+        return dict(response["options"])
 
     def redeem(self) -> dict[str, Any]:
         """Use the token; returns `password`, `secret` and `records`."""

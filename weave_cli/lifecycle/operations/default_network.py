@@ -7,22 +7,24 @@ from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import DockerError
 from weave_cli.base.names import MESH_DRIVER, MULTICAST_OPTION
 from weave_cli.base.reporter import Reporter
-from weave_cli.base.settings import Settings
-from weave_cli.deploy.host_config import HostConfig
 from weave_cli.deploy.host_state import NetworkSpec, describe_network, find_pending_network
 from weave_cli.deploy.observation import read_default_networks
 from weave_cli.engine import networks
 from weave_cli.engine.client import Docker
 from weave_cli.engine.recovery import list_disconnected, reconnect
 from weave_cli.lifecycle.operations.gateway_bridge import ensure_gateway_ipv6
+from weave_cli.lifecycle.session import LaunchSession, Session
 from weave_cli.router_api.sync import RouterClient
 
 
-def update_network(client: Docker, config: HostConfig, settings: Settings, reporter: Reporter) -> None:
+def update_network(session: LaunchSession) -> None:
     """Give the network the configured settings, or warn if containers prevent that."""
+    client = session.client
+    reporter = session.reporter
+    config = session.config
     name = config.network_name
     wanted = describe_network(config)
-    if wanted is not None and RouterClient(config.router_settings(settings).http_address).is_ready():
+    if wanted is not None and RouterClient(config.router_settings(session.settings).http_address).is_ready():
         existing = read_default_networks(client)  # containers may have come or gone since the plan
         pending = find_pending_network(config, existing)
         if pending and existing[name].list_required_commands(name, wanted):
@@ -53,11 +55,11 @@ def _create(client: Docker, name: str, spec: NetworkSpec, reporter: Reporter) ->
             reporter.notice(f"WARNING: {error.message}\nTo reconnect it: {container.connect_command(name)}")
 
 
-def remove_old_network(client: Docker, name: str, reporter: Reporter) -> None:
+def remove_old_network(session: Session, name: str) -> None:
     """Remove a network that is no longer the default one, or warn if containers use it."""
-    network = networks.find_our_network(client, name)
+    network = networks.find_our_network(session.client, name)
     if network is not None and (members := network.describe_members()):
         warning = f"WARNING: network {name} stays as it is, because containers use it: {members}."
-        reporter.notice(warning, NoticeCode.NETWORK_KEPT)
+        session.reporter.notice(warning, NoticeCode.NETWORK_KEPT)
     elif network is not None:
-        networks.remove_network(client, network.id, name=name)
+        networks.remove_network(session.client, network.id, name=name)

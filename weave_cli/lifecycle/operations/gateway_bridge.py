@@ -24,6 +24,7 @@ from weave_cli.host.firewall.docker_rules import DOCKER_RULES_LOST, has_lost_doc
 from weave_cli.host.firewall.iptables import docker_manages_ipv6
 from weave_cli.host.system.own_addresses import list_external_ipv6
 from weave_cli.host.system.sysctls import list_autoconfigured_interfaces
+from weave_cli.lifecycle.session import Session
 
 NO_IPV6_CONSEQUENCE: Final = (
     "published ports see all IPv6 clients as the bridge's IPv4 address, and containers have no IPv6 route out"
@@ -122,16 +123,16 @@ def _add_ipv6(client: Docker) -> None:
             raise
 
 
-def restore_gateway_bridge(client: Docker, reporter: Reporter) -> None:
+def restore_gateway_bridge(session: Session) -> None:
     """Undo `ensure_gateway_ipv6`, unless the bridge is in use. Raises DockerError."""
-    bridge = _inspect(client)
+    bridge = _inspect(session.client)
     if bridge is None or LABEL not in (bridge.get("Labels") or {}) or bridge.get("Containers"):
         return
-    reporter.progress(f"removing network {DOCKER_GATEWAY_BRIDGE}")
+    session.reporter.progress(f"removing network {DOCKER_GATEWAY_BRIDGE}")
     with uninterruptible():
-        networks.remove_network(client, bridge["Id"], name=DOCKER_GATEWAY_BRIDGE)
+        networks.remove_network(session.client, bridge["Id"], name=DOCKER_GATEWAY_BRIDGE)
         if _REPLACED_LABEL in bridge["Labels"]:
-            networks.create_gateway_network(client, bridge, {})
+            networks.create_gateway_network(session.client, bridge, {})
 
 
 def list_gateway_removal(client: Docker) -> Iterator[PlannedAction]:

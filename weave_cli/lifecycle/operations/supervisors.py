@@ -200,7 +200,9 @@ class Services(Supervisor):
                 lines = systemd.read_journal(name, count=_LOG_LINES)
             except HostError:
                 lines = []
-            hint = "It was stopped. " * is_new + f"See 'journalctl --unit={name}'."
+            hint = f"See 'journalctl --unit={name}'."
+            if is_new:
+                hint = f"It was stopped. {hint}"
             raise _explain_failure(HostError, name, None if is_dead else "in time", lines, hint)
 
 

@@ -16,10 +16,8 @@ from weave_cli.base.host_files import real_host_path
 from weave_cli.base.interrupts import uninterruptible
 from weave_cli.base.names import SWARM_DRIVER, SWARM_SOCKET, image_name
 from weave_cli.base.plan import PlannedAction, removal
-from weave_cli.base.reporter import Reporter
-from weave_cli.base.settings import Settings
 from weave_cli.deploy import own_containers
-from weave_cli.deploy.config_values import Values, expand_values
+from weave_cli.deploy.config_values import expand_values
 from weave_cli.deploy.image.recipe import content_id
 from weave_cli.deploy.launch_options import make_daemon
 from weave_cli.deploy.managed_plugin import (
@@ -34,11 +32,14 @@ from weave_cli.engine import lookup, networks
 from weave_cli.engine.client import Docker
 from weave_cli.engine.managed_spec import ManagedPlugin, make_config
 from weave_cli.engine.networks import WeaveNetwork
+from weave_cli.lifecycle.session import LaunchSession, Session
 
 
-def install_managed_plugin(client: Docker, settings: Settings, values: Values, reporter: Reporter) -> None:
+def install_managed_plugin(session: LaunchSession) -> None:
     """Create or update the plugin from the current image, and enable it."""
-    options, settings = expand_values(values, settings)
+    client = session.client
+    reporter = session.reporter
+    options, settings = expand_values(session.config.values("swarm-plugin"), session.settings)
     existing = find_ours(client)
     config = make_config(
         make_daemon("plugin", options, settings).arguments,
@@ -49,7 +50,7 @@ def install_managed_plugin(client: Docker, settings: Settings, values: Values, r
         content=content_id(),
     )
     if existing is not None and existing.matches_config(config):
-        enable_managed_plugin(client, reporter)
+        enable_managed_plugin(session)
         return
     with uninterruptible():
         if existing is not None:
@@ -77,18 +78,18 @@ def get_managed_id(client: Docker) -> str:
     return created.id
 
 
-def enable_managed_plugin(client: Docker, reporter: Reporter) -> None:
+def enable_managed_plugin(session: Session) -> None:
     """Enable the plugin if `weave stop` disabled it."""
-    plugin = find_ours(client)
+    plugin = find_ours(session.client)
     if plugin is None or plugin.is_enabled:
         return
-    reporter.progress(f"enabling plugin {SWARM_DRIVER}")
-    enable_managed(client)
+    session.reporter.progress(f"enabling plugin {SWARM_DRIVER}")
+    enable_managed(session.client)
 
 
-def disable_managed_plugin(client: Docker, reporter: Reporter) -> None:
-    reporter.progress(f"disabling plugin {SWARM_DRIVER}")
-    disable_managed(client)
+def disable_managed_plugin(session: Session) -> None:
+    session.reporter.progress(f"disabling plugin {SWARM_DRIVER}")
+    disable_managed(session.client)
 
 
 def find_stoppable(client: Docker) -> tuple[ManagedPlugin | None, Sequence[WeaveNetwork]]:
@@ -99,32 +100,32 @@ def find_stoppable(client: Docker) -> tuple[ManagedPlugin | None, Sequence[Weave
     return plugin, [network for network in networks.list_swarm_networks(client) if network.attached]
 
 
-def remove_managed_plugin(client: Docker, reporter: Reporter) -> None:
+def remove_managed_plugin(session: Session) -> None:
     """Disconnect this host's containers and remove the plugin; the networks stay."""
-    plugin = find_ours(client)
+    plugin = find_ours(session.client)
     if plugin is None:
         return
     directory = DIRECTORY / plugin.id
     needs_fallback = not plugin.is_enabled and directory.is_dir()
     with serve_fallback_at(directory / SWARM_SOCKET) if needs_fallback else nullcontext():
-        remaining = networks.list_swarm_networks(client)
+        remaining = networks.list_swarm_networks(session.client)
         for network in remaining:
             if not network.attached:
                 continue
-            reporter.notice(
+            session.reporter.notice(
                 f"Disconnected from network {network.name}: {_format_attached(network)}.", NoticeCode.CUT_OFF
             )
             for attached in network.attached:
                 try:
-                    networks.disconnect(client, network, attached)
+                    networks.disconnect(session.client, network, attached)
                 except DockerError as error:
-                    reporter.notice(f"WARNING: {error.message}", NoticeCode.NETWORK_KEPT)
-    reporter.progress(f"removing plugin {SWARM_DRIVER}")
-    disable_managed(client)
-    remove_managed(client)
+                    session.reporter.notice(f"WARNING: {error.message}", NoticeCode.NETWORK_KEPT)
+    session.reporter.progress(f"removing plugin {SWARM_DRIVER}")
+    disable_managed(session.client)
+    remove_managed(session.client)
     if remaining:
         names = " ".join(network.name for network in remaining)
-        reporter.notice(
+        session.reporter.notice(
             f"Networks of the swarm stay: {names}. If this host is a manager, Docker waits 15 s per network"
             f" for their plugin at startup. If no host needs them: docker network rm {names}",
             NoticeCode.NETWORK_KEPT,

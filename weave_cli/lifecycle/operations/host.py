@@ -1,0 +1,53 @@
+"""Steps for the rest of the host: images, jobs, units and the bridge."""
+
+from __future__ import annotations
+
+from weave_cli.deploy import recovery_job, resumer, services
+from weave_cli.deploy.image.builder import remove_outdated_images
+from weave_cli.lifecycle.session import Session
+from weave_cli.lifecycle.transaction import Snapshot
+
+
+def build_image(session: Session) -> None:
+    session.host.ensure_image(session.client, session.reporter)
+
+
+def prune_images(session: Session) -> None:
+    remove_outdated_images(session.client)
+
+
+def start_recovery_job(session: Session, *, as_service: bool) -> None:
+    recovery_job.start(session.client, session.settings, as_service=as_service)
+
+
+def set_resumer_aside(session: Session) -> None:
+    resumer.set_aside(session.client, session.settings)
+
+
+def restore_resumer(session: Session) -> None:
+    resumer.put_back(session.client, session.settings)
+
+
+def remove_resumers(session: Session) -> None:
+    resumer.remove_resumers(session.client)
+
+
+def restore_units(_: Session, before: Snapshot) -> None:
+    services.restore_units(before.units, before.service_password)
+
+
+def remove_units(session: Session) -> None:
+    session.host.uninstall_services()
+
+
+def hold_dns_socket(session: Session) -> None:
+    session.router_switch.enter_context(session.host.serve_handover())
+
+
+def allow_bridge_traffic(session: Session) -> None:
+    session.host.allow_bridge_traffic(session.reporter)
+
+
+def remove_bridge(session: Session, *, keeps_existing: bool = False) -> None:
+    if not (keeps_existing and session.host.has_bridge()):
+        session.host.remove_network_setup(session.reporter)

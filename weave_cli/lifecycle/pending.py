@@ -1,0 +1,39 @@
+"""Finds what `weave status` and `weave doctor` report about changes that are not in effect."""
+
+from __future__ import annotations
+
+from weave_cli.base.errors import UsageError
+from weave_cli.base.settings import Settings, host_root
+from weave_cli.deploy import recovery_job, services
+from weave_cli.deploy.config_migration import find_config, use_stored_name
+from weave_cli.deploy.host_config import list_ignored
+from weave_cli.deploy.host_state import Pending, list_pending
+from weave_cli.deploy.observation import observe_daemons
+from weave_cli.engine.client import Docker
+from weave_cli.lifecycle import record
+
+
+def read_pending(client: Docker, settings: Settings) -> list[Pending]:
+    """Return the open change, or else the parts of the stored configuration that are not in effect."""
+    if host_root() is not None and services.are_installed():  # a helper container cannot reach systemd
+        return []
+    try:
+        config = find_config(client, settings)
+        state = observe_daemons(client, use_stored_name(settings, config), config)
+        if record.exists() or state.staged or recovery_job.is_legacy(client):
+            return [Pending(_describe_change(has_job=recovery_job.exists(client)))]
+        ignored = [
+            Pending(message, "weave relaunch  # after you have corrected the file")
+            for message in list_ignored()
+        ]
+        return [*ignored, *list_pending(state)]
+    except UsageError as error:
+        return [Pending(f"the stored configuration has an invalid value: {error.message}")]
+
+
+def _describe_change(*, has_job: bool) -> str:
+    cause = " ".join(record.read_failure().split())
+    if not cause:
+        return "a change of the daemons is in progress, or was interrupted"
+    outlook = "will try again" if has_job else "has stopped"
+    return f"a change of the daemons is incomplete, and recovery {outlook}: {cause}"
