@@ -1,11 +1,9 @@
-"""A command's plan: steps that are either listed for `--dry-run` or executed."""
+"""The lines that `--dry-run` prints."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 from typing import NamedTuple
-
-from weave_cli.base.interrupts import FINISHED, uninterruptible
 
 
 class PlannedAction(NamedTuple):
@@ -29,17 +27,3 @@ def removals(kind: str, find: Callable[[], Iterable[object]]) -> Iterator[Planne
     """Yield a removal for each result of `find`, which is called only on iteration."""
     for name in find():
         yield removal(kind, str(name))
-
-
-class Step(NamedTuple):
-    run: Callable[[], object]
-    actions: Iterable[PlannedAction] = ()
-    """What `run` does. Use a generator if that is slow to determine, since only a dry run needs it."""
-
-
-def execute_plan(plan: Iterable[Step]) -> None:
-    """Build the whole plan, then run its steps. Signals are deferred until all steps are done."""
-    steps = list(plan)
-    with uninterruptible(FINISHED):
-        for step in steps:
-            step.run()

@@ -12,11 +12,10 @@ from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import HostError, UsageError, WeaveError
 from weave_cli.base.host_port import join_host_port
 from weave_cli.base.lock import host_lock
-from weave_cli.base.plan import Step, execute_plan
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.cli.dns_default import changes
-from weave_cli.cli.dns_default.changes import MAX_FALLBACKS, is_usable
+from weave_cli.cli.dns_default.changes import MAX_FALLBACKS, Edit, apply_edits, is_usable
 from weave_cli.cli.dns_default.state import DockerDns, read_docker_dns
 from weave_cli.cli.framework.output_options import get_output, print_dry_run
 from weave_cli.cli.framework.session import root_session
@@ -41,10 +40,10 @@ def enable(fallback: tuple[str, ...], *, no_fallback: bool, dry_run: bool) -> No
                 hint="Use a name server that works while weave is stopped.",
                 code=Code.BAD_ADDRESS,
             )
-        steps = changes.plan_enable(
+        edits = changes.plan_enable(
             state, address, chosen, list_name_servers(), list_resolver_options(), progress
         )
-        if _apply(steps, "enabled", progress, dry_run=dry_run):
+        if _apply(edits, "enabled", progress, dry_run=dry_run):
             _report(settings, state, address, progress)
 
 
@@ -56,13 +55,13 @@ def disable(*, dry_run: bool) -> None:
             _report(settings, state, address, progress)
 
 
-def _apply(steps: Sequence[Step], outcome: str, reporter: Reporter, *, dry_run: bool) -> bool:
-    """Execute the steps, or only print them. Returns whether they were executed."""
+def _apply(edits: Sequence[Edit], outcome: str, reporter: Reporter, *, dry_run: bool) -> bool:
+    """Execute the edits, or only print them. Returns whether they were executed."""
     if dry_run:
-        print_dry_run(planned for step in steps for planned in step.actions)
+        print_dry_run(planned for edit in edits for planned in edit.actions)
         return False
-    execute_plan(steps)
-    if not steps:
+    apply_edits(edits)
+    if not edits:
         reporter.notice(f"Nothing to do: it is already {outcome}.", NoticeCode.NOTHING_TO_DO)
     return True
 

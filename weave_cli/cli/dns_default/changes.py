@@ -4,20 +4,34 @@ from __future__ import annotations
 
 import ipaddress
 import json
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
-from typing import Final
+from typing import Final, NamedTuple
 
 from weave_cli.base.docker_service import find_docker_service
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import HostError
-from weave_cli.base.plan import PlannedAction, Step, removal
+from weave_cli.base.interrupts import FINISHED, uninterruptible
+from weave_cli.base.plan import PlannedAction, removal
 from weave_cli.base.reporter import Reporter
 from weave_cli.cli.dns_default import daemon_json, files, resolver_options
 from weave_cli.cli.dns_default.state import DockerDns
 
 #: Resolvers read three `nameserver` lines, and weaveDNS takes one.
 MAX_FALLBACKS: Final = 2
+
+
+class Edit(NamedTuple):
+    """A change of files, and its lines in a dry run."""
+
+    run: Callable[[], object]
+    actions: Iterable[PlannedAction]
+
+
+def apply_edits(edits: Iterable[Edit]) -> None:
+    with uninterruptible(FINISHED):
+        for edit in edits:
+            edit.run()
 
 
 def is_usable(server: str) -> bool:
@@ -38,8 +52,8 @@ def plan_enable(
     host_servers: Sequence[str],
     host_options: Sequence[str],
     reporter: Reporter,
-) -> list[Step]:
-    """Return no step if nothing would change.
+) -> list[Edit]:
+    """Return no edit if nothing would change.
 
     address: of weaveDNS. chosen: the fallback servers from the command line, or None to detect them.
     """
@@ -104,11 +118,11 @@ def plan_enable(
             files.write_record(record)
             raise
 
-    return [Step(enable, [PlannedAction("write", "file", files.RECORD), _describe(state.file, text)])]
+    return [Edit(enable, [PlannedAction("write", "file", files.RECORD), _describe(state.file, text)])]
 
 
-def plan_disable(state: DockerDns, address: str | None) -> list[Step]:
-    """Return no step if nothing would change. address: of weaveDNS, for a value that was set manually."""
+def plan_disable(state: DockerDns, address: str | None) -> list[Edit]:
+    """Return no edit if nothing would change. address: of weaveDNS, for a value that was set manually."""
     if state.record is not None:
         return _plan_undo(state.record, address)
     if address in state.flags:
@@ -120,10 +134,10 @@ def plan_disable(state: DockerDns, address: str | None) -> list[Step]:
     if state.text is None or address not in state.configured:
         return []
     text = daemon_json.set_value(state.text, "dns", _find_former(state.text, None, address))
-    return [Step(partial(files.write, state.file, text), [_describe(state.file, text)])]
+    return [Edit(partial(files.write, state.file, text), [_describe(state.file, text)])]
 
 
-def plan_reset(reporter: Reporter) -> Iterator[Step]:
+def plan_reset(reporter: Reporter) -> Iterator[Edit]:
     """Undo what `enable` did. A file that cannot be restored causes a warning, so that the reset goes on."""
 
     def warn(error: HostError) -> None:
@@ -132,9 +146,9 @@ def plan_reset(reporter: Reporter) -> Iterator[Step]:
             " run 'weave dns-default disable'."
         )
 
-    def undo(step: Step) -> None:
+    def undo(edit: Edit) -> None:
         try:
-            step.run()
+            edit.run()
         except HostError as error:
             warn(error)
         else:
@@ -142,11 +156,11 @@ def plan_reset(reporter: Reporter) -> Iterator[Step]:
 
     try:
         record = files.read_record()
-        steps = [] if record is None else _plan_undo(record, None)
+        edits = [] if record is None else _plan_undo(record, None)
     except HostError as error:
         warn(error)
         return
-    yield from (Step(partial(undo, step), step.actions) for step in steps)
+    yield from (Edit(partial(undo, edit), edit.actions) for edit in edits)
 
 
 def report_restart(reporter: Reporter) -> None:
@@ -171,7 +185,7 @@ def _report_ndots(state: DockerDns, added: list[str] | None, reporter: Reporter)
         )
 
 
-def _plan_undo(record: files.Record, address: str | None) -> list[Step]:
+def _plan_undo(record: files.Record, address: str | None) -> list[Edit]:
     before = text = files.read_config(record.file)
     if before is not None:
         text = resolver_options.remove_options(before, record)
@@ -186,7 +200,7 @@ def _plan_undo(record: files.Record, address: str | None) -> list[Step]:
         files.write_record(None)
 
     actions = [] if text == before else [_describe(record.file, text)]
-    return [Step(undo, [*actions, removal("file", files.RECORD)])]
+    return [Edit(undo, [*actions, removal("file", files.RECORD)])]
 
 
 def _find_former(text: str, record: files.Record | None, address: str | None) -> str | None:

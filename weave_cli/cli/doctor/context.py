@@ -15,12 +15,12 @@ from weave_cli.deploy.config_values import collect_values, expand_values
 from weave_cli.deploy.host_config import HostConfig, read_config
 from weave_cli.deploy.host_state import Pending
 from weave_cli.deploy.launch_options import LaunchOptions
-from weave_cli.deploy.observation import read_pending
 from weave_cli.deploy.services import find_service
 from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker, open_docker
 from weave_cli.engine.facts import OurContainer
 from weave_cli.engine.managed_spec import ManagedPlugin
+from weave_cli.lifecycle.pending import read_pending
 from weave_cli.net.addresses import Cidr, parse_trusted_subnets
 from weave_cli.router_api.report.reports import Ipam, LocalConnection, Report
 from weave_cli.router_api.sync import RouterClient

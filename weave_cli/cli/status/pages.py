@@ -36,6 +36,15 @@ _STATE: Final = re.compile(f"(?:{'|'.join(_STYLES)})(?= *$)", re.MULTILINE)
 
 def emit_page(page: str, settings: Settings, output: Output) -> bool:
     """Print a page, or the overview if `page` is empty, and return whether the router is ready."""
+    try:
+        return _emit_page(page, settings, output)
+    except RouterError:
+        for message in _describe_pending(settings):  # a failed recovery may be why the router is down
+            output.notice(f"WARNING: {message}", NoticeCode.PENDING)
+        raise
+
+
+def _emit_page(page: str, settings: Settings, output: Output) -> bool:
     is_ready = True
     if page == "config":
         from weave_cli.cli.status.config_page import emit_config

@@ -8,8 +8,8 @@ from weave_cli.base.errors import WeaveError
 from weave_cli.base.secret_files import DamagedFileError
 from weave_cli.base.settings import Settings
 from weave_cli.deploy.host_config import read_config
-from weave_cli.deploy.observation import read_pending
 from weave_cli.engine.client import docker_api, open_docker
+from weave_cli.lifecycle.pending import read_pending
 
 #: Status must also work while Docker hangs or starts.
 _TIMEOUT_S: Final = 1.0

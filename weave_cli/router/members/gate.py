@@ -7,6 +7,7 @@ with different secrets exchange records instead of entering the mesh, and then c
 
 from __future__ import annotations
 
+import hmac
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
@@ -27,6 +28,8 @@ from weave_cli.router.wire.session_keys import Secret
 _KEY_FEATURE: Final = "HostKey"
 #: The digest of the sender's current secret; empty before the first revocation.
 _SECRET_FEATURE: Final = "Secret"
+#: After a revocation, a digest of the sender's first password, which the handshake then no longer shows.
+_PASSWORD_FEATURE: Final = "Password"
 _PROOF: Final = re.compile(f"({KEY_PATTERN}) ([0-9a-f]{{128}})")
 _CONTEXT: Final = b"weave connection"
 
@@ -46,6 +49,7 @@ class _Connection:
     """
 
     check: str
+    password_digest: str = ""
     key: str | None = None
     is_admitted: bool = False
     has_started: bool = False
@@ -85,12 +89,14 @@ class MemberGate:
     def prepare(self, link: PeerLink, secret: Secret) -> tuple[Secret, Mapping[str, str]]:
         roster = self._roster
         check = ""
+        digest = ""
         if roster.generation and roster.secret and roster.is_member:
+            digest = hmac.new(roster.secret, b"weave password" + secret.password, "sha256").hexdigest()
             secret = replace(secret, password=roster.secret, old_password=secret.password)
             check = roster.generation.check
-        self._connections[link] = _Connection(check=check)
+        self._connections[link] = _Connection(check=check, password_digest=digest)
         proof = f"{roster.key.public} {roster.key.sign(_CONTEXT + secret.public_key).hex()}"
-        return secret, {_KEY_FEATURE: proof, _SECRET_FEATURE: check}
+        return secret, {_KEY_FEATURE: proof, _SECRET_FEATURE: check, _PASSWORD_FEATURE: digest}
 
     def admit(self, link: PeerLink, introduced: Introduced) -> bool:
         connection = self._connections[link]
@@ -107,6 +113,8 @@ class MemberGate:
         elif has_our_secret and roster.accepts(connection.key):
             if link.address not in self._upkeep.probes:
                 connection.is_admitted = True
+                if digest := extra.get(_PASSWORD_FEATURE):
+                    link.uses_old_password = digest != connection.password_digest
                 return True
             self._upkeep.found(link.address)
             link.close(Failure("found a member; connecting again"))

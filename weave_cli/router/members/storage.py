@@ -3,6 +3,7 @@
 The file has `key` (the seed), `records`, `secret`, `invitations`, the peer `name` that the key belongs to,
 and `check`, a digest of the password. `trusted` is for `weave launch --join`: the keys of this network, or
 none if this host is not a member. `previous` is the file's content for the password before.
+`old_check` is the digest of the old password during a change, so that a rollback keeps the key.
 """
 
 from __future__ import annotations
@@ -40,7 +41,7 @@ class MemberFile:
         """
         self._path = path
         self._name = name
-        self._password = passwords[0]
+        self._passwords = passwords
         self._saved: tuple[int, int] | None = None
         try:
             saved, self._previous = _choose_network(read_secret_file(path, "key"), passwords)
@@ -62,7 +63,8 @@ class MemberFile:
         document = {
             "key": roster.key.seed.hex(),
             "name": self._name,
-            "check": digest_password(roster.key.seed.hex(), self._password),
+            "check": digest_password(roster.key.seed.hex(), self._passwords[0]),
+            "old_check": digest_password(roster.key.seed.hex(), self._passwords[-1]),
             "secret": (roster.secret or b"").hex(),
             "records": roster.texts(),
             "invitations": [*map(asdict, self.invitations.all.values())],
@@ -92,9 +94,8 @@ def _choose_network(
     """
 
     def matches(state: dict[str, Any]) -> bool:
-        return state.get("check") in [
-            digest_password(state.get("key", ""), password) for password in passwords
-        ]
+        checks = (state.get("check"), state.get("old_check"))
+        return any(digest_password(state.get("key", ""), password) in checks for password in passwords)
 
     previous = saved.pop("previous", {})
     if "check" not in saved or matches(saved):

@@ -13,7 +13,7 @@ from typing import Any, Final
 from weave_cli.base.errors import RouterError, StoreError, UsageError
 from weave_cli.base.escaping import escape_line
 from weave_cli.base.host_port import join_host_port
-from weave_cli.base.names import PeerName
+from weave_cli.base.names import PeerName, format_peer_name
 from weave_cli.base.password_file import read_password_file, split_passwords
 from weave_cli.base.secret_files import MEMBERS_FILE
 from weave_cli.host.system.own_addresses import find_default_source, list_external_ipv4, list_external_ipv6
@@ -186,7 +186,7 @@ class MembersSubsystem:
         if refusal := self._invitations.use(request, now):
             return {"refusal": refusal}
         if not request.redeem:
-            return {"options": self._list_shared_options()}
+            return {"options": self._list_shared_options(), "peer": format_peer_name(self._context.name)}
         if request.key not in roster.admissions:
             self._channel.publish(roster.admit(request.key, request.nickname, now))
             log.info("admitted %s at %s", escape_line(request.nickname), source)

@@ -42,7 +42,7 @@ START_OVER: Final = "weave reset --keep-config && weave relaunch"
 NO_ADDRESS_FAMILY: Final = (FailureCode.NO_IPV4, FailureCode.NO_IPV6)
 ADD_ADDRESS_FAMILY: Final = "# give one of the two hosts an address of the other family"
 _SEE_DOCTOR: Final = "weave doctor there shows the command"
-_STOP_FIRST: Final = "discards this host's addresses, so stop its containers first"
+_REMOVE_FIRST: Final = "discards this host's addresses, so remove its containers first"
 _FIRST_WITH_WIREGUARD: Final = "5.6"
 #: The lowest MTU that IPv6 allows.
 _SAFE_MTU: Final = 1280
@@ -133,9 +133,9 @@ def _advise_on_smaller_mesh(sides: MeshSides, router: Router) -> str:
     if smaller.obstacle is MergeObstacle.OWNER_AWAY:
         return f"# start the unreachable hosts of {mesh}, or remove them from it with 'weave rmpeer'"
     if not sides.is_ours_smaller:
-        return f"# on each host of {mesh}, after stopping its containers: {START_OVER}"
+        return f"# on each host of {mesh}, after removing its containers: {START_OVER}"
     others = f"; repeat on each host of {mesh}" if len(router["Peers"]) > 1 else ""
-    return f"{START_OVER}  # {_STOP_FIRST}{others}"
+    return f"{START_OVER}  # {_REMOVE_FIRST}{others}"
 
 
 def _describe_sides(sides: MeshSides | None) -> str:
@@ -161,8 +161,8 @@ def _advise_on_other_ring(router: Router, ranges: tuple[str, str] | None) -> str
     """
     theirs, ours = [f" --force --ipalloc-range={text}" for text in ranges] if ranges else ("", "")
     if len(router["Peers"]) <= 1 and router["Targets"]:
-        return f"{START_OVER}{theirs}  # {_STOP_FIRST}"
-    return f"# on that host, after stopping its containers: {START_OVER}{ours}"
+        return f"{START_OVER}{theirs}  # {_REMOVE_FIRST}"
+    return f"# on that host, after removing its containers: {START_OVER}{ours}"
 
 
 def describe_skew(skew_s: float) -> str:

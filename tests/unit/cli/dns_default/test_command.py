@@ -11,10 +11,9 @@ import pytest
 
 from tests.fakes.reporter import FakeReporter
 from tests.unit.cli.dns_default.conftest import DockerHost
-from weave_cli.base.plan import execute_plan
 from weave_cli.base.settings import read_settings
 from weave_cli.cli.dns_default import files
-from weave_cli.cli.dns_default.changes import plan_reset
+from weave_cli.cli.dns_default.changes import apply_edits, plan_reset
 from weave_cli.cli.dns_default.state import read_docker_dns
 from weave_cli.cli.doctor.checks.resolvers import check_default
 
@@ -180,7 +179,7 @@ def test_weavedns_must_be_reachable_for_containers(host: DockerHost, listener: t
 def test_reset_keeps_later_edits_and_what_weave_did_not_write(host: DockerHost) -> None:
     host.run("enable")
     host.config.write_text(f'{{"dns": ["{_WEAVE}", "192.0.2.9"], "debug": true}}')
-    execute_plan(plan_reset(FakeReporter()))
+    apply_edits(plan_reset(FakeReporter()))
     assert host.config.read_text() == '{"dns": ["192.0.2.9"], "debug": true}'
     host.config.write_text(f'{{"dns": ["{_WEAVE}"], "debug": true}}')
     assert not list(plan_reset(FakeReporter())) and host.run()["data"]["enabled"]
@@ -193,7 +192,7 @@ def test_reset_only_warns_about_a_damaged_file(host: DockerHost, path: str) -> N
     host.run("enable")
     host.write(path, '{"file": 1')
     before, reporter = host.read_files(), FakeReporter()
-    execute_plan(plan_reset(reporter))
+    apply_edits(plan_reset(reporter))
     assert path in reporter.notices[0] and host.read_files() == before
 
 

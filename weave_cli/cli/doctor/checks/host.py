@@ -212,5 +212,5 @@ def _advise_on_range(context: CheckContext, taken: Sequence[Cidr]) -> str:
             return f"weave launch {option}  # plus your other options, with the same range on all hosts"
         if context.config.get("router", "--ipalloc-default-subnet"):
             option += " --unset ipalloc-default-subnet"
-        return f"{START_OVER} --force {option}  # on all hosts, after stopping their containers"
+        return f"{START_OVER} --force {option}  # on all hosts, after removing their containers"
     return "# all hosts need an --ipalloc-range that overlaps with no route"
