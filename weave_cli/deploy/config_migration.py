@@ -122,12 +122,13 @@ def _read_containers(client: Docker, settings: Settings, stored: HostConfig) -> 
     copies = {copy["name"]: copy for copy in list_stored_copies(client)}
     for component in COMPONENTS:
         name = container_name(component, settings)
+        container = lookup.find_our_container(client, name)
+        if container and container.version and _is_described(stored, component, container.version):
+            continue
         if component in stored.daemons and lookup.find_our_container(client, name + STAGED_SUFFIX):
             continue  # a relaunch has already migrated it, and may have stored new options
-        container = lookup.find_our_container(client, name)
         if container is not None and container.version is not None:
-            if not _is_described(stored, component, container.version):
-                yield _read_container(client, component, copy_container(client, container))
+            yield _read_container(client, component, copy_container(client, container))
         elif name in copies and not _is_described(stored, component, copies[name]["config"]["Labels"][LABEL]):
             yield _read_container(client, component, copies[name])
 

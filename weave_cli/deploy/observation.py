@@ -102,7 +102,7 @@ def observe_processes(
 def observe_daemons(
     client: Docker, settings: Settings, config: HostConfig, components: Collection[Component] = COMPONENTS
 ) -> HostState:
-    """Also read the daemons' options and networks, for `list_pending`."""
+    """Also read the daemons' options."""
     units = services.read_units()
     password = services.read_password()
 
@@ -120,8 +120,7 @@ def observe_daemons(
     managed = None
     if plugin := find_ours(client):
         managed = ManagedInstance(parse_managed(plugin), plugin.is_enabled, is_outdated(plugin))
-    networks = read_default_networks(client)
-    return replace(state, units=units, service_password=password, managed=managed, networks=networks)
+    return replace(state, units=units, service_password=password, managed=managed)
 
 
 def _map_instances(state: HostState, change: Callable[[Component, Instance], Instance]) -> HostState:
@@ -148,6 +147,7 @@ def observe(
 
     return replace(
         _map_instances(state, add_build),
+        networks=read_default_networks(client),
         resumers=tuple(list_resumers(client)),
         has_image=image_id is not None,
         outdated_images=tuple(list_outdated_images(client)),
@@ -191,18 +191,22 @@ def _add_shared_range(router: Instance, settings: Settings, config: HostConfig) 
     return router
 
 
-def read_default_networks(client: Docker) -> dict[str, DefaultNetwork]:
-    """Return the networks that the plugin has created for --mesh-network-name, by name."""
+def read_default_networks(
+    client: Docker, *, except_spec: NetworkSpec | None = None
+) -> dict[str, DefaultNetwork]:
+    """Return the networks that the plugin has created for --mesh-network-name, by name.
+
+    except_spec: leave these out, because reading a network lists all containers of the host.
+    """
     networks = {}
     for row in list_driver_networks(client):
-        if (
-            row.driver == MESH_DRIVER
-            and LABEL in row.labels
-            and (network := find_our_network(client, row.id))
-        ):
+        spec = NetworkSpec(row.subnet, row.subnet6, MULTICAST_OPTION in row.options)
+        if row.driver != MESH_DRIVER or LABEL not in row.labels or spec == except_spec:
+            continue
+        if network := find_our_network(client, row.id):
             networks[row.name] = DefaultNetwork(
                 id=row.id,
-                spec=NetworkSpec(row.subnet, row.subnet6, MULTICAST_OPTION in row.options),
+                spec=spec,
                 running=tuple(sorted(container.name for container in network.attached)),
                 stopped=network.stopped,
                 pinned=_list_pinned(client, row.name, row.id),

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from weave_cli.base.errors import UsageError
 from weave_cli.base.settings import Settings, host_root
 from weave_cli.deploy import recovery_job, services
 from weave_cli.deploy.config_migration import find_config, use_stored_name
 from weave_cli.deploy.host_config import list_ignored
-from weave_cli.deploy.host_state import Pending, list_pending
-from weave_cli.deploy.observation import observe_daemons
+from weave_cli.deploy.host_state import Pending, describe_network, list_pending
+from weave_cli.deploy.observation import observe_daemons, read_default_networks
 from weave_cli.engine.client import Docker
 from weave_cli.lifecycle import record
 
@@ -22,6 +24,9 @@ def read_pending(client: Docker, settings: Settings) -> list[Pending]:
         state = observe_daemons(client, use_stored_name(settings, config), config)
         if record.exists() or state.staged or recovery_job.is_legacy(client):
             return [Pending(_describe_change(has_job=recovery_job.exists(client)))]
+        if state.find_running("router") and state.find_running("plugin"):
+            outdated = read_default_networks(client, except_spec=describe_network(config))
+            state = replace(state, networks=outdated)
         ignored = [
             Pending(message, "weave relaunch  # after you have corrected the file")
             for message in list_ignored()
