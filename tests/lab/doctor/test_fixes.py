@@ -205,6 +205,14 @@ def test_hosts_that_refuse_each_other(two_hosts: tuple[LabHost, LabHost]) -> Non
 
 
 @pytest.mark.night
+def test_undivided_range(two_hosts: tuple[LabHost, LabHost]) -> None:
+    first, second = two_hosts
+    launch(first, "--ipalloc-init=consensus=2")
+    launch(second, "--ipalloc-init=consensus=2 $HOST1")
+    follow(second, "in reserve until the range is divided")
+
+
+@pytest.mark.night
 def test_removed_and_copied_hosts(lab: Lab, two_hosts: tuple[LabHost, LabHost]) -> None:
     first, second = two_hosts
     launch(first)
