@@ -36,15 +36,6 @@ _STATE: Final = re.compile(f"(?:{'|'.join(_STYLES)})(?= *$)", re.MULTILINE)
 
 def emit_page(page: str, settings: Settings, output: Output) -> bool:
     """Print a page, or the overview if `page` is empty, and return whether the router is ready."""
-    try:
-        return _emit_page(page, settings, output)
-    except RouterError:
-        for message in _describe_pending(settings):  # a failed recovery may be why the router is down
-            output.notice(f"WARNING: {message}", NoticeCode.PENDING)
-        raise
-
-
-def _emit_page(page: str, settings: Settings, output: Output) -> bool:
     is_ready = True
     if page == "config":
         from weave_cli.cli.status.config_page import emit_config
@@ -64,8 +55,8 @@ def _emit_page(page: str, settings: Settings, output: Output) -> bool:
         show("\n".join([*_list_services(settings), ""]))
         if "PROBLEMS" in (headline := host_table.partition("\n")[0]):
             show(headline)  # repeated, because the top may have scrolled out of a small window
-    # On a terminal, the overview has these in its host table.
-    if page == "config" or (not page and is_ready and (output.is_json or not sys.stdout.isatty())):
+    # On a terminal, the overview has these in its host table, unless the router is down.
+    if page == "config" or (not page and (not is_ready or output.is_json or not sys.stdout.isatty())):
         for message in _describe_pending(settings):
             output.notice(f"WARNING: {message}", NoticeCode.PENDING)
     if page == "connections":
