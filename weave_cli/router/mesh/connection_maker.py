@@ -192,10 +192,12 @@ class ConnectionMaker:
 
     def _add_candidates(self, wanted: dict[str, PeerName], direct: Collection[str], now: float) -> None:
         """Add the candidates of unconnected peers to `wanted`, and record who is expected at each."""
+        # A silent peer may drop out of the topology while we dial its other address.
+        uncertain = self._candidates.behind_nat | self._silent
         expected = {
             address: Candidate(name, self._peers[name].uid)
             for address, name in wanted.items()
-            if name in self._candidates.behind_nat and name in self._peers and address not in direct
+            if name in uncertain and name in self._peers and address not in direct
         }
         for address, candidate in self._candidates.addresses.items():
             if not (

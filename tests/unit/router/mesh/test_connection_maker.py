@@ -187,3 +187,17 @@ def test_discovered_ipv6_addresses_are_dialled_unless_link_local(
     update = encode_peers([Peer(name=HOST2, nickname="host2", uid=2, version=5, links=links)])
     node.receive(1, Tag.GOSSIP, encode_gossip(Gossip(channel="topology", source=HOST2, data=update)), 1)
     assert dials(node, 5) + dials(node, 30) == [address] * is_dialled
+
+
+def test_other_address_is_accepted_although_the_peer_is_lost_during_the_attempt(node: MeshNode) -> None:
+    """Both sides fail over at once, and the peer closes the other connections in favour of ours."""
+    other = "10.0.0.2:6783"
+    features = features_of(HOST2, 2, extra={"OtherAddress": other})
+    node.add_connection(1, features, address="[fd00::2]:40000", outbound=False, connection_uid=1, now=0)
+    node.fail_over(frozenset({HOST2}), 5)
+    assert dials(node, 5) == [other]
+    node.connection_ended(1, Failure("closed"), 6)
+    dials(node, 8)
+    node.check_introduction(features, other, True)
+    with pytest.raises(RemoteProtocolError, match="unknown remote name"):
+        node.check_introduction(features_of(PeerName(3), 3), other, True)
