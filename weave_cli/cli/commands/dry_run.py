@@ -66,7 +66,7 @@ def plan_hide(settings: Settings, specs: Sequence[AddressSpec]) -> Iterator[Plan
     kept = {chain.name: chain.rules for chain in wanted_chains(firewall_facts(settings, after))}
     for chain in wanted_chains(firewall_facts(settings, before)):
         for rule in chain.rules:
-            if rule not in kept[chain.name]:
+            if rule not in kept.get(chain.name, ()):
                 yield removal("rule", rule, f"from chain {chain.name}")
     yield from _plan_address_release(api, settings, EXPOSE_OWNER, cidrs, allocated)
 
