@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Final
 
-#: Test functions by file in tests/lab.
+#: Test functions by the name of their file below tests/lab.
 SMOKE_TESTS: Final = {
     "test_addresses.py": (
         "test_a_network_outside_of_the_range_has_fixed_addresses_only",

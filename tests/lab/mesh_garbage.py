@@ -15,6 +15,7 @@ import socket
 import sys
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Final
 
 from weave_cli.base.names import MESH_PORT, PeerName, pack_peer_name, parse_peer_name
@@ -73,9 +74,10 @@ def attack_tcp(address: str, rng: random.Random) -> None:
 
 def hold_connections(address: str) -> None:
     """Open more idle connections than the router accepts, then print `holding`."""
-    held = [
-        socket.create_connection((address, MESH_PORT), timeout=_TIMEOUT_S) for _ in range(IDLE_CONNECTIONS)
-    ]
+    held = []
+    for _ in range(IDLE_CONNECTIONS):
+        with suppress(ConnectionResetError):  # the router may reject one before `connect` returns
+            held.append(socket.create_connection((address, MESH_PORT), timeout=_TIMEOUT_S))
     sys.stdout.write(f"holding {len(held)}\n")
     sys.stdout.flush()
     time.sleep(3600)

@@ -30,6 +30,10 @@ def read_effective(host):
         if container["Name"] == "/weaveplugin" and config["Labels"][LABEL] == "0.3.0":
             # An upgrade adds this capability.
             host_config["CapAdd"] = sorted({*host_config["CapAdd"], "DAC_OVERRIDE"})
+        if container["Name"] == "/weaveplugin" and config["Labels"][LABEL] in ("0.3.0", "0.4.0", "0.5.0"):
+            # An upgrade lifts AppArmor's profile.
+            host_config["SecurityOpt"].append("apparmor=unconfined")
+        host_config["SecurityOpt"] = sorted(host_config["SecurityOpt"] or ())
         effective[container["Name"]] = {
             "options": sorted({text for text in config["Cmd"] if text.startswith("-")} - {"--resume"}),
             "variables": sorted(text for text in config["Env"] if not text.startswith("PYTHON")),

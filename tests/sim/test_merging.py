@@ -180,7 +180,7 @@ def test_leader_asks_an_owner_that_it_learns_of_from_a_promise() -> None:
 
 
 def test_host_that_has_promised_hands_nothing_over_when_it_leaves() -> None:
-    """Its heir has not promised, and would allocate from a ring that the leader gives up."""
+    """An heir that has not promised would allocate from a ring that the leader gives up."""
     network = MergeNetwork(1, "ppppp")
     network.form((1, 2), (3, 4))
     assert network.allocates(1)
@@ -189,8 +189,9 @@ def test_host_that_has_promised_hands_nothing_over_when_it_leaves() -> None:
     network.connect(3, 1)
     at_first(network, Kind.COMMIT, lambda: network.partition([], [4, 5]))
     network.run_for(3)
+    share = network.share_of(4)
     network.leave(4)
-    assert network.owners(5) == {3, 4}
+    assert network.heirs(5, share) == {4}
     assert not network.allocates(5)
 
 

@@ -14,7 +14,7 @@ from tests.lab import cleanup
 from tests.lab.checks import assert_refused, until, wait_for_ping
 from tests.lab.fault_points import plugin_hooks
 from tests.lab.hosts import LabHost
-from tests.lab.mesh_garbage import IDLE_CONNECTIONS, PACKETS
+from tests.lab.mesh_garbage import PACKETS
 from tests.lab.operations import connections, launch_joined, report, start
 
 _LEFTOVERS: Final = """
@@ -195,7 +195,7 @@ def test_garbage_on_every_port_is_refused_and_breaks_nothing(two_hosts: tuple[La
 
     host2.run(f"{_GARBAGE}.mesh_garbage tcp $HOST1", timeout=120)
     with host2.terminal(f"{_GARBAGE}.mesh_garbage hold $HOST1") as idle_clients:
-        idle_clients.wait_for(f"holding {IDLE_CONNECTIONS}")
+        idle_clients.wait_for("holding")
         assert "(1 established)" in host1.run("weave status")
     names = " ".join(host.run("weave report -f '{{.Router.Name}}'") for host in (host2, host1))
     received = _frames_received(host1)

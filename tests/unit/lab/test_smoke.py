@@ -7,5 +7,6 @@ from tests.smoke import SMOKE_TESTS
 
 def test_no_listed_test_has_been_renamed_or_removed() -> None:
     for file, names in SMOKE_TESTS.items():
-        source = (Path(__file__).parents[2] / "lab" / file).read_text()
+        (path,) = (Path(__file__).parents[2] / "lab").rglob(file)
+        source = path.read_text()
         assert [name for name in names if f"def {name}(" not in source] == []
