@@ -18,7 +18,7 @@ from tests.machines.machine import WITHOUT_DOCKER, Machine
 from tests.machines.matrix import DEBIAN_12, LINUX, Row
 
 _TESTS: Final = Path(__file__).parents[1]
-_FILES: Final = ("bench/*.py", "lab/*.py", "lab/boot.sh", "lab/bin/*", "kernel/namespaces.py")
+_FILES: Final = ("bench/*.py", "lab/**/*.py", "lab/boot.sh", "lab/bin/*", "kernel/namespaces.py")
 #: The lab hosts in the machine take their images from its disk, which saves minutes.
 _PREPARE: Final = f"""set -e
 cp "$(ls /var/lib/docker/overlay2/*/diff/bin/busybox | head -n 1)" /usr/bin/

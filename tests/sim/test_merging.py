@@ -159,12 +159,19 @@ def test_owner_ignores_the_result_of_a_vote_in_which_it_has_not_promised(used: t
     assert network.seeds_of(4) == seeds
 
 
+def join_without_reserve(network: MergeNetwork, number: int, peer: int) -> None:
+    """Like a host with 0.5.0, it then owns nothing and has no vote."""
+    network.cores[number].allocator.reserves._takes_reserves = lambda: False
+    network.connect(number, peer)
+    network.run_for(40)
+    assert number not in network.owners(number)
+
+
 def test_leader_asks_an_owner_that_it_learns_of_from_a_promise() -> None:
     network = MergeNetwork(1, "ppppp", discovery=False)
     network.form((1, 2), (3, 4))
     assert network.allocates(1)
-    network.connect(5, 4)
-    network.run_for(40)
+    join_without_reserve(network, 5, 4)
     # Gossip may be slower than the vote. Here, none of it reaches the leader.
     leader = network.cores[3].allocator
     with patch.object(leader, "on_broadcast", return_value=None):
@@ -184,8 +191,7 @@ def test_host_that_has_promised_hands_nothing_over_when_it_leaves() -> None:
     network = MergeNetwork(1, "ppppp")
     network.form((1, 2), (3, 4))
     assert network.allocates(1)
-    network.connect(5, 4)
-    network.run_for(40)
+    join_without_reserve(network, 5, 4)
     network.connect(3, 1)
     at_first(network, Kind.COMMIT, lambda: network.partition([], [4, 5]))
     network.run_for(3)

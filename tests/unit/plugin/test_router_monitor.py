@@ -1,0 +1,24 @@
+import asyncio
+from unittest.mock import AsyncMock
+
+import pytest
+
+from weave_cli.attach.registrar.router_monitor import RouterMonitor
+from weave_cli.base.errors import RouterError
+
+DOWN = RouterError("weave is not running")
+
+
+@pytest.mark.parametrize(
+    ("contacts", "warnings"),
+    [
+        pytest.param([DOWN, DOWN, "router"], 0, id="still starting"),
+        pytest.param(["router", DOWN, DOWN], 1, id="stopped"),
+    ],
+)
+def test_only_a_router_that_had_time_to_start_is_reported(caplog, contacts, warnings):
+    router = AsyncMock()
+    router.contact.side_effect = [*contacts, EOFError]
+    with pytest.raises(EOFError):
+        asyncio.run(RouterMonitor(router, interval_s=0).run())
+    assert caplog.text.count("router unavailable") == warnings
