@@ -17,9 +17,9 @@ from weave_cli.host.devices.role_filters import attach_role_filters
 from weave_cli.host.netlink.interfaces import dump_interfaces
 from weave_cli.net.addresses import parse_address
 from weave_cli.net.container_isolation import KEY_PREFIX
+from weave_cli.net.network_config import NetworkConfig
 from weave_cli.net.networks import derive_isolated_network
 from weave_cli.plugin.journal import Journal
-from weave_cli.plugin.network_config import NetworkConfig
 from weave_cli.plugin.veth_pairs import VethPairs
 from weave_cli.router_api.sync import RouterUnreachableError
 

@@ -44,6 +44,7 @@ _ROUTER_COMMANDS = {
 
 #: Invalid command lines -> the start of stderr (`…` matches any text), and the error code.
 _INVALID = {
+    "network create --opt works.weave.multicast=maybe shop": ("invalid value of option…", "usage"),
     # wrong number of arguments
     "connect": ("connect needs at least one peer", "usage"),
     "forget": ("Missing argument 'PEER...'", "usage"),

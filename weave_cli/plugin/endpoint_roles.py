@@ -7,9 +7,9 @@ from typing import Final
 
 from weave_cli.base.errors import UsageError
 from weave_cli.base.names import make_local_mac
+from weave_cli.net.network_config import TRUE_VALUES
 from weave_cli.net.networks import FALSE_VALUES
 from weave_cli.net.roles import HUB_OPTION, SPOKE_MAC_PREFIX, Role, read_role
-from weave_cli.plugin.network_config import TRUE_VALUES
 from weave_cli.plugin.protocol import CreateEndpointRequest
 
 #: The second one catches the domain in its usual order.

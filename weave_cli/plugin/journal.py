@@ -21,7 +21,7 @@ from weave_cli.base.errors import StoreError
 from weave_cli.base.names import PLUGIN_STATE
 from weave_cli.daemon.sqlite_wal import reserve_log
 from weave_cli.net.addresses import Cidr, format_address, is_address6, parse_address6
-from weave_cli.plugin.network_config import NetworkConfig
+from weave_cli.net.network_config import NetworkConfig
 
 log = logging.getLogger(__name__)
 

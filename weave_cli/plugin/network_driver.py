@@ -18,6 +18,7 @@ from weave_cli.attach.addresses.runner import AddressRunner
 from weave_cli.attach.addresses.table import Key
 from weave_cli.base.errors import StoreError, UsageError, WeaveError
 from weave_cli.net.addresses import parse_cidr
+from weave_cli.net.network_config import default_config, parse_config, unknown_options
 from weave_cli.net.networks import AUTOMATIC, derive_isolated_network
 from weave_cli.net.roles import Role
 from weave_cli.plugin import protocol
@@ -25,7 +26,6 @@ from weave_cli.plugin.endpoint_roles import choose_mac, choose_role
 from weave_cli.plugin.hosts_files import HostsFiles
 from weave_cli.plugin.ipam.local_endpoints import LocalEndpoints
 from weave_cli.plugin.journal import Journal
-from weave_cli.plugin.network_config import default_config, parse_config, unknown_options
 from weave_cli.plugin.protocol import CreateEndpointRequest, Reply
 from weave_cli.plugin.server import DEADLINE_S, CallHandler, always
 from weave_cli.plugin.veth_pairs import VethPairs

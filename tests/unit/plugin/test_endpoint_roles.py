@@ -10,9 +10,9 @@ from tests.unit.plugin.drivers import POOL, Host, with_host
 from weave_cli.base.errors import UsageError, WeaveError
 from weave_cli.engine.facts import MAC_OPTION
 from weave_cli.net.container_isolation import KEY_PREFIX, POOL_ID_SUFFIX
+from weave_cli.net.network_config import NetworkConfig
 from weave_cli.net.roles import HUB_OPTION, Role, read_role
 from weave_cli.plugin.endpoint_roles import choose_mac
-from weave_cli.plugin.network_config import NetworkConfig
 
 EDGE = NetworkConfig("weave", isolated_network=f"{KEY_PREFIX}edge")
 

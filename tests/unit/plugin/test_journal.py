@@ -16,8 +16,8 @@ from weave_cli.attach.addresses.states import State
 from weave_cli.attach.addresses.table import AddressTable, ContainerAddress
 from weave_cli.base.errors import StoreError
 from weave_cli.net.addresses import Cidr, parse_address
+from weave_cli.net.network_config import NetworkConfig
 from weave_cli.plugin.journal import Endpoint, Journal
-from weave_cli.plugin.network_config import NetworkConfig
 
 ADDRESS = parse_address("10.32.0.1")
 CIDR = Cidr(ADDRESS, 12)

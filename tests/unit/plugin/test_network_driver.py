@@ -11,9 +11,9 @@ import pytest
 from tests.unit.plugin.drivers import Host, with_host
 from weave_cli.base.errors import HostError, UsageError
 from weave_cli.net.addresses import parse_address
+from weave_cli.net.network_config import NetworkConfig
 from weave_cli.net.roles import Role
 from weave_cli.plugin.endpoint_roles import choose_mac
-from weave_cli.plugin.network_config import NetworkConfig
 
 MULTICAST = {"com.docker.network.generic": {"works.weave.multicast": "true"}}
 

@@ -13,7 +13,14 @@ from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import DockerError, RouterError, UsageError
 from weave_cli.base.escaping import escape_line
 from weave_cli.base.interrupts import FINISHED, uninterruptible
-from weave_cli.base.names import IPV6_OPTION, ISOLATED_OPTION, MESH_NETWORK, PLUGIN_CONTAINER, SHARED_LABEL
+from weave_cli.base.names import (
+    GLOBAL_DRIVER,
+    IPV6_OPTION,
+    ISOLATED_OPTION,
+    MESH_NETWORK,
+    PLUGIN_CONTAINER,
+    SHARED_LABEL,
+)
 from weave_cli.base.settings import read_settings
 from weave_cli.cli.commands.network_hosts import explain_local_state, read_hosts, wait_for_hosts
 from weave_cli.cli.framework.output_options import get_output
@@ -24,6 +31,7 @@ from weave_cli.engine.attachments import list_driver_networks
 from weave_cli.engine.client import Docker, read_engine_facts
 from weave_cli.net.addresses import is_ipv6, parse_subnet
 from weave_cli.net.container_isolation import ISOLATE_CONTAINERS
+from weave_cli.net.network_config import parse_config
 from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
 from weave_cli.router_api.exposures import EXPOSED
 from weave_cli.router_api.responses import MeshWideNetwork
@@ -47,12 +55,8 @@ def create(
     by_family = {6 if is_ipv6(cidr) else 4: cidr for cidr in subnet}  # the last one wins
     if ipv6 or 6 in by_family:
         opt = (*opt, f"{IPV6_OPTION}={by_family.get(6, '')}")
+    _check_options(opt, isolate_containers=isolate_containers)
     if isolate_containers:
-        if any(option.startswith(f"{ISOLATED_OPTION}=") for option in opt):
-            raise UsageError(
-                f"--isolate-containers cannot be combined with option {ISOLATED_OPTION}",
-                hint="Remove the option.",
-            )
         opt = (*opt, f"{ISOLATED_OPTION}={ISOLATE_CONTAINERS}")
     _create(name, by_family.get(4), opt, is_internal=internal)
 
@@ -84,6 +88,20 @@ def inspect(*, names: tuple[str, ...]) -> None:
         )
 
 
+def _check_options(options: Sequence[str], *, isolate_containers: bool) -> None:
+    """Refuse what the driver would refuse, before the definition spreads to all hosts."""
+    for option in options:
+        if "=" not in option:
+            raise UsageError(f"option has no value: {option}", hint="Use KEY=VALUE.")
+    values = dict(option.split("=", 1) for option in options)
+    if isolate_containers and ISOLATED_OPTION in values:
+        raise UsageError(
+            f"--isolate-containers cannot be combined with option {ISOLATED_OPTION}",
+            hint="Remove the option.",
+        )
+    parse_config(GLOBAL_DRIVER, network_id="new", options=values)
+
+
 def _create(name: str, subnet: str | None, options: Sequence[str], *, is_internal: bool) -> None:
     """Create the network on all hosts, and wait until the local Docker has it."""
     with docker_session() as (docker, settings, progress):
@@ -92,9 +110,6 @@ def _create(name: str, subnet: str | None, options: Sequence[str], *, is_interna
                 "this Docker engine has a cluster store and already shares networks between hosts",
                 hint="Use 'docker network create --driver weave'.",
             )
-        for option in options:
-            if "=" not in option:
-                raise UsageError(f"option has no value: {option}", hint="Use KEY=VALUE.")
         if any(network.name == name for network in list_driver_networks(docker)):
             raise UsageError(
                 f"network {name} already exists in Docker on this host",

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from weave_cli.base.errors import UsageError
-from weave_cli.plugin.network_config import NetworkConfig, default_config, parse_config, unknown_options
+from weave_cli.net.network_config import NetworkConfig, default_config, parse_config, unknown_options
 
 
 @pytest.mark.parametrize(
