@@ -103,7 +103,7 @@ def ping(source, target, port):
         with suppress(TimeoutError):
             while missing:
                 missing.discard(struct.unpack_from(">B3xHH", sock.recv(2000), 0 if is_ipv6 else 20))
-    assert not missing, f"{len(missing)} of {PINGS} lost"
+    assert not missing, f"{len(missing)} of {PINGS} lost: {sorted(number for _, _, number in missing)}"
 
 
 def expect_refusal(target, kind):
