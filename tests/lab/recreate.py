@@ -20,6 +20,7 @@ def recreate(name: str) -> None:
     }
     first, *others = endpoints
     config = details["Config"] | {
+        "Labels": {**details["Config"]["Labels"], "recreated": ""},
         "MacAddress": endpoints[first]["MacAddress"],  # engines before 25 read it only here
         "HostConfig": details["HostConfig"] | {"NetworkMode": first},
         "NetworkingConfig": {"EndpointsConfig": {first: endpoints[first]}},

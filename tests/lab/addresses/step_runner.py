@@ -211,6 +211,8 @@ class Runner:
                 f"{copy.name} reports that it is a copy",
             )
             self._follow_advice(copy, copy.run("weave rejoin 2>&1", timeout=_DISRUPTED_S))
+            # Their MAC addresses are part of their settings, which Docker lets no plugin override.
+            copy.run("docker ps -aq --filter label=recreated | xargs -r docker rm -f")
             observers = [*self._observers, Observer(copy)]
             until(lambda: _is_consistent(observers), _DISRUPTED_S, f"{copy.name} has its own addresses")
             copy.run("docker ps -aq --filter ancestor=busybox | xargs -r docker rm -f")
