@@ -14,6 +14,12 @@ from tests.machines.machine import Machine
 
 SETTLE_S: Final = 300.0
 Host = Machine | LabHost
+#: Setting another key ends WireGuard's sessions, and the next packet starts a new one.
+_END_SESSIONS: Final = """set -e
+key=$(wg show weave-wg private-key)
+wg set weave-wg private-key <(wg genkey)
+wg set weave-wg private-key <(echo "$key")
+"""
 
 
 def find_problems(machine: Machine) -> Mapping[str, str]:
@@ -53,3 +59,13 @@ def wait_for_overlay(machines: Sequence[Machine], overlay: str | None) -> None:
     until(
         lambda: find_overlay(one, two) == find_overlay(two, one) == overlay, SETTLE_S, f"{overlay=}", every=2
     )
+
+
+def renew_wireguard_session(machines: Sequence[Machine]) -> None:
+    """Prepare for a check in which no packet may be lost.
+
+    The initiator renews a session after 120 s, and the other end drops its packets after 180 s. A busy
+    machine's clock runs at a third of the speed, so in an old session the second can happen first.
+    """
+    machines[0].run(_END_SESSIONS)
+    wait_for_overlay(machines, "wireguard")

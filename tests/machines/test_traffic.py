@@ -12,7 +12,13 @@ import pytest
 
 from tests.lab.checks import until
 from tests.lab.datapath.traffic import check_traffic, find_endpoint
-from tests.machines.checks import SETTLE_S, run_on_all, set_br_netfilter, wait_for_overlay
+from tests.machines.checks import (
+    SETTLE_S,
+    renew_wireguard_session,
+    run_on_all,
+    set_br_netfilter,
+    wait_for_overlay,
+)
 from tests.machines.machine import booted
 from tests.machines.matrix import DEBIAN_12_RESOLVED, Row
 
@@ -96,4 +102,6 @@ def test_all_traffic_arrives(request, machines, path, network, family, br_netfil
     request.getfixturevalue(path)
     set_br_netfilter(machines, br_netfilter == "on")
     ends = (find_endpoint(machine, f"on-{network}", ipv6=family == "ipv6") for machine in machines)
+    if path == "wireguard":
+        renew_wireguard_session(machines)
     check_traffic(*ends, has_shortcut=path in ("vxlan", "wireguard"))

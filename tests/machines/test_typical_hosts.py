@@ -16,7 +16,14 @@ from tests.lab import demo
 from tests.lab.checks import until
 from tests.lab.datapath.traffic import Endpoint, check_exposure, check_traffic, find_endpoint
 from tests.lab.examples.test_tutorial import read_steps
-from tests.machines.checks import SETTLE_S, find_problems, run_on_all, set_br_netfilter, wait_for_overlay
+from tests.machines.checks import (
+    SETTLE_S,
+    find_problems,
+    renew_wireguard_session,
+    run_on_all,
+    set_br_netfilter,
+    wait_for_overlay,
+)
 from tests.machines.machine import booted
 from tests.machines.matrix import TYPICAL
 
@@ -104,8 +111,10 @@ def _br_netfilter_off(machines):
 
 def test_the_network_of_the_tutorial_carries_all_traffic(machines, shop):
     webs = _find_webs(machines)
+    renew_wireguard_session(machines)
     check_traffic(*webs)
     with _br_netfilter_off(machines):
+        renew_wireguard_session(machines)
         check_traffic(*webs)
 
 
@@ -114,9 +123,11 @@ def test_all_users_of_an_exposed_host_reach_containers_before_and_after_a_relaun
     near, far = _find_webs(machines)
     exposed = Endpoint(one, one.run("weave expose --network shop"))
     with _br_netfilter_off(machines):
+        renew_wireguard_session(machines)
         check_exposure(exposed, far)
     one.run("weave relaunch --log-level=info")
     wait_for_overlay(machines, "wireguard")
+    renew_wireguard_session(machines)
     check_exposure(exposed, far)
     check_traffic(near, far)
     assert one.run("curl -sS -m 60 http://web2.shop.weave.local") == "hello"
@@ -152,6 +163,7 @@ def test_dropped_replies_are_detected_and_a_relaunch_repairs_them_under_traffic(
     two.run("docker exec web2 touch /stop")
     until(lambda: one.run("docker exec web1 tail -n1 /received") == "end", SETTLE_S, "the stream survives")
     wait_for_overlay(machines, "wireguard")
+    renew_wireguard_session(machines)
     check_traffic(near, far)
     one.run("weave connectivity test --hosts")
 
@@ -164,6 +176,7 @@ def test_isolated_containers_reach_only_hubs(machines, shop):
     run_on_all(machines, f"{_RUN} --net=edge --name app {_SERVER}")
     one.run(f"{_RUN} --net=name=edge,driver-opt=works.weave.hub=true --name hub {_SERVER}")
     near, far = (find_endpoint(machine, "app") for machine in machines)
+    renew_wireguard_session(machines)
     check_traffic(find_endpoint(one, "hub"), far)
     for source, target in ((near, far), (far, near)):
         assert " 0 received" in source.run(f"ping -qc5 -W3 {target.address} || true")
