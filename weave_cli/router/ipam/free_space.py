@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Sequence
+from itertools import accumulate
 from typing import Final
 
 from weave_cli.net.addresses import Range
@@ -99,12 +100,14 @@ def biggest_block(free_range: Range) -> Range:
 
 def subtract_ranges(ranges: Iterable[Range], taken: Sequence[Range]) -> list[Range]:
     """Return the parts of `ranges` that are not in `taken`. Both are ascending."""
+    starts = [cut.start for cut in taken]
+    ends = list(accumulate((cut.end for cut in taken), max))  # one range may contain the next
     left = []
     for part in ranges:
         start = part.start
-        for cut in taken:
-            if start < (end := min(cut.start, part.end)):
-                left.append(Range(start, end))
+        for cut in taken[bisect_right(ends, part.start) : bisect_left(starts, part.end)]:
+            if start < cut.start:
+                left.append(Range(start, cut.start))
             start = max(start, cut.end)
         if start < part.end:
             left.append(Range(start, part.end))

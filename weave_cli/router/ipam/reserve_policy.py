@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
 from weave_cli.net.addresses import Cidr, Range
@@ -54,11 +54,15 @@ def size_reserve(subnet: Cidr, hosts: int) -> ReserveSize:
     return ReserveSize(minimum=block - block // 3, block=block, working=working)
 
 
-def find_area(subnet: Cidr, whole: Range, others: Iterable[Range]) -> list[Range]:
-    """The addresses that count towards a reserve: the usable ones, except those of smaller subnets."""
-    size = subnet.network.size
-    smaller = join_ranges(sorted(other for other in others if other.size < size))
-    return subtract_ranges(clip([subnet.usable], whole), smaller)
+def find_areas(subnets: Collection[Cidr], whole: Range) -> dict[Cidr, list[Range]]:
+    """The addresses that count towards each reserve: the usable ones, except those of smaller subnets."""
+    parts = sorted(subnet.network for subnet in subnets)
+    sizes = {part.size for part in parts}
+    smaller = {size: join_ranges(part for part in parts if part.size < size) for size in sizes}
+    return {
+        subnet: subtract_ranges(clip([subnet.usable], whole), smaller[subnet.network.size])
+        for subnet in subnets
+    }
 
 
 def choose_reserve(subnet: Cidr, free: Sequence[Range], count: int) -> list[Range]:

@@ -26,7 +26,7 @@ from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import Cidr, Range, parse_cidr
 from weave_cli.router.ipam.allocator import Allocator
 from weave_cli.router.ipam.free_space import subtract_ranges
-from weave_cli.router.ipam.reserve_policy import Demand, choose_reserve, find_area, rank_parts, size_reserve
+from weave_cli.router.ipam.reserve_policy import Demand, choose_reserve, find_areas, rank_parts, size_reserve
 from weave_cli.router.ipam.ring import Holding, as_cidr, join_ranges
 
 #: Keeps the review off the path of the allocation that causes it.
@@ -111,8 +111,7 @@ class Reserves:
         pool = self._pool
         # The whole range is included because the subnets of new networks come from it.
         parts = [self._allocator.default_subnet.network, *pool.network_parts, pool.whole]
-        subnets = (parse_cidr(as_cidr(part)) for part in parts)
-        self._areas = {subnet: find_area(subnet, pool.whole, parts) for subnet in subnets}
+        self._areas = find_areas([parse_cidr(as_cidr(part)) for part in parts], pool.whole)
         self._denials.clear()
         self._empty_windows.clear()
         self.wake(now)
@@ -278,7 +277,7 @@ class Reserves:
             return []
         area = self._areas.get(subnet)
         if area is None:  # the request has overtaken the network's definition
-            area = find_area(subnet, self._pool.whole, (known.network for known in self._areas))
+            area = find_areas([subnet, *self._areas], self._pool.whole)[subnet]
         free = self._pool.list_free(area)
         size = size_reserve(subnet, hosts)
         surplus = sum(part.size for part in free) - max(size.minimum, demand.keep)

@@ -217,7 +217,7 @@ def test_biggest_block_is_aligned_and_no_bigger_one_fits(part: Range) -> None:
 @settings(max_examples=200, deadline=None)
 @given(whole=st.lists(PARTS, max_size=5), cut=st.lists(PARTS, max_size=5))
 def test_subtract_ranges_matches_set_difference(whole: list[Range], cut: list[Range]) -> None:
-    left = subtract_ranges(join_ranges(sorted(whole)), join_ranges(sorted(cut)))
+    left = subtract_ranges(join_ranges(sorted(whole)), sorted(cut))
 
     def members(ranges: list[Range]) -> set[int]:
         return {address for part in ranges for address in range(part.start, part.end)}
