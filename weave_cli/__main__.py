@@ -29,6 +29,10 @@ def main() -> None:
         complete(weave)
     try:
         sys.exit(run(sys.argv[1:]))
+    except KeyboardInterrupt:
+        # `timeout` sends its signal twice, and the second can arrive while `run` reports the first.
+        sys.stderr.write("interrupted\n")
+        sys.exit(_INTERRUPTED)
     finally:
         # The command has finished, so a later interrupt must not be reported as a failure.
         from weave_cli.base.interrupts import ignore_signals
