@@ -12,6 +12,7 @@ from weave_cli.base.names import image_name
 
 _LAUNCH_S = 900.0
 _DENIALS = "journalctl -b -o cat | grep -E 'avc: +denied .* scontext=[^ ]*:(spc_t|container_t):'"
+_SOCKET_DENIALS = f"{_DENIALS} | grep -E 'discovery|docker.sock|connectto'"
 _MOUNTS = "-v /var/lib/weave-discovery/weave:/discovery:ro"
 #: weave's own image is the only one here with a program that can connect to a Unix socket.
 _CONNECT = """python -c 'import socket; socket.socket(socket.AF_UNIX).connect("/discovery/docker.sock")'"""
@@ -36,10 +37,10 @@ def check_discovery(machine: Machine) -> None:
     connect = f"--rm --net=none {_MOUNTS} {image_name()} {_CONNECT}"
     machine.run(f"docker run {_UNCONFINED} {connect}")
     machine.run(f"docker run -d --init --name unconfined {_UNCONFINED} {_MOUNTS} busybox sleep 1d")
-    assert machine.sh(f"{_DENIALS} | grep -E 'discovery|docker.sock|connectto'").stdout == ""
+    assert machine.sh(_SOCKET_DENIALS).stdout == ""
 
     machine.run(f"docker run {connect}")
-    until(lambda: "connectto" in machine.sh(_DENIALS).stdout, SETTLE_S, "the denial is logged")
+    until(lambda: machine.sh(_SOCKET_DENIALS).stdout, SETTLE_S, "the denial is logged")
     machine.run(f"docker run -d --init --name traefik {_MOUNTS} busybox sleep 1d")
     findings = machine.sh("weave doctor -o json").stdout
     assert "denies container traefik" in findings

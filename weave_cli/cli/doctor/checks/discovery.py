@@ -19,7 +19,7 @@ from weave_cli.router_api import endpoints
 from weave_cli.router_api.discovery import MAX_SHARED_BYTES, DiscoveryStatus, LabelConflict
 from weave_cli.router_api.sync import RouterClient
 
-#: Relabelling the mount with `:z` is not enough: the policy also checks the process that listens.
+#: Relabelling the mount with `:z` is not enough where the policy also checks the process that listens.
 SELINUX_REMEDY: Final = "--security-opt label=disable, or 'security_opt: [label=disable]' in a Compose file"
 
 
