@@ -4,7 +4,7 @@
 
 Each router is a process in its own network namespace, all on one bridge. They start unconnected, so that
 process startup is not measured, and then each connects to the first. If WEAVER is the path of a Go router, it
-is measured too. 200 routers need 16 GB of memory and 25 minutes on two cores.
+is measured too. 100 routers need 7 GB of memory and ten minutes on two cores.
 """
 
 from __future__ import annotations

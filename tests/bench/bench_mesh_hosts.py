@@ -25,7 +25,7 @@ from weave_cli.router.mesh.dial_pace import DialPace
 from weave_cli.router.mesh.dial_schedule import DEFERRAL_S
 
 #: By mesh size, the CPU time of both ends for each connection, including gossip and heartbeats meanwhile.
-_MEASURED_S: Final = {20: 0.021, 50: 0.026, 100: 0.041, 200: 0.093}
+_MEASURED_S: Final = {20: 0.040, 50: 0.043, 100: 0.097}
 #: The part of that which each end spends before the introduction is complete: all of it in a small mesh.
 _INTRODUCTION_S: Final = _MEASURED_S[20] / 2
 _ROUND_TRIP_S: Final = 0.001
