@@ -44,6 +44,7 @@ from weave_cli.router.mesh.name_conflicts import NameConflicts
 from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.networks.channel import NetworkChannel
 from weave_cli.router.networks.directory import NetworkDirectory
+from weave_cli.router.networks.former_blocks import FormerBlocks
 from weave_cli.router.networks.monitor import NetworkMonitor
 from weave_cli.router.networks.placement import SubnetSurvey
 from weave_cli.router.networks.status import NetworkStatus
@@ -184,7 +185,12 @@ class ApiRouter:
         self.node.open_channel("IPallocation", self.allocator)
         self.node.open_channel("nameserver", self.registry)
         self.addresses = AllocatorService(
-            self.allocator, self.clock, self.pump, list_networks=tuple, find_refusal=lambda peer: ""
+            self.allocator,
+            self.clock,
+            self.pump,
+            list_networks=tuple,
+            find_hazard=lambda address, offset: None,
+            find_refusal=lambda peer: "",
         )
         self.records = RecordReplicator(US, self.node)
         self.node.open_channel("containers", self.records)
@@ -227,6 +233,7 @@ class ApiRouter:
         self.networks = NetworkDirectory(
             channel,
             self.store,
+            FormerBlocks(list, lambda peer: True),
             whole=_RANGE,
             default=_RANGE,
             nickname_of=self.node.nickname_of,

@@ -27,7 +27,7 @@ class Configuration(NamedTuple):
     mtu: Literal["default", "option", "underlay"]
     """What lowers the MTU: WEAVE_MTU, or the link between the hosts."""
     attach: Literal["plugin", "proxy", "attach"]
-    release: Literal["ec73f0df", "cd061dc1"]
+    release: Literal["cd061dc1", "05063b79"]
     """The commit from which the upgrade test starts."""
     ipv6: bool = False
     """Containers have IPv6 addresses."""
@@ -73,7 +73,7 @@ class Configuration(NamedTuple):
         return "-".join([self.engine, *(changed or ["default"])])
 
 
-DEFAULT: Final = Configuration("20.10", "ipv4", "none", "automatic", "all", "default", "plugin", "cd061dc1")
+DEFAULT: Final = Configuration("20.10", "ipv4", "none", "automatic", "all", "default", "plugin", "05063b79")
 
 
 def _parse(table: str) -> tuple[Configuration, ...]:
@@ -86,41 +86,41 @@ def _parse(table: str) -> tuple[Configuration, ...]:
 
 #: `make test-all` runs this one.
 QUICK: Final = _parse("""
-20.10 ipv6 password isolated  all     default  plugin cd061dc1
+20.10 ipv6 password isolated  all     default  plugin 05063b79
       ipv6 expose dns_default forward discovery expose_network
 """)
 
 #: `make night` runs these.
 ALL: Final = QUICK + _parse("""
-28.5  dual none     internal  family  default  proxy  cd061dc1
+28.5  dual none     internal  family  default  proxy  05063b79
       ipv6 expose ephemeral isolate_containers
-20.10 ipv4 none     automatic all     default  plugin ec73f0df
-20.10 ipv4 password internal  all     underlay attach cd061dc1
+20.10 ipv4 none     automatic all     default  plugin cd061dc1
+20.10 ipv4 password internal  all     underlay attach 05063b79
       expose dns_default forward services isolate_containers
-20.10 dual password isolated  all     option   proxy  cd061dc1
+20.10 dual password isolated  all     option   proxy  05063b79
       forward expose_network isolate_containers
-20.10 ipv6 password internal  address option   plugin cd061dc1
+20.10 ipv6 password internal  address option   plugin 05063b79
       ipv6 ephemeral no_shortcut discovery
-20.10 ipv6 trusted  automatic family  underlay proxy  cd061dc1
+20.10 ipv6 trusted  automatic family  underlay proxy  05063b79
       ipv6 dns_default forward ephemeral
-28.5  dual trusted  internal  all     default  attach cd061dc1
+28.5  dual trusted  internal  all     default  attach 05063b79
       ipv6 ephemeral no_shortcut
-28.5  ipv4 trusted  automatic address default  proxy  ec73f0df
+28.5  ipv4 trusted  automatic address default  proxy  cd061dc1
       expose dns_default no_shortcut discovery services isolate_containers
-28.5  ipv6 none     automatic family  option   attach cd061dc1
+28.5  ipv6 none     automatic family  option   attach 05063b79
       dns_default forward no_shortcut discovery expose_network
-28.5  ipv4 trusted  isolated  family  option   plugin ec73f0df
+28.5  ipv4 trusted  isolated  family  option   plugin cd061dc1
       ipv6 expose expose_network services
-28.5  dual none     isolated  address underlay attach ec73f0df
+28.5  dual none     isolated  address underlay attach cd061dc1
       ipv6 forward expose_network
-28.5  dual password automatic family  underlay plugin ec73f0df
+28.5  dual password automatic family  underlay plugin cd061dc1
       ipv6 expose dns_default ephemeral discovery expose_network
-28.5  ipv4 none     automatic all     default  plugin cd061dc1
+28.5  ipv4 none     automatic all     default  plugin 05063b79
       services
-20.10 ipv4 invited  isolated  address underlay proxy  cd061dc1
+20.10 ipv4 invited  isolated  address underlay proxy  05063b79
       ipv6 forward ephemeral no_shortcut
-28.5  ipv6 invited  automatic all     option   plugin ec73f0df
+28.5  ipv6 invited  automatic all     option   plugin cd061dc1
       ipv6 dns_default discovery expose_network services isolate_containers
-28.5  dual invited  internal  family  default  attach ec73f0df
+28.5  dual invited  internal  family  default  attach cd061dc1
       expose ephemeral discovery expose_network services
 """)

@@ -15,6 +15,7 @@ from weave_cli.router.networks import channel, host_reports
 from weave_cli.router.networks.arbiter import NetworkArbiter
 from weave_cli.router.networks.definitions import Definition, next_version
 from weave_cli.router.networks.directory import NetworkDirectory
+from weave_cli.router.networks.former_blocks import FormerBlocks
 from weave_cli.router_api.network_copies import Copy, Member
 
 _TICK_S = 0.5
@@ -43,6 +44,7 @@ class Host:
         self.directory = NetworkDirectory(
             self.channel,
             cast(Any, self.store),
+            FormerBlocks(list, lambda peer: True),
             whole=None,
             default=None,
             nickname_of=node.nickname_of,

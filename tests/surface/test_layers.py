@@ -114,6 +114,8 @@ PURE = (
     "weave_cli.lifecycle.steps",
     "weave_cli.plugin.network_comparison",
     "weave_cli.router.networks.arbiter",
+    "weave_cli.router.networks.former_blocks",
+    "weave_cli.router.networks.hazards",
     "weave_cli.router.networks.host_reports",
     "weave_cli.lifecycle.transaction",
     "weave_cli.cli.output.rendering",

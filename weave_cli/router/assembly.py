@@ -120,6 +120,9 @@ class Router:
             ask=lambda want, about, peers: self._inquiries.ask_all(want, about, peers),
             count_free=lambda part: self._ipam.service.count_free(part) if self._ipam else 0,
             is_owner_away=lambda: self._ipam is not None and self._ipam.allocator.is_owner_away(),
+            list_owners=lambda: self._ipam.allocator.other_owners() if self._ipam else (),
+            is_reachable=lambda peer: self._ipam is not None and self._ipam.allocator.is_reachable(peer),
+            label=lambda peer: self._ipam.allocator.name_of(peer) if self._ipam else "",
             on_defined=self._on_network_defined,
         )
         self._ipam: IpamSubsystem | None = None
@@ -132,6 +135,7 @@ class Router:
                 exposures=self._datapath.exposures,
                 names=self._dns.service if self._dns else None,
                 list_networks=lambda: channel.networks.values(),
+                find_hazard=self._shared_networks.hazards.find,
             )
 
         self.members = self._make_members()

@@ -100,7 +100,7 @@ def run_in(member: Member, command: str) -> None:
 
 
 @pytest.mark.night
-@pytest.mark.parametrize("release", RELEASES[-2:])
+@pytest.mark.parametrize("release", RELEASES[4:6])
 def test_an_earlier_release_starts_no_container_on_the_network(two_hosts: TwoHosts, release: str) -> None:
     one, two = two_hosts
     install_release(two, release)

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import copy
 import logging
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Final, Protocol
 
@@ -19,6 +19,9 @@ from weave_cli.router.ipam.free_space import FreeSpace, subtract_ranges
 from weave_cli.router.ipam.ring import Ring, address_conflict, as_cidr, merge_rings
 
 log = logging.getLogger(__name__)
+
+#: Given a free address, returns the addresses around it that must be skipped; None if it may be used.
+FindUnsafe = Callable[[int], Range | None]
 
 
 @dataclass(slots=True)
@@ -150,7 +153,14 @@ class AddressPool:
     # Allocate and release
 
     def use_next_free(
-        self, ident: str, subnet: Cidr, *, is_container: bool, takes_reserved: bool = False, offset: int = 0
+        self,
+        ident: str,
+        subnet: Cidr,
+        *,
+        is_container: bool,
+        takes_reserved: bool = False,
+        offset: int = 0,
+        find_unsafe: FindUnsafe | None = None,
     ) -> Cidr | None:
         """Allocate a free local address in a subnet; None if there is none.
 
@@ -161,12 +171,18 @@ class AddressPool:
             () if takes_reserved else [part for part in self.network_parts if part.size < subnet.network.size]
         )
         parts = subtract_ranges([subnet.usable], reserved)
-        address = next((free for free in map(self._space.next_free, parts) if free is not None), None)
+        address = self._find_free(parts)
+        while address is not None and find_unsafe and (unsafe := find_unsafe(address)):
+            parts = subtract_ranges(parts, [unsafe])
+            address = self._find_free(parts)
         if address is None:
             return None
         cidr = Cidr(address, subnet.prefix_len)
         self.use(owner_name(ident, address + offset), cidr, is_container=is_container)
         return cidr
+
+    def _find_free(self, parts: Iterable[Range]) -> int | None:
+        return next((free for free in map(self._space.next_free, parts) if free is not None), None)
 
     def use(self, ident: str, cidr: Cidr, *, is_container: bool) -> None:
         """Allocate this address, which must be free and ours, or outside the range and unused here."""

@@ -30,7 +30,7 @@ from dataclasses import dataclass
 from weave_cli.base.errors import RouterError
 from weave_cli.base.names import UNKNOWN_PEER, PeerName
 from weave_cli.net.addresses import Cidr, Range, format_address
-from weave_cli.router.ipam.address_pool import AddressPool, owner_name
+from weave_cli.router.ipam.address_pool import AddressPool, FindUnsafe, owner_name
 from weave_cli.router.ipam.messages import UnicastKind, encode_reserve_request
 from weave_cli.router.ipam.operations import Outcome, PendingAllocation, PendingClaim
 from weave_cli.router.ipam.reserve_policy import Demand
@@ -77,7 +77,15 @@ class Allocator(RingPeer):
     """
 
     def allocate(
-        self, request: int, ident: str, subnet: Cidr, *, is_container: bool, now: float, offset: int = 0
+        self,
+        request: int,
+        ident: str,
+        subnet: Cidr,
+        *,
+        is_container: bool,
+        now: float,
+        offset: int = 0,
+        find_unsafe: FindUnsafe | None = None,
     ) -> None:
         """Allocate an address in the subnet: the one that the owner already has, or a free one.
 
@@ -88,7 +96,8 @@ class Allocator(RingPeer):
         elif self._admit(
             request, not (self._pool.allocations.find(ident, subnet.network) and self.may_allocate())
         ):
-            self._operations.allocate(PendingAllocation(request, ident, subnet, is_container, offset), now)
+            pending = PendingAllocation(request, ident, subnet, is_container, offset, find_unsafe)
+            self._operations.allocate(pending, now)
             self._schedule_retry(now)
 
     def claim(

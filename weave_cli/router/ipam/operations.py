@@ -16,7 +16,7 @@ from typing import Final, Protocol
 from weave_cli.base.errors import UsageError
 from weave_cli.base.names import ANONYMOUS_OWNER, PeerName, format_peer_name
 from weave_cli.net.addresses import Cidr, Range, format_address, parse_address
-from weave_cli.router.ipam.address_pool import AddressPool, owner_name
+from weave_cli.router.ipam.address_pool import AddressPool, FindUnsafe, owner_name
 from weave_cli.router.ipam.ring import as_cidr
 from weave_cli.router_api.error_reasons import Reason
 
@@ -70,6 +70,7 @@ class PendingAllocation:
     is_container: bool
     offset: int = 0
     """Container address minus allocated address."""
+    find_unsafe: FindUnsafe | None = None
 
 
 @dataclass(slots=True, eq=False)
@@ -306,6 +307,7 @@ class Operations:
             is_container=pending.is_container,
             takes_reserved=takes_reserved,
             offset=pending.offset,
+            find_unsafe=pending.find_unsafe,
         )
         if cidr is not None:
             self._spare.discard(cidr.address)

@@ -14,6 +14,7 @@ import itertools
 import logging
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Final
 
 from weave_cli.base.errors import RouterError, StoreError
@@ -24,8 +25,9 @@ from weave_cli.router.ipam.address_recovery import AddressRecovery
 from weave_cli.router.ipam.allocator import Allocator
 from weave_cli.router.ipam.operations import Cancelled, Refused, Succeeded, is_anonymous_owner
 from weave_cli.router.networks.definitions import Definition
+from weave_cli.router.networks.hazards import Hazard
 from weave_cli.router.networks.placement import SubnetOffsets, shift
-from weave_cli.router_api.error_reasons import RequestRefusedError
+from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
 
 log = logging.getLogger(__name__)
 
@@ -45,14 +47,16 @@ class AllocatorService:
         clock: Callable[[], float],
         pump: Callable[[], None],
         list_networks: Callable[[], Iterable[Definition]],
+        find_hazard: Callable[[int, int], Hazard | None],
         find_refusal: Callable[[PeerName], str],
     ) -> None:
         """Wrap the allocator, and read the current networks.
 
-        list_networks: the networks of `weave network`. find_refusal: why a running peer cannot connect, or
-        an empty string.
+        list_networks: the networks of `weave network`. find_hazard: see AddressHazards.find. find_refusal:
+        why a running peer cannot connect, or an empty string.
         """
         self._find_refusal = find_refusal
+        self._find_hazard = find_hazard
         self._list_networks = list_networks
         self._allocator = allocator
         self._clock = clock
@@ -79,6 +83,7 @@ class AllocatorService:
                 is_container=is_container,
                 now=self._clock(),
                 offset=offset,
+                find_unsafe=partial(self._find_unsafe, offset) if offset else None,
             )
         )
         return shift(outcome.cidr, offset) if isinstance(outcome, Succeeded) and outcome.cidr else None
@@ -95,6 +100,8 @@ class AllocatorService:
         """Claim this address; False if the router cancelled the operation."""
         offset = self._find_offset(ident, _single_address(cidr.address))
         allocated = shift(cidr, -offset)
+        if _is_anonymous(ident) and not no_error_on_unknown:
+            self._check_safe(cidr, offset)
         self.recovery.before_claim(cidr.address, is_in_use=no_error_on_unknown)
         try:
             outcome = await self._submit(
@@ -111,6 +118,8 @@ class AllocatorService:
         except RequestRefusedError as error:
             if not offset:
                 raise
+            if error.reason is Reason.OWNED_BY_PEER and not no_error_on_unknown:
+                self._drop_former_counterparts(cidr.address, offset)
             text = error.message.replace(str(allocated), str(cidr))
             text += f" (allocated as {format_address(allocated.address)})"
             raise RequestRefusedError(text, error.reason, owner=error.owner) from error
@@ -136,7 +145,9 @@ class AllocatorService:
         offset = self._find_offset(ident, _single_address(address))
         if not self.recovery.intercept_release(owner_name(ident, address), address):
             owner = format_address(address) if offset else ident
-            self._allocator.free(owner, address - offset, self._clock())
+            had_former = self._drop_former_counterparts(address, offset) if offset else False
+            if not had_former or self._allocator.cidrs_of(owner):
+                self._allocator.free(owner, address - offset, self._clock())
         self._pump()
 
     def delete(self, ident: str, *, reuse_last: bool = False) -> None:
@@ -241,7 +252,32 @@ class AllocatorService:
 
     def _find_offset(self, ident: str, part: Range) -> int:
         """Container address minus allocated address, for these container addresses."""
-        return self._offsets.find(part) if ident == ANONYMOUS_OWNER or is_anonymous_owner(ident) else 0
+        return self._offsets.find(part) if _is_anonymous(ident) else 0
+
+    def _check_safe(self, cidr: Cidr, offset: int) -> None:
+        """Refuse an address that another host may use although its counterpart is free."""
+        if self._list_former_counterparts(cidr.address, offset):
+            return  # hosts that use the former block know that it is ours
+        if hazard := self._find_hazard(cidr.address, offset):
+            text = f"Unable to claim: address {cidr} {hazard.reason}"
+            raise RequestRefusedError(text, Reason.OWNED_BY_PEER)
+
+    def _find_unsafe(self, offset: int, allocated: int) -> Range | None:
+        """The part of the range around a free address that must not be allocated at this offset."""
+        hazard = self._find_hazard(allocated + offset, offset)
+        return Range(hazard.addresses.start - offset, hazard.addresses.end - offset) if hazard else None
+
+    def _list_former_counterparts(self, address: int, offset: int) -> list[int]:
+        """What was allocated for a container address while its subnet had another block."""
+        allocated = (cidr.address for cidr in self._allocator.cidrs_of(format_address(address)))
+        return [counterpart for counterpart in allocated if counterpart not in (address, address - offset)]
+
+    def _drop_former_counterparts(self, address: int, offset: int) -> bool:
+        """Release an address's former counterparts, and return whether it had any."""
+        former = self._list_former_counterparts(address, offset)
+        for counterpart in former:
+            self._allocator.drop_claim(format_address(address), counterpart)
+        return bool(former)
 
     async def _submit(self, start_operation: Callable[[int], None]) -> Succeeded | Cancelled:
         request = next(self._request_numbers)
@@ -256,6 +292,10 @@ class AllocatorService:
             self._waiting.pop(request, None)
             self._allocator.cancel(request)
             raise
+
+
+def _is_anonymous(ident: str) -> bool:
+    return ident == ANONYMOUS_OWNER or is_anonymous_owner(ident)
 
 
 def _single_address(address: int) -> Range:

@@ -20,6 +20,7 @@ from weave_cli.router.ipam.merging import Merging
 from weave_cli.router.ipam.reserves import Reserves
 from weave_cli.router.ipam.service import AllocatorService
 from weave_cli.router.networks.definitions import Definition
+from weave_cli.router.networks.hazards import Hazard
 from weave_cli.router.peers.name_history import joins_existing_mesh
 from weave_cli.router.peers.subsystem import PeersSubsystem
 from weave_cli.router_api.report.reports import Reserve
@@ -37,6 +38,7 @@ class IpamSubsystem:
         exposures: ExposureManager,
         names: NameRecordService | None,
         list_networks: Callable[[], Iterable[Definition]],
+        find_hazard: Callable[[int, int], Hazard | None],
     ) -> None:
         options = context.options
         assert options.address_range is not None and options.default_subnet is not None
@@ -92,6 +94,7 @@ class IpamSubsystem:
             context.clock,
             context.pump.run_for_caller,
             list_networks=list_networks,
+            find_hazard=find_hazard,
             find_refusal=peers.contacts.find_refusal,
         )
 

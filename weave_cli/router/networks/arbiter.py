@@ -107,6 +107,13 @@ class NetworkArbiter:
             return copy._replace(state=CopyState.PENDING, details=())
         return copy
 
+    def uses_latest(self, peer: PeerName) -> bool:
+        """Whether a host's containers use only the latest definitions, as far as it reports them."""
+        report = self._reports.current().get(peer)
+        if report is None or not report.running:
+            return True
+        return report.running <= {fingerprint(*entry) for entry in self._channel.latest.items()}
+
     def _hold_changed(self) -> None:
         for name, ours in self._applied.items():
             if not ours.is_removed and self._channel.latest.get(name) != ours:

@@ -30,11 +30,14 @@ from weave_cli.router.networks.definitions import (
     network_key,
     read_subnet,
 )
+from weave_cli.router.networks.former_blocks import FormerBlocks, decode_blocks
 from weave_cli.router.networks.placement import (
     Placement,
     SubnetSurvey,
     contains,
     find_free_parts,
+    overlaps_any,
+    place_at_offset,
     place_outside,
 )
 from weave_cli.router.store.database import Store
@@ -46,6 +49,8 @@ log = logging.getLogger(__name__)
 _KEYS: Final = ("networks", "networksOutside")
 #: Since 0.6.0: the definitions that this host holds, each with `yieldsTo`.
 _HELD_KEY: Final = "networksHeld"
+#: Since 0.7.0: see former_blocks.py.
+_FORMER_KEY: Final = "networksFormer"
 _SURVEY_CACHE_S: Final = 5.0
 #: Prefix length of automatically chosen subnets.
 _CHOSEN_PREFIX_LEN: Final = 24
@@ -58,6 +63,7 @@ class NetworkDirectory:
         self,
         channel: NetworkChannel,
         store: Store,
+        former: FormerBlocks,
         *,
         whole: Cidr | None,
         default: Cidr | None,
@@ -76,6 +82,7 @@ class NetworkDirectory:
         """
         self._channel = channel
         self._store = store
+        self._former = former
         self._whole = whole
         self._default = default
         self._nickname_of = nickname_of
@@ -95,6 +102,8 @@ class NetworkDirectory:
             rows = json.loads(self._store.find_text(_HELD_KEY) or "{}")
             for name, definition in decode_definitions(rows).items():
                 self._channel.held[name] = Held(definition, rows[name].get("yieldsTo", ""))
+            text = self._store.find_text(_FORMER_KEY)
+            self._former.restore(decode_blocks(json.loads(text)) if text else None, self._known())
         except (ValueError, UsageError) as error:
             log.error("cannot load the stored networks: %s", error)
 
@@ -107,6 +116,16 @@ class NetworkDirectory:
         for name, held in self._channel.held.items():
             rows[name]["yieldsTo"] = held.yields_to
         self._store.save_text(_HELD_KEY, json.dumps(rows))
+        self._former.observe(self._known())
+        self._save_former()
+
+    def review_former(self) -> None:
+        """Forget the former blocks that no host can use any more."""
+        if self._former.review(self._clock()):
+            self._save_former()
+
+    def _save_former(self) -> None:
+        self._store.save_text(_FORMER_KEY, json.dumps(self._former.encode()))
 
     def networks(self) -> Sequence[Mapping[str, Any]]:
         """All networks by name, with their options for Docker and the hosts that have containers on them."""
@@ -237,6 +256,8 @@ class NetworkDirectory:
         if is_inside:
             return Placement(subnet)
         check_assignable([Fixed(Cidr(subnet.usable.start, subnet.prefix_len))])
+        if placement := self._place_as_before(subnet, whole):
+            return placement
         available = self._list_available()
         part = next(find_free_parts(whole, subnet.prefix_len, str(subnet), self._reserved(), available), None)
         if part is None:
@@ -245,6 +266,19 @@ class NetworkDirectory:
                 hint="Choose a smaller subnet.",
             )
         return Placement(subnet, part)
+
+    def _place_as_before(self, subnet: Cidr, whole: Cidr) -> Placement | None:
+        """Give a subnet's addresses their former counterparts, which a host that is away may still use."""
+        overlapping = [block for block in self._former if block.subnet.network.overlaps(subnet.network)]
+        in_use = [block for block in overlapping if self._former.find_user(block) is not None]
+        # If only one of several can be kept, the largest leaves the fewest addresses uncoordinated.
+        for block in sorted(in_use or overlapping, key=lambda block: block.subnet.prefix_len):
+            placement = place_at_offset(whole, subnet, block.offset)
+            if placement is None or placement.allocated_from is None:
+                continue
+            if in_use or not overlaps_any(placement.allocated_from, self._reserved()):
+                return placement
+        return None
 
     def _place6(self, given: str, subnet: Cidr) -> Cidr:
         """Return the given IPv6 subnet, or derive one from `subnet`. Raises UsageError if it is in use."""
@@ -273,11 +307,18 @@ class NetworkDirectory:
         if first is None:
             raise UsageError(f"no free subnet is left in {whole}", hint="Specify --subnet.")
         blocks = () if survey.outdated_hosts else survey.free_blocks
-        return place_outside(whole, blocks, parts(), self.subnets()) or Placement(first)
+        # A chosen subnet's offset is a multiple of the range's size.
+        mapped_differently = [block.subnet for block in self._former if block.offset % whole.network.size]
+        return place_outside(whole, blocks, parts(), [*self.subnets(), *mapped_differently]) or Placement(
+            first
+        )
+
+    def _known(self) -> list[Definition]:
+        held = (entry.definition for entry in self._channel.held.values())
+        return [*self._channel.latest.values(), *held]
 
     def _active(self) -> list[Definition]:
-        held = (entry.definition for entry in self._channel.held.values())
-        return [network for network in (*self._channel.latest.values(), *held) if not network.is_removed]
+        return [network for network in self._known() if not network.is_removed]
 
     def _reserved(self) -> list[Cidr]:
         return [network.reserved for network in self._active()]

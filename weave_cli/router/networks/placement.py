@@ -118,6 +118,14 @@ def place_outside(
     return None
 
 
+def place_at_offset(whole: Cidr, subnet: Cidr, offset: int) -> Placement | None:
+    """Place a subnet so that its addresses have this offset; None if that is not a block of the range."""
+    start = subnet.address - offset
+    is_aligned = start % subnet.network.size == 0
+    is_inside = whole.address <= start <= whole.network.end - subnet.network.size
+    return Placement(subnet, Cidr(start, subnet.prefix_len)) if is_aligned and is_inside else None
+
+
 def overlaps_any(cidr: Cidr, others: Collection[Cidr]) -> bool:
     return any(cidr.network.overlaps(other.network) for other in others)
 

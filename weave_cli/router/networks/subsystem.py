@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from typing import Any, Final
 
 from weave_cli.base.names import PeerName, format_peer_name
@@ -14,6 +14,8 @@ from weave_cli.router.datapath.datapath import DataPath
 from weave_cli.router.dns.subsystem import DnsSubsystem
 from weave_cli.router.networks.channel import NetworkChannel
 from weave_cli.router.networks.directory import NetworkDirectory
+from weave_cli.router.networks.former_blocks import FormerBlocks
+from weave_cli.router.networks.hazards import AddressHazards
 from weave_cli.router.networks.internal_dns_sockets import InternalDnsSockets
 from weave_cli.router.networks.monitor import NetworkMonitor
 from weave_cli.router.networks.peer_versions import Ask
@@ -39,16 +41,22 @@ class NetworksSubsystem:
         ask: Ask,
         count_free: Callable[[Cidr], int],
         is_owner_away: Callable[[], bool],
+        list_owners: Callable[[], Collection[PeerName]],
+        is_reachable: Callable[[PeerName], bool],
+        label: Callable[[PeerName], str],
         on_defined: Callable[[], None],
     ) -> None:
         """Build the network channel and directory, and connect them to the data path.
 
-        dns: None without weaveDNS. For the callbacks, see NetworkChannel, NetworkDirectory and NetworkStatus.
+        dns: None without weaveDNS. list_owners: the other hosts that own addresses. For the other callbacks,
+        see NetworkChannel, NetworkDirectory, AddressHazards and NetworkStatus.
         """
         options = context.options
         self._context = context
         self._datapath = datapath
         self._registry = dns.registry if dns else None
+        self._records = dns.records.table if dns else None
+        self._is_reachable = is_reachable
         self._internal_dns = InternalDnsSockets(context.name, dns, ttl=options.dns_ttl) if dns else None
         self._on_defined = on_defined
         self.channel: NetworkChannel = NetworkChannel(
@@ -58,9 +66,11 @@ class NetworksSubsystem:
             on_defined=lambda: self.monitor.definitions_changed(),
             is_owner_away=is_owner_away,
         )
+        former = FormerBlocks(list_owners, self._is_following)
         self.directory = NetworkDirectory(
             self.channel,
             context.store,
+            former,
             whole=options.address_range,
             default=options.default_subnet,
             nickname_of=context.node.nickname_of,
@@ -77,7 +87,14 @@ class NetworksSubsystem:
             clock=context.clock,
             pump=context.pump.run,
             on_applied=self._definitions_changed,
-            on_sync=lambda: self.status.versions.check_soon(),
+            on_sync=self._on_sync,
+        )
+        self.hazards = AddressHazards(
+            self.channel,
+            former,
+            list_users=self._list_users,
+            uses_latest=self.monitor.arbiter.uses_latest,
+            label=label,
         )
         self.status: NetworkStatus = NetworkStatus(
             context.node, self.channel, self.monitor, ask=ask, count_free=count_free
@@ -99,6 +116,17 @@ class NetworksSubsystem:
     def peers_forgotten(self, names: frozenset[PeerName]) -> None:
         self.channel.peers_forgotten(names)
         self.monitor.reports.peers_forgotten(names)
+
+    def _on_sync(self) -> None:
+        self.status.versions.check_soon()
+        self.directory.review_former()
+
+    def _is_following(self, peer: PeerName) -> bool:
+        return self._is_reachable(peer) and self.monitor.arbiter.uses_latest(peer)
+
+    def _list_users(self, address: int) -> set[PeerName]:
+        members = self._records.find_address(address) if self._records else ()
+        return {member.stored.origin for member in members} - {self._context.name}
 
     def _members_changed(self) -> None:
         self._datapath.set_isolated_members(self.channel.members())

@@ -19,6 +19,7 @@ from weave_cli.router.ipam.operations import Succeeded
 from weave_cli.router.ipam.ring import Entry, Ring
 from weave_cli.router.ipam.service import AllocatorService
 from weave_cli.router.networks.definitions import Definition
+from weave_cli.router.networks.hazards import Hazard
 from weave_cli.router.networks.placement import SubnetOffsets, list_blocks
 from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
 
@@ -31,15 +32,20 @@ class Addresses:
 
     def __init__(self, path: Path) -> None:
         self.networks = [SHOP, INSIDE]
+        self.unsafe = Range(0, 0)
         self.router = ApiRouter(path, setup=IpamInit(seeds=(ROUTER,)))
         self.service = AllocatorService(
             self.router.allocator,
             self.router.clock,
             self.router.pump,
             list_networks=lambda: self.networks,
+            find_hazard=self.find_hazard,
             find_refusal=lambda _: "",
         )
         self.router.addresses = self.service
+
+    def find_hazard(self, address: int, offset: int) -> Hazard | None:
+        return Hazard(self.unsafe, "may be in use on host2") if address in self.unsafe else None
 
     def allocate(self, subnet: str) -> str:
         return str(asyncio.run(self.service.allocate("_", parse_cidr(subnet), is_container=False)))
@@ -196,3 +202,19 @@ def test_duplicate_address_is_logged(addresses: Addresses, caplog: pytest.LogCap
     addresses.service.deliver()
     assert addresses.owned() == {"10.32.8.7": ["10.32.8.7/12"]}, "so that doctor reports it"
     assert "two containers may have address 10.48.8.7: Unable to claim: address 10.32.8.7/24" in caplog.text
+
+
+def test_unsafe_addresses_are_neither_allocated_nor_claimed(addresses: Addresses) -> None:
+    addresses.unsafe = parse_cidr("10.48.8.0/25").network
+    assert addresses.allocate("10.48.8.0/24") == "10.48.8.128/24"
+    with pytest.raises(RequestRefusedError, match=r"10\.48\.8\.7/24 may be in use on host2"):
+        addresses.claim("10.48.8.7/24")
+
+
+def test_a_release_also_frees_the_counterpart_in_a_former_block(addresses: Addresses) -> None:
+    addresses.allocate("10.48.8.0/24")
+    addresses.networks = [replace(SHOP, allocated_from="10.32.20.0/24")]
+    addresses.service.networks_changed()
+    assert addresses.allocated() == {"10.32.8.1/24", "10.32.20.1/24"}
+    addresses.service.free("10.48.8.1", parse_address("10.48.8.1"))
+    assert not addresses.allocated()

@@ -17,6 +17,7 @@ from weave_cli.net.networks import derive_isolated_network
 from weave_cli.router.networks.channel import NetworkChannel
 from weave_cli.router.networks.definitions import MAX_NETWORKS, Definition, network_key
 from weave_cli.router.networks.directory import NetworkDirectory
+from weave_cli.router.networks.former_blocks import FormerBlocks
 from weave_cli.router.networks.placement import SubnetSurvey
 from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
 
@@ -49,6 +50,7 @@ class Router:
         self.directory = NetworkDirectory(
             self.channel,
             cast(Any, self.store),
+            FormerBlocks(list, lambda peer: True),
             whole=whole,
             default=default or whole,
             nickname_of=self.peers.nickname_of,

@@ -1,0 +1,130 @@
+"""Remembers which block of the allocation range backed a subnet that is no longer defined that way. No I/O.
+
+A host that missed the change still allocates from the former block. If the subnet got another block, that
+host and the others would hand out the same addresses.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Iterator
+from dataclasses import dataclass, field
+from typing import Any, Final, NamedTuple
+
+from weave_cli.base.errors import UsageError
+from weave_cli.base.names import PeerName
+from weave_cli.net.addresses import Cidr
+from weave_cli.router.networks.definitions import MAX_NETWORKS, Definition, read_subnet
+
+#: Longer than it takes to notice that a host has stopped responding.
+_CONFIRMATION_S: Final = 20.0
+
+
+class Block(NamedTuple):
+    """A subnet outside the allocation range, and the part of the range that its addresses come from."""
+
+    subnet: Cidr
+    allocated_from: Cidr
+
+    @property
+    def offset(self) -> int:
+        """Container address minus allocated address."""
+        return self.subnet.address - self.allocated_from.address
+
+
+@dataclass(slots=True)
+class _Confirmations:
+    """The hosts that are known not to use a former block."""
+
+    confirmed: set[PeerName] = field(default_factory=set)
+    following_since: dict[PeerName, float] = field(default_factory=dict)
+
+
+class FormerBlocks:
+    """Keeps each former block until all hosts that own addresses have followed the change."""
+
+    def __init__(
+        self, list_owners: Callable[[], Collection[PeerName]], is_following: Callable[[PeerName], bool]
+    ) -> None:
+        """Start without blocks.
+
+        list_owners: the other hosts that own addresses. is_following: whether a host is reachable, and its
+        containers use only the latest definitions.
+        """
+        self._list_owners = list_owners
+        self._is_following = is_following
+        self._blocks: dict[Block, _Confirmations] = {}
+        """Oldest first."""
+        self._active: set[Block] = set()
+        self._removed: set[Block] = set()
+
+    def __iter__(self) -> Iterator[Block]:
+        """The former blocks, newest first."""
+        return reversed(self._blocks)
+
+    def restore(self, stored: Iterable[Block] | None, definitions: Collection[Definition]) -> None:
+        """Resume with the stored blocks. Without any record of them, all removed networks count."""
+        self.observe(definitions)
+        if stored is not None:
+            self._blocks = {block: _Confirmations() for block in stored}
+
+    def observe(self, definitions: Collection[Definition]) -> None:
+        """Take note of the blocks that these definitions have replaced."""
+        active = _list_blocks(network for network in definitions if not network.is_removed)
+        removed = _list_blocks(network for network in definitions if network.is_removed)
+        for block in sorted((self._active | (removed - self._removed)) - active):
+            self._blocks.pop(block, None)
+            self._blocks[block] = _Confirmations()
+        for block in active:
+            self._blocks.pop(block, None)
+        for block in list(self._blocks)[:-MAX_NETWORKS]:
+            del self._blocks[block]
+        self._active = active
+        self._removed = removed
+
+    def review(self, now: float) -> bool:
+        """Forget the blocks that no host can use any more. Returns whether there were any."""
+        if not self._blocks:
+            return False
+        owners = set(self._list_owners())
+        following = set(filter(self._is_following, owners))
+        count = len(self._blocks)
+        for block, hosts in list(self._blocks.items()):
+            since = {host: hosts.following_since.get(host, now) for host in following - hosts.confirmed}
+            hosts.following_since = since
+            hosts.confirmed.update(host for host in since if now - since[host] >= _CONFIRMATION_S)
+            if owners and owners <= hosts.confirmed:
+                del self._blocks[block]
+        return len(self._blocks) < count
+
+    def find_user(self, block: Block) -> PeerName | None:
+        """A host that may have containers in a former block; None if there is none."""
+        unconfirmed = set(self._list_owners()) - self._blocks[block].confirmed
+        return min((host for host in unconfirmed if not self._is_following(host)), default=None)
+
+    def encode(self) -> list[dict[str, str]]:
+        return [
+            {"subnet": str(block.subnet), "allocatedFrom": str(block.allocated_from)}
+            for block in self._blocks
+        ]
+
+
+def decode_blocks(rows: Any) -> list[Block]:
+    """Decode the result of `FormerBlocks.encode`. Raises UsageError for malformed data."""
+    if not isinstance(rows, list):
+        raise UsageError("the former blocks are not a list")
+    return list(map(_decode_block, rows))
+
+
+def _decode_block(row: Any) -> Block:
+    match row:
+        case {"subnet": str(subnet), "allocatedFrom": str(allocated_from)}:
+            return Block(read_subnet(subnet), read_subnet(allocated_from))
+    raise UsageError(f"malformed block: {row!r:.80}")
+
+
+def _list_blocks(definitions: Iterable[Definition]) -> set[Block]:
+    return {
+        Block(read_subnet(network.subnet), network.reserved)
+        for network in definitions
+        if network.allocated_from is not None
+    }

@@ -1,0 +1,84 @@
+"""Finds addresses of a shared network that the allocator cannot keep unique. No I/O.
+
+The allocator coordinates the counterparts of addresses in the allocation range. That does not cover a host
+that maps the same addresses to another block.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from typing import NamedTuple
+
+from weave_cli.base.names import PeerName
+from weave_cli.net.addresses import Cidr, Range
+from weave_cli.router.networks.channel import NetworkChannel
+from weave_cli.router.networks.definitions import read_subnet
+from weave_cli.router.networks.former_blocks import FormerBlocks
+from weave_cli.router.networks.placement import contains
+
+
+class Hazard(NamedTuple):
+    """Container addresses that must not be handed out, and the end of the sentence that says why."""
+
+    addresses: Range
+    reason: str
+
+
+class AddressHazards:
+    def __init__(
+        self,
+        channel: NetworkChannel,
+        former: FormerBlocks,
+        *,
+        list_users: Callable[[int], Iterable[PeerName]],
+        uses_latest: Callable[[PeerName], bool],
+        label: Callable[[PeerName], str],
+    ) -> None:
+        """Combine what this host knows about the others.
+
+        list_users: the other hosts that have a running container with an address. uses_latest: whether a
+        host's containers use only the latest definitions. label: a host's name for messages.
+        """
+        self._channel = channel
+        self._former = former
+        self._list_users = list_users
+        self._uses_latest = uses_latest
+        self._label = label
+
+    def find(self, address: int, offset: int) -> Hazard | None:
+        """Why this address must not be handed out; None if it is safe.
+
+        offset: container address minus allocated address on this host; 0 if it has no counterpart.
+        """
+        if not offset:
+            return self._find_unmapped(address)
+        for host in self._list_users(address):
+            if not self._uses_latest(host):
+                return Hazard(Range(address, address + 1), f"is in use on {self._label(host)}")
+        return self._find_former(address, offset)
+
+    def _find_unmapped(self, address: int) -> Hazard | None:
+        """Of two overlapping subnets, only the older one has a counterpart."""
+        for name, network in self._channel.networks.items():
+            subnet = read_subnet(network.subnet)
+            if network.allocated_from and not network.is_removed and address in subnet.network:
+                return Hazard(subnet.network, f"is on network {name}, which overlaps another network")
+        return None
+
+    def _find_former(self, address: int, offset: int) -> Hazard | None:
+        for block in self._former:
+            is_mapped_differently = address in block.subnet.network and block.offset != offset
+            if not is_mapped_differently or self._covers_a_network(block.subnet):
+                continue
+            if (host := self._former.find_user(block)) is not None:
+                reason = f"may be in use on {self._label(host)}, which still has the subnet {block.subnet}"
+                return Hazard(block.subnet.network, reason)
+        return None
+
+    def _covers_a_network(self, subnet: Cidr) -> bool:
+        """Whether avoiding these addresses would leave a network without any.
+
+        Its containers must start while a host is away, so duplicates are only reported when it returns.
+        """
+        active = (network for network in self._channel.networks.values() if not network.is_removed)
+        return any(contains(subnet, read_subnet(network.subnet)) for network in active)
