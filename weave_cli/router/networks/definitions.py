@@ -18,7 +18,7 @@ import hashlib
 import json
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any, Final, NamedTuple
 
@@ -63,11 +63,8 @@ class Definition:
     is_removed: bool = False
     allocated_from: str | None = None
     """The part of the allocation range that the subnet maps to; None if the subnet is inside the range."""
-    origin: int = field(default=0, repr=False)
-    """The version at which the name was first used; 0 if a release before 0.6.0 has dropped this field.
-
-    It is not part of `repr`, so that all releases order definitions alike.
-    """
+    origin: int = 0
+    """The version at which the name was first used; 0 if a release before 0.6.0 has dropped this field."""
 
     @property
     def reserved(self) -> Cidr:
@@ -82,12 +79,30 @@ class Definition:
     def restrictions(self) -> set[str]:
         return list_restrictions(dict(self.options), is_internal=self.is_internal)
 
+    @property
+    def precedence(self) -> tuple[int | str | bool, ...]:
+        """The sort key that decides between two definitions of a name.
+
+        The order is part of the protocol, because all releases in a mesh must pick the same definition. A new
+        field goes last, with its absence first: older releases drop it, and their copy must not win.
+        """
+        return (
+            self.version,
+            self.subnet,
+            repr(self.options),  # Compared as text, which differs from the order of the tuples.
+            self.is_internal,
+            self.is_removed,
+            self.allocated_from is None,
+            self.allocated_from or "",
+            self.origin,
+        )
+
     def overrides(self, other: Definition) -> bool:
         """Whether this definition takes precedence over another.
 
         The order is total, so that all hosts pick the same definition regardless of arrival order.
         """
-        return (self.version, repr(self), self.origin) > (other.version, repr(other), other.origin)
+        return self.precedence > other.precedence
 
     def is_expired(self, now: float) -> bool:
         """Whether this is a tombstone that is old enough for all hosts to know it, or is dated far ahead."""
