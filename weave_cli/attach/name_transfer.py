@@ -87,13 +87,18 @@ def _write(names: list[_Name]) -> None:
         path = on_host(SAVED_NAMES)
         path.parent.mkdir(exist_ok=True)
         with path.open("x") as file:  # follows no symlink: routers before 0.3.0 can write here
-            json.dump(names, file)
+            json.dump([(name.fqdn, name.address, name.owner, name.pid) for name in names], file)
+
+
+def _read() -> list[_Name]:
+    rows = json.loads(on_host(SAVED_NAMES).read_text())
+    return [_Name(fqdn=fqdn, address=address, owner=owner, pid=pid) for fqdn, address, owner, pid in rows]
 
 
 def restore_names(client: Docker, api: RouterClient, reporter: Reporter) -> None:
     """Add the saved names whose owners still exist to a router that has just started."""
     try:
-        names = [_Name(*row) for row in json.loads(on_host(SAVED_NAMES).read_text())]
+        names = _read()
         owners = {(container.id, container.pid) for container in lookup.list_running(client)}
         exposed = {format_address(used.cidr.address) for used in list_exposed()}
         for name in names if api.find_domain() is not None else ():

@@ -6,16 +6,16 @@ configuration never disagree.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from weave_cli.base.control_socket import RUN_DIRECTORY
 from weave_cli.base.errors import StoreError
 from weave_cli.base.host_files import on_host
 from weave_cli.base.secret_files import DamagedFileError, describe_damage, read_secret_file, write_secret_file
-from weave_cli.deploy.host_config import HostConfig, config_path, format_config, parse_config, replace_config
+from weave_cli.deploy.host_config import config_path, format_config, parse_config, replace_config
 from weave_cli.deploy.state_files import sync_path
 from weave_cli.lifecycle.transaction import Goal, Phase, Snapshot, Transaction
 
@@ -25,15 +25,13 @@ _NEXT_CONFIG: Final = "config.next.json"
 #: In memory, because the usual cause is a full disk.
 _FAILURE: Final = f"{RUN_DIRECTORY}/change-failure.json"
 
-_Part = TypeVar("_Part", Snapshot, Goal)
-
 
 def begin(transaction: Transaction) -> None:
     document = {
         "format": _FORMAT,
         "replaces": transaction.phase is not Phase.STARTING,
-        "before": _encode(transaction.before),
-        "goal": _encode(transaction.goal),
+        "before": _encode_snapshot(transaction.before),
+        "goal": _encode_goal(transaction.goal),
     }
     if transaction.phase is Phase.SWITCHING:
         if not config_path(_NEXT_CONFIG).exists():  # an earlier, committed record would count as undecided
@@ -70,7 +68,7 @@ def read() -> Transaction | None:
         phase = Phase.STARTING
         if document["replaces"]:
             phase = Phase.SWITCHING if config_path(_NEXT_CONFIG).exists() else Phase.COMMITTED
-        return Transaction(_decode(Snapshot, document["before"]), _decode(Goal, document["goal"]), phase)
+        return Transaction(_decode_snapshot(document["before"]), _decode_goal(document["goal"]), phase)
     except (AttributeError, KeyError, TypeError, ValueError, DamagedFileError) as error:
         raise describe_damage(path) from error
 
@@ -88,23 +86,73 @@ def read_failure() -> str:
     return ""
 
 
-def _encode(part: Snapshot | Goal) -> dict[str, Any]:
-    encoders: dict[type, Callable[[Any], object]] = {
-        HostConfig: format_config,
-        frozenset: sorted,
-        bytes: bytes.hex,
-    }
+def _encode_snapshot(snapshot: Snapshot) -> dict[str, Any]:
+    password = snapshot.service_password
     return {
-        name: encoders[type(value)](value) if type(value) in encoders else value
-        for name, value in vars(part).items()
+        "config": format_config(snapshot.config),
+        "router_name": snapshot.router_name,
+        "running": sorted(snapshot.running),
+        "containers": snapshot.containers,
+        "services": sorted(snapshot.services),
+        "units": snapshot.units,
+        "service_password": None if password is None else password.hex(),
+        "networks": sorted(snapshot.networks),
+        "has_managed": snapshot.has_managed,
+        "has_resumer": snapshot.has_resumer,
+        "has_router_state": snapshot.has_router_state,
+        "has_wait_volume": snapshot.has_wait_volume,
+        "has_bridge": snapshot.has_bridge,
     }
 
 
-def _decode(kind: type[_Part], document: Mapping[str, Any]) -> _Part:
-    values: dict[str, Any] = {
-        name: frozenset(value) if isinstance(value, list) else value for name, value in document.items()
+def _decode_snapshot(row: Mapping[str, Any]) -> Snapshot:
+    password = row["service_password"]
+    return Snapshot(
+        config=parse_config(row["config"]),
+        router_name=row["router_name"],
+        running=frozenset(row["running"]),
+        containers=row["containers"],
+        services=frozenset(row["services"]),
+        units=row["units"],
+        service_password=None if password is None else bytes.fromhex(password),
+        networks=frozenset(row["networks"]),
+        has_managed=row["has_managed"],
+        has_resumer=row["has_resumer"],
+        has_router_state=row["has_router_state"],
+        has_wait_volume=row["has_wait_volume"],
+        has_bridge=row["has_bridge"],
+    )
+
+
+def _encode_goal(goal: Goal) -> dict[str, Any]:
+    return {
+        "config": format_config(goal.config),
+        "as_services": goal.as_services,
+        "run": sorted(goal.run),
+        "recreate": sorted(goal.recreate),
+        "idle": sorted(goal.idle),
+        "remove": sorted(goal.remove),
+        "kept": sorted(goal.kept),
+        "installs_managed": goal.installs_managed,
+        "enables_managed": goal.enables_managed,
+        "resumes": goal.resumes,
+        "is_launch": goal.is_launch,
+        "upgrades": goal.upgrades,
     }
-    values["config"] = parse_config(document["config"])
-    if values.get("service_password") is not None:
-        values["service_password"] = bytes.fromhex(values["service_password"])
-    return kind(**values)
+
+
+def _decode_goal(row: Mapping[str, Any]) -> Goal:
+    return Goal(
+        config=parse_config(row["config"]),
+        as_services=row["as_services"],
+        run=frozenset(row["run"]),
+        recreate=frozenset(row["recreate"]),
+        idle=frozenset(row["idle"]),
+        remove=frozenset(row["remove"]),
+        kept=frozenset(row["kept"]),
+        installs_managed=row["installs_managed"],
+        enables_managed=row["enables_managed"],
+        resumes=row["resumes"],
+        is_launch=row["is_launch"],
+        upgrades=row["upgrades"],
+    )

@@ -6,7 +6,7 @@ import json
 import re
 from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import asdict, dataclass, field
+from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any, Final
 
@@ -48,7 +48,15 @@ class JoinRequest:
 
 
 def seal_request(request: JoinRequest, inviter: str) -> bytes:
-    return seal(inviter, json.dumps(asdict(request)).encode())
+    fields = {
+        "secret": request.secret,
+        "key": request.key,
+        "nickname": request.nickname,
+        "clock": request.clock,
+        "expires": request.expires,
+        "redeem": request.redeem,
+    }
+    return seal(inviter, json.dumps(fields).encode())
 
 
 def open_request(sealed: bytes, inviter: HostKey) -> JoinRequest | None:

@@ -23,7 +23,7 @@ _NEW_FILE_MODE: Final = 0o644
 
 
 class Record(NamedTuple):
-    """What `enable` changed. The field names are the keys of the stored file."""
+    """What `enable` changed."""
 
     file: str
     servers: list[str]
@@ -70,7 +70,7 @@ def read_record() -> Record | None:
         return None
     try:
         return _parse_record(data)
-    except (ValueError, TypeError) as error:
+    except (KeyError, ValueError, TypeError) as error:
         raise HostError(
             f"{RECORD} is damaged",
             hint=f"Remove it. 'weave dns-default disable' then removes weaveDNS from {DAEMON_JSON}.",
@@ -79,7 +79,16 @@ def read_record() -> Record | None:
 
 def _parse_record(data: bytes) -> Record:
     stored = daemon_json.parse(daemon_json.decode(data))
-    record = Record(**{name: stored[name] for name in Record._fields if name in stored})
+    record = Record(
+        file=stored["file"],
+        servers=stored["servers"],
+        former=stored["former"],
+        was_missing=stored["was_missing"],
+        chosen=stored["chosen"],
+        boot_id=stored["boot_id"],
+        uptime_s=stored["uptime_s"],
+        options=stored.get("options"),
+    )
     for servers in (json.dumps(record.servers), json.dumps(record.chosen), record.former or "null"):
         daemon_json.read_servers(f'{{"dns": {servers}}}')
     if not (record.servers and isinstance(record.file, str) and isinstance(record.uptime_s, float)):
@@ -87,8 +96,22 @@ def _parse_record(data: bytes) -> Record:
     return record
 
 
+def _format_record(record: Record) -> str:
+    stored = {
+        "file": record.file,
+        "servers": record.servers,
+        "former": record.former,
+        "was_missing": record.was_missing,
+        "chosen": record.chosen,
+        "boot_id": record.boot_id,
+        "uptime_s": record.uptime_s,
+        "options": record.options,
+    }
+    return json.dumps(stored, indent=2) + "\n"
+
+
 def write_record(record: Record | None) -> None:
-    write(RECORD, None if record is None else json.dumps(record._asdict(), indent=2) + "\n")
+    write(RECORD, None if record is None else _format_record(record))
 
 
 def write(path: str, text: str | None) -> None:

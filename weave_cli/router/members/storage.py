@@ -11,7 +11,6 @@ from __future__ import annotations
 import logging
 import os
 from collections.abc import Sequence
-from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
@@ -48,7 +47,7 @@ class MemberFile:
             key = HostKey(bytes.fromhex(saved["key"]) if saved else os.urandom(SEED_SIZE))
             self.roster = Roster(key, os.urandom, bytes.fromhex(saved.get("secret", "")) or None)
             self.roster.merge(saved.get("records", ()))
-            self.invitations = Invitations(Invitation(**row) for row in saved.get("invitations", ()))
+            self.invitations = Invitations(map(_decode_invitation, saved.get("invitations", ())))
         except (ValueError, TypeError, KeyError, RemoteProtocolError) as error:
             raise describe_damage(path) from error
         if saved.get("name", name) != name:
@@ -67,7 +66,7 @@ class MemberFile:
             "old_check": digest_password(roster.key.seed.hex(), self._passwords[-1]),
             "secret": (roster.secret or b"").hex(),
             "records": roster.texts(),
-            "invitations": [*map(asdict, self.invitations.all.values())],
+            "invitations": [*map(_encode_invitation, self.invitations.all.values())],
             "trusted": sorted(roster.trusted) if roster.is_member else [],
             "previous": self._previous,
         }
@@ -82,6 +81,21 @@ class MemberFile:
 
     def after_commit(self) -> None:
         pass
+
+
+def _encode_invitation(invitation: Invitation) -> dict[str, Any]:
+    return {
+        "digest": invitation.digest,
+        "expires": invitation.expires,
+        "uses": invitation.uses,
+        "used_by": invitation.used_by,
+    }
+
+
+def _decode_invitation(row: dict[str, Any]) -> Invitation:
+    return Invitation(
+        digest=row["digest"], expires=row["expires"], uses=row["uses"], used_by=row.get("used_by", [])
+    )
 
 
 def _choose_network(

@@ -46,7 +46,10 @@ class _Update(GossipData):
         return type(self)(dict(hosts), tuple(dict.fromkeys((*self.left, *other.left)))[-_MAX_DEPARTURES:])
 
     def encode(self, now: float) -> bytes:
-        hosts = [{"uid": uid, **host._asdict()} for uid, host in self.hosts.items()]
+        hosts = [
+            {"uid": uid, "version": host.version, "port": host.port, "public": host.public, "own": host.own}
+            for uid, host in self.hosts.items()
+        ]
         return json.dumps({"nat": hosts, "left": self.left}).encode()
 
 

@@ -61,8 +61,8 @@ class AddressBook:
         try:
             saved = json.loads(text)
             return cls(
-                {PeerName(int(name)): Neighbour(*row) for name, row in saved["neighbours"].items()},
-                {target: TargetPeer(*row) for target, row in saved["targets"].items()},
+                {PeerName(int(name)): _decode_neighbour(*row) for name, row in saved["neighbours"].items()},
+                {target: _decode_target(*row) for target, row in saved["targets"].items()},
                 saved["hasLostTarget"],
                 [*map(int, saved["departed"])],
             )
@@ -72,8 +72,8 @@ class AddressBook:
     def encode(self) -> str:
         return json.dumps(
             {
-                "neighbours": self.neighbours,
-                "targets": self.targets,
+                "neighbours": {name: _encode_neighbour(entry) for name, entry in self.neighbours.items()},
+                "targets": {target: _encode_target(peer) for target, peer in self.targets.items()},
                 "hasLostTarget": self.has_lost_target,
                 "departed": self.departed[-_MAX_NEIGHBOURS:],
             }
@@ -119,3 +119,21 @@ class AddressBook:
             for name, entry in reversed(self.neighbours.items())
             if entry.is_local or (self.has_lost_target and entry.expires)
         }
+
+
+def _encode_neighbour(neighbour: Neighbour) -> list[object]:
+    return [neighbour.address, neighbour.uid, neighbour.name_since, neighbour.is_local, neighbour.expires]
+
+
+def _decode_neighbour(
+    address: str, uid: int, name_since: int | None, is_local: bool = False, expires: float | None = None
+) -> Neighbour:
+    return Neighbour(address=address, uid=uid, name_since=name_since, is_local=is_local, expires=expires)
+
+
+def _encode_target(peer: TargetPeer) -> list[object]:
+    return [peer.name, peer.uid, peer.address, peer.has_left]
+
+
+def _decode_target(name: PeerName, uid: int, address: str, has_left: bool = False) -> TargetPeer:
+    return TargetPeer(name=name, uid=uid, address=address, has_left=has_left)

@@ -11,8 +11,8 @@ from __future__ import annotations
 import json
 import logging
 from collections.abc import Collection, Iterable, Mapping
-from dataclasses import asdict, dataclass, replace
-from typing import Final
+from dataclasses import dataclass, replace
+from typing import Any, Final
 
 from weave_cli.base.errors import UsageError
 from weave_cli.base.names import EXPOSE_OWNER, EXTERN_OWNER, PeerName
@@ -109,16 +109,38 @@ class PersistentNames:
     def _replace(self, names: list[PersistentName]) -> None:
         if names != self._names:
             self._names = names
-            self._store.save_text(_KEY, json.dumps([asdict(name) for name in names]))
+            self._store.save_text(_KEY, json.dumps([_encode_name(name) for name in names]))
+
+
+def _encode_name(name: PersistentName) -> dict[str, Any]:
+    return {
+        "hostname": name.hostname,
+        "owner": name.owner,
+        "address": name.address,
+        "link": name.link,
+        "boot": name.boot,
+        "local_subnet": name.local_subnet,
+    }
+
+
+def _decode_name(row: Mapping[str, Any]) -> PersistentName:
+    return PersistentName(
+        hostname=row["hostname"],
+        owner=row["owner"],
+        address=row["address"],
+        link=row.get("link", 0),
+        boot=row.get("boot", ""),
+        local_subnet=row.get("local_subnet", ""),
+    )
 
 
 def _decode(text: str) -> list[PersistentName]:
     """Decode the stored names. Unreadable data is discarded, because the router must start anyway."""
     try:
-        names = [PersistentName(**row) for row in json.loads(text)]
+        names = [_decode_name(row) for row in json.loads(text)]
         for name in names:
             _ = name.subnet
-    except (TypeError, ValueError, UsageError) as error:
+    except (KeyError, TypeError, ValueError, UsageError) as error:
         log.error("discarding unreadable stored names from 'weave dns-add': %s", error)
         return []
     return names

@@ -1,0 +1,1 @@
+"""Stored files and messages, compared with samples that a release wrote."""

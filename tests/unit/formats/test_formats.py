@@ -1,0 +1,98 @@
+"""Each format still reads what a release wrote, and still writes all of it. New keys and columns are fine."""
+
+from __future__ import annotations
+
+import json
+from contextlib import suppress
+from importlib import import_module
+
+import pytest
+
+from tests.unit.formats.format import empty_host
+from tests.unit.formats.record import FORMATS
+from tests.vectors.load import load
+from weave_cli.cli.doctor.findings import Verdict
+from weave_cli.router.datapath.overlay.interface import VxlanMode
+from weave_cli.router_api.report.host_states import HostState
+
+SAMPLES = load("weave-0.6.0")
+
+
+@pytest.fixture(autouse=True)
+def host(tmp_path):
+    with empty_host(tmp_path / "host"):
+        yield
+
+
+def parse_nested(data):
+    """Also parse the JSON objects and lists that are embedded as strings."""
+    if isinstance(data, str) and data.startswith(("{", "[")):
+        with suppress(ValueError):
+            return parse_nested(json.loads(data))
+    if isinstance(data, dict):
+        return {key: parse_nested(item) for key, item in data.items()}
+    return [*map(parse_nested, data)] if isinstance(data, list) else data
+
+
+def without_additions(written, sample):
+    """Remove the keys that the sample does not have, at any depth."""
+    if isinstance(written, dict) and isinstance(sample, dict):
+        return {key: without_additions(item, sample[key]) for key, item in written.items() if key in sample}
+    if isinstance(written, list) and isinstance(sample, list) and len(written) == len(sample):
+        return [*map(without_additions, written, sample)]
+    return written
+
+
+@pytest.mark.parametrize("name", SAMPLES)
+def test_the_sample_is_read(name):
+    assert FORMATS[name].read(SAMPLES[name]) == FORMATS[name].value
+
+
+@pytest.mark.parametrize("name", SAMPLES)
+def test_the_sample_is_written(name):
+    example = FORMATS[name]
+    written = example.write(example.value)
+    sample = SAMPLES[name]
+    if example.describes_itself:
+        assert example.read(written) == example.read(sample)
+        return
+    if name.endswith(" database"):
+        written, sample = written["rows"], sample["rows"]
+    sample = parse_nested(sample)
+    assert without_additions(parse_nested(written), sample) == sample
+
+
+def test_only_added_keys_are_ignored():
+    sample = {"rows": [{"a": 1}], "pair": [1, 2]}
+    assert without_additions({"rows": [{"a": 1, "new": 2}], "pair": [1, 2], "new": 3}, sample) == sample
+    for changed in ({"rows": [{"b": 1}]}, {"rows": [{"a": 2}]}, {"pair": [2, 1]}, {"pair": [1, 2, 3]}):
+        assert without_additions(sample | changed, sample) != sample
+
+
+@pytest.mark.parametrize(
+    ("module", "constant", "text"),
+    [
+        ("router.datapath.exposures", "_KEY", "exposures"),
+        ("router.datapath.exposures", "_DNS_KEY", "exposure dns"),
+        ("router.dns.server.address", "_KEY", "dns addresses"),
+        ("router.expose.subsystem", "_KEY", "network exposures"),
+        ("router.ipam.founding", "_VOTERS_KEY", "known_voters"),
+        ("router.peers.port_change", "_KEY", "port"),
+        ("plugin.wiring", "_SHARING_KEY", "engine shares networks"),
+        ("plugin.shared_networks", "_REFUSING_KEY", "outdated networks"),
+    ],
+)
+def test_database_keys_that_no_sample_has_stay_the_same(module, constant, text):
+    assert getattr(import_module(f"weave_cli.{module}"), constant) == text
+
+
+@pytest.mark.parametrize(
+    ("kind", "names"),
+    [
+        (Verdict, "ok note warning failure"),  # weave doctor -o json
+        (VxlanMode, "nothing unicast everything"),  # the report's `Carries`
+        (HostState, "not_responding refused gone slow connecting ok"),  # labels of the metrics
+    ],
+)
+def test_published_names_of_enum_members_stay_the_same(kind, names):
+    assert {member.name.lower() for member in kind} >= set(names.split())
