@@ -29,7 +29,7 @@ errors and most failures; commands with other exit statuses list them.
 _HIDDEN_COMMANDS = """\
 ## Hidden commands
 
-Not listed by `weave help`: steps of other commands, and commands of earlier versions that were removed.
+Not listed by `weave help --all`: steps of other commands, and commands of earlier versions that were removed.
 
 | command | |
 |---|---|

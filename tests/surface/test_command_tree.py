@@ -18,18 +18,19 @@ from tests.surface.reference import render_commands
 from weave_cli.cli.completion import SHELLS, render
 from weave_cli.cli.framework.command import load_action
 from weave_cli.cli.framework.examples import EXAMPLES
-from weave_cli.cli.registry import COMMANDS, HIDDEN
+from weave_cli.cli.registry import ALL_COMMANDS, COMMANDS, HIDDEN
 from weave_cli.cli.root import run, weave
 
 _ROOT = Path(__file__).parents[2]
 
 _EXPECTED = """
-    launch relaunch stop reset launch-router launch-plugin launch-proxy stop-router stop-plugin stop-proxy
-    run attach detach ps start restart network expose hide forward discovery env config
-    dns-lookup dns-add dns-remove dns-args dns-default
-    status doctor connectivity report
-    invite revoke connect forget rmpeer rejoin prime
-    install-service setup version completion help
+    launch invite connect relaunch stop reset revoke forget rmpeer rejoin prime
+    network discovery expose hide forward
+    dns-default dns-args dns-lookup dns-add dns-remove
+    status ps doctor connectivity report version
+    launch-router launch-plugin launch-proxy stop-router stop-plugin stop-proxy
+    env config run attach detach start restart
+    install-service setup completion help
 """.split()
 
 #: Each takes longer to import than `weave --help` may take in total.
@@ -53,6 +54,12 @@ def _commands() -> list[click.Command]:
     return [command for command in commands if command is not None]
 
 
+def _list_all() -> str:
+    context = click.Context(weave, terminal_width=80)
+    context.meta[ALL_COMMANDS] = True
+    return weave.get_help(context)
+
+
 def test_all_commands_exist_in_order() -> None:
     assert list(COMMANDS) == _EXPECTED
 
@@ -67,7 +74,7 @@ def test_hidden_commands_exist_and_are_hidden(name: str) -> None:
     assert command is not None and command.hidden and command.help
     assert command.name == name
     assert name not in weave.list_commands(click.Context(weave))
-    assert f" {name} " not in weave.get_help(click.Context(weave))
+    assert f" {name} " not in _list_all()
 
 
 @pytest.mark.parametrize("command", _commands(), ids=lambda command: str(command.name))
@@ -87,7 +94,7 @@ def test_actions_exist_and_accept_the_parameters_of_their_commands(name: str) ->
 
 
 def test_summaries_fit_into_80_columns() -> None:
-    text = weave.get_help(click.Context(weave, terminal_width=80)).splitlines()
+    text = _list_all().splitlines()
     for name, entry in COMMANDS.items():
         assert f"  {name:15}  {entry.summary}" in text
 
@@ -100,7 +107,7 @@ def test_every_option_has_help(command: click.Command) -> None:
 
 
 def test_every_command_has_an_example() -> None:
-    assert list(EXAMPLES) == list(COMMANDS), "see weave_cli/cli/framework/examples.py"
+    assert EXAMPLES.keys() == COMMANDS.keys(), "see weave_cli/cli/framework/examples.py"
 
 
 @pytest.mark.parametrize(

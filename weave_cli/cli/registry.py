@@ -21,11 +21,42 @@ class Entry(NamedTuple):
 
 
 GROUPS: Final[Mapping[str, Mapping[str, Entry]]] = {
-    "Start and stop": {
-        "launch": Entry("launch.commands", "Start the router, network plugin and Docker API proxy"),
+    "Hosts": {
+        "launch": Entry("launch.commands", "Start weave on this host, or join a mesh"),
+        "invite": Entry("members.commands", "Print the command with which another host joins"),
+        "connect": Entry("commands.peers", "Add peers to connect to"),
         "relaunch": Entry("launch.commands", "Change options, or upgrade the running daemons"),
-        "stop": Entry("launch.stop_commands", "Stop the router, plugin and proxy"),
+        "stop": Entry("launch.stop_commands", "Stop weave on this host"),
         "reset": Entry("launch.stop_commands", "Leave the mesh and remove everything weave created"),
+        "revoke": Entry("members.commands", "Lock a host out of an encrypted mesh"),
+        "forget": Entry("commands.peers", "Stop trying to connect to peers"),
+        "rmpeer": Entry("commands.peers", "Take over the addresses of permanently removed hosts"),
+        "rejoin": Entry("commands.peers", "Bring a copied or removed host back into the mesh"),
+        "prime": Entry("commands.peers", "Wait until addresses can be allocated"),
+    },
+    "Networks": {
+        "network": Entry("commands.network", "Create, list or remove networks shared by all hosts"),
+        "discovery": Entry("commands.discovery", "Let Traefik or Prometheus find containers on all hosts"),
+        "expose": Entry("commands.expose", "Let this host reach the containers of a network"),
+        "hide": Entry("commands.expose", "Remove the addresses that 'weave expose' gave this host"),
+        "forward": Entry("forward.command", "Forward a local port to a container on any host"),
+    },
+    "Names": {
+        "dns-default": Entry("dns_default.command", "Make weaveDNS the default name server of containers"),
+        "dns-args": Entry("commands.dns", "Print the 'docker run' options that enable weaveDNS"),
+        "dns-lookup": Entry("commands.dns", "Look up a name in weaveDNS"),
+        "dns-add": Entry("commands.dns", "Add a name to weaveDNS"),
+        "dns-remove": Entry("commands.dns", "Remove names from weaveDNS"),
+    },
+    "State": {
+        "status": Entry("status.command", "Show the state of this host and of the mesh"),
+        "ps": Entry("commands.ps", "List containers with their weave addresses"),
+        "doctor": Entry("doctor.command", "Find problems on this host and between hosts"),
+        "connectivity": Entry("doctor.connectivity.command", "Test connections between containers"),
+        "report": Entry("status.report", "Print the full state of the router as JSON"),
+        "version": Entry("setup", "Show the versions of weave and its daemons"),
+    },
+    "Single daemons": {
         "launch-router": Entry("launch.commands", "Start the router only"),
         "launch-plugin": Entry("launch.commands", "Start the network plugin only"),
         "launch-proxy": Entry("launch.commands", "Start the Docker API proxy only"),
@@ -33,58 +64,39 @@ GROUPS: Final[Mapping[str, Mapping[str, Entry]]] = {
         "stop-plugin": Entry("launch.stop_commands", "Stop the network plugin only"),
         "stop-proxy": Entry("launch.stop_commands", "Stop the Docker API proxy only"),
     },
-    "Containers": {
+    "Containers without --net": {
+        "env": Entry("launch.proxy_commands", "Print the shell command that points docker at the proxy"),
+        "config": Entry("launch.proxy_commands", "Print the option that points docker at the proxy"),
         "run": Entry("commands.run", "Run a container in the background on the weave network"),
         "attach": Entry("commands.attach", "Attach a running container to the weave network"),
         "detach": Entry("commands.attach", "Remove weave addresses from a running container"),
-        "ps": Entry("commands.ps", "List containers with their weave addresses"),
         "start": Entry("commands.run", "Start a stopped container and attach it to the network"),
         "restart": Entry("commands.run", "Restart a container and keep its addresses"),
-        "network": Entry("commands.network", "Create, list or remove networks shared by all hosts"),
-        "expose": Entry("commands.expose", "Give this host addresses on the weave network"),
-        "hide": Entry("commands.expose", "Remove this host's addresses on the weave network"),
-        "forward": Entry("forward.command", "Forward a local port to a container on any host"),
-        "discovery": Entry("commands.discovery", "Let Traefik or Prometheus find containers on all hosts"),
-        "env": Entry("launch.proxy_commands", "Print the shell command that points docker at the proxy"),
-        "config": Entry("launch.proxy_commands", "Print the option that points docker at the proxy"),
     },
-    "Names": {
-        "dns-lookup": Entry("commands.dns", "Look up a name in weaveDNS"),
-        "dns-add": Entry("commands.dns", "Add a name to weaveDNS"),
-        "dns-remove": Entry("commands.dns", "Remove names from weaveDNS"),
-        "dns-args": Entry("commands.dns", "Print the 'docker run' options that enable weaveDNS"),
-        "dns-default": Entry("dns_default.command", "Make weaveDNS the default name server of containers"),
-    },
-    "State": {
-        "status": Entry("status.command", "Show the state of the router, plugin and proxy"),
-        "doctor": Entry("doctor.command", "Find problems on this host and between hosts"),
-        "connectivity": Entry("doctor.connectivity.command", "Test connections between containers"),
-        "report": Entry("status.report", "Print the full state of the router as JSON"),
-    },
-    "Mesh": {
-        "invite": Entry("members.commands", "Print the command with which another host joins"),
-        "revoke": Entry("members.commands", "Lock a host out of an encrypted network"),
-        "connect": Entry("commands.peers", "Add peers to connect to"),
-        "forget": Entry("commands.peers", "Stop trying to connect to peers"),
-        "rmpeer": Entry("commands.peers", "Take over the addresses of permanently removed hosts"),
-        "rejoin": Entry("commands.peers", "Bring a copied or removed host back into the mesh"),
-        "prime": Entry("commands.peers", "Wait until addresses can be allocated"),
-    },
-    "Service": {
+    "Installation": {
         "install-service": Entry("launch.commands", "Run the router and plugin as systemd services"),
         "setup": Entry("setup", "Build the image for the router, plugin and proxy"),
-        "version": Entry("setup", "Show the versions of weave and its daemons"),
         "completion": Entry("setup", "Print the completion script for a shell"),
         "help": Entry("setup", "Show help for weave or a command"),
     },
 }
 
-#: Name -> entry, in the order of `weave help`.
+#: Name -> entry, in the order of `weave help --all`.
 COMMANDS: Final[Mapping[str, Entry]] = {
     name: entry for group in GROUPS.values() for name, entry in group.items()
 }
 
-#: Commands that `weave help` does not list: steps of other commands, and removed commands.
+#: Key of click's `Context.meta`: whether the help lists all commands.
+ALL_COMMANDS: Final = "weave.all_commands"
+
+#: The commands that `weave --help` lists. It must fit on one screen.
+EVERYDAY: Final = frozenset({
+    "launch", "invite", "connect", "relaunch", "stop", "reset", "revoke",
+    "network", "discovery", "expose", "forward", "dns-default", "dns-args",
+    "status", "ps", "doctor", "connectivity", "version", "launch-router", "launch-plugin", "env",
+})  # fmt: skip
+
+#: Commands that `weave help --all` does not list: steps of other commands, and removed commands.
 HIDDEN: Final[Mapping[str, Entry]] = {
     "setup-cni": Entry("commands.hidden"),
     "create-bridge": Entry("commands.hidden"),
@@ -103,7 +115,7 @@ ALIASES: Final[Mapping[str, str]] = {
     "check": "doctor", "diagnose": "doctor", "health": "doctor",
     "connections": "status connections", "ipam": "status ipam", "peers": "status peers",
     "targets": "status targets", "topology": "status topology", "dns": "status dns",
-    "disconnect": "forget", "join": "connect",
+    "disconnect": "forget", "join": "launch --join TOKEN",
     "down": "stop", "up": "launch", "init": "launch", "install": "launch",
     "info": "status", "inspect": "report", "ls": "ps", "list": "ps", "ip": "ps",
     "kill": "stop", "leave": "reset", "uninstall": "reset",
@@ -135,5 +147,5 @@ def unknown_command(name: str) -> UsageError:
     """Build the error for an unknown command."""
     suggested = suggest_command(name)
     suggestion = f"Did you mean '{suggested}'?\n" if suggested else ""
-    hint = f"{suggestion}Run 'weave --help' for a list of commands."
+    hint = f"{suggestion}Run 'weave help --all' for a list of commands."
     return UsageError(f"unknown command: {name}", hint=hint, code=Code.UNKNOWN_COMMAND)

@@ -18,7 +18,7 @@ from weave_cli.cli.framework.command import ARGUMENTS, LOCAL, WeaveCommand, help
 from weave_cli.cli.framework.output_options import asks_for_json, get_output, output_option
 from weave_cli.cli.output.console import BUG_HINT, describe_bug, print_bug, print_stderr
 from weave_cli.cli.output.result import Output
-from weave_cli.cli.registry import COMMANDS, GROUPS, HIDDEN, unknown_command
+from weave_cli.cli.registry import ALL_COMMANDS, COMMANDS, EVERYDAY, GROUPS, HIDDEN, unknown_command
 
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
@@ -47,10 +47,18 @@ class CommandTree(click.Group):
         return next(item for item in members if isinstance(item, WeaveCommand) and item.name == name)
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        width = max(map(len, COMMANDS))  # so that the summaries of all groups are aligned
+        shows_all = ctx.meta.get(ALL_COMMANDS, False)
+        listed = COMMANDS.keys() if shows_all else EVERYDAY
+        width = max(map(len, listed))  # so that the summaries of all groups are aligned
         for title, group in GROUPS.items():
-            with formatter.section(title):
-                formatter.write_dl([(f"{name:{width}}", entry.summary) for name, entry in group.items()])
+            rows = [(f"{name:{width}}", entry.summary) for name, entry in group.items() if name in listed]
+            if rows:
+                with formatter.section(title):
+                    formatter.write_dl(rows)
+        formatter.write_paragraph()
+        formatter.write_text("Run 'weave help COMMAND' for details of a command.")
+        if not shows_all:
+            formatter.write_text("Run 'weave help --all' to list all commands.")
 
     def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:
         if incomplete.startswith("-"):
@@ -106,13 +114,18 @@ def _set_local(context: click.Context, _: click.Parameter, is_set: bool) -> None
 )
 @click.pass_context
 def weave(context: click.Context) -> None:
-    """Connect containers on many Docker hosts to one network.
+    """Join Docker hosts into a mesh, where containers reach each other by name.
 
-    Run 'weave COMMAND --help' for details of a command.
+    \b
+      weave launch --encrypt     # on the first host
+      weave invite               # prints the command to run on the next host
+      weave network create shop  # then 'docker run --net=shop' on any host
     """
     if context.invoked_subcommand is None:
         if get_output(context).is_json:
-            raise UsageError("missing command", hint="'weave help' lists the commands.", code=Code.USAGE)
+            raise UsageError(
+                "missing command", hint="'weave help --all' lists the commands.", code=Code.USAGE
+            )
         print_stderr(context.get_help())
         context.exit(ExitStatus.FAILURE)
 

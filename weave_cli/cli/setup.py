@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 import click
 
 from weave_cli.cli.completion import render
@@ -9,7 +11,20 @@ from weave_cli.cli.framework.command import command
 from weave_cli.cli.framework.location import Needs
 from weave_cli.cli.framework.output_options import get_output
 from weave_cli.cli.framework.suggestions import command_names
-from weave_cli.cli.registry import unknown_command
+from weave_cli.cli.registry import ALL_COMMANDS, unknown_command
+
+#: Users of other tools look for a command `join`.
+_JOINING: Final = """\
+A host joins a mesh with 'weave launch --join TOKEN'.
+
+  weave invite               # on a host of the mesh; prints the next line
+  weave launch --join TOKEN  # on the new host
+
+The new host must reach the other on TCP 6783 and UDP 6783 and 6784.
+If weave already runs on it, use 'weave relaunch --join TOKEN'.
+A mesh without encryption has no tokens: use 'weave launch HOST'.
+
+Run 'weave help launch' or 'weave help invite' for details."""
 
 
 @command("setup", needs=Needs.NOTHING, runs="setup_actions:setup")
@@ -38,19 +53,26 @@ def completion(*, shell: str) -> None:
 
 
 @command("help", needs=Needs.NOTHING)
+@click.option("-a", "--all", "shows_all", is_flag=True, help="List all commands, not only the everyday ones")
 @click.argument("name", metavar="[COMMAND]", required=False, shell_complete=command_names)
 @click.argument("subcommand", required=False)
 @click.pass_context
-def show_help(context: click.Context, *, name: str | None, subcommand: str | None) -> None:
+def show_help(context: click.Context, *, shows_all: bool, name: str | None, subcommand: str | None) -> None:
     """Show help for weave or a command."""
-    page = root = context.find_root()
-    if name is not None:
-        assert isinstance(root.command, click.Group)
-        named = root.command.get_command(root, name)
-        if named is None:
-            raise unknown_command(name)
-        page = click.Context(named, info_name=name, parent=root)
-        if isinstance(named, click.Group) and (nested := named.get_command(page, subcommand or "")):
-            page = click.Context(nested, info_name=subcommand, parent=page)
-    text = page.get_help()
+    context.meta[ALL_COMMANDS] = shows_all
+    is_about_joining = name is not None and name.lower() == "join"
+    text = _JOINING if is_about_joining else _find_page(context.find_root(), name, subcommand).get_help()
     get_output().emit("Help", {"text": text}, text=f"{text}\n")
+
+
+def _find_page(root: click.Context, name: str | None, subcommand: str | None) -> click.Context:
+    if name is None:
+        return root
+    assert isinstance(root.command, click.Group)
+    named = root.command.get_command(root, name)
+    if named is None:
+        raise unknown_command(name)
+    page = click.Context(named, info_name=name, parent=root)
+    if isinstance(named, click.Group) and (nested := named.get_command(page, subcommand or "")):
+        return click.Context(nested, info_name=subcommand, parent=page)
+    return page

@@ -24,9 +24,9 @@ from weave_cli.cli.framework.suggestions import (
 def dns_args() -> None:
     """Print the 'docker run' options that enable weaveDNS.
 
-    Example: docker run --net=weave -h web.weave.local $(weave dns-args) IMAGE. If you also pass the other
-    'docker run' arguments, the hostname is derived from --name. Prints no final newline, and nothing if
-    weaveDNS is disabled.
+    A container needs them to resolve names on other hosts, unless you have run 'weave dns-default enable'. If
+    you also pass the other 'docker run' arguments, the hostname is derived from --name. Prints no final
+    newline, and nothing if weaveDNS is disabled.
     """
 
 

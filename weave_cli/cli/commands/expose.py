@@ -13,7 +13,7 @@ _network_option = click.option(
     "--network",
     metavar="NETWORK",
     shell_complete=complete_from(weave_networks),
-    help="A network from 'weave network create', instead of the automatic one",
+    help="A network from 'weave network create', instead of the network 'weave'",
 )
 
 
@@ -34,14 +34,17 @@ _network_option = click.option(
 @click.option("--without-masquerade", is_flag=True, help="Do not masquerade traffic between subnets")
 @addresses_argument
 def expose() -> None:
-    """Give this host addresses on the weave network.
+    """Let this host reach the containers of a network.
 
-    Prints the addresses. ADDRESS is the same as for 'weave attach'. The host can then reach containers in
-    those subnets, and they can reach other networks through it. Addresses and names persist across
-    reboots until 'weave hide'. Repeat the command to add more names.
+    Gives the host an address on the network, and prints it. Addresses and names persist across reboots until
+    'weave hide'. Repeat the command to add more names.
 
     With --network, the host reaches that network's containers as NAME.NETWORK.weave.local. The network
-    stays isolated from other networks, containers and machines.
+    stays closed to other networks, containers and machines.
+
+    Without --network, it is the network 'weave', and ADDRESS is the same as for 'weave attach'. The host then
+    routes for those subnets: their containers reach the outside through it, and any machine that sends
+    packets for them to this host reaches the containers.
     """
 
 
@@ -50,7 +53,7 @@ def expose() -> None:
 @dry_run_option
 @addresses_argument
 def hide() -> None:
-    """Remove this host's addresses on the weave network.
+    """Remove the addresses that 'weave expose' gave this host.
 
     Prints the addresses. Use the same ADDRESS or --network as for 'weave expose'.
     """

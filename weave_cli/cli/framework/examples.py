@@ -9,6 +9,7 @@ from typing import Final
 EXAMPLES: Final[Mapping[str, tuple[tuple[str, str], ...]]] = {
     "launch": (
         ("weave launch --encrypt", "on the first host; then 'weave invite' prints the command for the next"),
+        ("weave launch --join weave1_...", "on each further host, as 'weave invite' has printed it"),
         ("weave launch", "on the first host, without encryption"),
         ("weave launch --wait=2m host1", "join host1, and wait until it is connected"),
         ("weave launch --password-file /root/weave-password host1 host2", "join with a password"),
@@ -49,7 +50,7 @@ EXAMPLES: Final[Mapping[str, tuple[tuple[str, str], ...]]] = {
     "restart": (("weave restart db", "keep the addresses of container db"),),
     "network": (
         ("weave network create shop", "then use 'docker run --net=shop' on any host"),
-        ("weave network create --subnet 10.33.0.0/16 --internal db", "without access to other networks"),
+        ("weave network create --subnet 10.33.0.0/16 --internal db", "without access to the outside"),
         ("weave network inspect shop", "show its subnet, options and hosts"),
         ("weave network rm shop", "remove it from all hosts"),
     ),
@@ -66,7 +67,7 @@ EXAMPLES: Final[Mapping[str, tuple[tuple[str, str], ...]]] = {
         ("weave forward --network shop db:5432 15432", "the db of one network, on another port"),
     ),
     "discovery": (
-        ("weave discovery enable shop", "on the host that runs Traefik or Prometheus"),
+        ("weave discovery enable --real-names shop", "on the host that runs Traefik or Prometheus"),
         ("weave discovery enable --label-prefix traefik. shop", "share only Traefik's labels"),
         ("weave discovery ls", "also names the hosts whose labels are missing"),
         ("weave discovery disable shop", "remove the socket"),
@@ -80,10 +81,7 @@ EXAMPLES: Final[Mapping[str, tuple[tuple[str, str], ...]]] = {
     ),
     "dns-remove": (("weave dns-remove db -h database.weave.local", "undo 'weave dns-add'"),),
     "dns-args": (
-        (
-            "docker run --net=weave -h web.weave.local $(weave dns-args) nginx",
-            "a container with weaveDNS",
-        ),
+        ("docker run --net=weave $(weave dns-args) nginx", "a container that resolves names on all hosts"),
     ),
     "dns-default": (
         ("weave dns-default enable && systemctl restart docker", "all containers on this host use weaveDNS"),
@@ -91,6 +89,8 @@ EXAMPLES: Final[Mapping[str, tuple[tuple[str, str], ...]]] = {
         ("weave dns-default disable --dry-run", "show how daemon.json would be restored"),
     ),
     "status": (
+        ("weave status", "show whether all hosts are connected"),
+        ("weave status dns", "list the containers of all hosts"),
         ("weave status connections", "list connections, with errors"),
         ("weave status topology --svg mesh.svg", "draw the mesh"),
         ("weave status peers --watch=5s", "refresh every five seconds"),
@@ -130,5 +130,9 @@ EXAMPLES: Final[Mapping[str, tuple[tuple[str, str], ...]]] = {
         ("source <(weave completion bash)", "in this shell; add it to ~/.bashrc to keep it"),
         ("weave completion fish | source", "in this fish shell"),
     ),
-    "help": (("weave help launch", "help for 'weave launch'"),),
+    "help": (
+        ("weave help launch", "help for 'weave launch'"),
+        ("weave help join", "how to add a host"),
+        ("weave help --all", "list all commands"),
+    ),
 }

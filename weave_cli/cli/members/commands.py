@@ -45,7 +45,7 @@ def _parse_lifetime(text: str) -> int:
 def invite() -> None:
     """Print the command with which another host joins.
 
-    The network must be encrypted, by --encrypt or a password, and this host must be running when the other
+    The mesh must be encrypted, by --encrypt or a password, and this host must be running when the other
     one joins. Keep the token secret until it is used.
     """
 
@@ -68,7 +68,7 @@ def list_invitations() -> None:
 @dry_run_option
 @click.argument("host", shell_complete=complete_from(other_members))
 def revoke() -> None:
-    """Lock a host out of an encrypted network.
+    """Lock a host out of an encrypted mesh.
 
     HOST is a nickname, peer name or key from 'weave status members'. All hosts close their connections to it
     and change the secret, and its addresses and names are reclaimed. From then on, new hosts need an
