@@ -149,7 +149,10 @@ _INVALID = {
     "network ls --internal": ("No such option", "usage"),
     # commands
     "status weather": ("unknown status page: weather", "unknown-page"),
-    "lunch": ("unknown command: lunch\nDid you mean 'weave launch'?\nRun 'weave --help'", "unknown-command"),
+    "lunch": (
+        "unknown command: lunch\nDid you mean 'weave launch'?\nRun 'weave help --all'",
+        "unknown-command",
+    ),
     "help lunch": ("unknown command: lunch", "unknown-command"),
     "setup-cni": ("This version of weave has no CNI plugin.", "retired"),
     "": ("Usage: weave", "usage"),

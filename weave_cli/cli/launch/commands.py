@@ -31,17 +31,19 @@ _DAEMONS: Final = ("router", "plugin", "proxy")
 @dry_run_option
 @peers_argument
 def launch() -> None:
-    """Start the router, network plugin and Docker API proxy.
+    """Start weave on this host, or join a mesh.
 
-    PEER is the address or name of another host, with :PORT if that is not 6783. A plugin or proxy that is
-    already running is left as it is. Without PEER, on a terminal, prints the command for other hosts to
-    join. Exits with status 4 if --wait times out; the daemons keep running and keep trying.
+    Starts the router, the network plugin and the Docker API proxy; a plugin or proxy that already runs is
+    left as it is. Use --encrypt on the first host, and --join on the others. With --join, the command returns
+    when this host is connected, or fails and changes nothing.
 
-    With --join, returns when this host is connected, or fails and changes nothing.
+    Without invitations, name another host as PEER, with :PORT if that is not 6783. Exits with status 4 if
+    --wait times out; the daemons keep running and keep trying.
 
-    The options are stored until 'weave reset'. A later launch keeps them if it has --resume, and always after
-    --encrypt or --join, which must only repeat --trusted-subnets. Otherwise it uses only its own options, and
-    warns about those that it drops.
+    The options are stored until 'weave reset'. After 'weave stop', use 'weave launch --resume' to start with
+    them again. Without --resume they are dropped with a warning, unless the host was launched with --encrypt
+    or --join. If you repeat one of those two without --resume, repeat --trusted-subnets too, or all traffic
+    is encrypted again.
     """
 
 

@@ -74,7 +74,7 @@ def _declared(
 
 
 router_options = stack(
-    click.option("--encrypt", is_flag=True, help="Start an encrypted network; add hosts with 'weave invite'"),
+    click.option("--encrypt", is_flag=True, help="Start an encrypted mesh; add hosts with 'weave invite'"),
     click.option(
         "--join", metavar="TOKEN", help="Join with a token from 'weave invite' (default $WEAVE_JOIN)"
     ),

@@ -47,7 +47,7 @@ class _StatusCommand(WeaveCommand):
     help="Topology: write an SVG image to FILE (- for stdout)",
 )
 @click.option("--dot", is_flag=True, help="Topology: print it in Graphviz format")
-@click.option("--web", is_flag=True, help="Show the whole network in a browser")
+@click.option("--web", is_flag=True, help="Show the whole mesh in a browser")
 @click.argument(
     "topics",
     type=str.lower,
@@ -56,12 +56,12 @@ class _StatusCommand(WeaveCommand):
     shell_complete=single_choice(*_PAGES),
 )
 def status(*, topics: tuple[str, ...], watch: float | None, svg: str | None, dot: bool, web: bool) -> int:
-    """Show the state of the router, plugin and proxy.
+    """Show the state of this host and of the mesh.
 
     On a terminal, hosts with problems are listed first.
 
     Name a page for details. 'topology' draws the mesh with the overlay and latency of each connection, and
-    shows which hosts are missing. 'members' shows when each host of an encrypted network joined, and who
+    shows which hosts are missing. 'members' shows when each host of an encrypted mesh joined, and who
     invited it. 'config' shows the stored options, without secrets, also while weave is stopped. Exit status 1
     if the router is unreachable or not ready.
     """
