@@ -11,11 +11,11 @@ from weave_cli.cli.framework.output_options import dry_run_option
 @command("stop", runs="launch.stop_actions:stop")
 @dry_run_option
 def stop() -> None:
-    """Stop the router, plugin and proxy.
+    """Stop weave on this host.
 
-    Containers keep their interfaces and addresses, and those on this host can still reach each other. The
-    Docker network 'weave' is removed unless a container, running or stopped, is attached to it. It is not
-    an error if nothing is running.
+    Stops the router, plugin and proxy. Containers keep their interfaces and addresses, and those on this host
+    can still reach each other. The Docker network 'weave' is removed unless a container, running or stopped,
+    is attached to it. It is not an error if nothing is running.
 
     'weave launch --resume' starts them again with the same options, and 'docker start weave' also with the
     same build. After an upgrade, the image for the next launch is built before anything stops.
