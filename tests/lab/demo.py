@@ -1,4 +1,4 @@
-"""`make demo`: runs the first example of README.md on two Docker hosts on this machine."""
+"""`make demo`: runs the example of README.md on two Docker hosts on this machine."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.lab.engines import EngineUnavailableError
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.shell import CommandError
 
-#: The address that README.md tells its reader to replace.
+#: The address that the guide tells its reader to replace.
 _HOST1: Final = "192.0.2.1"
 #: Stands for the token that `weave invite` has printed.
 _TOKEN: Final = "weave1_..."
@@ -52,16 +52,16 @@ def show(*hosts: LabHost) -> str:
 
 
 def example(address: str) -> list[tuple[str, str]]:
-    """README.md's example without encryption, for a host1 with this address."""
-    return read_example(_HOST1 + "\n", address)
+    """The example without encryption from the guide, for a host1 with this address."""
+    return read_example(_HOST1 + "\n", address, path="docs/guides/joining.md")
 
 
-def read_example(marker: str, address: str) -> list[tuple[str, str]]:
-    """Host name and command of each line, from the first block of README.md with this marker."""
-    readme = (Path(__file__).resolve().parents[2] / "README.md").read_text()
-    block = next((block for block in readme.split("```") if marker in block), "")
+def read_example(marker: str, address: str, *, path: str = "README.md") -> list[tuple[str, str]]:
+    """Host name and command of each line, from the first block of the page with this marker."""
+    page = (Path(__file__).resolve().parents[2] / path).read_text()
+    block = next((block for block in page.split("```") if marker in block), "")
     commands = re.findall(r"^(host\d)\$ (.+)$", block.replace(_HOST1, address), re.MULTILINE)
-    assert commands, "README.md shows no example"
+    assert commands, f"{path} shows no example"
     return commands
 
 

@@ -1,4 +1,4 @@
-"""Runs the first example of README.md verbatim, as `make demo` does."""
+"""Runs the example of README.md verbatim, as `make demo` does, and its variant without encryption."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def test_the_example_of_the_readme(two_hosts: tuple[LabHost, LabHost]) -> None:
 @pytest.mark.parametrize("marker", ["--encrypt", "--wait"])
 def test_a_third_host_joins_like_the_second(three_hosts, marker):
     first, *others = three_hosts
-    commands = demo.read_example(marker, first.ip)
+    commands = demo.read_example(marker, first.ip) if marker == "--encrypt" else demo.example(first.ip)
     for name, command in commands:
         if name == "host1":
             first.run(command, timeout=120)
