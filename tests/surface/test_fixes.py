@@ -33,6 +33,7 @@ class Site(NamedTuple):
 
     where: str
     source: str
+    codes: set[str]
     commands: set[str]
     """The texts that its fix can have, without comments."""
 
@@ -101,7 +102,24 @@ def list_sites() -> Iterator[Site]:
                 for fix in fixes or (call.args[1:] if ast.unparse(call.func) == "Advice" else ()):
                     commands = {text.partition("# ")[0].strip() for text in expand(fix, scope, parse(path))}
                     where = f"{path.relative_to(ROOT)}:{call.lineno}"
-                    yield Site(where, ast.unparse(call), commands - {""})
+                    has_code = call.args and ast.unparse(call.func) != "Advice"
+                    codes = expand(call.args[0], scope, parse(path)) if has_code else {"connections.state"}
+                    yield Site(where, ast.unparse(call), codes, commands - {""})
+
+
+def list_declarations() -> Iterator[str]:
+    """Yield the arguments of `covers` in all tests."""
+    for path in (ROOT / "tests").rglob("test_*.py"):
+        if "@covers(" in path.read_text():
+            for call in ast.walk(parse(path)):
+                if isinstance(call, ast.Call) and ast.unparse(call.func) == "covers":
+                    yield from map(ast.literal_eval, call.args)
+
+
+def is_meant(site: Site, declaration: str) -> bool:
+    code, _, phrase = declaration.partition(": ")
+    patterns = (re.escape(pattern).replace(VALUE, r"[\w-]+") for pattern in site.codes)
+    return phrase in site.source and any(re.fullmatch(pattern, code) for pattern in patterns)
 
 
 def is_command(text: str) -> bool:
@@ -118,7 +136,7 @@ def test_fixes_are_shell_commands() -> None:
 
 
 def test_each_finding_whose_fix_is_a_weave_command_has_a_lab_case() -> None:
-    """To add a case, call `follow` in the lab's test_fixes.py with a phrase that only this finding has."""
+    """To add a case, decorate a test with `covers` from tests/advice.py."""
     phrases = {
         argument.value
         for name in ("doctor/test_fixes.py", "discovery/test_discovery.py")
@@ -134,5 +152,6 @@ def test_each_finding_whose_fix_is_a_weave_command_has_a_lab_case() -> None:
         and any(map(CHANGES_HOST.search, site.commands))
     ]
     matches = [[site.where for site in sites if phrase in site.source] for phrase in phrases]
+    matches += [[site.where] for text in list_declarations() for site in sites if is_meant(site, text)]
     assert sites
     assert not "\n".join(f"{site.where}: {site.source}" for site in sites if [site.where] not in matches)
