@@ -139,7 +139,11 @@ def test_each_finding_whose_fix_is_a_weave_command_has_a_lab_case() -> None:
     """To add a case, decorate a test with `covers` from tests/advice.py."""
     phrases = {
         argument.value
-        for name in ("doctor/test_fixes.py", "discovery/test_discovery.py")
+        for name in (
+            "doctor/test_fixes.py",
+            "discovery/test_discovery.py",
+            "networks/test_recreated_networks.py",
+        )
         for call in ast.walk(parse(ROOT / "tests/lab" / name))
         if isinstance(call, ast.Call) and ast.unparse(call.func) in ("follow", "find_fix")
         for argument in call.args

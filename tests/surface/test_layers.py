@@ -114,6 +114,7 @@ PURE = (
     "weave_cli.lifecycle.steps",
     "weave_cli.plugin.network_comparison",
     "weave_cli.router.networks.arbiter",
+    "weave_cli.router.networks.duplicates",
     "weave_cli.router.networks.former_blocks",
     "weave_cli.router.networks.hazards",
     "weave_cli.router.networks.host_reports",

@@ -196,6 +196,7 @@ def _make_endpoint_records(
             interface=host_link(endpoint.id),
             links=_parse_links(endpoint.links),
             role=scope.read_role(endpoint),
+            is_fixed=endpoint.is_fixed or endpoint.is_fixed6,
         )
 
 

@@ -118,6 +118,8 @@ class Router:
             survey=lambda: survey_blocks(self._inquiries, options.address_range, context.node.nickname_of),
             list_available=lambda: self._ipam.allocator.list_available() if self._ipam else [],
             ask=lambda want, about, peers: self._inquiries.ask_all(want, about, peers),
+            ask_self=lambda want, about: self._inquiries.respond(want, about),
+            find_owner=lambda address: self._ipam.allocator.ring.owner_of(address) if self._ipam else None,
             count_free=lambda part: self._ipam.service.count_free(part) if self._ipam else 0,
             is_owner_away=lambda: self._ipam is not None and self._ipam.allocator.is_owner_away(),
             list_owners=lambda: self._ipam.allocator.other_owners() if self._ipam else (),
@@ -335,7 +337,7 @@ class Router:
             report["DNS"] = report_names(self._dns.registry, self._dns.server, self._dns.records.table)
         if exposures := self.expose.report():
             report["Exposures"] = exposures
-        self.network_status.add_to(report)
+        self._shared_networks.add_to(report)
         if storage := self._context.store.find_warning():
             report["Storage"] = storage
         if self.members:

@@ -59,6 +59,12 @@ class EndpointRecord(NamedTuple):
     links: tuple[tuple[str, str], ...] = ()
     """(alias, target) from `--link`: for this container only, the alias resolves like the target."""
     role: Role = Role.NONE
+    is_fixed: bool = False
+    """An address is from `--ip` or `--ip6`, so a restart does not replace it."""
+
+    def shares_bridge_with(self, other: EndpointRecord) -> bool:
+        """Whether traffic for one endpoint can arrive at the other if they have the same address."""
+        return self.network_id == other.network_id or not (self.is_isolated or other.is_isolated)
 
     def is_blocked_for(self, endpoints: Iterable[EndpointRecord]) -> bool:
         """Whether this and another container, which has these endpoints, are spokes of the same network."""
@@ -90,6 +96,7 @@ class EndpointData(TypedDict):
     Interface: str
     Links: dict[str, str]
     Role: NotRequired[str]
+    Fixed: NotRequired[bool]
 
 
 class ContainerData(TypedDict):
@@ -130,6 +137,8 @@ def _format_endpoint(endpoint: EndpointRecord) -> EndpointData:
     }
     if endpoint.role:
         data["Role"] = endpoint.role.value
+    if endpoint.is_fixed:
+        data["Fixed"] = True
     return data
 
 
@@ -163,6 +172,7 @@ def _parse_endpoint(data: object) -> EndpointRecord:
         is_isolated=_read(data, "Isolated", False),
         links=tuple((_check_text(key, "Links"), _check_text(links[key], "Links")) for key in links),
         role=Role(role) if role in Role.__members__.values() else Role.NONE,  # a later release may add roles
+        is_fixed=_read(data, "Fixed", False),
     )
 
 

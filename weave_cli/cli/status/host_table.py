@@ -16,6 +16,8 @@ from weave_cli.router_api.report.connections import find_failure, find_peer, is_
 from weave_cli.router_api.report.host_states import (
     Host,
     HostState,
+    list_affected,
+    list_duplicate_problems,
     list_hosts,
     list_local_problems,
     list_notes,
@@ -48,7 +50,7 @@ def draw_hosts(
     hosts = list_hosts(report)
     local = [*list_local_problems(report), *pending]
     networks = report.get("NetworkProblems", [])
-    is_healthy, summary = summarize(hosts, local, networks)
+    is_healthy, summary = summarize(hosts, local, list_affected(report))
     if is_healthy:
         headline = [styled("OK", "good"), styled(summary)]
     else:
@@ -56,7 +58,11 @@ def draw_hosts(
         spare = min(width, _HEADLINE_WIDTH) - sum(map(len, headline)) - 2 * _GAP
         headline[1].pad_right(max(0, spare))
     yield from render(make_table([headline], gap=_GAP), colour=colour)
-    for problem in (*local, *map(describe_with_fix, networks[:_MAX_PROBLEMS])):
+    for problem in (
+        *list_duplicate_problems(report),
+        *local,
+        *map(describe_with_fix, networks[:_MAX_PROBLEMS]),
+    ):
         yield from wrap_prose(escape_line(problem), width)
     healthy = [host for host in hosts if host.state is HostState.OK]
     unhealthy = [host for host in hosts if host.state is not HostState.OK]

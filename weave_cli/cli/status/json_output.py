@@ -15,6 +15,7 @@ from weave_cli.cli.output.result import Data, Output
 from weave_cli.cli.status.topology import HostLink, read_topology
 from weave_cli.deploy.status import DaemonStatus, read_daemon_status, read_report
 from weave_cli.router_api.container_records import Health
+from weave_cli.router_api.report.address_conflicts import format_replacement
 from weave_cli.router_api.report.exposures import ExposureStatus
 from weave_cli.router_api.report.leaks import Leaks
 from weave_cli.router_api.report.named_addresses import map_named_addresses
@@ -59,6 +60,8 @@ def overview(report: Report | None, services: DaemonStatus) -> dict[str, Any]:
         "dns": None if report is None or "DNS" not in report else _dns_overview(report["DNS"]),
         "exposures": [] if report is None else list(map(_exposure, report.get("Exposures", ()))),
         "networkProblems": [] if report is None else list(map(_problem, report.get("NetworkProblems", ()))),
+        "duplicateAddresses": [] if report is None else _duplicates(report),
+        "overlappingNetworks": [] if report is None else _overlaps(report),
         "otherVersions": {} if report is None else report.get("OtherVersions", {}),
         "plugin": {"driver": "weave", "leaks": _leaks(services.leaks)} if services.has_plugin else None,
         "proxy": {"addresses": list(services.proxy)} if services.proxy else None,
@@ -85,6 +88,32 @@ def _problem(problem: NetworkProblem) -> dict[str, Any]:
         "details": problem["Details"],
         "fix": format_fix(problem) or None,
     }
+
+
+def _duplicates(report: Report) -> list[dict[str, Any]]:
+    problems = report.get("NetworkProblems", [])
+    return [
+        {
+            "address": duplicate["Address"],
+            "users": [
+                {
+                    "host": user["NickName"],
+                    "container": user["Container"] or None,
+                    "network": user["Network"],
+                    "fix": None if user["IsRightful"] else format_replacement(user, problems),
+                }
+                for user in duplicate["Users"]
+            ],
+        }
+        for duplicate in report.get("DuplicateAddresses", ())
+    ]
+
+
+def _overlaps(report: Report) -> list[dict[str, Any]]:
+    return [
+        {"network": overlap["Network"], "overlaps": overlap["OtherNetwork"]}
+        for overlap in report.get("OverlappingNetworks", ())
+    ]
 
 
 def _storage(storage: Storage) -> dict[str, Any]:

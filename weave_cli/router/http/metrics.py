@@ -45,6 +45,7 @@ class _ReportCollector(Collector):
         router = self._report["Router"]
         yield from _connection_metrics(router)
         yield from _host_metrics(self._report)
+        yield from _conflict_metrics(self._report)
         if "IPAM" in self._report:
             yield from _address_metrics(self._report["IPAM"], router["Name"])
         if "DNS" in self._report:
@@ -86,6 +87,19 @@ def _host_metrics(report: Report) -> Iterator[Metric]:
         if host.has_problem:
             problems.add_metric((host.label, host.key, host.state.name.lower()), 1)
     yield problems
+
+
+def _conflict_metrics(report: Report) -> Iterator[Metric]:
+    yield GaugeMetricFamily(
+        "weave_duplicate_addresses",
+        "Number of addresses that are in use on several hosts.",
+        value=len(report.get("DuplicateAddresses", ())),
+    )
+    yield GaugeMetricFamily(
+        "weave_overlapping_networks",
+        "Number of shared networks whose subnet overlaps that of an older one.",
+        value=len({overlap["Network"] for overlap in report.get("OverlappingNetworks", ())}),
+    )
 
 
 def _address_metrics(ipam: Ipam, own_name: str) -> Iterator[Metric]:

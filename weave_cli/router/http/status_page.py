@@ -28,6 +28,8 @@ from weave_cli.net.ipv6 import find_ipv4
 from weave_cli.net.roles import Role
 from weave_cli.router_api.report.host_states import (
     Host,
+    list_affected,
+    list_duplicate_problems,
     list_hosts,
     list_local_problems,
     list_notes,
@@ -78,9 +80,8 @@ def make_overview(
     problems = list(list_local_problems(report))
     own = Host(key=router["Name"], label=router["NickName"], is_in_mesh=True)
     hosts = sorted([own, *others], key=lambda host: not host.needs_attention)
-    network_problems = report.get("NetworkProblems", [])
-    affected = {problem["Name"] for problem in network_problems} | ({own.key} if problems else set())
-    is_healthy, summary = summarize(others, problems, network_problems)
+    affected = list_affected(report) | ({own.key} if problems else set())
+    is_healthy, summary = summarize(others, problems, affected)
     lines = choose_lines(router, others)
     labels = {host.key: host.label for host in hosts if host.is_in_mesh}
     unlinked = defaultdict(list)
@@ -100,7 +101,7 @@ def make_overview(
         "isHealthy": is_healthy,
         "summary": summary,
         "about": " · ".join(about),
-        "problems": problems,
+        "problems": [*list_duplicate_problems(report), *problems],
         "notes": list(filter(None, (*list_notes(others), describe_versions(report)))),
         "networks": _list_networks(report, networks, exposures or {}, labels),
         "lines": lines.pairs,

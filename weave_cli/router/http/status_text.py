@@ -8,7 +8,9 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable
 
+from weave_cli.router_api.report.address_conflicts import describe_overlap_with_fix
 from weave_cli.router_api.report.exposures import describe_exposure
+from weave_cli.router_api.report.host_states import list_duplicate_problems
 from weave_cli.router_api.report.networks import describe_with_fix
 from weave_cli.router_api.report.report_states import (
     CONNECTION_STATES,
@@ -132,6 +134,8 @@ def _router_block(report: Report) -> str:
         *(("NameConflict", describe_conflict(conflict)) for conflict in router.get("NameConflicts", ())),
         *(("Exposed", describe_exposure(exposure)) for exposure in report.get("Exposures", ())),
         *(("NetworkProblem", describe_with_fix(problem)) for problem in report.get("NetworkProblems", ())),
+        *(("Duplicate", text) for text in list_duplicate_problems(report)),
+        *(("Overlap", describe_overlap_with_fix(row)) for row in report.get("OverlappingNetworks", ())),
         *([("Note", describe_versions(report))] if "OtherVersions" in report else []),
         *_describe_old_password(router),
         *([] if router.get("IsAdmitted", True) else [("Revoked", REVOKED)]),

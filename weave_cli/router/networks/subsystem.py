@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from typing import Any, Final
 
 from weave_cli.base.names import PeerName, format_peer_name
@@ -14,6 +14,8 @@ from weave_cli.router.datapath.datapath import DataPath
 from weave_cli.router.dns.subsystem import DnsSubsystem
 from weave_cli.router.networks.channel import NetworkChannel
 from weave_cli.router.networks.directory import NetworkDirectory
+from weave_cli.router.networks.duplicate_monitor import DuplicateMonitor
+from weave_cli.router.networks.duplicates import Use, list_suspects
 from weave_cli.router.networks.former_blocks import FormerBlocks
 from weave_cli.router.networks.hazards import AddressHazards
 from weave_cli.router.networks.internal_dns_sockets import InternalDnsSockets
@@ -22,6 +24,7 @@ from weave_cli.router.networks.peer_versions import Ask
 from weave_cli.router.networks.placement import SubnetSurvey, list_blocks, overlaps_any
 from weave_cli.router.networks.status import NetworkStatus
 from weave_cli.router.peers.inquiries import InquiryService
+from weave_cli.router_api.report.reports import Report
 
 #: The inquiry topic. weave 0.2.0 and earlier respond with an error; Go routers do not respond.
 FREE_BLOCKS: Final = "free-blocks"
@@ -39,6 +42,8 @@ class NetworksSubsystem:
         survey: Callable[[], Awaitable[SubnetSurvey]],
         list_available: Callable[[], list[Range]],
         ask: Ask,
+        ask_self: Callable[[str, Sequence[str]], Awaitable[Mapping[str, Any]]],
+        find_owner: Callable[[int], PeerName | None],
         count_free: Callable[[Cidr], int],
         is_owner_away: Callable[[], bool],
         list_owners: Callable[[], Collection[PeerName]],
@@ -49,7 +54,7 @@ class NetworksSubsystem:
         """Build the network channel and directory, and connect them to the data path.
 
         dns: None without weaveDNS. list_owners: the other hosts that own addresses. For the other callbacks,
-        see NetworkChannel, NetworkDirectory, AddressHazards and NetworkStatus.
+        see NetworkChannel, NetworkDirectory, AddressHazards, DuplicateMonitor and NetworkStatus.
         """
         options = context.options
         self._context = context
@@ -96,6 +101,16 @@ class NetworksSubsystem:
             uses_latest=self.monitor.arbiter.uses_latest,
             label=label,
         )
+        self.duplicates = DuplicateMonitor(
+            context.node,
+            self.channel,
+            list_suspects=self._list_suspects,
+            find_owner=find_owner,
+            ask=ask,
+            ask_self=ask_self,
+        )
+        if self._records is not None:
+            self._records.on_repeated.append(self.duplicates.check_soon)
         self.status: NetworkStatus = NetworkStatus(
             context.node, self.channel, self.monitor, ask=ask, count_free=count_free
         )
@@ -108,10 +123,16 @@ class NetworksSubsystem:
     def start(self) -> None:
         self.monitor.start()
         self.status.versions.start()
+        self.duplicates.start()
 
     def stop(self) -> None:
         self.monitor.stop()
         self.status.versions.stop()
+        self.duplicates.stop()
+
+    def add_to(self, report: Report) -> None:
+        self.status.add_to(report)
+        self.duplicates.add_to(report)
 
     def peers_forgotten(self, names: frozenset[PeerName]) -> None:
         self.channel.peers_forgotten(names)
@@ -125,8 +146,15 @@ class NetworksSubsystem:
         return self._is_reachable(peer) and self.monitor.arbiter.uses_latest(peer)
 
     def _list_users(self, address: int) -> set[PeerName]:
-        members = self._records.find_address(address) if self._records else ()
+        members = self._records.find_address(address) if self._records is not None else ()
         return {member.stored.origin for member in members} - {self._context.name}
+
+    def _list_suspects(self) -> set[Use]:
+        exposures = {peer: report.exposures for peer, report in self.monitor.reports.current().items()}
+        uses = list_suspects(self._records, exposures, self._context.options.address_range)
+        # The containers of a host that does not respond may have been replaced.
+        silent = self._registry.silent if self._registry else frozenset()
+        return {use for use in uses if use.host not in silent}
 
     def _members_changed(self) -> None:
         self._datapath.set_isolated_members(self.channel.members())

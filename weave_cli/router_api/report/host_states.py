@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Sequence, Set
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Final
@@ -14,6 +14,10 @@ from typing import Final
 from weave_cli.base.connection_failures import INCOMPATIBILITIES, Failure, FailureCode
 from weave_cli.base.escaping import quote_argument
 from weave_cli.base.host_port import host_of
+from weave_cli.router_api.report.address_conflicts import (
+    describe_duplicate_with_fix,
+    describe_overlap_with_fix,
+)
 from weave_cli.router_api.report.advice import (
     ADD_ADDRESS_FAMILY,
     NO_ADDRESS_FAMILY,
@@ -30,7 +34,6 @@ from weave_cli.router_api.report.connections import (
     find_slowdown,
     is_needed,
 )
-from weave_cli.router_api.report.networks import NetworkProblem
 from weave_cli.router_api.report.report_states import (
     REVOKED,
     RingState,
@@ -65,6 +68,7 @@ GONE_AFTER_S: Final = 24 * 3600
 _RESTART_S: Final = 180
 #: Grace period for a new connection.
 _CONNECT_S: Final = 10
+_MAX_DUPLICATES: Final = 10
 _MAX_NOTES: Final = 4
 
 
@@ -191,6 +195,7 @@ def list_local_problems(report: Report) -> Iterator[str]:
         yield REVOKED
     if "Storage" in report:
         yield describe_storage(report["Storage"])
+    yield from map(describe_overlap_with_fix, report.get("OverlappingNetworks", ())[:_MAX_NOTES])
     if (ipam := report.get("IPAM")) is None:
         return
     if "Refusal" in ipam:
@@ -203,6 +208,21 @@ def list_local_problems(report: Report) -> Iterator[str]:
         yield "containers are waiting for addresses"
 
 
+def list_duplicate_problems(report: Report) -> list[str]:
+    """The first few duplicate addresses, each with its fix."""
+    duplicates = report.get("DuplicateAddresses", [])
+    problems = report.get("NetworkProblems", [])
+    texts = [describe_duplicate_with_fix(duplicate, problems) for duplicate in duplicates[:_MAX_DUPLICATES]]
+    rest = len(duplicates) - _MAX_DUPLICATES
+    return [*texts, f"more duplicate addresses: {rest}; see 'weave doctor'"] if rest > 0 else texts
+
+
+def list_affected(report: Report) -> set[str]:
+    """The peer names of the hosts that do not follow a network, or have a duplicate address."""
+    users = (user for duplicate in report.get("DuplicateAddresses", ()) for user in duplicate["Users"])
+    return {entry["Name"] for entry in (*report.get("NetworkProblems", ()), *users)}
+
+
 def list_notes(hosts: Sequence[Host]) -> list[str]:
     """The first few distinct notes."""
     notes = list(dict.fromkeys(host.note for host in hosts if host.note))
@@ -211,12 +231,14 @@ def list_notes(hosts: Sequence[Host]) -> list[str]:
 
 
 def summarize(
-    hosts: Sequence[Host], local_problems: Sequence[str], network_problems: Sequence[NetworkProblem] = ()
+    hosts: Sequence[Host], local_problems: Sequence[str], affected: Set[str] = frozenset()
 ) -> tuple[bool, str]:
-    """Return whether all hosts are healthy, and a summary whose count includes this host."""
-    affected = {problem["Name"] for problem in network_problems}
+    """Return whether all hosts are healthy, and a summary whose count includes this host.
+
+    affected: from `list_affected`.
+    """
     unhealthy = sum(host.needs_attention or host.key in affected for host in hosts)
-    if local_problems or any(problem["IsLocal"] for problem in network_problems):
+    if local_problems or affected - {host.key for host in hosts}:
         unhealthy += 1
     if not hosts:
         return not unhealthy, "this host is the only one"

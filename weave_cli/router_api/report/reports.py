@@ -10,6 +10,7 @@ from enum import StrEnum
 from typing import Any, Final, NotRequired, TypedDict
 
 from weave_cli.router_api.container_records import ContainerData
+from weave_cli.router_api.report.address_conflicts import DuplicateAddress, NetworkOverlap
 from weave_cli.router_api.report.exposures import ExposureStatus
 from weave_cli.router_api.report.networks import NetworkProblem
 from weave_cli.router_api.report.shortcut import ShortcutReport
@@ -430,6 +431,10 @@ class Report(TypedDict):
     """The addresses from `weave expose`; present only if there are any."""
     NetworkProblems: NotRequired[list[NetworkProblem]]
     """The hosts that do not follow a shared network's definition; present only if there are any."""
+    DuplicateAddresses: NotRequired[list[DuplicateAddress]]
+    """The addresses that are in use on several hosts; present only if there are any."""
+    OverlappingNetworks: NotRequired[list[NetworkOverlap]]
+    """The shared networks whose subnets overlap; present only if there are any."""
     OtherVersions: NotRequired[dict[str, str]]
     """The versions that differ from this router's, by peer name; present only if there are any."""
     RefusedPrograms: NotRequired[list[RefusedProgram]]

@@ -32,6 +32,8 @@ WEAVE_METRICS = {
     "weave_connection_terminations_total": "counter",
     "weave_hosts": "gauge",
     "weave_host_problem": "gauge",
+    "weave_duplicate_addresses": "gauge",
+    "weave_overlapping_networks": "gauge",
     "weave_ips": "gauge",
     "weave_max_ips": "gauge",
     "weave_dns_entries": "gauge",
@@ -115,12 +117,14 @@ def test_ipam_and_dns_metrics_cover_this_host_and_unreachable_peers() -> None:
     ]
     assert actual == [
         "weave_dns_entries 1",
+        "weave_duplicate_addresses 0",
         "weave_ipam_pending_allocates 1",
         "weave_ipam_pending_claims 0",
         "weave_ipam_unreachable_count 1",
         "weave_ipam_unreachable_percentage 12.5",
         'weave_ips{state="local-used"} 3',
         "weave_max_ips 1000",
+        "weave_overlapping_networks 0",
     ]
 
 
@@ -131,6 +135,8 @@ def test_disabled_components_have_no_metrics() -> None:
         "weave_connections",
         "weave_hosts",
         "weave_host_problem",
+        "weave_duplicate_addresses",
+        "weave_overlapping_networks",
         "weave_connection_terminations_total",
     }
 

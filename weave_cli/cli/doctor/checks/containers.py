@@ -48,6 +48,7 @@ def check_containers(context: CheckContext) -> Iterator[Finding]:
     yield from check_mtus(with_network)
     yield from check_interfaces(with_network)
     unrecorded: Sequence[UnrecordedAddress] = ()
+    used: Sequence[UsedAddress] = ()
     if context.ipam:
         used = list_used(client)
         api = RouterClient(context.settings.http_address)
@@ -57,7 +58,7 @@ def check_containers(context: CheckContext) -> Iterator[Finding]:
     yield from _check_endpoints(
         client, [container for container in with_network if container.name not in explained]
     )
-    yield from check_duplicates(context, reported={entry.used.cidr.address for entry in unrecorded})
+    yield from check_duplicates(context, used, reported={entry.used.cidr.address for entry in unrecorded})
     yield from check_docker_ipam(context)
     yield from _check_networks(client)
     yield from check_blocked_names(context, with_network)

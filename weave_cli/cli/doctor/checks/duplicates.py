@@ -1,4 +1,4 @@
-"""Checks for addresses outside the allocator's control that are, or may become, duplicates across hosts."""
+"""Checks for addresses that are, or may become, duplicates across hosts."""
 
 from __future__ import annotations
 
@@ -9,13 +9,22 @@ from contextlib import suppress
 from weave_cli.base.errors import RouterError
 from weave_cli.base.names import HOST_LINK_PREFIX, host_link
 from weave_cli.cli.doctor.context import CheckContext
-from weave_cli.cli.doctor.findings import Finding, failure, note, warning
+from weave_cli.cli.doctor.findings import Finding, as_comment, failure, note, warning
 from weave_cli.engine import lookup
 from weave_cli.engine.facts import read_endpoints
 from weave_cli.host.devices.bridge_addresses import list_bridge_addresses, list_bridge_macs
-from weave_cli.net.addresses import format_address, parse_any_address
+from weave_cli.net.addresses import format_address, is_address6, parse_any_address, parse_cidr
 from weave_cli.net.networks import list_uncoordinated_subnets
 from weave_cli.router_api import endpoints
+from weave_cli.router_api.report.address_conflicts import (
+    ASK_DOCTOR,
+    DuplicateAddress,
+    describe_duplicate,
+    find_network_fix,
+    format_replacement,
+    list_yielding,
+)
+from weave_cli.router_api.report.address_use import AddressSource, UsedAddress
 from weave_cli.router_api.report.duplicate_addresses import (
     IN_USE,
     MAX_ADDRESSES,
@@ -24,25 +33,69 @@ from weave_cli.router_api.report.duplicate_addresses import (
     make_mac_key,
     read_users,
 )
+from weave_cli.router_api.report.networks import NetworkProblem
 from weave_cli.router_api.sync import RouterClient
 
 
-def check_duplicates(context: CheckContext, *, reported: Set[int]) -> Iterator[Finding]:
+def check_duplicates(
+    context: CheckContext, used: Sequence[UsedAddress], *, reported: Set[int]
+) -> Iterator[Finding]:
     """Find addresses that are in use more than once.
 
-    `reported` has the addresses that already have a finding.
+    used: this host's addresses from weave. reported: the addresses that already have a finding.
     """
+    by_address = {use.cidr.address: use for use in used}
+    explained = set(reported)
+    if report := context.report:
+        for duplicate in report.get("DuplicateAddresses", ()):
+            address = parse_any_address(duplicate["Address"])
+            is_local = any(user["IsLocal"] for user in duplicate["Users"])
+            # For an address that is not the allocator's, the check of this host's bridges knows the fix.
+            if address not in explained and (duplicate["IsAllocated"] or not is_local):
+                explained.add(address)
+                yield explain_duplicate(duplicate, report.get("NetworkProblems", []), by_address.get(address))
     has_peers = any(peer.responds for peer in context.peers)
     if has_peers:
-        yield from _check_ips(context, reported)
+        yield from _check_ips(context, by_address, explained)
     yield from _check_macs(context, has_peers=has_peers)
 
 
-def _check_ips(context: CheckContext, reported: Set[int]) -> Iterator[Finding]:
+def explain_duplicate(
+    duplicate: DuplicateAddress, problems: Sequence[NetworkProblem], local: UsedAddress | None
+) -> Finding:
+    """Describe a duplicate from the router's report. local: this host's use of the address, if any."""
+    yielding = list_yielding(duplicate)
+    own = next((user for user in yielding if user["IsLocal"]), None)
+    if own is None:
+        commands = (f"on {user['NickName']}: {format_replacement(user, problems)}" for user in yielding)
+        fix = as_comment("; ".join(commands))
+    elif command := find_network_fix(own, problems):
+        fix = command
+    elif local is not None:
+        fix = local.replacement
+    elif own["Container"]:
+        fix = as_comment(f"give container {own['Container']} another address")
+    else:
+        fix = as_comment(f"run 'weave hide --network {own['Network']}', and expose it with the same options")
+    return failure(
+        "containers.duplicate",
+        describe_duplicate(duplicate),
+        why="connections may reach the wrong one",
+        fix=fix,
+    )
+
+
+def _check_ips(
+    context: CheckContext, used: Mapping[int, UsedAddress], reported: Set[int]
+) -> Iterator[Finding]:
+    present = [entry for entry in list_bridge_addresses() if entry.port]
+    # The same fix replaces an interface's IPv6 address, which follows from its IPv4 address.
+    explained = {entry.port for entry in present if entry.cidr.address in reported}
     entries = {
         make_key(entry.bridge, entry.cidr.address): entry
-        for entry in list_bridge_addresses()
-        if entry.port and entry.cidr.address not in reported
+        for entry in present
+        if entry.cidr.address not in reported
+        and not (entry.port in explained and is_address6(entry.cidr.address))
     }
     try:
         users = _find_other_users(context, list(entries))
@@ -63,14 +116,28 @@ def _check_ips(context: CheckContext, reported: Set[int]) -> Iterator[Finding]:
         entry = entries[key]
         ip = format_address(entry.cidr.address)
         name = attached.get(entry.port) or connected.get(ip, f"on port {entry.port}")
+        others = ", ".join(sorted(hosts))
+        if _is_allocated_here(context, entry.cidr.address, used):
+            fix = as_comment(f"the address belongs to this host; on {others}: {ASK_DOCTOR}")
+        elif entry.port in attached:
+            fix = f"weave detach {entry.cidr} {name} && weave attach {name}"
+        else:
+            fix = f"# give the container another address: {UNIQUE_ADDRESSES_HINT}"
         yield failure(
             "containers.duplicate",
-            f"container {name} has the address {ip}, which is also in use on {', '.join(sorted(hosts))}",
+            f"container {name} has the address {ip}, which is also in use on {others}",
             why="connections may reach either of them",
-            fix=f"weave detach {entry.cidr} {name} && weave attach {name}"
-            if entry.port in attached
-            else f"# give the container another address: {UNIQUE_ADDRESSES_HINT}",
+            fix=fix,
         )
+
+
+def _is_allocated_here(context: CheckContext, address: int, used: Mapping[int, UsedAddress]) -> bool:
+    """Whether the allocator gave a container this address. Those that it has lost are reported earlier."""
+    use = used.get(address)
+    if use is None or context.ipam is None:
+        return False
+    is_automatic = use.assigned_by is AddressSource.DOCKER and not use.is_fixed
+    return is_automatic or address in parse_cidr(context.ipam["Range"]).network
 
 
 def _check_macs(context: CheckContext, *, has_peers: bool) -> Iterator[Finding]:

@@ -7,6 +7,7 @@ from typing import Final
 
 from weave_cli.cli.doctor.findings import Finding, as_comment, failure, note, warning
 from weave_cli.router_api.network_copies import CopyState
+from weave_cli.router_api.report.address_conflicts import advise_on_overlap, describe_overlap
 from weave_cli.router_api.report.networks import NetworkProblem, describe_problem, format_fix
 from weave_cli.router_api.report.reports import Report
 from weave_cli.router_api.report.versions import describe_versions
@@ -25,6 +26,13 @@ def check_networks(report: Report | None) -> Iterator[Finding]:
         verdict = failure if state == CopyState.BLOCKED else warning
         why = _CONSEQUENCES.get(state, "containers there may be unable to use the network")
         yield verdict(f"networks.{state}", describe_problem(problem), why=why, fix=_advise(problem))
+    for overlap in report.get("OverlappingNetworks", ()) if report else ():
+        yield warning(
+            "networks.overlap",
+            describe_overlap(overlap),
+            why="no container can join both, and those of the newer one may get no address",
+            fix=as_comment(advise_on_overlap(overlap)),
+        )
 
 
 def check_versions(report: Report | None) -> Iterator[Finding]:

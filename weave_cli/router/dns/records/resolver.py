@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from typing import Final, NamedTuple, TypeVar
 
+from weave_cli.base.names import PeerName
 from weave_cli.net.roles import Role
 from weave_cli.router.dns.records.table import Member, RecordTable, fold_relative
 from weave_cli.router.dns.registry.entries import Entry
@@ -117,7 +118,7 @@ class NameResolver:
         name = fold_relative(question.name)
         if question.is_in_domain:
             name = name.removesuffix(self._suffix)
-            entries = self._names.find(question.name)
+            entries = self._without_ambiguous_entries(self._names.find(question.name))
             if any(map(self._is_spoke, entries)) and client.get().is_pending:
                 return client.conclude(None)  # the answer depends on the client's role
             if entries := [entry for entry in entries if self._is_visible(entry, name, question, client)]:
@@ -237,19 +238,33 @@ class NameResolver:
     def _without_ambiguous(self, members: Sequence[Member]) -> list[Member]:
         """Drop remote containers whose address is also used, on another host, by one without this name."""
         named = {member.stored.record.id for member in members}
+        return [
+            member
+            for member in members
+            if not self._is_ambiguous(member.stored.origin, member.endpoint, named)
+        ]
 
-        def is_ambiguous(member: Member) -> bool:
-            # Only this host's endpoints have an interface.
-            return not member.endpoint.interface and any(
-                other.stored.origin != member.stored.origin
-                and other.endpoint.network_id == member.endpoint.network_id
-                and other.stored.record.id not in named
-                and self._is_live(other)
-                for address in member.endpoint.addresses
-                for other in self._records.find_address(address)
+    def _without_ambiguous_entries(self, entries: Sequence[Entry]) -> Sequence[Entry]:
+        """The registry drops these too, but only if the address's other user has an explicit name."""
+        named = {entry.container_id for entry in entries}
+        return [
+            entry
+            for entry in entries
+            if not any(
+                self._is_ambiguous(entry.origin, target, named) for target in self._find_endpoints(entry)
             )
+        ]
 
-        return [member for member in members if not is_ambiguous(member)]
+    def _is_ambiguous(self, origin: PeerName, endpoint: EndpointRecord, named: Collection[str]) -> bool:
+        # Only this host's endpoints have an interface.
+        return not endpoint.interface and any(
+            other.stored.origin != origin
+            and other.endpoint.shares_bridge_with(endpoint)
+            and other.stored.record.id not in named
+            and self._is_live(other)
+            for address in endpoint.addresses
+            for other in self._records.find_address(address)
+        )
 
     def _is_live(self, member: Member) -> bool:
         return not member.stored.is_former and member.stored.origin not in self._registry.silent

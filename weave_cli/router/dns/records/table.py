@@ -40,6 +40,8 @@ class _MemberIndex:
     def __init__(self, list_keys: Callable[[EndpointRecord], Iterable[str]]) -> None:
         self._list_keys = list_keys
         self.members: dict[str, tuple[Member, ...]] = {}
+        self.repeated: set[str] = set()
+        """The keys with more than one member."""
 
     def replace(self, old: StoredRecord | None, new: StoredRecord | None) -> None:
         added = self._group(new)
@@ -49,6 +51,10 @@ class _MemberIndex:
                 self.members[key] = members
             else:
                 del self.members[key]
+            if len(members) > 1:
+                self.repeated.add(key)
+            else:
+                self.repeated.discard(key)
 
     def _group(self, stored: StoredRecord | None) -> dict[str, list[Member]]:
         groups: dict[str, list[Member]] = {}
@@ -73,6 +79,8 @@ class RecordTable:
         self.size = 0
         #: The number of this host's endpoints on isolated networks.
         self.isolated_clients = 0
+        #: Called after each change while an address is in more than one record.
+        self.on_repeated: list[Callable[[], None]] = []
         self._records: dict[PeerName, dict[str, StoredRecord]] = {}
         self._sizes = Counter[PeerName]()
         self._networks = Counter[str]()
@@ -107,6 +115,10 @@ class RecordTable:
 
     def find_address(self, address: int) -> tuple[Member, ...]:
         return self._by_address.members.get(str(address), ())
+
+    def list_repeated_addresses(self) -> list[int]:
+        """The addresses that are in more than one record. Only for the thread that changes the table."""
+        return list(map(int, self._by_address.repeated))
 
     def find_interface(self, interface: str) -> tuple[Member, ...]:
         return self._by_interface.members.get(interface, ())
@@ -144,6 +156,8 @@ class RecordTable:
                 for endpoint in stored.record.endpoints:
                     self._count(endpoint, sign)
         self.generation += 1
+        for callback in self.on_repeated if self._by_address.repeated else ():
+            callback()
 
     def _remember(self, record: ContainerRecord) -> None:
         former = self._former_networks

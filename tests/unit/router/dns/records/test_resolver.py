@@ -279,3 +279,10 @@ def test_name_exists_while_there_are_names_below_it(names: Names) -> None:
         assert names.ask(SHOP, "sub.weave.local") == names.ask(SHOP, "X.sub.weave.local") == "NOERROR"
         names.harness.registry.remove(container=owner, now=NOW)
     assert names.ask(SHOP, "sub.weave.local") == "NXDOMAIN"
+
+
+def test_an_explicit_name_does_not_lead_to_a_nameless_container_with_the_same_address(names: Names) -> None:
+    names.put(make_record("db", "10.32.0.7", network="weave"), "sql")
+    assert names.ask(PLAIN, "sql.weave.local") == "10.32.0.7"
+    names.put(make_record("web", "10.32.0.7", network="weave"), origin=THIRD)
+    assert names.ask(PLAIN, "sql.weave.local") == "NXDOMAIN"
