@@ -139,6 +139,9 @@ class Allocator(RingPeer):
         for cidr in self._pool.allocations.find(ident, Range(address, address + 1)):
             self._pool.release(ident, cidr)
 
+    def list_pending_claims(self) -> list[PendingClaim]:
+        return list(self._operations.claims)
+
     def owner_of(self, address: int) -> str | None:
         return self._pool.allocations.owner_of(address)
 

@@ -145,12 +145,14 @@ class AllocatorService:
         offset = self._find_offset(ident, _single_address(address))
         if not self.recovery.intercept_release(owner_name(ident, address), address):
             owner = format_address(address) if offset else ident
+            self._cancel_late_claims(owner)
             had_former = self._drop_former_counterparts(address, offset) if offset else False
             if not had_former or self._allocator.cidrs_of(owner):
                 self._allocator.free(owner, address - offset, self._clock())
         self._pump()
 
     def delete(self, ident: str, *, reuse_last: bool = False) -> None:
+        self._cancel_late_claims(ident)
         cidrs = self._allocator.cidrs_of(ident)
         intercepted = [cidr for cidr in cidrs if self.recovery.intercept_release(ident, cidr.address)]
         if not intercepted or len(intercepted) < len(cidrs):
@@ -253,6 +255,16 @@ class AllocatorService:
     def _find_offset(self, ident: str, part: Range) -> int:
         """Container address minus allocated address, for these container addresses."""
         return self._offsets.find(part) if _is_anonymous(ident) else 0
+
+    def _cancel_late_claims(self, owner: str) -> None:
+        """Drop the claims for an address that is released. If they were granted, it would never be freed."""
+        if not is_anonymous_owner(owner):
+            return
+        for claim in self._allocator.list_pending_claims():
+            has_caller = claim.request in self._waiting
+            if claim.ident == owner and not has_caller:
+                self._late_claims.pop(claim.request or 0, None)
+                self._allocator.drop_claim(owner, claim.cidr.address)
 
     def _check_safe(self, cidr: Cidr, offset: int) -> None:
         """Refuse an address that another host may use although its counterpart is free."""

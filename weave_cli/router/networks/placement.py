@@ -146,13 +146,15 @@ class SubnetOffsets:
         """Compute the offsets of these networks.
 
         If concurrently created subnets overlap, only the older one is mapped, because no address may have
-        two counterparts. Removed networks are mapped last; Docker may still have containers on them.
+        two counterparts. Removed networks are mapped last, newest first; Docker may still have containers on
+        them.
         """
         offsets = cls()
-        outside = (network for network in definitions if network.allocated_from is not None)
-        for network in sorted(
-            outside, key=lambda network: (network.is_removed, network.version, network.subnet)
-        ):
+        outside = [network for network in definitions if network.allocated_from is not None]
+        outside.sort(key=lambda network: (network.version, network.subnet))
+        active = [network for network in outside if not network.is_removed]
+        removed = [network for network in reversed(outside) if network.is_removed]
+        for network in (*active, *removed):
             subnet = read_subnet(network.subnet)
             offsets._add(subnet.network, subnet.address - network.reserved.address)
         return offsets

@@ -218,3 +218,19 @@ def test_a_release_also_frees_the_counterpart_in_a_former_block(addresses: Addre
     assert addresses.allocated() == {"10.32.8.1/24", "10.32.20.1/24"}
     addresses.service.free("10.48.8.1", parse_address("10.48.8.1"))
     assert not addresses.allocated()
+
+
+def test_a_release_cancels_the_claim_for_a_counterpart_of_an_unreachable_host(addresses: Addresses) -> None:
+    addresses.allocate("10.48.8.0/24")
+    addresses.router.allocator.pool.grant(parse_cidr("10.32.20.0/24").network, BIG)
+    addresses.networks = [replace(SHOP, allocated_from="10.32.20.0/24")]
+    addresses.service.networks_changed()
+    assert addresses.router.allocator.list_pending_claims()
+    addresses.service.delete("10.48.8.1")
+    assert not addresses.router.allocator.list_pending_claims()
+
+
+def test_the_subnet_that_was_removed_last_keeps_its_counterpart() -> None:
+    earlier = replace(SHOP, version=1, is_removed=True, allocated_from="10.32.20.0/24")
+    offsets = SubnetOffsets.of([earlier, replace(SHOP, is_removed=True)])
+    assert offsets.find(parse_cidr(SHOP.subnet).network) == 16 << 16
