@@ -6,6 +6,7 @@ import json
 
 import pytest
 
+from tests.advice import covers
 from tests.lab.browser import open_page
 from tests.lab.checks import assert_refused, resolves, until, wait_for_ping
 from tests.lab.doctor.test_fixes import diagnose, find_fix
@@ -94,6 +95,7 @@ def test_a_recreated_network_does_not_repeat_the_addresses_of_an_absent_host(two
     assert not problems(host1)
 
 
+@covers("containers.duplicate: may reach the wrong one", "networks.overlap")
 def test_subnets_that_hosts_define_apart_are_reported_when_they_meet(two_hosts, tmp_path):
     host1, host2 = two_hosts
     launch_with_equal_shares(two_hosts)
@@ -133,6 +135,7 @@ def diagnose_networks(host):
     return [row for row in diagnose(host) if row["code"].startswith(("networks.", "containers."))]
 
 
+@covers("containers.address: which belongs to")
 def test_a_duplicate_after_a_takeover_is_reported_on_both_hosts(two_hosts):
     host1, host2 = two_hosts
     launch_with_equal_shares(two_hosts)
