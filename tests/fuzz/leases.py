@@ -29,7 +29,7 @@ def seeds() -> list[bytes]:
             ballot=Ballot(number, _THEIRS),
             accepted=Ballot(number, _THEIRS),
             lease=Lease(seconds=10, voters=frozenset({_US}), change=change),
-            flag=change is None,
+            is_forced=change is None,
         )
         for kind in Kind
         for host in (_US, _THEIRS)

@@ -65,7 +65,10 @@ class Kind(IntEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Message:
-    """A request about the lease of `host`, or a response."""
+    """A request about the lease of `host`, or a response.
+
+    The last three fields share `Flag` on the wire, because each occurs in other kinds of messages.
+    """
 
     kind: Kind
     host: PeerName
@@ -76,11 +79,12 @@ class Message:
     stamp_ms: int = 0
     """The requester's uptime, which the response repeats."""
     ring: Ring | None = None
-    flag: bool = False
-    """A flag whose meaning depends on the kind of message.
-
-    In PREPARE: the request comes from `weave rmpeer`. In ACCEPTED: the sender is permanent.
-    """
+    is_forced: bool = False
+    """In a request: it comes from `weave rmpeer`, so voters do not wait for the lease to expire."""
+    offers_vote: bool = False
+    """In ACCEPTED: the sender is permanent, and can become a voter."""
+    is_closed: bool = False
+    """In a stored record, which has the form of a PROMISE: see `Record.is_closed`."""
 
 
 def encode_message(message: Message) -> bytes:
@@ -95,7 +99,7 @@ def encode_message(message: Message) -> bytes:
         "Voters": sorted(lease.voters),
         "Former": sorted(lease.former),
         "Left": lease.has_left,
-        "Flag": message.flag,
+        "Flag": message.is_forced or message.offers_vote or message.is_closed,
     }
     for field, ring in (("Change", lease.change), ("Ring", message.ring)):
         if ring is not None and not ring.is_empty:
@@ -110,8 +114,9 @@ def decode_message(data: bytes) -> Message:
         raise RemoteProtocolError(f"lease message of unknown kind {value['Kind']}")
     if value["Seconds"] and not MIN_LEASE_S <= value["Seconds"] <= MAX_LEASE_S:
         raise RemoteProtocolError(f"lease of {value['Seconds']} s")
+    kind = Kind(value["Kind"])
     return Message(
-        kind=Kind(value["Kind"]),
+        kind=kind,
         host=decode_peer(value["Host"]),
         ballot=_decode_ballot(value["Ballot"]),
         accepted=_decode_ballot(value["Accepted"]),
@@ -124,7 +129,9 @@ def decode_message(data: bytes) -> Message:
             change=_decode_entries(value["Change"]),
         ),
         ring=_decode_entries(value["Ring"]),
-        flag=value["Flag"],
+        is_forced=value["Flag"] and kind in (Kind.PREPARE, Kind.ACCEPT),
+        offers_vote=value["Flag"] and kind is Kind.ACCEPTED,
+        is_closed=value["Flag"] and kind is Kind.PROMISE,
     )
 
 

@@ -112,7 +112,7 @@ class LeasePeer(Gossiper, ABC):
         if not current.is_prepared and response.accepted > current.accepted:
             current.accepted = response.accepted
             current.lease = response.lease
-        if current.is_prepared and response.flag and source not in self._permanent:
+        if response.offers_vote and source not in self._permanent:
             self._permanent.add(source)
             self.wake(now)
         sent_at = min(response.stamp_ms / 1000, self._uptime())
@@ -131,16 +131,17 @@ class LeasePeer(Gossiper, ABC):
         if source == host:
             record.heard_at = record.busy_at
         voters = request.lease.voters | request.lease.former | record.lease.voters
+        is_voter = self._us in voters
+        has_expired = record.remaining_s(self._uptime()) <= 0
+        may_prepare = source == host or request.is_forced or has_expired
         if request.kind is Kind.ACCEPT:
             if request.ballot != record.accepted or record.is_closed:
                 self.wake(now)
             is_granted = table.accept(host, request.ballot, request.lease)
             response = Message(
-                kind=Kind.ACCEPTED, host=host, ballot=request.ballot, flag=not self.is_ephemeral
+                kind=Kind.ACCEPTED, host=host, ballot=request.ballot, offers_vote=not self.is_ephemeral
             )
-        elif self._us in voters and (
-            source == host or request.flag or record.remaining_s(self._uptime()) <= 0
-        ):
+        elif is_voter and may_prepare:
             is_granted = table.promise(host, request.ballot)
             # A host that continues from its own proposal already has all changes to its ranges.
             is_informed = source == host == record.accepted.proposer and request.accepted == record.accepted
@@ -151,7 +152,7 @@ class LeasePeer(Gossiper, ABC):
             return
         if not is_granted:
             self._reject(source, host)
-        elif self._us in voters or response.flag:
+        elif is_voter or response.offers_vote:
             self.channel.unicast(source, encode_message(replace(response, stamp_ms=request.stamp_ms)))
 
     def _reject(self, destination: PeerName, host: PeerName) -> None:
@@ -184,7 +185,7 @@ class LeasePeer(Gossiper, ABC):
             stamp_ms=round(1000 * current.sent_at),
             # It has the changes of earlier leases, which this one replaces.
             ring=self._allocator.ring if current.is_prepared and not current.is_chosen else None,
-            flag=host in self._forced,
+            is_forced=host in self._forced,
         )
         self.channel.broadcast(Requests({host: encode_message(request)}))
         self._count(host, current, current.sent_at, now)

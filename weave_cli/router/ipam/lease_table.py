@@ -74,7 +74,7 @@ class LeaseTable:
                 promised=saved.ballot,
                 accepted=saved.accepted,
                 lease=saved.lease,
-                is_closed=saved.flag,
+                is_closed=saved.is_closed,
             )
             for saved in map(decode_message, store.load_leases())
         }
@@ -155,5 +155,5 @@ class LeaseTable:
 
     def _save(self, host: PeerName) -> None:
         record = self.records[host]
-        message = replace(record.to_message(Kind.PROMISE, host), flag=record.is_closed)
+        message = replace(record.to_message(Kind.PROMISE, host), is_closed=record.is_closed)
         self._store.save_lease(host, encode_message(message))

@@ -38,6 +38,10 @@ from weave_cli.router.ipam.lease_table import LeaseStore, Record, renewal_gap_s
 log = logging.getLogger(__name__)
 
 _TICK_S: Final = 1.0
+#: A request is repeated with each tick, but not at the other times that the leases are checked.
+_RESEND_S: Final = _TICK_S / 2
+#: After this many renewals are missing, a reachable host is reminded of its lease.
+_MISSED_RENEWALS: Final = 3
 #: After the start, requests wait this long for the voters. The plugin's time limit is a little longer.
 _START_S: Final = 7.0
 #: After a new connection, the lease is announced with every tick for this long, while routes appear.
@@ -277,22 +281,29 @@ class Leases(LeasePeer):
 
     def _renew(self, now: float) -> None:
         current = self._rounds.get(self._us)
-        uptime = self._uptime()
         if current is None and not self.is_ephemeral:
             return
         self.was_ephemeral |= self.is_ephemeral
         if current is None or (current.is_chosen and self._has_news(current.lease)):
             self._begin(self._us, now)
-        else:
-            gap_s = renewal_gap_s(current.lease)
-            is_fresh = self._valid_until - current.lease.seconds / 2 + gap_s > uptime >= self._announce_until
-            if not (current.is_chosen and is_fresh) and uptime - current.sent_at >= _TICK_S / 2:
-                self._send(self._us, now)
+        elif self._needs_votes(current) and self._may_resend(current):
+            self._send(self._us, now)
         if (refusal := self.refusal()) is not None:
             if not self._has_lapsed:
                 log.warning("address allocation is blocked: %s", refusal)
             self._has_lapsed = True
             self._listener.on_lapsed(self._list_missing())
+
+    def _needs_votes(self, current: Round) -> bool:
+        """Whether our own lease has yet to be chosen, renewed, or announced to a new neighbour."""
+        uptime = self._uptime()
+        renewed_at = self._valid_until - current.lease.seconds / 2
+        is_renewal_due = uptime >= renewed_at + renewal_gap_s(current.lease)
+        is_announcing = uptime < self._announce_until
+        return not current.is_chosen or is_renewal_due or is_announcing
+
+    def _may_resend(self, current: Round) -> bool:
+        return self._uptime() - current.sent_at >= _RESEND_S
 
     def _has_news(self, lease: Lease) -> bool:
         return bool(self._requests) or replace(lease, change=None) != self._follow(lease, is_chosen=True)
@@ -337,33 +348,49 @@ class Leases(LeasePeer):
     # The leases of other hosts
 
     def _watch(self, host: PeerName, record: Record, now: float, *, is_owner: bool) -> None:
-        uptime = self._uptime()
-        lease = record.lease
-        if self._is_reachable(host) or (self._is_refused(host) and host not in self._forced):
+        """Take the next step for another host's lease: remind the host, take over, or forget it."""
+        is_forced = host in self._forced
+        is_alive = self._is_reachable(host) or (self._is_refused(host) and not is_forced)
+        remaining_s = record.remaining_s(self._uptime())
+        if is_alive:
             self._rounds.pop(host, None)
             self._forced.discard(host)
-            if lease.seconds and uptime > max(record.heard_at, record.busy_at) + 3 * renewal_gap_s(lease):
-                record.busy_at = uptime
-                self._reject(host, host)  # it may have lost its data, and must withdraw the lease
+            self._remind(host, record)
         elif host in self._rounds:
-            if uptime - self._rounds[host].sent_at >= _TICK_S / 2:
+            if self._may_resend(self._rounds[host]):
                 self._send(host, now)
-        elif host in self._forced:
+        elif is_forced:
             self._begin(host, now)
-        elif (remaining_s := record.remaining_s(uptime)) > 0:
+        elif remaining_s > 0:
             return
         elif is_owner:
             # Also for a host that was removed before: it may have been granted more behind a partition.
-            turn = sum(voter < self._us for voter in self._list_reachable(lease))
-            idle_s = min(-remaining_s, uptime - record.busy_at - _TURN_S)
-            is_due = lease.seconds or self._is_pending(lease)
-            if is_due and self._us in lease.voters and idle_s >= turn * _TURN_S and not self._is_leaving:
+            if self._should_take_over(record, expired_s=-remaining_s):
                 self._begin(host, now)
         elif _is_open(record) and not self._is_known(host):
             self._listener.on_removing(host)
             self._table.close(host)
         elif remaining_s < -_RETENTION_S:
             self._table.delete(host)
+
+    def _remind(self, host: PeerName, record: Record) -> None:
+        """Send its lease to a host that has stopped renewing: it may have lost its data."""
+        uptime = self._uptime()
+        last_contact = max(record.heard_at, record.busy_at)
+        has_stopped_renewing = uptime > last_contact + _MISSED_RENEWALS * renewal_gap_s(record.lease)
+        if record.lease.seconds and has_stopped_renewing:
+            record.busy_at = uptime
+            self._reject(host, host)
+
+    def _should_take_over(self, record: Record, *, expired_s: float) -> bool:
+        """Whether this host is the one to propose the takeover of an expired lease now."""
+        lease = record.lease
+        has_something_to_decide = lease.seconds > 0 or self._is_pending(lease)
+        may_inherit = self._us in lease.voters and not self._is_leaving
+        earlier_voters = sum(voter < self._us for voter in self._list_reachable(lease))
+        since_last_turn_s = self._uptime() - record.busy_at - _TURN_S
+        is_our_turn = min(expired_s, since_last_turn_s) >= earlier_voters * _TURN_S
+        return has_something_to_decide and may_inherit and is_our_turn
 
     def _list_reachable(self, lease: Lease) -> set[PeerName]:
         return set(filter(self._is_reachable, lease.voters | lease.former))
