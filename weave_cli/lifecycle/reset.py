@@ -7,7 +7,6 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from typing import Final
 
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import DockerError, RouterError, UsageError
@@ -24,13 +23,13 @@ from weave_cli.deploy.host_state import STAGED_SUFFIX, HostState
 from weave_cli.deploy.image.builder import list_outdated_images, remove_outdated_images
 from weave_cli.deploy.resumer import list_resumers
 from weave_cli.deploy.state_files import clear_state, find_state_directory, save_state, using_state
-from weave_cli.deploy.status import read_report
 from weave_cli.engine import lookup, networks
 from weave_cli.engine.client import Docker
 from weave_cli.engine.docker_retry import DockerRetry
 from weave_cli.engine.facts import OurContainer, RunningContainer, read_row_name
 from weave_cli.host.devices.guest import read_guest
 from weave_cli.host.system.discovery_directory import list_discovery_directory, remove_discovery_directory
+from weave_cli.lifecycle.handover import Handover, warn_about_stopped_router
 from weave_cli.lifecycle.operations import host, storage
 from weave_cli.lifecycle.operations.gateway_bridge import list_gateway_removal, restore_gateway_bridge
 from weave_cli.lifecycle.operations.swarm_plugin import (
@@ -43,11 +42,7 @@ from weave_cli.lifecycle.steps import Step
 from weave_cli.lifecycle.stop import plan_removal, warn_about_proxied
 from weave_cli.router_api.discovery_settings import migrate_settings
 from weave_cli.router_api.report.connections import find_peer
-from weave_cli.router_api.report.report_states import list_owners
 from weave_cli.router_api.sync import RouterClient
-
-#: Time for the router's last gossip to reach other hosts.
-_GOSSIP_GRACE_S: Final = 0.5
 
 
 def plan_reset(
@@ -61,28 +56,26 @@ def plan_reset(
 ) -> Iterator[Step]:
     """Plan a reset.
 
-    force: disconnect attached containers, and do not hand addresses over.
+    force: disconnect attached containers, and continue without a running router.
     dns_steps: undo `weave dns-default`.
     """
     client = session.client
     settings = session.settings
     routers = state.list_instances("router")
-    handover = _Handover()
+    is_running = any(router.process.is_running for router in routers)
+    handover = Handover(session, force=force)
+    leave = Step(handover.leave).showing(handover.list_actions(session))
     if not routers:
         _check_router_name(client, settings)
     if not force and settings.wants_plugin:
         _check_unused(client, keep_config=keep_config)
     if keep_config:
         yield Step(store_peers)
-    elif not force:
-        if routers:
-            _check_running(routers[0].process)
-            yield Step(handover.leave).showing(_list_handover(settings, session.reporter))
-        elif own_containers.has_volume(client, settings.state_volume) or services.list_files():
-            session.reporter.notice(
-                "The router is not running, so this host's addresses were not handed over to other hosts.",
-                NoticeCode.NOT_HANDED_OVER,
-            )
+    elif routers and not force:
+        _check_running(routers[0].process)
+        yield leave
+    elif not is_running and (routers or _has_stored_state(session)):
+        warn_about_stopped_router(session)
     _warn_about_disconnected(client, session.reporter)
 
     yield Step(storage.close).showing(recovery_job.list_removals(client))
@@ -93,6 +86,8 @@ def plan_reset(
             yield Step(try_removal, remove_managed_plugin, retry).showing(list_managed_plugin_removal(client))
         yield Step(try_removal, restore_gateway_bridge, retry).showing(list_gateway_removal(client))
         yield Step(remove_sockets).showing(removals("socket", session.host.list_sockets))
+    if force and is_running and not keep_config:
+        yield leave  # only now, because other hosts may at once allocate the addresses that containers had
     yield Step(handover.wait_for_gossip)
     yield from (plan_removal(instance.process) for instance in (*routers, *state.list_instances("proxy")))
     yield Step(host.remove_resumers).showing(removals("container", partial(list_resumers, client)))
@@ -111,22 +106,9 @@ def plan_reset(
         yield Step(host.remove_units).showing(removals("file", services.list_files))  # last: it may fail
 
 
-class _Handover:
-    """Hands this host's addresses over. Other steps run while the gossip spreads."""
-
-    _gossip_ends_at = 0.0
-
-    def leave(self, session: Session) -> None:
-        session.reporter.progress("handing addresses over")
-        try:
-            RouterClient(session.settings.http_address).leave()
-            self._gossip_ends_at = time.monotonic() + _GOSSIP_GRACE_S
-        except RouterError as error:
-            warning = f"WARNING: addresses were not handed over to other hosts: {error.message}"
-            session.reporter.notice(warning, NoticeCode.NOT_HANDED_OVER)
-
-    def wait_for_gossip(self, session: Session) -> None:
-        session.host.sleep(max(0.0, self._gossip_ends_at - time.monotonic()))
+def _has_stored_state(session: Session) -> bool:
+    has_volume = own_containers.has_volume(session.client, session.settings.state_volume)
+    return has_volume or bool(services.list_files())
 
 
 def try_removal(session: Session, remove: Callable[[Session], None], retry: DockerRetry) -> None:
@@ -197,12 +179,10 @@ def _check_unused(client: Docker, *, keep_config: bool) -> None:
     members = [(network.name, network.describe_members()) for network in ours]
     lines = [f"  network {name}: {description}" for name, description in members if description]
     if lines:
-        rest = (
-            "--keep-config" if keep_config else "(it does not hand this host's addresses over to other hosts)"
-        )
+        command = "weave reset --force --keep-config" if keep_config else "weave reset --force"
         raise DockerError(
             "\n".join(["attached containers would permanently lose their network:", *lines]),
-            hint=f"Remove them first, or disconnect them: weave reset --force {rest}",
+            hint=f"Remove them first, or disconnect them: {command}",
             code=Code.CONTAINERS_ATTACHED,
         )
 
@@ -225,24 +205,6 @@ def _check_running(router: OurContainer) -> None:
             hint="Run 'weave relaunch' and try again. Or skip the handover of addresses: weave reset --force",
             code=Code.ROUTER_STOPPED,
         )
-
-
-def _list_handover(settings: Settings, reporter: Reporter) -> Iterator[PlannedAction]:
-    try:
-        report = read_report(settings)
-    except RouterError as error:
-        reporter.notice(
-            f"WARNING: addresses would not be handed over to other hosts: {error.message}",
-            NoticeCode.NOT_HANDED_OVER,
-        )
-        return
-    if "IPAM" in report and "Refusal" in report["IPAM"]:
-        return  # other peers already own its addresses
-    own = report["Router"]["Name"]
-    owners = list_owners(report["IPAM"], own) if "IPAM" in report else []
-    size = sum(owner.size for owner in owners if owner.name == own)
-    if size and any(entry["Name"] != own for entry in report["Router"]["Peers"]):
-        yield PlannedAction(act="hand over", kind=f"{size} addresses", name="to another host")
 
 
 def _warn_about_disconnected(client: Docker, reporter: Reporter) -> None:

@@ -28,7 +28,7 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 _BASE_URL: Final = "http://localhost"
-_RESPONSE_TIMEOUT_S: Final = 60.0
+RESPONSE_TIMEOUT_S: Final = 60.0
 
 
 class RouterUnreachableError(RouterError):
@@ -59,8 +59,9 @@ def _method(endpoint: Callable[P, Call[T]]) -> Callable[Concatenate[RouterClient
 class RouterClient:
     """Calls the router, on a new connection each time. Most methods are described in `endpoints`."""
 
-    def __init__(self, address: str) -> None:
-        """Create a client for the API at `ip:port`."""
+    def __init__(self, address: str, *, timeout_s: float = RESPONSE_TIMEOUT_S) -> None:
+        """Create a client for the API at `ip:port`. timeout_s: for a response, except to blocking calls."""
+        self._timeout_s = timeout_s
         self._address = address
 
     get_status = _method(endpoints.get_status)
@@ -123,7 +124,7 @@ class RouterClient:
         headers = {"Host": join_host_port(*parse_host_port(self._address)), **call.headers}
         request = requests.Request(call.method, _BASE_URL, headers, data=call.body).prepare()
         request.url = _BASE_URL + call.target  # `prepare` would resolve a name such as ".." to another route
-        timeout_s = None if call.is_blocking else _RESPONSE_TIMEOUT_S
+        timeout_s = None if call.is_blocking else self._timeout_s
         try:
             with open_session(partial(connect_to_router, self._address)) as session:
                 response = session.send(request, timeout=timeout_s, allow_redirects=False)

@@ -2,6 +2,7 @@ from __future__ import annotations
 
 import itertools
 import json
+import socket
 import time
 from collections.abc import Iterator
 from dataclasses import replace
@@ -26,9 +27,17 @@ from weave_cli.lifecycle import reset
 from weave_cli.net.addresses import parse_cidr
 
 
+def report_with_share(hosts: int, gone: tuple[str, ...] = ("host9",), **ipam: object) -> tuple[int, str]:
+    """The report of host1, which owns 700 addresses."""
+    report = mesh_report(hosts, gone=gone)
+    ours = {"Token": "10.32.0.0", "Peer": name_of(1), "Nickname": "host1", "IsKnownPeer": True, "Size": 700}
+    others = [entry for entry in report["IPAM"]["Entries"] or () if entry["Peer"] != name_of(1)]
+    return 200, json.dumps({**report, "IPAM": {**report["IPAM"], "Entries": [ours, *others], **ipam}})
+
+
 @pytest.fixture
 def api() -> Iterator[CannedRouterApi]:
-    with serving({"DELETE /peer": (204, "")}) as served:
+    with serving({"DELETE /peer": (204, ""), "GET /report": report_with_share(2)}) as served:
         yield served
 
 
@@ -46,7 +55,7 @@ def test_reset_leaves_the_mesh_then_removes_networks(
     engine.add_network("bridge", "bridge")
     engine.volumes.add("weavedb")
     reporter = apply(plan_reset, engine, settings, force=False)
-    assert api.asked == [("DELETE /peer", "")]
+    assert [request for request, _ in api.asked] == ["GET /report", "DELETE /peer"]
     assert engine.calls == [
         "stop weaveplugin",
         "remove weaveplugin",
@@ -69,10 +78,6 @@ def test_reset_leaves_the_mesh_then_removes_networks(
 def test_dry_run_of_reset_lists_everything(
     engine: FakeEngine, settings: Settings, api: CannedRouterApi
 ) -> None:
-    report = mesh_report(2, gone=["host9"])
-    ours = {"Peer": name_of(1), "Nickname": "host1", "IsKnownPeer": True, "Size": 700}
-    (report["IPAM"]["Entries"] or [])[0].update(ours)  # type: ignore[typeddict-item]
-    api.answers["GET /report"] = (200, json.dumps(report))
     engine.add_ours("weave")
     engine.add_ours("weaveplugin")
     network = engine.add_network("weave", "weavemesh")
@@ -100,7 +105,9 @@ def test_dry_run_of_reset_lists_everything(
         "remove container weaveplugin",
         "cut off container web from network weave",
         "cut off stopped container db from network weave",
-        *everything[2:],
+        *everything[2:4],
+        everything[0],
+        *everything[4:],
     ]
     assert {request for request, _ in api.asked} == {"GET /report"}
 
@@ -146,17 +153,33 @@ def test_reset_with_a_stopped_router_needs_force(engine: FakeEngine, settings: S
     with pytest.raises(RouterError, match="cannot leave"):
         apply(plan_reset, engine, settings, force=False)
     assert engine.calls == []
-    apply(plan_reset, engine, settings, force=True)
+    reporter = apply(plan_reset, engine, settings, force=True)
+    assert f"weave rmpeer {socket.gethostname()}" in reporter.notices[0]
     assert engine.containers == {}
 
 
-def test_forced_reset_does_not_hand_addresses_over(
+def test_forced_reset_hands_addresses_over(
     engine: FakeEngine, settings: Settings, api: CannedRouterApi
 ) -> None:
     engine.add_ours("weave")
-    apply(plan_reset, engine, settings, force=True)
-    assert api.asked == []
+    assert apply(plan_reset, engine, settings, force=True).notices == []
+    assert ("DELETE /peer", "") in api.asked
     assert engine.containers == {}
+
+
+@pytest.mark.parametrize("force", [False, True])
+def test_reset_without_a_connection_prints_the_fix(engine, settings, api, force):
+    engine.add_ours("weave")
+    api.answers["GET /report"] = report_with_share(1)
+    (notice,) = apply(plan_reset, engine, settings, force=force).notices
+    assert notice.endswith("On one of the other hosts, run: weave rmpeer host1")
+
+
+@pytest.mark.parametrize("report", [report_with_share(1, gone=()), report_with_share(1, Refusal="a copy")])
+def test_reset_of_the_only_host_or_of_a_copy_needs_no_fix(engine, settings, api, report):
+    engine.add_ours("weave")
+    api.answers["GET /report"] = report
+    assert apply(plan_reset, engine, settings, force=True).notices == []
 
 
 def test_reset_refuses_a_foreign_plugin_before_the_router_has_left(

@@ -47,7 +47,7 @@ def stop_proxy() -> None:
 @click.option(
     "--force",
     is_flag=True,
-    help="Disconnect attached containers, and do not hand addresses over",
+    help="Disconnect attached containers, and continue if the router is stopped",
 )
 @click.option("--keep-config", is_flag=True, help="Keep options, peers and membership for 'weave relaunch'")
 @dry_run_option

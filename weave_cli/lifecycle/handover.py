@@ -1,0 +1,109 @@
+"""Hands this host's addresses over during `weave reset`, or says how other hosts get them back."""
+
+from __future__ import annotations
+
+import shlex
+import socket
+import time
+from collections.abc import Iterator
+from contextlib import suppress
+from typing import Final
+
+from weave_cli.base.error_codes import NoticeCode
+from weave_cli.base.errors import RouterError, WeaveError
+from weave_cli.base.plan import PlannedAction
+from weave_cli.deploy.host_config import read_config
+from weave_cli.lifecycle.session import Session
+from weave_cli.router_api.report.host_states import list_hosts
+from weave_cli.router_api.report.report_states import Owner, find_lease, identify_owner, list_owners
+from weave_cli.router_api.report.reports import Report
+from weave_cli.router_api.sync import RESPONSE_TIMEOUT_S, RouterClient
+
+#: Time for the router's last gossip to reach other hosts.
+_GOSSIP_GRACE_S: Final = 0.5
+#: A forced reset is also the remedy for a router that hangs.
+_FORCED_TIMEOUT_S: Final = 10.0
+
+
+class Handover:
+    """Hands this host's addresses over. Other steps run while the gossip spreads."""
+
+    def __init__(self, session: Session, *, force: bool) -> None:
+        timeout_s = _FORCED_TIMEOUT_S if force else RESPONSE_TIMEOUT_S
+        self._router = RouterClient(session.settings.http_address, timeout_s=timeout_s)
+        self._gossip_ends_at = 0.0
+
+    def leave(self, session: Session) -> None:
+        session.reporter.progress("handing addresses over")
+        try:
+            report = self._router.read_report()
+            self._router.leave()
+        except RouterError as error:
+            _warn(session, f"WARNING: addresses were not handed over to other hosts: {error.message}")
+            return
+        if _is_connected(report):
+            self._gossip_ends_at = time.monotonic() + _GOSSIP_GRACE_S
+        else:
+            _warn_if_missed(session, report, "were")
+
+    def wait_for_gossip(self, session: Session) -> None:
+        session.host.sleep(max(0.0, self._gossip_ends_at - time.monotonic()))
+
+    def list_actions(self, session: Session) -> Iterator[PlannedAction]:
+        try:
+            report = self._router.read_report()
+        except RouterError as error:
+            _warn(session, f"WARNING: addresses would not be handed over to other hosts: {error.message}")
+            return
+        if not _is_connected(report):
+            _warn_if_missed(session, report, "would be")
+        elif owner := _find_own_share(report):
+            yield PlannedAction(act="hand over", kind=f"{owner.size} addresses", name="to another host")
+
+
+def warn_about_stopped_router(session: Session) -> None:
+    _warn(session, "The router is not running, so this host's addresses were not handed over to other hosts.")
+
+
+def _is_connected(report: Report) -> bool:
+    return any(host.is_in_mesh and not host.is_silent for host in list_hosts(report))
+
+
+def _find_own_share(report: Report) -> Owner | None:
+    """This host's part of the range; None if it has none, or if it is a copy or was taken over."""
+    ipam = report.get("IPAM")
+    if ipam is None or "Refusal" in ipam:
+        return None
+    name = report["Router"]["Name"]
+    return next((owner for owner in list_owners(ipam, name) if owner.name == name and owner.size), None)
+
+
+def _warn_if_missed(session: Session, report: Report, verb: str) -> None:
+    """Print the fix if hosts that are not connected would wait for this one."""
+    owner = _find_own_share(report)
+    if owner is None or not list_hosts(report):
+        return
+    is_removed_by_lease = find_lease(report["IPAM"], owner.name) is not None
+    if not is_removed_by_lease:
+        argument = identify_owner(owner, list_owners(report["IPAM"], owner.name))
+        session.reporter.notice(
+            f"No other host is connected, so this host's addresses {verb} left behind.\n"
+            f"On one of the other hosts, run: weave rmpeer {argument}",
+            NoticeCode.NOT_HANDED_OVER,
+        )
+
+
+def _warn(session: Session, reason: str) -> None:
+    """Print the fix without the router's help, which alone knows whether there are other hosts."""
+    session.reporter.notice(
+        f"{reason}\nIf the mesh has other hosts, run on one of them: weave rmpeer {_read_nickname()}",
+        NoticeCode.NOT_HANDED_OVER,
+    )
+
+
+def _read_nickname() -> str:
+    nickname = None
+    with suppress(WeaveError):  # a reset is also the remedy for a damaged configuration
+        config = read_config()
+        nickname = config.get("router", "--nickname") if config else None
+    return shlex.quote(nickname or socket.gethostname())
