@@ -13,18 +13,19 @@ from weave_cli.cli.doctor.findings import Verdict
 @pytest.mark.parametrize(
     ("owner", "changes", "verdicts"),
     [
-        ("other", {}, [Verdict.WARNING]),
+        ("absent", {}, [Verdict.WARNING]),
+        ("other", {}, [Verdict.NOTE]),
         ("other", {"Free": 1}, [Verdict.OK]),
-        ("other", {"IsRefilling": True}, [Verdict.NOTE]),
-        ("other", {"Minimum": 0}, [Verdict.NOTE]),
+        ("absent", {"IsRefilling": True}, [Verdict.NOTE]),
+        ("absent", {"Minimum": 0}, [Verdict.NOTE]),
         ("us", {}, []),
     ],
 )
-def test_only_a_lasting_lack_is_a_warning(owner: str, changes: Any, verdicts: list[Verdict]) -> None:
+def test_only_an_absent_owner_makes_a_warning(owner: str, changes: Any, verdicts: list[Verdict]) -> None:
     report: Any = {
         "Router": {"Name": "us", "Peers": []},
         "IPAM": {
-            "Entries": [{"Peer": owner, "IsKnownPeer": True, "Size": 256}],
+            "Entries": [{"Peer": owner, "IsKnownPeer": owner != "absent", "Size": 256}],
             "PendingAllocates": None,
             "Reserves": [{"Network": "shop", "Free": 0, "Minimum": 8, "IsRefilling": False, **changes}],
         },

@@ -31,12 +31,16 @@ def check_reserves(report: Report) -> Iterator[Finding]:
         yield note(_CODE, f"{_describe(refilling)} yet")
     if small := [reserve for reserve in empty if not reserve["Minimum"]]:
         yield note(_CODE, f"{_describe(small)}: the subnet is too small for this many hosts", why=_WHY)
-    if lacking := [reserve for reserve in empty if reserve["Minimum"] and not reserve["IsRefilling"]]:
+    lacking = [reserve for reserve in empty if reserve["Minimum"] and not reserve["IsRefilling"]]
+    are_owners_reachable = all(entry["IsKnownPeer"] for entry in ipam["Entries"] or ())
+    if lacking and are_owners_reachable:
+        yield note(_CODE, f"{_describe(lacking)}: few addresses are left there", why=_WHY)
+    elif lacking:
         yield warning(
             _CODE,
             _describe(lacking),
             why=_WHY,
-            fix="weave status ipam  # start unreachable hosts; if there are none, remove unused containers",
+            fix="weave status ipam  # start the unreachable hosts that it lists",
         )
 
 
