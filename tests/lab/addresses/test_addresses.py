@@ -54,7 +54,7 @@ def test_fixed_address_is_unique_across_hosts(launched_pair: TwoHosts) -> None:
     assert "(host1)" in elsewhere.stderr
     again = host1.sh(same)
     assert again.status == 125
-    assert "address 10.32.0.77 is in use by another container of this host" in again.stderr
+    assert "address 10.32.0.77 is in use by container first of this host" in again.stderr
     assert _count_active(host1) == 1
     host1.run("docker restart -t0 first")
     assert address(host1, "first") == "10.32.0.77"
@@ -67,7 +67,7 @@ def test_only_one_concurrent_request_for_a_fixed_address_succeeds(launched_host:
     pairs = "for i in 1 2 3 4 5; do for x in a b; do %s >/dev/null 2>>/tmp/refused & done; done; wait"
     host.run(pairs % "docker run -d --init --net=weave --ip 10.32.8.$i --name $x$i busybox sleep 1d")
     assert sorted(_assigned(host)) == [f"10.32.8.{number}/12" for number in range(1, 6)]
-    assert host.run("grep -c 'is in use by another container of this host' /tmp/refused") == "5"
+    assert host.run("grep -c 'is in use by .*container.* of this host' /tmp/refused") == "5"
     host.run("docker run -d --init --name attached busybox sleep 1d && weave attach 10.32.9.1/12 attached")
     host.run("weave expose 10.32.9.2/12")
     for taken, reason in (("10.32.9.1", "from 'weave attach'"), ("10.32.9.2", "from 'weave expose'")):

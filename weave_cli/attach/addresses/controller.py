@@ -17,6 +17,7 @@ from weave_cli.attach.addresses.comparison import UsageComparison, compare_conta
 from weave_cli.attach.addresses.grants import Grants, is_taken
 from weave_cli.attach.addresses.messages import (
     Action,
+    Allocate,
     Call,
     Calls,
     Claim,
@@ -144,6 +145,10 @@ class AddressController:
     def next_event(self) -> Action | None:
         """Return the next action. Save the table before performing it."""
         return self._calls.actions.popleft() if self._calls.actions else None
+
+    def is_needed(self, call: Allocate) -> bool:
+        """Whether a request would be left without an allocation if this one were cancelled."""
+        return not self._grants.has_surplus(call.ip_range)
 
     def next_wake(self) -> float | None:
         return None if self._wake_at == math.inf else self._wake_at

@@ -45,8 +45,10 @@ _STARTUP_RETRY_S: Final = 0.1
 
 
 class AddressInUseError(UsageError):
-    def __init__(self, address: int) -> None:
-        super().__init__(f"address {format_address(address)} is in use by another container of this host")
+    def __init__(self, address: int, container_name: str = "") -> None:
+        user = f"container {container_name}" if container_name else "another container"
+        super().__init__(f"address {format_address(address)} is in use by {user} of this host")
+        self.address = address
 
 
 def is_taken(error: object) -> bool:
@@ -80,7 +82,7 @@ class Grants:
         self._startup_ends_at = startup_ends_at
         self._pending: list[_Pending] = []
         self._allocating: Counter[Cidr | None] = Counter()
-        """Allocations in progress by range. They outlive requests: cancelling could lose an address."""
+        """Allocations in progress by range. They outlive requests, because cancelling may lose an address."""
         self._check_exhausted_at: float | None = None
         self.unread: set[str] = set()
         """New containers whose configured addresses are not in the table yet."""
@@ -123,6 +125,13 @@ class Grants:
             self._check_exhausted_at = now + _PEER_RESPONSE_S
         return min(wake_at, self._check_exhausted_at)
 
+    def has_surplus(self, ip_range: Cidr | None) -> bool:
+        """Whether more allocations in this range are in progress than requests wait for."""
+        needed = sum(
+            pending.cidr is None and pending.request.ip_range == ip_range for pending in self._pending
+        )
+        return self._allocating[ip_range] > needed
+
     def _is_ready(self, pending: _Pending, now: float) -> bool:
         blocker = pending.blocked_by
         has_changed = blocker is not None and self._table.get(blocker.key) is not blocker
@@ -135,6 +144,8 @@ class Grants:
     def _on_allocated(self, ip_range: Cidr | None, outcome: Outcome) -> None:
         """Pass the result of an allocation to the oldest request that can use it."""
         self._allocating[ip_range] -= 1
+        if outcome.result is None:  # cancelled
+            return
         waiting = (
             pending
             for pending in self._pending

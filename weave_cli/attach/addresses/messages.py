@@ -82,7 +82,7 @@ class Probe:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Allocate:
-    """Ask the router for any address in a range, or in its default subnet. Result: Cidr."""
+    """Ask the router for any address in a range or its default subnet. Result: Cidr; None if cancelled."""
 
     ip_range: Cidr | None
 

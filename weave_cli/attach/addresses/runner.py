@@ -46,6 +46,8 @@ from weave_cli.router_api.responses import AllocatorState
 log = logging.getLogger(__name__)
 
 _CLOSE_LIMIT_S: Final = 1.0
+#: Docker does not respond while it starts.
+_LOOKUP_LIMIT_S: Final = 1.0
 #: The host's lock file, as the plugin's container sees it.
 _MOUNTED_LOCK: Final = HOST_FILES / "run/weave.lock"
 
@@ -93,6 +95,32 @@ class AddressRunner:
         self._core.request(request, monotonic())
         self._pump()
         return await reply
+
+    def cancel_allocations(self) -> None:
+        """Cancel the allocations whose requests have timed out, so that the router stops reporting them.
+
+        Call this only if the router responds. Otherwise it may have allocated an address, which would be
+        lost until the next full observation.
+        """
+        for task, call in reversed(self._tasks.items()):
+            if isinstance(call, Allocate) and not (
+                self._core.is_needed(call) or task.done() or task.cancelling()
+            ):
+                task.cancel()
+                self._core.on_result(call, None, monotonic())
+        self._pump()
+
+    async def find_user(self, address: int) -> str:
+        """The name of the running container that has this address from Docker; empty if it is unknown."""
+        assert self._ipam
+        with suppress(DockerError, TimeoutError):
+            async with asyncio.timeout(_LOOKUP_LIMIT_S):
+                containers = await self._docker.call(read_containers, self._ipam.drivers)
+            for container in containers.by_id.values():
+                addresses = {entry.cidr.address for entry in container.assignments if entry.cidr}
+                if container.is_running and address in addresses:
+                    return container.name
+        return ""
 
     def delete_endpoint(self, address: int, endpoint: str) -> None:
         self._core.delete_endpoint(address, endpoint, monotonic())

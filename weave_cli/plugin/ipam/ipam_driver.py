@@ -12,6 +12,7 @@ from collections.abc import Mapping
 from time import monotonic
 from typing import Any, Final
 
+from weave_cli.attach.addresses.grants import AddressInUseError
 from weave_cli.attach.addresses.messages import Request
 from weave_cli.attach.addresses.runner import AddressRunner
 from weave_cli.base.errors import RouterError, UsageError, WeaveError
@@ -26,6 +27,7 @@ from weave_cli.plugin.protocol import AddressRequest, Pool, Reply
 from weave_cli.plugin.server import CallHandler, always
 from weave_cli.router_api.aio import AsyncRouterClient
 from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
+from weave_cli.router_api.exhaustion import describe_exhaustion
 from weave_cli.router_api.responses import AllocatorState
 from weave_cli.router_api.unreachable_owners import describe_remedy, describe_unreachable_owners
 
@@ -177,6 +179,8 @@ class IpamDriver:
             return await self._addresses.request(request)
         except TimeoutError:
             raise RouterError(await self._explain_timeout(request)) from None
+        except AddressInUseError as error:
+            raise AddressInUseError(error.address, await self._addresses.find_user(error.address)) from None
         except RequestRefusedError as error:
             if request.is_gateway and request.required and error.reason is Reason.OWNED_BY_PEER:
                 # The same network exists there. No container uses the gateway, so hosts can share it.
@@ -192,6 +196,7 @@ class IpamDriver:
             hosts = await self._router.list_unreachable_owners(wanted)
         except RouterError as error:
             return f"{summary}: {error}"
+        self._addresses.cancel_allocations()
         if status.state is AllocatorState.DISABLED:
             return f"{summary}: the router runs without an allocator"
         if hosts and request.required:
@@ -201,6 +206,9 @@ class IpamDriver:
             )
         if hosts:
             return f"{summary}: allocator status: {describe_unreachable_owners(hosts)}"
+        if status.state is AllocatorState.EXHAUSTED and request.required is None:
+            cause = describe_exhaustion(is_ip_range=request.ip_range != request.subnet)
+            return f"{summary}: allocator status: {cause}"
         if status.state is not AllocatorState.READY or request.preferred:  # no other host was asked
             return f"{summary}: allocator status: {status.description}"
         if request.required is None:

@@ -17,6 +17,7 @@ from weave_cli.net.addresses import AddressSpec, Fixed
 from weave_cli.router_api import endpoints
 from weave_cli.router_api.aio import ROUTER_NOT_RUNNING, AsyncRouterClient
 from weave_cli.router_api.error_reasons import RequestRefusedError
+from weave_cli.router_api.exhaustion import describe_exhaustion
 from weave_cli.router_api.responses import AllocatorState, NoAllocatorError
 from weave_cli.router_api.sync import RouterUnreachableError
 from weave_cli.router_api.unreachable_owners import describe_unreachable_owners
@@ -82,7 +83,7 @@ async def explain_delay(router: AsyncRouterClient, specs: Sequence[AddressSpec])
         return Delay(str(error))
     if status.state in (AllocatorState.READY, AllocatorState.DISABLED):
         return Delay("allocator status: all peers with free addresses are busy or unreachable")
-    return Delay(f"allocator status: {status.description}", is_full)
+    return Delay(f"allocator status: {describe_exhaustion() if is_full else status.description}", is_full)
 
 
 async def _are_all_owners_present(router: AsyncRouterClient) -> bool:

@@ -247,6 +247,20 @@ def test_allocation_timeout_reports_allocator_status(tmp_path: Path) -> None:
     with_host(tmp_path, scenario, limit_s=0.5)
 
 
+def test_full_subnet_is_named_and_leaves_no_allocation_waiting(tmp_path: Path) -> None:
+    async def scenario(host: Host) -> None:
+        host.router.ring.clear()
+        host.router.allocator_state = AllocatorState.EXHAUSTED
+        for error in await asyncio.gather(host.request(), host.request(), return_exceptions=True):
+            assert "allocator status: the subnet is full" in str(error)
+        host.router.ring.set()
+        await host.request()
+        # An allocation that was left waiting would have served this request.
+        assert sum(line.startswith("POST /ip/") for line in host.router.requests) == 3
+
+    with_host(tmp_path, scenario, limit_s=0.5)
+
+
 def test_missing_router_is_reported_like_the_original_plugin(tmp_path: Path) -> None:
     async def scenario(host: Host) -> None:
         await host.router.stop()
