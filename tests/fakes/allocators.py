@@ -37,7 +37,7 @@ def copy_of(saved: SavedState) -> SavedState:
         ident: OwnedAddresses(holding.is_container, list(holding.cidrs))
         for ident, holding in saved.holdings.items()
     }
-    return SavedState(ring, holdings)
+    return SavedState(ring, holdings, saved.fixed)
 
 
 @dataclass
@@ -47,6 +47,7 @@ class FakeJournal:
     committed: SavedState = field(default_factory=SavedState)
     ring: Ring | None = None
     owned: dict[int, tuple[str, Cidr, bool]] = field(default_factory=dict)
+    fixed: Sequence[int] = ()
     commits: int = 0
     calls: int = 0
     crash_at: int | None = None
@@ -63,12 +64,16 @@ class FakeJournal:
         self._count()
         self.owned.pop(cidr.address, None)
 
+    def save_fixed(self, addresses: Sequence[int]) -> None:
+        self._count()
+        self.fixed = addresses
+
     def commit(self) -> None:
         self._count()
         holdings: dict[str, OwnedAddresses] = {}
         for ident, cidr, is_container in self.owned.values():
             holdings.setdefault(ident, OwnedAddresses(is_container)).cidrs.append(cidr)
-        self.committed = copy_of(SavedState(self.ring or self.committed.ring, holdings))
+        self.committed = copy_of(SavedState(self.ring or self.committed.ring, holdings, self.fixed))
         self.ring = None
         self.commits += 1
         self._count()
@@ -76,6 +81,7 @@ class FakeJournal:
     def reopen(self) -> SavedState:
         """Restart after a crash: changes since the last commit are lost."""
         self.ring = None
+        self.fixed = self.committed.fixed
         self.owned = {
             cidr.address: (ident, cidr, holding.is_container)
             for ident, holding in self.committed.holdings.items()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -41,6 +41,7 @@ class DiskCopy:
 
     ring: RingOnDisk = field(default_factory=RingOnDisk)
     owned: Mapping[int, tuple[str, Cidr, bool]] = field(default_factory=dict)
+    fixed: Sequence[int] = ()
 
 
 class RouterDisk:
@@ -51,6 +52,7 @@ class RouterDisk:
         self._written = DiskCopy()
         self._ring: Ring | None = None
         self._owned: dict[int, tuple[str, Cidr, bool]] = {}
+        self._fixed: Sequence[int] = ()
         self._is_dirty = False
 
     def save_ring(self, ring: Ring) -> None:
@@ -65,13 +67,17 @@ class RouterDisk:
         self._owned.pop(cidr.address, None)
         self._is_dirty = True
 
+    def save_fixed(self, addresses: Sequence[int]) -> None:
+        self._fixed = addresses
+        self._is_dirty = True
+
     def commit(self) -> None:
         """Write the queued changes."""
         if self._is_dirty:
             ring = (
                 self._written.ring if self._ring is None else self._written.ring.after(self._ring, self._us)
             )
-            self._written = DiskCopy(ring, dict(self._owned))
+            self._written = DiskCopy(ring, dict(self._owned), self._fixed)
             self._ring, self._is_dirty = None, False
 
     def copy(self) -> DiskCopy:
@@ -82,10 +88,11 @@ class RouterDisk:
         """Restart from this snapshot; queued changes are lost."""
         self._written, self._ring, self._is_dirty = copy, None, False
         self._owned = dict(copy.owned)
+        self._fixed = copy.fixed
         holdings: dict[str, OwnedAddresses] = {}
         for ident, cidr, is_container in copy.owned.values():
             holdings.setdefault(ident, OwnedAddresses(is_container)).cidrs.append(cidr)
         if copy.ring.whole is None:
-            return SavedState(None, holdings)
+            return SavedState(None, holdings, copy.fixed)
         entries = sorted(copy.ring.entries.values(), key=lambda entry: entry.token)
-        return SavedState(Ring(copy.ring.whole, entries, copy.ring.seeds), holdings)
+        return SavedState(Ring(copy.ring.whole, entries, copy.ring.seeds), holdings, copy.fixed)

@@ -47,6 +47,8 @@ class Configuration(NamedTuple):
     """Router and plugin are systemd services (`weave install-service`) instead of containers."""
     isolate_containers: bool = False
     """A further network has `--isolate-containers`. It is internal and exposed like the other one."""
+    ip_range: bool = False
+    """A further network has `--ip-range`. It is internal, has IPv6 and is exposed like the other one."""
 
     @property
     def families(self) -> tuple[int, ...]:
@@ -93,34 +95,34 @@ QUICK: Final = _parse("""
 #: `make night` runs these.
 ALL: Final = QUICK + _parse("""
 28.5  dual none     internal  family  default  proxy  05063b79
-      ipv6 expose ephemeral isolate_containers
+      ipv6 expose ephemeral isolate_containers ip_range
 20.10 ipv4 none     automatic all     default  plugin cd061dc1
 20.10 ipv4 password internal  all     underlay attach 05063b79
       expose dns_default forward services isolate_containers
 20.10 dual password isolated  all     option   proxy  05063b79
-      forward expose_network isolate_containers
+      forward expose_network isolate_containers ip_range
 20.10 ipv6 password internal  address option   plugin 05063b79
       ipv6 ephemeral no_shortcut discovery
 20.10 ipv6 trusted  automatic family  underlay proxy  05063b79
-      ipv6 dns_default forward ephemeral
+      ipv6 dns_default forward ephemeral ip_range
 28.5  dual trusted  internal  all     default  attach 05063b79
       ipv6 ephemeral no_shortcut
 28.5  ipv4 trusted  automatic address default  proxy  cd061dc1
       expose dns_default no_shortcut discovery services isolate_containers
 28.5  ipv6 none     automatic family  option   attach 05063b79
-      dns_default forward no_shortcut discovery expose_network
+      dns_default forward no_shortcut discovery expose_network ip_range
 28.5  ipv4 trusted  isolated  family  option   plugin cd061dc1
-      ipv6 expose expose_network services
+      ipv6 expose expose_network services ip_range
 28.5  dual none     isolated  address underlay attach cd061dc1
       ipv6 forward expose_network
 28.5  dual password automatic family  underlay plugin cd061dc1
-      ipv6 expose dns_default ephemeral discovery expose_network
+      ipv6 expose dns_default ephemeral discovery expose_network ip_range
 28.5  ipv4 none     automatic all     default  plugin 05063b79
       services
 20.10 ipv4 invited  isolated  address underlay proxy  05063b79
-      ipv6 forward ephemeral no_shortcut
+      ipv6 forward ephemeral no_shortcut ip_range
 28.5  ipv6 invited  automatic all     option   plugin cd061dc1
-      ipv6 dns_default discovery expose_network services isolate_containers
+      ipv6 dns_default discovery expose_network services isolate_containers ip_range
 28.5  dual invited  internal  family  default  attach cd061dc1
       expose ephemeral discovery expose_network services
 """)

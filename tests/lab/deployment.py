@@ -124,7 +124,7 @@ class Deployment:
 
     def run_bystander(self) -> Container:
         """Start another container on the first host's automatic network, with link-local addresses."""
-        return self._run(self.members[0], "bystander", f"--net=weave {_LINK_LOCAL}")
+        return self.run_container(self.members[0], "bystander", f"--net=weave {_LINK_LOCAL}")
 
     def close(self) -> None:
         """Undo what the lab's cleanup does not. Docker keeps its default name server until it restarts."""
@@ -167,10 +167,10 @@ class Deployment:
     def _run_shared(self, host: LabHost) -> Container:
         name = f"web{host.number}"
         if self.config.attach == "proxy":
-            return self._run(host, name, "")
+            return self.run_container(host, name, "")
         if self.config.attach == "plugin":
-            return self._run(host, name, f"--net=weave {self._dns_args}")
-        container = self._run(host, name, f"-h {name}.weave.local {self._dns_args}")
+            return self.run_container(host, name, f"--net=weave {self._dns_args}")
+        container = self.run_container(host, name, f"-h {name}.weave.local {self._dns_args}")
         host.run(f"weave attach {name}")
         return container
 
@@ -182,9 +182,11 @@ class Deployment:
             pools = json.loads(host.run(f"docker network inspect {NETWORK}"))[0]["IPAM"]["Config"]
             (subnet,) = (pool["Subnet"] for pool in pools if ":" not in pool["Subnet"])
             dns_args = f"--dns={subnet.partition('/')[0]}"
-        return self._run(host, f"db{host.number}", f"--net={NETWORK} {aliases} {_LINK_LOCAL} {dns_args}")
+        return self.run_container(
+            host, f"db{host.number}", f"--net={NETWORK} {aliases} {_LINK_LOCAL} {dns_args}"
+        )
 
-    def _run(self, host: LabHost, name: str, options: str) -> Container:
+    def run_container(self, host: LabHost, name: str, options: str) -> Container:
         docker = "docker $(weave config)" if self.config.attach == "proxy" else "docker"
         host.run(f"{docker} run -d --init --name {name} {options} busybox sleep 1d")
         return Container(host, name, Namespace.of(host, name))

@@ -9,7 +9,7 @@ import socket
 from collections.abc import Iterator, Sequence
 from contextlib import closing
 from functools import partial
-from ipaddress import ip_interface
+from ipaddress import ip_address, ip_interface, ip_network
 from itertools import permutations
 from typing import Final
 
@@ -72,6 +72,7 @@ def test_features_work_together(deployment: Deployment) -> None:
         check_exposure,
         check_forward,
         check_hubs,
+        check_ip_range,
         check_doctor,
         check_status,
         *security_checks.ALL,
@@ -111,6 +112,7 @@ def test_configuration_survives_upgrade_relaunch_stop_and_prune(deployment):
     check_discovery(deployment)
     check_exposure(deployment)
     check_hubs(deployment)
+    check_ip_range(deployment)
     until(lambda: check_doctor(deployment) is None, 60, "all connections use their best overlay")
     check_status(deployment)
 
@@ -246,6 +248,31 @@ def check_hubs(deployment: Deployment) -> None:
         for address in spokes[-1].addresses:
             first.run(f"ping -c1 -w10 {address}")
         first.run(f"weave hide --network {EDGE}")
+
+
+def check_ip_range(deployment: Deployment) -> None:
+    """Containers of all hosts get addresses from the range, and reach one with a fixed address outside it."""
+    config = deployment.config
+    if not config.ip_range:
+        return
+    first = deployment.members[0]
+    ranges = {4: ip_network("10.61.0.128/26"), 6: ip_network("fd61::1:0:0:0/80")}
+    options = f"--subnet 10.61.0.0/24 --ip-range {ranges[4]}"
+    options += f" --subnet fd61::/64 --ip-range {ranges[6]}" * config.ipv6
+    options += " --internal" * (config.network == "internal")
+    options += " --isolate-containers" * config.isolate_containers
+    first.run(f"weave network create {options} ranged")
+    server = deployment.run_container(first, "fixed", "--net=ranged --ip 10.61.0.200")
+    assert server.weave_address(4).ip == "10.61.0.200"
+    for host in deployment.members:
+        client = deployment.run_container(host, f"ranged{host.number}", "--net=ranged")
+        for family in deployment.container_families:
+            assert ip_address(client.weave_address(family).ip) in ranges[family]
+        if not config.isolate_containers:
+            host.run(f"docker exec {client.name} ping -c1 -w10 10.61.0.200")
+    if config.expose_network:
+        assert ip_address(first.run("weave expose --network ranged").split()[0]) in ranges[4]
+        first.run("weave hide --network ranged")
 
 
 def full_size_ping(target: Address) -> str:

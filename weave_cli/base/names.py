@@ -114,6 +114,8 @@ ISOLATED_OPTION: Final = "works.weave.isolated"
 SHARED_KEY_OPTION: Final = "works.weave.network"
 #: The IPv6 subnet of a `weave network`. It is a driver option, which early builds of 0.2.0 forward unchanged.
 IPV6_OPTION: Final = "works.weave.ipv6-subnet"
+#: The ranges of `weave network create --ip-range`: see net/ip_ranges.py.
+IP_RANGE_OPTION: Final = "works.weave.ip-range"
 MTU_OPTION: Final = "com.docker.network.driver.mtu"
 
 # The Docker API proxy

@@ -13,6 +13,7 @@ from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import RouterError, UsageError
 from weave_cli.base.names import IPV6_OPTION, PeerName, parse_peer_name
 from weave_cli.net.addresses import Cidr, parse_any_address, parse_any_cidr
+from weave_cli.net.ip_ranges import find_ip_range
 from weave_cli.router_api import legacy
 from weave_cli.router_api.container_records import ContainerRecord, parse_record
 from weave_cli.router_api.error_reasons import RequestRefusedError, parse_error_header
@@ -114,11 +115,18 @@ class MeshWideNetwork(NamedTuple):
         """The network's IPv6 subnet; empty without IPv6."""
         return dict(self.options).get(IPV6_OPTION, "")
 
+    @property
+    def ip_ranges(self) -> list[str]:
+        """The parts of its subnets from which automatic addresses come; empty for the whole subnets."""
+        ranges = (find_ip_range(dict(self.options), subnet) for subnet in (self.subnet, self.subnet6))
+        return [str(ip_range) for ip_range in ranges if ip_range]
+
     def as_data(self) -> dict[str, object]:
         """The representation in JSON output."""
         return {
             "name": self.name,
             "subnet": self.subnet,
+            "ipRanges": self.ip_ranges,
             "options": dict(self.options),
             "internal": self.is_internal,
             "hosts": list(self.hosts),

@@ -11,8 +11,8 @@ from weave_cli.cli.framework.command import group
 def network() -> None:
     """Create, list or remove networks shared by all hosts.
 
-    Use this where Docker has no cluster store. All connected hosts create the network in Docker, as do hosts
-    that join later. Networks are isolated from each other.
+    All connected hosts create the network in Docker, as do hosts that join later. Networks are isolated from
+    each other.
 
     'list' is the same as 'ls', and 'remove' the same as 'rm'.
     """
@@ -25,8 +25,14 @@ def network() -> None:
     metavar="CIDR",
     help="Subnet of the network, one per address family (default: a free /24)",
 )
+@click.option(
+    "--ip-range",
+    multiple=True,
+    metavar="CIDR",
+    help="Take automatic addresses only from this part of the --subnet, one per address family",
+)
 @click.option("--ipv6", is_flag=True, help="Also give containers IPv6 addresses")
-@click.option("--internal", is_flag=True, help="Block access from its containers to other networks")
+@click.option("--internal", is_flag=True, help="Block its containers' access to the outside and the host")
 @click.option("--isolate-containers", is_flag=True, help="Let its containers talk only with hubs")
 @click.option("--opt", multiple=True, metavar="KEY=VALUE", help="Driver option; repeatable")
 @click.argument("name")
@@ -40,7 +46,7 @@ def create() -> None:
     network, and forwards nothing. This needs Linux 5.14 or later.
 
     With --isolate-containers, a hub is a container that is connected with the driver option
-    works.weave.hub=true, or an exposed host. Hosts with weave 0.5.0 or earlier cannot use such a network.
+    works.weave.hub=true, or an exposed host.
     """
 
 

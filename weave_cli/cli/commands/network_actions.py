@@ -14,23 +14,33 @@ from weave_cli.base.errors import DockerError, RouterError, UsageError
 from weave_cli.base.escaping import escape_line
 from weave_cli.base.interrupts import FINISHED, uninterruptible
 from weave_cli.base.names import (
+    DOCKER_GATEWAY_BRIDGE,
     GLOBAL_DRIVER,
+    IP_RANGE_OPTION,
     IPV6_OPTION,
     ISOLATED_OPTION,
+    MESH_DRIVER,
     MESH_NETWORK,
     PLUGIN_CONTAINER,
     SHARED_LABEL,
 )
 from weave_cli.base.settings import read_settings
-from weave_cli.cli.commands.network_hosts import explain_local_state, read_hosts, wait_for_hosts
+from weave_cli.cli.commands.network_hosts import (
+    explain_local_state,
+    read_hosts,
+    wait_for_hosts,
+    warn_if_ip_range_is_ignored,
+)
 from weave_cli.cli.framework.output_options import get_output
 from weave_cli.cli.framework.session import docker_session
 from weave_cli.cli.output.console import format_list
 from weave_cli.deploy.router_call import call_router
-from weave_cli.engine.attachments import list_driver_networks
+from weave_cli.engine.attachments import DockerNetwork, list_driver_networks
 from weave_cli.engine.client import Docker, read_engine_facts
 from weave_cli.net.addresses import is_ipv6, parse_subnet
 from weave_cli.net.container_isolation import ISOLATE_CONTAINERS
+from weave_cli.net.ip_ranges import format_ip_ranges, parse_ip_ranges
+from weave_cli.net.ipv6 import parse_subnet6
 from weave_cli.net.network_config import parse_config
 from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
 from weave_cli.router_api.exposures import EXPOSED
@@ -41,12 +51,14 @@ _DOCKER_TIMEOUT_S: Final = 20.0
 _POLL_S: Final = 0.2
 #: How long `rm` retries: other hosts report with a delay that the last container has left a network.
 _REMOVE_RETRY_S: Final = 8.0
+_PREDEFINED_NETWORKS: Final = ("bridge", "host", "none", DOCKER_GATEWAY_BRIDGE)
 
 
 def create(
     *,
     name: str,
     subnet: tuple[str, ...],
+    ip_range: tuple[str, ...],
     ipv6: bool,
     internal: bool,
     isolate_containers: bool,
@@ -55,7 +67,13 @@ def create(
     by_family = {6 if is_ipv6(cidr) else 4: cidr for cidr in subnet}  # the last one wins
     if ipv6 or 6 in by_family:
         opt = (*opt, f"{IPV6_OPTION}={by_family.get(6, '')}")
-    _check_options(opt, isolate_containers=isolate_containers)
+    _check_options(opt, isolate_containers=isolate_containers, has_ip_range=bool(ip_range))
+    if ip_range:
+        subnets = [
+            parse_subnet6(cidr) if is_ipv6(cidr) else parse_subnet(cidr) for cidr in by_family.values()
+        ]
+        ranges = parse_ip_ranges(",".join(ip_range), subnets)
+        opt = (*opt, f"{IP_RANGE_OPTION}={format_ip_ranges(ranges)}")
     if isolate_containers:
         opt = (*opt, f"{ISOLATED_OPTION}={ISOLATE_CONTAINERS}")
     _create(name, by_family.get(4), opt, is_internal=internal)
@@ -70,7 +88,13 @@ def list_networks(*, names: tuple[str, ...]) -> None:
     cells = [
         (net.name, ",".join(filter(None, (net.subnet, net.subnet6))), " ".join(net.hosts)) for net in rows
     ]
-    if sys.stdout.isatty():
+    if sys.stdout.isatty() and any(net.ip_ranges for net in rows):
+        wide = [
+            (name, subnets, ",".join(net.ip_ranges), hosts)
+            for net, (name, subnets, hosts) in zip(rows, cells, strict=True)
+        ]
+        text = format_list(("NAME", "SUBNET", "IP RANGE", "USED ON"), wide)
+    elif sys.stdout.isatty():
         text = format_list(("NAME", "SUBNET", "USED ON"), cells)
     else:
         text = "".join(" ".join(row).rstrip() + "\n" for row in cells)
@@ -88,17 +112,18 @@ def inspect(*, names: tuple[str, ...]) -> None:
         )
 
 
-def _check_options(options: Sequence[str], *, isolate_containers: bool) -> None:
+def _check_options(options: Sequence[str], *, isolate_containers: bool, has_ip_range: bool) -> None:
     """Refuse what the driver would refuse, before the definition spreads to all hosts."""
     for option in options:
         if "=" not in option:
             raise UsageError(f"option has no value: {option}", hint="Use KEY=VALUE.")
     values = dict(option.split("=", 1) for option in options)
-    if isolate_containers and ISOLATED_OPTION in values:
-        raise UsageError(
-            f"--isolate-containers cannot be combined with option {ISOLATED_OPTION}",
-            hint="Remove the option.",
-        )
+    for flag, is_given, key in (
+        ("--isolate-containers", isolate_containers, ISOLATED_OPTION),
+        ("--ip-range", has_ip_range, IP_RANGE_OPTION),
+    ):
+        if is_given and key in values:
+            raise UsageError(f"{flag} cannot be combined with option {key}", hint="Remove the option.")
     parse_config(GLOBAL_DRIVER, network_id="new", options=values)
 
 
@@ -110,11 +135,9 @@ def _create(name: str, subnet: str | None, options: Sequence[str], *, is_interna
                 "this Docker engine has a cluster store and already shares networks between hosts",
                 hint="Use 'docker network create --driver weave'.",
             )
-        if any(network.name == name for network in list_driver_networks(docker)):
-            raise UsageError(
-                f"network {name} already exists in Docker on this host",
-                hint="To share a local network, stop its containers and remove it first.",
-            )
+        for network in list_driver_networks(docker):
+            if network.name == name:
+                raise _explain_existing(network)
         progress.progress(f"waiting for network {name}")
         with uninterruptible(FINISHED):  # other hosts may create it immediately
             reason = call_router(
@@ -124,6 +147,8 @@ def _create(name: str, subnet: str | None, options: Sequence[str], *, is_interna
         created = next(net for net in _read_networks() if net.name == name)
         progress.progress("waiting for the other hosts")
         wait_for_hosts(name)
+    if created.ip_ranges:
+        warn_if_ip_range_is_ignored(name)
     default_subnet = call_router(lambda api: api.default_subnet(), settings)
     if parse_subnet(created.subnet).network.overlaps(default_subnet.network):
         # Docker saves the network in the container's settings before it rejects the connection, and then
@@ -138,6 +163,24 @@ def _create(name: str, subnet: str | None, options: Sequence[str], *, is_interna
         {"networks": [created.as_data()]},
         text="".join(f"{cidr}\n" for cidr in (created.subnet, created.subnet6) if cidr),
     )
+
+
+def _explain_existing(network: DockerNetwork) -> UsageError:
+    """Why no network can be created with the name of this one in Docker."""
+    name = network.name
+    shared = None
+    with suppress(RouterError):
+        shared = next((net for net in _read_networks() if net.name == name), None)
+    if shared:
+        return UsageError(
+            f"network {name} already exists in the mesh, with subnet {shared.subnet}",
+            hint=f"Use it, or choose another name. 'weave network inspect {name}' shows its settings.",
+        )
+    if network.driver == MESH_DRIVER or name in _PREDEFINED_NETWORKS:
+        hint = "Choose another name."
+    else:
+        hint = "Choose another name. To share a local network, stop its containers and remove it first."
+    return UsageError(f"network {name} already exists in Docker on this host", hint=hint)
 
 
 def remove(*, name: str) -> None:

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import re
 import time
+from contextlib import suppress
 from typing import Final
 
 from weave_cli.base.error_codes import NoticeCode
@@ -10,12 +12,14 @@ from weave_cli.base.errors import DockerError, RouterError, UsageError
 from weave_cli.base.settings import read_settings
 from weave_cli.cli.framework.output_options import get_output
 from weave_cli.deploy.router_call import call_router
+from weave_cli.deploy.status import read_report
 from weave_cli.router_api.network_calls import list_host_copies
 from weave_cli.router_api.network_copies import CopyState
 from weave_cli.router_api.report.networks import HostCopy, describe_with_fix, to_problem
 
 _POLL_S: Final = 0.3
 _LOCAL_LIMIT_S: Final = 30.0
+_BEFORE_IP_RANGES: Final = re.compile(r"0\.[0-6]\.")
 #: How long to wait for other hosts, by state. Earlier releases poll every 2 s, and a plugin may be starting.
 _LIMITS_S: Final[dict[str, float]] = {
     CopyState.PENDING: 10.0,
@@ -44,6 +48,24 @@ def wait_for_hosts(name: str) -> None:
         if host["state"] != CopyState.READY:
             problem = to_problem(name, host, is_local=host is hosts[0])
             get_output().notice(f"WARNING: {describe_with_fix(problem)}", NoticeCode.NOT_APPLIED)
+
+
+def warn_if_ip_range_is_ignored(name: str) -> None:
+    """Name the connected hosts whose release takes automatic addresses from the whole subnet."""
+    with suppress(RouterError):  # the network has been created
+        report = read_report(read_settings())
+        versions = {report["Router"]["Name"]: report["Version"], **report.get("OtherVersions", {})}
+        hosts = sorted(
+            peer["NickName"] or peer["Name"]
+            for peer in report["Router"]["Peers"]
+            if _BEFORE_IP_RANGES.match(versions.get(peer["Name"], ""))
+        )
+        if hosts:
+            get_output().notice(
+                f"WARNING: network {name}: releases before 0.7.0 ignore --ip-range, so containers on"
+                f" {', '.join(hosts)} may get other addresses. Upgrade weave there and run 'weave relaunch'.",
+                NoticeCode.NOT_APPLIED,
+            )
 
 
 def explain_local_state(name: str) -> str:

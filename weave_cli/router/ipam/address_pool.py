@@ -9,12 +9,13 @@ from __future__ import annotations
 
 import copy
 import logging
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final, Protocol
 
 from weave_cli.base.names import ANONYMOUS_OWNER, UNKNOWN_PEER, PeerName
 from weave_cli.net.addresses import Cidr, Range, format_address
+from weave_cli.router.ipam.fixed_addresses import FixedAddresses
 from weave_cli.router.ipam.free_space import FreeSpace, subtract_ranges
 from weave_cli.router.ipam.ring import Ring, address_conflict, as_cidr, merge_rings
 
@@ -43,6 +44,7 @@ class Journal(Protocol):
     def save_ring(self, ring: Ring) -> None: ...
     def add_owned(self, ident: str, cidr: Cidr, is_container: bool) -> None: ...
     def remove_owned(self, cidr: Cidr) -> None: ...
+    def save_fixed(self, addresses: Sequence[int]) -> None: ...
 
 
 class Allocations:
@@ -105,6 +107,8 @@ class SavedState:
 
     ring: Ring | None = None
     holdings: Mapping[str, OwnedAddresses] = field(default_factory=dict)
+    fixed: Sequence[int] = ()
+    """See FixedAddresses."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,6 +147,11 @@ class AddressPool:
         self._takeover: Takeover | None = None
         self.network_parts: tuple[Range, ...] = ()
         """Parts of the range that are reserved for `weave network` subnets, ascending."""
+        self.ip_ranges: Mapping[Cidr, Cidr] = {}
+        """The `--ip-range` in each of those parts that has one."""
+        self._automatic: dict[Range, Range] = {}
+        """The usable addresses of each of those ranges, by its subnet and by itself."""
+        self._fixed = FixedAddresses(address for address in saved.fixed if address in whole)
         self._load(saved)
 
     @property
@@ -158,31 +167,59 @@ class AddressPool:
         subnet: Cidr,
         *,
         is_container: bool,
-        takes_reserved: bool = False,
+        is_last_resort: bool = False,
         offset: int = 0,
         find_unsafe: FindUnsafe | None = None,
     ) -> Cidr | None:
         """Allocate a free local address in a subnet; None if there is none.
 
-        takes_reserved: may use an address that is reserved for a smaller subnet. offset: container address
-        minus allocated address; an anonymous owner is named after the container address.
+        is_last_resort: may use an address that is reserved for a smaller subnet, or else a fixed one.
+        offset: container address minus allocated address; an anonymous owner is named after the former.
         """
-        reserved = (
-            () if takes_reserved else [part for part in self.network_parts if part.size < subnet.network.size]
-        )
-        parts = subtract_ranges([subnet.usable], reserved)
-        address = self._find_free(parts)
-        while address is not None and find_unsafe and (unsafe := find_unsafe(address)):
-            parts = subtract_ranges(parts, [unsafe])
-            address = self._find_free(parts)
+        automatic = [self.find_automatic(subnet)]
+        reserved = [part for part in self.network_parts if part.size < subnet.network.size]
+        address = self._find_free(subtract_ranges(automatic, reserved), self._fixed, find_unsafe)
+        if address is None and is_last_resort:
+            address = self._find_free(automatic, self._fixed, find_unsafe)
+        if address is None and is_last_resort:
+            address = self._find_free(automatic, (), find_unsafe)
         if address is None:
             return None
         cidr = Cidr(address, subnet.prefix_len)
         self.use(owner_name(ident, address + offset), cidr, is_container=is_container)
         return cidr
 
-    def _find_free(self, parts: Iterable[Range]) -> int | None:
-        return next((free for free in map(self._space.next_free, parts) if free is not None), None)
+    def _find_free(
+        self, parts: list[Range], excluded: Container[int], find_unsafe: FindUnsafe | None
+    ) -> int | None:
+        while True:
+            candidates = (self._space.next_free(part, excluded) for part in parts)
+            address = next((free for free in candidates if free is not None), None)
+            unsafe = find_unsafe(address) if find_unsafe and address is not None else None
+            if not unsafe:
+                return address
+            parts = subtract_ranges(parts, [unsafe])
+
+    def set_ip_ranges(self, ip_ranges: Mapping[Cidr, Cidr]) -> None:
+        self.ip_ranges = ip_ranges
+        self._automatic = {}
+        for subnet, ip_range in ip_ranges.items():
+            part = ip_range.network
+            usable = Range(max(part.start, subnet.usable.start), min(part.end, subnet.usable.end))
+            # Docker's requests name the range, unless an earlier release has created its network.
+            self._automatic[subnet.network] = self._automatic[part] = usable
+
+    def find_automatic(self, subnet: Cidr) -> Range:
+        """The addresses that a request for any address in this subnet may get."""
+        return self._automatic.get(subnet.network, subnet.usable)
+
+    def narrow(self, wanted: Range) -> Range:
+        """Limit a space request for a network's subnet to its `--ip-range`."""
+        return self._automatic.get(wanted, wanted)
+
+    def remember_fixed(self, address: int) -> None:
+        if address in self.whole and self._fixed.add(address):
+            self._journal.save_fixed(list(self._fixed))
 
     def use(self, ident: str, cidr: Cidr, *, is_container: bool) -> None:
         """Allocate this address, which must be free and ours, or outside the range and unused here."""
@@ -210,7 +247,7 @@ class AddressPool:
 
     def donate(self, wanted: Range, requester: PeerName) -> Range | None:
         """Give part of our free space in a range to another peer; None if we have none."""
-        donation = self._space.choose_donation(wanted)
+        donation = self._space.choose_donation(wanted, self._fixed.ranges)
         if donation is not None:
             self.grant(donation, requester)
             self.count_and_save()
@@ -229,7 +266,7 @@ class AddressPool:
         space = copy.deepcopy(self._space)
         denied = []
         for requester, wanted in requests:
-            if (donation := space.choose_donation(wanted)) is None:
+            if (donation := space.choose_donation(wanted, self._fixed.ranges)) is None:
                 denied.append((requester, wanted))
             else:
                 space.take(donation)
@@ -240,6 +277,10 @@ class AddressPool:
 
     def list_free(self, parts: Iterable[Range]) -> list[Range]:
         return [free for part in parts for free in self._space.free_in(part)]
+
+    def list_unfixed(self, parts: Iterable[Range]) -> list[Range]:
+        """The free addresses in these ascending ranges, except those that were used as fixed ones."""
+        return subtract_ranges(self.list_free(parts), self._fixed.ranges)
 
     def count_free(self, parts: Iterable[Range]) -> int:
         return sum(map(self._space.count_free, parts))

@@ -148,8 +148,14 @@ class Allocator(RingPeer):
     def cidrs_of(self, ident: str) -> list[Cidr]:
         return self._pool.allocations.cidrs_of(ident)
 
-    def set_network_parts(self, parts: Iterable[Range], now: float) -> None:
-        """Keep these parts of the range for requests in their subnets, while other addresses are free."""
+    def set_network_parts(
+        self, parts: Iterable[Range], now: float, ip_ranges: Mapping[Cidr, Cidr] | None = None
+    ) -> None:
+        """Keep these parts of the range for requests in their subnets, while other addresses are free.
+
+        ip_ranges: where in a part the automatic addresses and the reserves come from, if not from all of it.
+        """
+        self._pool.set_ip_ranges(ip_ranges or {})
         self._pool.network_parts = tuple(sorted(parts))
         if self.reserves:
             self.reserves.networks_changed(now)
@@ -356,12 +362,13 @@ class Allocator(RingPeer):
         if not self.may_move_space():
             return []
         ring = self._pool.ring
+        automatic = self._pool.find_automatic(subnet)
         if subnet.network.size == 1:
             owners = [entry.peer for entry, _ in ring.split(subnet.network) if entry.peer != UNKNOWN_PEER]
-        elif self._pool.has_free(subnet.usable):
+        elif self._pool.has_free(automatic):
             owners = []
         else:
-            holdings = ring.survey([subnet.usable])
+            holdings = ring.survey([automatic])
             owners = sorted(holdings, key=lambda peer: holdings[peer].max_free, reverse=True)
         return [self._nicknames.identify(peer) for peer in owners if not self.is_reachable(peer)]
 

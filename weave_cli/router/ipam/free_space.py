@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Container, Iterable, Iterator, Sequence
 from itertools import accumulate
 from typing import Final
 
@@ -34,13 +34,14 @@ class FreeSpace:
                 yield Range(start, end)
             index += 1
 
-    def next_free(self, part: Range) -> int | None:
+    def next_free(self, part: Range, excluded: Container[int] = ()) -> int | None:
         """The lowest free address; those released with `reuse_last` only if there is no other."""
         for free_range in self.free_in(part):
             for address in range(free_range.start, free_range.end):
-                if address not in self._released:
+                if address not in self._released and address not in excluded:
                     return address
-        return next((address for address in self._released if address in part), None)
+        released = (address for address in self._released if address not in excluded)
+        return next((address for address in released if address in part), None)
 
     def take(self, part: Range) -> None:
         index = self._index_at(part.start)
@@ -71,13 +72,16 @@ class FreeSpace:
             if len(self._released) > _MAX_RELEASED:
                 del self._released[next(iter(self._released))]
 
-    def choose_donation(self, wanted: Range) -> Range | None:
+    def choose_donation(self, wanted: Range, fixed: Sequence[Range] = ()) -> Range | None:
         """Choose what to donate from a range: its largest aligned free block, or half of that block if it
         holds most of the free addresses.
+
+        fixed: ascending addresses that are donated singly, and only if no other is free.
         """
-        free = list(self.free_in(wanted))
+        free = subtract_ranges(self.free_in(wanted), fixed)
         if not free:
-            return None
+            address = self.next_free(wanted)
+            return None if address is None else Range(address, address + 1)
         biggest = max(map(biggest_block, reversed(free)), key=lambda block: block.size)  # the last of equals
         if biggest.size > sum(free_range.size for free_range in free) // 2:
             return Range(biggest.start + biggest.size // 2, biggest.end)

@@ -1,4 +1,4 @@
-"""The allocator's journal in the router's database: the peer name, the ring and the addresses in use.
+"""The allocator's journal in the router's database: the peer name, the ring, used and fixed addresses.
 
 The name and the ring also have a copy outside SQLite: see share_copy.py.
 """
@@ -10,8 +10,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final
 
+from weave_cli.base.errors import UsageError
 from weave_cli.base.names import PeerName, format_peer_name
-from weave_cli.net.addresses import Cidr, Range
+from weave_cli.net.addresses import Cidr, Range, format_address, parse_address
 from weave_cli.router.ipam.address_pool import OwnedAddresses, SavedState
 from weave_cli.router.ipam.ring import VERSIONS_AHEAD, Entry, Ring, later_version
 from weave_cli.router.ipam.share_copy import ShareCopy, read_copy, remove_copy, write_copy
@@ -21,6 +22,8 @@ log = logging.getLogger(__name__)
 
 _GENERATION_KEY: Final = "share_generation"
 _LEASE_KEY: Final = "lease"
+#: Since 0.7.0: addresses that were used as fixed ones, oldest first, separated by spaces.
+_FIXED_KEY: Final = "fixed_addresses"
 
 #: The whole range, the peers that first divided it, and the ranges that this host owns.
 Share = tuple[Range, tuple[PeerName, ...], list[Range]]
@@ -75,7 +78,7 @@ class SqliteJournal:
     def load(self) -> SavedState:
         start, end = self._store.find_number("ring_start"), self._store.find_number("ring_end")
         if start is None or end is None:
-            return SavedState(None, self._holdings())
+            return SavedState(None, self._holdings(), self._load_fixed())
         rows = self._store.query("SELECT token, peer, version, free FROM ring_entry ORDER BY token")
         entries = [
             Entry(token=token, peer=PeerName(peer), version=version, free=free)
@@ -88,7 +91,7 @@ class SqliteJournal:
             # weave 0.2.0 and earlier do not maintain the copy. The next commit writes it.
             self._ring = ring
             self._copied_share = None
-        return SavedState(ring, self._holdings())
+        return SavedState(ring, self._holdings(), self._load_fixed())
 
     def save_ring(self, ring: Ring) -> None:
         """Queue the ring. It changes with every address, so the statements are computed at commit time."""
@@ -107,6 +110,16 @@ class SqliteJournal:
 
     def remove_owned(self, cidr: Cidr) -> None:
         self._store.queue("DELETE FROM owned WHERE address = ?", cidr.address)
+
+    def save_fixed(self, addresses: Sequence[int]) -> None:
+        self._store.save_text(_FIXED_KEY, " ".join(map(format_address, addresses)))
+
+    def _load_fixed(self) -> tuple[int, ...]:
+        try:
+            return tuple(map(parse_address, (self._store.find_text(_FIXED_KEY) or "").split()))
+        except UsageError as error:
+            log.warning("ignoring the stored fixed addresses: %s", error)
+            return ()
 
     def load_leases(self) -> list[bytes]:
         rows = self._store.query("SELECT value FROM meta WHERE key LIKE ?", f"{_LEASE_KEY} %")

@@ -101,6 +101,14 @@ class PendingClaim:
         """
         return not self.no_error_on_unknown and not (self.is_container and is_anonymous_owner(self.ident))
 
+    @property
+    def is_fixed(self) -> bool:
+        """Whether the user chose the address.
+
+        Other claims report an address that is in use, or try a container's last automatic one.
+        """
+        return not self.no_error_on_unknown and not self.is_local_only
+
 
 class Messenger(Protocol):
     """What operations need from the peer that exchanges the ring with other hosts."""
@@ -136,6 +144,8 @@ class Operations:
         self.allocations: list[PendingAllocation] = []
         #: Per subnet, the peers asked for space since the last tick.
         self._asked: dict[Cidr, list[PeerName]] = {}
+        #: Subnets for which all peers were asked a second time since the last tick.
+        self._repeated: set[Cidr] = set()
         #: Subnets with an unanswered space request.
         self._awaited: set[Cidr] = set()
         #: Addresses of stopped Docker containers, which may claim them again.
@@ -232,7 +242,7 @@ class Operations:
         """Called every few seconds: repeat space requests that were denied or not answered."""
         if not self.is_paused and self._messenger.may_allocate():
             self.allocations = [
-                pending for pending in self.allocations if not self._use_free(pending, takes_reserved=True)
+                pending for pending in self.allocations if not self._use_free(pending, is_last_resort=True)
             ]
         self._forget_space_requests()
         for claim in self.claims:
@@ -249,11 +259,12 @@ class Operations:
         for claim in self.claims:
             if Range(claim.cidr.address, claim.cidr.address + 1) == part and claim.asked == source:
                 claim.denied_by = source
-        for subnet in {pending.subnet for pending in self.allocations if pending.subnet.network == part}:
-            self._awaited.discard(subnet)
-            self._ask_for_space(subnet)
+        for subnet in {pending.subnet for pending in self.allocations}:
+            if self._pool.narrow(subnet.network) == part:
+                self._awaited.discard(subnet)
+                self._ask_for_space(subnet)
 
-    def on_ring_update(self, source: PeerName) -> None:
+    def on_ring_update(self, source: PeerName, now: float) -> None:
         """Make a peer's denials final once it has sent its ring, which follows every denial.
 
         Until then the address may turn out to be ours, if our journal was lost.
@@ -264,6 +275,8 @@ class Operations:
             self._refuse_owned_by_peer(claim, source)
             if claim.no_error_on_unknown:
                 self._messenger.on_address_lost(claim.ident, claim.cidr)
+        if any(pending.subnet not in self._awaited for pending in self.allocations):
+            self._retry_allocations(now)  # the last donor has denied
 
     def retry(self, now: float) -> None:
         """Try all pending operations again, oldest first within each kind."""
@@ -271,12 +284,16 @@ class Operations:
         claims = self.claims
         self.claims = []
         self.claims[:0] = [claim for claim in claims if not self._try_claim(claim, now)]
+        self._retry_allocations(now)
+
+    def _retry_allocations(self, now: float) -> None:
         allocations = self.allocations
         self.allocations = []
         self.allocations[:0] = [pending for pending in allocations if not self._try_allocation(pending, now)]
 
     def _forget_space_requests(self) -> None:
         self._asked.clear()
+        self._repeated.clear()
         self._awaited.clear()
 
     def _finish_ring_waits(self) -> None:
@@ -297,15 +314,20 @@ class Operations:
         if self._use_free(pending):
             return True
         self._ask_for_space(pending.subnet)
-        # Addresses reserved for other networks are used only if no peer has space or responds in time.
-        return pending.subnet not in self._awaited and self._use_free(pending, takes_reserved=True)
+        if pending.subnet in self._awaited:
+            return False
+        # Fixed addresses and those of other networks are used only if no peer has space or responds in time.
+        if self._use_free(pending, is_last_resort=True):
+            return True
+        self._ask_again(pending.subnet)
+        return False
 
-    def _use_free(self, pending: PendingAllocation, *, takes_reserved: bool = False) -> bool:
+    def _use_free(self, pending: PendingAllocation, *, is_last_resort: bool = False) -> bool:
         cidr = self._pool.use_next_free(
             pending.ident,
             pending.subnet,
             is_container=pending.is_container,
-            takes_reserved=takes_reserved,
+            is_last_resort=is_last_resort,
             offset=pending.offset,
             find_unsafe=pending.find_unsafe,
         )
@@ -327,15 +349,23 @@ class Operations:
         if subnet in self._awaited:
             return
         asked = self._asked.setdefault(subnet, [])
-        donors = self._pool.ring.donors_for(subnet.network, self._us)
+        wanted = self._pool.narrow(subnet.network)
+        donors = self._pool.ring.donors_for(wanted, self._us)
         weights = {peer: free * self._rng.random() for peer, free in donors.items() if peer not in asked}
         # A host that has lost power keeps its route for a while, and would delay the request.
         is_reachable = self._messenger.is_reachable
         for peer in sorted(weights, key=lambda donor: (is_reachable(donor), weights[donor]), reverse=True):
-            if self._messenger.ask_for_space(peer, subnet.network):
+            if self._messenger.ask_for_space(peer, wanted):
                 self._awaited.add(subnet)
                 asked.append(peer)
                 return
+
+    def _ask_again(self, subnet: Cidr) -> None:
+        """Ask all peers a second time, which makes them give up addresses that were used as fixed ones."""
+        if subnet not in self._repeated and self._asked.get(subnet):
+            self._repeated.add(subnet)
+            del self._asked[subnet]
+            self._ask_for_space(subnet)
 
     def _try_claim(self, pending: PendingClaim, now: float) -> bool:
         """Try to grant or refuse a pending claim, and return whether it is finished."""
@@ -387,6 +417,8 @@ class Operations:
         return False
 
     def _claimed(self, pending: PendingClaim) -> bool:
+        if pending.is_fixed:
+            self._pool.remember_fixed(pending.cidr.address)
         if pending.is_container and is_anonymous_owner(pending.ident):
             self._spare.add(pending.cidr.address)
         else:  # it may have been released since it was spare

@@ -7,6 +7,9 @@ can request it. On each host, a subnet is in one of these states:
     short       It asks the reachable host with the most free addresses there, as soon as there is one.
     requested   It waits for that donor's ring, or for a timeout. Then the subnet is stocked or short.
 
+Addresses that were used as fixed ones are not granted, and do not count as a host's own reserve. A network
+with an `--ip-range` has its reserve there, and that range stands for its subnet, also in requests.
+
 A donor that has denied a request is not asked again until its free addresses in the subnet change.
 
 Invariant: granting a reserve never takes the donor below the level that the requester tries to reach. So no
@@ -26,7 +29,14 @@ from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import Cidr, Range, parse_cidr
 from weave_cli.router.ipam.allocator import Allocator
 from weave_cli.router.ipam.free_space import subtract_ranges
-from weave_cli.router.ipam.reserve_policy import Demand, choose_reserve, find_areas, rank_parts, size_reserve
+from weave_cli.router.ipam.reserve_policy import (
+    Demand,
+    choose_reserve,
+    clip,
+    find_areas,
+    rank_parts,
+    size_reserve,
+)
 from weave_cli.router.ipam.ring import Holding, as_cidr, join_ranges
 
 #: Keeps the review off the path of the allocation that causes it.
@@ -76,6 +86,7 @@ class Reserves:
         self._pool = allocator.pool
         self._is_observer = is_observer
         self._count_peers = count_peers
+        self._subnets: list[Cidr] = []
         self._areas: dict[Cidr, list[Range]] = {}
         self._requests: dict[PeerName, _Request] = {}
         #: What each donor had in a subnet when it denied a request, and how much it was to keep.
@@ -98,7 +109,7 @@ class Reserves:
         hosts = self._count_hosts()
         views = {}
         for subnet in self._areas:
-            free = self._count_free(subnet)
+            free = self._pool.count_free(self._areas[subnet])
             minimum = size_reserve(subnet, hosts).minimum
             donors = self._find_donors(subnet, minimum) if free < minimum else {}
             is_refilling = any(map(self._allocator.is_reachable, donors.keys() - self._slow))
@@ -111,7 +122,11 @@ class Reserves:
         pool = self._pool
         # The whole range is included because the subnets of new networks come from it.
         parts = [self._allocator.default_subnet.network, *pool.network_parts, pool.whole]
-        self._areas = find_areas([parse_cidr(as_cidr(part)) for part in parts], pool.whole)
+        self._subnets = [parse_cidr(as_cidr(part)) for part in parts]
+        self._areas = {
+            pool.ip_ranges.get(subnet, subnet): clip(area, pool.find_automatic(subnet))
+            for subnet, area in find_areas(self._subnets, pool.whole).items()
+        }
         self._denials.clear()
         self._empty_windows.clear()
         self.wake(now)
@@ -185,7 +200,7 @@ class Reserves:
         used = sorted(self._pool.allocations.addresses())
         for subnet, area in self._areas.items():
             is_used = any(bisect_left(used, part.start) < bisect_left(used, part.end) for part in area)
-            demand = size_reserve(subnet, hosts).find_demand(self._count_free(subnet), is_used=is_used)
+            demand = size_reserve(subnet, hosts).find_demand(self._count_unfixed(area), is_used=is_used)
             if demand is None:
                 self._empty_windows.pop(subnet, None)
             elif donors := self._find_donors(subnet, demand.keep):
@@ -275,10 +290,11 @@ class Reserves:
     def _choose_grant(self, subnet: Cidr, demand: Demand, hosts: int) -> list[Range]:
         if len(self._pool.ring.entries) >= MAX_RING_ENTRIES:
             return []
+        subnet = self._pool.ip_ranges.get(subnet, subnet)  # 0.6.0 asks for the whole subnet
         area = self._areas.get(subnet)
         if area is None:  # the request has overtaken the network's definition
-            area = find_areas([subnet, *self._areas], self._pool.whole)[subnet]
-        free = self._pool.list_free(area)
+            area = find_areas([subnet, *self._subnets], self._pool.whole)[subnet]
+        free = self._pool.list_unfixed(area)
         size = size_reserve(subnet, hosts)
         surplus = sum(part.size for part in free) - max(size.minimum, demand.keep)
         # A new host may not know yet how large the mesh is.
@@ -292,5 +308,5 @@ class Reserves:
     def _count_hosts(self) -> int:
         return max(self._count_peers(), len(self._allocator.other_owners()) + 1)
 
-    def _count_free(self, subnet: Cidr) -> int:
-        return self._pool.count_free(self._areas[subnet])
+    def _count_unfixed(self, area: list[Range]) -> int:
+        return sum(part.size for part in self._pool.list_unfixed(area))

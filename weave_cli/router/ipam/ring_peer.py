@@ -17,6 +17,7 @@ from weave_cli.net.addresses import Cidr, Range
 from weave_cli.net.ipam_init import IpamInit
 from weave_cli.router.ipam.address_pool import AddressPool, Journal, RingChange, SavedState
 from weave_cli.router.ipam.election import Election, NodeId
+from weave_cli.router.ipam.fixed_addresses import RepeatedRequests
 from weave_cli.router.ipam.messages import (
     CurrentState,
     State,
@@ -125,6 +126,7 @@ class RingPeer(Gossiper):
         self._election = Election(NodeId(name, uid), setup, list_targets, count_hosts, count_voters)
         self._pool = AddressPool(name, whole, journal, saved)
         self._operations = Operations(name, self._pool, self, rng)
+        self._requests_for_fixed = RepeatedRequests()
         self._rng = rng
         self._has_left = False
         self.has_lost_data = False
@@ -202,7 +204,7 @@ class RingPeer(Gossiper):
                 self._donate(decode_range(data[1:]), decode_reserves(data[1:]), source, now)
             case UnicastKind.RING_UPDATE:
                 self._handle_state(decode_state(data[1:]), source, now)
-                self._on_ring_update(source)
+                self._on_ring_update(source, now)
             case UnicastKind.SPACE_DENIED:
                 part = decode_range(data[1:])
                 self._operations.on_denied(part, source)
@@ -312,8 +314,8 @@ class RingPeer(Gossiper):
         if self._operations.is_paused:
             self._end_wait_for_peer(now)
 
-    def _on_ring_update(self, source: PeerName) -> None:
-        self._operations.on_ring_update(source)
+    def _on_ring_update(self, source: PeerName, now: float) -> None:
+        self._operations.on_ring_update(source, now)
         if self.reserves:
             if self._has_left and self.reserves.is_awaiting(source):
                 self._hand_over()  # the grant has crossed our handover
@@ -396,16 +398,28 @@ class RingPeer(Gossiper):
             return
         self._review_reserves(now)
         self._operations.release_spare(wanted)
-        if self.lease and self.lease.is_ephemeral and self._pool.has_free(wanted):
+        part = self._pool.narrow(wanted)  # earlier releases ignore `--ip-range`
+        if self._withholds_fixed(part, requester, now, is_for_reserve=bool(reserves)):
+            self.respond(requester, [wanted], now)
+        elif self.lease and self.lease.is_ephemeral and self._pool.has_free(part):
             # The denial of a single address would mean that it is in use.
-            if not self.lease.request_grant(wanted, requester, now) and wanted.size > 1:
+            if not self.lease.request_grant(part, requester, now) and wanted.size > 1:
                 self.respond(requester, [wanted], now)
-        elif (donation := self._pool.donate(wanted, requester)) is None:
+        elif (donation := self._pool.donate(part, requester)) is None:
             self.respond(requester, [wanted], now)
         else:
             log.info("granting %s to %s", donation, self.label(requester))
             self.respond(requester, [], now)
             self._broadcast()
+
+    def _withholds_fixed(
+        self, wanted: Range, requester: PeerName, now: float, *, is_for_reserve: bool
+    ) -> bool:
+        """Whether to deny a request because only fixed addresses are free here."""
+        is_claim = wanted.size == 1
+        if is_claim or not self._pool.has_free(wanted) or self._pool.list_unfixed([wanted]):
+            return False
+        return is_for_reserve or not self._requests_for_fixed.is_repeat(requester, wanted, now)
 
     def respond(self, requester: PeerName, denied: Iterable[Range], now: float) -> None:
         """End a space request: send the denials, if any, and then our ring."""

@@ -134,8 +134,8 @@ class AllocatorService:
         return [shift(cidr, offset) for cidr in self._allocator.lookup(ident, shift(subnet, -offset))]
 
     def count_free(self, part: Cidr) -> int:
-        """This host's free addresses in a network's part of the range."""
-        return self._allocator.pool.count_free([part.usable])
+        """This host's free addresses for automatic use in a network's part of the range."""
+        return self._allocator.pool.count_free([self._allocator.pool.find_automatic(part)])
 
     def list_unreachable_owners(self, subnet: Cidr) -> list[str]:
         """The unreachable hosts that a request for these container addresses would need."""
@@ -239,8 +239,10 @@ class AllocatorService:
     def _read_networks(self) -> None:
         networks = list(self._list_networks())
         self._offsets = SubnetOffsets.of(networks)
-        parts = [network.reserved.network for network in networks if not network.is_removed]
-        self._allocator.set_network_parts(parts, self._clock())
+        active = [network for network in networks if not network.is_removed]
+        parts = [network.reserved.network for network in active]
+        ip_ranges = {network.reserved: part for network in active if (part := network.reserved_range)}
+        self._allocator.set_network_parts(parts, self._clock(), ip_ranges)
 
     def _find_unallocated(self, ident: str, cidrs: Sequence[Cidr]) -> Cidr | None:
         """Return the counterpart in the range of an anonymous address, if the owner does not have it yet."""

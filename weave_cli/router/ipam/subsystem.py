@@ -109,7 +109,7 @@ class IpamSubsystem:
         rows = [(MESH_NETWORK, str(default), default)]
         for name, network in sorted(networks.items()):
             if not network.is_removed:
-                rows.append((name, network.subnet, network.reserved))
+                rows.append((name, network.subnet, network.reserved_range or network.reserved))
         return [
             {
                 "Network": name,

@@ -25,6 +25,7 @@ from typing import Any, Final, NamedTuple
 from weave_cli.base.errors import UsageError
 from weave_cli.net.addresses import Cidr, parse_subnet
 from weave_cli.net.container_isolation import KEY_PREFIX, isolates_containers, list_restrictions
+from weave_cli.net.ip_ranges import find_ip_range
 
 MAX_VERSION: Final = (1 << 63) - 1
 #: Limit for known names and for names in a message, including tombstones. weave 0.2.0 and earlier close the
@@ -36,8 +37,9 @@ _MAX_RECEIVED: Final = 16 * MAX_NETWORKS
 TOMBSTONE_S: Final = 7 * 86400
 #: Tolerated clock skew. A network with a later version could not be changed or removed.
 _CLOCK_MARGIN_S: Final = 30 * 86400
-_MAX_OPTIONS: Final = 8
-_MAX_OPTION_LENGTH: Final = 64
+#: All releases close the connection if a definition exceeds these limits.
+MAX_OPTIONS: Final = 8
+MAX_OPTION_LENGTH: Final = 64
 
 #: Keys of the tables for subnets inside and outside the allocation range.
 _INSIDE: Final = "networks"
@@ -70,6 +72,15 @@ class Definition:
     def reserved(self) -> Cidr:
         """The part of the allocation range that its addresses come from."""
         return read_subnet(self.allocated_from or self.subnet)
+
+    @property
+    def reserved_range(self) -> Cidr | None:
+        """The part of `reserved` that corresponds to its `--ip-range`; None if it has none."""
+        ip_range = find_ip_range(dict(self.options), self.subnet)
+        if ip_range is None:
+            return None
+        offset = read_subnet(self.subnet).address - self.reserved.address
+        return Cidr(ip_range.address - offset, ip_range.prefix_len)
 
     @property
     def isolates_containers(self) -> bool:
@@ -245,8 +256,8 @@ def _decode_allocated_from(text: Any, subnet: Cidr) -> str | None:
 
 
 def _are_valid_options(options: dict[Any, Any]) -> bool:
-    return len(options) <= _MAX_OPTIONS and all(
-        isinstance(text, str) and len(text) <= _MAX_OPTION_LENGTH and text.isprintable()
+    return len(options) <= MAX_OPTIONS and all(
+        isinstance(text, str) and len(text) <= MAX_OPTION_LENGTH and text.isprintable()
         for pair in options.items()
         for text in pair
     )

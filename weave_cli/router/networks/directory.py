@@ -31,6 +31,7 @@ from weave_cli.router.networks.definitions import (
     read_subnet,
 )
 from weave_cli.router.networks.former_blocks import FormerBlocks, decode_blocks
+from weave_cli.router.networks.options import prepare_options
 from weave_cli.router.networks.placement import (
     Placement,
     SubnetSurvey,
@@ -150,6 +151,7 @@ class NetworkDirectory:
         Returns advice if the subnet had to overlap the automatic network's; otherwise an empty string.
         """
         whole = self._check_new(name)
+        options = prepare_options(options, subnet)
         if IPV6_OPTION in options:
             self._check_ipv6_mtu(options.get(MTU_OPTION, ""))
         survey = SubnetSurvey() if subnet and contains(whole, subnet) else await self._get_survey()

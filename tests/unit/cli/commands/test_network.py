@@ -38,7 +38,7 @@ def test_inspect_prints_json_and_fails_for_unknown_names(api: CannedRouterApi, c
     api.answers["GET /network"] = _LISTED
     assert root.run(["network", "inspect", "nosuch", "shop"]) == 1
     out, err = capsys.readouterr()
-    assert json.loads(out) == [{**_SHOP, "hostStates": []}]
+    assert json.loads(out) == [{**_SHOP, "ipRanges": [], "hostStates": []}]
     assert err.startswith("no such shared network: nosuch\n")
     assert root.run(["network", "inspect", "shop"]) == 0
 
@@ -127,6 +127,52 @@ def test_isolate_containers_excludes_the_isolation_option(capsys: Output) -> Non
         == 1
     )
     assert "cannot be combined" in capsys.readouterr().err
+
+
+def test_list_shows_ip_ranges_only_on_a_terminal(api, monkeypatch, capsys):
+    row = {**_SHOP, "options": {"works.weave.ip-range": "10.48.0.128/25"}, "removed": False}
+    api.answers["GET /network"] = (200, json.dumps([row]))
+    assert root.run(["network", "ls"]) == 0
+    assert capsys.readouterr().out == "shop 10.48.0.0/24 a b\n"
+    monkeypatch.setattr("sys.stdout.isatty", lambda: True)
+    assert root.run(["network", "ls"]) == 0
+    assert capsys.readouterr().out.splitlines() == [
+        "NAME   SUBNET         IP RANGE         USED ON",
+        "shop   10.48.0.0/24   10.48.0.128/25   a b",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        ("--ip-range 10.1.0.0/25", "Add a --subnet"),
+        ("--subnet 10.1.0.0/24 --ipv6 --ip-range fd00::/80", "Add a --subnet"),
+        ("--subnet 10.1.0.0/24 --ip-range 10.1.0.1-10.1.0.9", "invalid IP range"),
+        ("--subnet 10.1.0.0/24 --ip-range 10.1.0.0/25 --opt works.weave.ip-range=", "cannot be combined"),
+    ],
+)
+def test_invalid_ip_range_is_refused_before_any_request(capsys, options, message):
+    assert root.run(["--local", "network", "create", *options.split(), "a"]) == 1
+    assert message in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("name", "driver", "message", "advises_removal"),
+    [
+        ("shop", "weave", "already exists in the mesh, with subnet 10.48.0.0/24", False),
+        ("weave", "weavemesh", "already exists in Docker", False),
+        ("bridge", "bridge", "already exists in Docker", False),
+        ("mine", "bridge", "already exists in Docker", True),
+    ],
+)
+def test_only_a_local_network_of_the_user_is_to_be_removed_first(
+    engine, capsys, name, driver, message, advises_removal
+):
+    engine.add_network_row(name, driver)
+    assert root.run(["network", "create", name]) == 1
+    error = capsys.readouterr().err
+    assert message in error
+    assert ("remove it" in error) == advises_removal
 
 
 def test_help_accepts_a_subcommand(capsys: Output) -> None:

@@ -64,9 +64,9 @@ def test_denial_for_a_subnet_does_not_fail_a_claim_inside_it() -> None:
     address = parse_address("10.0.0.200")
     host.operations.on_denied(Range(address, address + 1), SMALL)
     assert host.events() == []
-    host.operations.on_ring_update(BIG)
+    host.operations.on_ring_update(BIG, 0.0)
     assert host.events() == []
-    host.operations.on_ring_update(SMALL)
+    host.operations.on_ring_update(SMALL, 0.0)
     assert host.events() == [
         Refused(
             claim,
