@@ -65,4 +65,4 @@ def test_start_waits_for_a_late_peer_while_the_client_does(two_hosts: tuple[LabH
     # Waiting does not help if the subnet is full.
     results = [host1.sh(f"{_RUN} -e WEAVE_CIDR=net:10.32.7.0/30 busybox sleep 1d") for _ in range(3)]
     assert [result.status for result in results] == [0, 0, 125]
-    assert "no address within" in results[-1].stderr
+    assert "no address within" in results[-1].stderr and "the subnet is full" in results[-1].stderr
