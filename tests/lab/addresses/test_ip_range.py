@@ -22,7 +22,7 @@ def inspect(host, name):
 
 def test_automatic_addresses_come_from_the_range_until_it_is_full(launched_pair):
     host1, host2 = launched_pair
-    ranges = ["10.60.3.8/30", "fd60:3::1:0:0:0/80"]
+    ranges = ["10.60.3.8/30", "fd60:3:0:0:1::/80"]
     create = "weave network create --subnet 10.60.3.0/24 --subnet fd60:3::/64"
     assert_refused(host1.sh(f"{create} --ip-range 10.60.4.0/25 shop"), "not within subnet 10.60.3.0/24", 1)
     host1.run(f"{create} --ip-range {ranges[0]} --ip-range {ranges[1]} shop")
