@@ -30,6 +30,7 @@ from weave_cli.engine.errors import QueryError
 from weave_cli.engine.facts import STOPPED_STATUSES, read_endpoints
 from weave_cli.engine.lookup import list_container_rows, list_network_rows
 from weave_cli.net.container_isolation import ISOLATE_CONTAINERS, isolates_containers
+from weave_cli.net.ip_ranges import find_ip_range
 
 #: Docker has no error codes for these cases, only these texts.
 _AMBIGUOUS: Final = "ambiguous"
@@ -143,7 +144,8 @@ def create_network(
 
     The subnet is explicit, because newer engines may otherwise ask the plugin for pools forever.
     """
-    pools = [IPAMPool(subnet=cidr) for cidr in (subnet, subnet6) if cidr]
+    ip_ranges = {cidr: find_ip_range(options, cidr) for cidr in (subnet, subnet6) if cidr}
+    pools = [IPAMPool(subnet=cidr, iprange=str(part) if part else None) for cidr, part in ip_ranges.items()]
     ipam_options = {ISOLATED_OPTION: ISOLATE_CONTAINERS} if isolates_containers(options) else None
     with docker_errors(f"create network {name}"):
         try:

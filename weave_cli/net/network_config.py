@@ -17,6 +17,7 @@ from typing import Final, NamedTuple
 from weave_cli.base.errors import UsageError
 from weave_cli.base.names import (
     GLOBAL_DRIVER,
+    IP_RANGE_OPTION,
     IPV6_OPTION,
     ISOLATED_OPTION,
     MTU_OPTION,
@@ -31,7 +32,7 @@ _ISOLATED_DRIVERS: Final = frozenset({GLOBAL_DRIVER, SWARM_DRIVER})
 
 TRUE_VALUES: Final = frozenset({"1", "t", "T", "TRUE", "true", "True"})
 _KNOWN_OPTIONS: Final = frozenset(
-    {MULTICAST_OPTION, ISOLATED_OPTION, SHARED_KEY_OPTION, MTU_OPTION, IPV6_OPTION}
+    {MULTICAST_OPTION, ISOLATED_OPTION, SHARED_KEY_OPTION, MTU_OPTION, IPV6_OPTION, IP_RANGE_OPTION}
 )
 
 _MIN_MTU: Final = 68  # minimum for IPv4, RFC 791
