@@ -25,6 +25,8 @@ def recreate(name: str) -> None:
         "HostConfig": details["HostConfig"] | {"NetworkMode": first},
         "NetworkingConfig": {"EndpointsConfig": {first: endpoints[first]}},
     }
+    if details["HostConfig"]["UTSMode"] == "host":  # Docker refuses the name that it shows
+        del config["Hostname"]
     api.remove_container(name, force=True)
     api.create_container_from_config(config, name)
     for network in others:  # engines before 25 create a container with only one network

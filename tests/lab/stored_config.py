@@ -3,6 +3,7 @@
 import json
 
 from weave_cli.base.names import CONFIG_DIRECTORY, DISCOVERY_DIRECTORY, LABEL
+from weave_cli.base.secret_files import CONTAINER_KEY
 
 CONFIG = CONFIG_DIRECTORY
 STATE = "$(docker volume inspect -f '{{.Mountpoint}}' weavedb)"
@@ -26,7 +27,11 @@ def read_effective(host):
     for container in containers:
         config, host_config = container["Config"], container["HostConfig"]
         # Earlier releases lack these mounts.
-        binds = [bind for bind in host_config["Binds"] if not bind.startswith((DISCOVERY_DIRECTORY, CONFIG))]
+        binds = [
+            bind
+            for bind in host_config["Binds"]
+            if not bind.startswith((DISCOVERY_DIRECTORY, CONFIG)) and not bind.endswith("/containers:ro")
+        ]
         if container["Name"] == "/weaveplugin" and config["Labels"][LABEL] == "0.3.0":
             # An upgrade adds this capability.
             host_config["CapAdd"] = sorted({*host_config["CapAdd"], "DAC_OVERRIDE"})
@@ -36,7 +41,9 @@ def read_effective(host):
         host_config["SecurityOpt"] = sorted(host_config["SecurityOpt"] or ())
         effective[container["Name"]] = {
             "options": sorted({text for text in config["Cmd"] if text.startswith("-")} - {"--resume"}),
-            "variables": sorted(text for text in config["Env"] if not text.startswith("PYTHON")),
+            "variables": sorted(
+                text for text in config["Env"] if not text.startswith(("PYTHON", CONTAINER_KEY))
+            ),
             "labels": {key: text for key, text in config["Labels"].items() if "works.weave" not in key},
             "host": {**host_config, "Binds": sorted(binds)},
         }

@@ -77,6 +77,7 @@ LIBRARIES: Mapping[str, tuple[str, ...]] = {
     "prometheus_client": ("weave_cli.router.http.metrics",),
     "nacl": (
         "weave_cli.net.host_keys",
+        "weave_cli.router.container_files",
         "weave_cli.router.wire.session_keys",
         "weave_cli.router.datapath.forwarder.encryption",
     ),

@@ -19,6 +19,8 @@ from weave_cli.base.errors import StoreError
 NETWORK_FILE: Final = "network.json"
 #: Written by the router, and once by `weave launch --join`; see router/members/storage.py.
 MEMBERS_FILE: Final = "members.json"
+#: A random variable of the router's container; see router/container_files.py.
+CONTAINER_KEY: Final = "WEAVE_CONTAINER_KEY"
 #: members.json is the largest: it can hold the records of two networks, 6 MiB each before escaping.
 _MAX_SIZE: Final = 32 << 20
 

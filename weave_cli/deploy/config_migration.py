@@ -16,7 +16,13 @@ from weave_cli.base.host_files import on_host
 from weave_cli.base.host_port import split_host_port
 from weave_cli.base.names import DOCKER_BRIDGE, HTTP_ADDRESS, LABEL, MESH_PORT, ROUTER_CONTAINER, TUN_CONTROL
 from weave_cli.base.password_file import read_password_file
-from weave_cli.base.secret_files import NETWORK_FILE, DamagedFileError, describe_damage, read_secret_file
+from weave_cli.base.secret_files import (
+    CONTAINER_KEY,
+    NETWORK_FILE,
+    DamagedFileError,
+    describe_damage,
+    read_secret_file,
+)
 from weave_cli.base.settings import RESTARTED, Settings, is_older
 from weave_cli.deploy.config_values import DOCKER_ARGS, NAMES, Section, Values, are_valid, find_type
 from weave_cli.deploy.container_copies import ContainerCopy, copy_container, read_copied_password
@@ -44,7 +50,7 @@ _RENAMED: Final = {
 }
 _OUR_VARIABLES: Final = (
     "WEAVE_CIDR", "WEAVE_HTTP_ADDR", "WEAVE_CONTAINER_NAME", "WEAVE_MTU", "WEAVE_HELPER_ROOT", RESTARTED,
-    "DOCKER_BRIDGE", "DOCKER_HOST",
+    "DOCKER_BRIDGE", "DOCKER_HOST", CONTAINER_KEY,
 )  # fmt: skip
 #: Prefixes of the paths at which any release has mounted something.
 _OUR_MOUNTS: Final = ("/weave/", "/weavedb", "/run/weave", "/run/docker/plugins", "/run/xtables.lock")

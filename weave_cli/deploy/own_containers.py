@@ -6,6 +6,7 @@ All operations are idempotent. Everything gets weave's labels, so that `weave re
 from __future__ import annotations
 
 import io
+import secrets
 import tarfile
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
@@ -20,6 +21,7 @@ from weave_cli import __version__
 from weave_cli.base.error_codes import Code, ExitStatus
 from weave_cli.base.errors import DockerError
 from weave_cli.base.names import COMPONENT_LABEL, LABEL, PASSWORD_FILE, image_name
+from weave_cli.base.secret_files import CONTAINER_KEY
 from weave_cli.base.settings import RESTARTED
 from weave_cli.deploy.extra_options import ExtraOptions, add_to_host_config
 from weave_cli.deploy.specs import (
@@ -77,6 +79,8 @@ def create_container(client: Docker, spec: ContainerSpec, *, is_staged: bool = F
     policy = choose_restart_policy(spec.extra, restarts=spec.restarts)
     is_restarted = policy["Name"] in ("always", "unless-stopped")
     environment = {**({RESTARTED: "yes"} if is_restarted else {}), **spec.environment}
+    if spec.component == "router":
+        environment[CONTAINER_KEY] = secrets.token_hex()
     with docker_errors(f"create container {spec.name}"):
         host_config = client.api.create_host_config(
             network_mode="host",

@@ -97,8 +97,8 @@ def stop_resumers(client: Docker) -> None:
 
 
 def read_record() -> list[ContainerCopy]:
-    """Return the stored copies. Runs inside the resumer."""
-    copies: list[ContainerCopy] = json.loads(_RECORD.read_text())
+    """Return the stored copies. Runs inside the resumer; one that another tool has recreated has none."""
+    copies: list[ContainerCopy] = json.loads(_RECORD.read_text()) if _RECORD.exists() else []
     return copies
 
 

@@ -181,13 +181,19 @@ def make_router_spec(router: Daemon, settings: Settings, host_paths: Sequence[st
 
 
 def make_plugin_spec(
-    plugin: Daemon, settings: Settings, docker_socket: str, containers_directory: str = ""
+    plugin: Daemon,
+    settings: Settings,
+    docker_socket: str,
+    containers_directory: str = "",
+    data_root: str = "",
 ) -> ContainerSpec:
     """Describe the plugin's container.
 
     containers_directory: where the plugin must correct /etc/hosts; empty on most engines.
+    data_root: Docker's directory, in which the plugin sees when the start of a container failed.
     """
     docker, docker_host = docker_access(docker_socket)
+    states = f"{data_root}/containers"
     return ContainerSpec(
         name=PLUGIN_CONTAINER,
         component="plugin",
@@ -211,6 +217,7 @@ def make_plugin_spec(
             Mount(source="/run", target=f"{HOST_FILES}/run", is_nonrecursive=True),
             docker,
             *([Mount(source=containers_directory, target=CONTAINERS_MOUNT)] if containers_directory else ()),
+            *([Mount(source=states, target=f"{HOST_FILES}{states}", is_read_only=True)] if data_root else ()),
         ),
         restarts=plugin.restarts,
         extra=parse_extra_options("WEAVEPLUGIN_DOCKER_ARGS", settings.plugin_arguments),

@@ -1,8 +1,8 @@
 """Finds and repairs containers that cannot start because of weave's networks.
 
-At boot Docker starts containers only once, in any order. If the plugin is not up yet, they fail and stay
-down. Docker keeps the error message until the next successful start, which distinguishes them from
-containers that a user stopped.
+At boot Docker starts containers only once, in any order, and so may a backup script. If the plugin is not up
+yet, they fail and stay down. Docker keeps the error message until the next successful start, which
+distinguishes them from containers that a user stopped.
 
 Docker also removes networks that stopped containers use, and only accepts the same network ID when it starts
 them. They have to be connected to the new network of that name.
@@ -50,9 +50,9 @@ STARTS_LATER: Final = "the weave plugin starts this container when Docker is up"
 WAS_RESTARTED: Final = "the weave plugin was restarted during this call"
 #: The plugin's response, followed by a network's name, until it has replaced an unsafe copy of that network.
 OUTDATED_NETWORK: Final = "this host has an outdated definition of network"
-#: Start errors caused by a missing plugin, router or peer. Docker stores only the text, so there is no code
-#: to match. Each pattern names a weave driver or message, because the container may also use other plugins.
-_PLUGIN_MISSING: Final = re.compile(
+#: Start errors caused by a missing plugin or router. Docker stores only the text, so there is no code to
+#: match. Each pattern names a weave driver or message, because the container may also use other plugins.
+_WEAVE_DOWN: Final = re.compile(
     "|".join(
         (
             rf"{re.escape(ABSENCE_FILE)}(?![\w-])",
@@ -66,11 +66,18 @@ _PLUGIN_MISSING: Final = re.compile(
             rf"{_CALL}{_NO_ADDRESS}weave container is not present\. Have you launched it\?",
             rf"{_CALL}{_NO_ADDRESS}the router did not answer (GET|POST|PUT|DELETE) /",
             rf"{_CALL}the router cancelled the address request",
-            rf"{_CALL}{_NO_ADDRESS}allocator status: ",
-            rf"{_CALL}cannot get address \S+ it belongs to \S+ which is unreachable",
             rf"{_CALL}\S+ bridge not present\. Did you launch weave\?",
             rf"{_CALL}{STARTS_LATER}",
             rf"{_CALL}{WAS_RESTARTED}",
+        )
+    )
+)
+#: Start errors of a running plugin that end without a change to the container.
+_MESH_NOT_READY: Final = re.compile(
+    "|".join(
+        (
+            rf"{_CALL}{_NO_ADDRESS}allocator status: ",
+            rf"{_CALL}cannot get address \S+ it belongs to \S+ which is unreachable",
             rf"{_CALL}{OUTDATED_NETWORK}",
             # The container can start after the rejoin.
             rf"{_CALL}this host \S+ is a copy of .*: run 'weave rejoin' here",
@@ -84,11 +91,14 @@ _OWNER_STOPPED: Final = re.compile(r"cannot join network\b.* of a non running co
 
 
 class FailedContainer(NamedTuple):
-    """A container that Docker should have started."""
+    """A container that has run before, and whose last start failed."""
 
     id: str
     name: str
     reason: str
+    has_restart_policy: bool
+    stopped_at: str
+    """The end of its last run, as in RFC 3339."""
 
 
 def list_failed(client: Docker, network_ids: Collection[str]) -> Iterator[FailedContainer]:
@@ -113,33 +123,45 @@ def list_failed_by_namespace_owner(client: Docker) -> dict[str, list[FailedConta
     for row in list_container_rows(client, all=True, filters={"status": ["exited"]}):
         kind, _, owner = ((row.get("HostConfig") or {}).get("NetworkMode") or "").partition(":")
         details = inspect_container(client, row["Id"]) if kind == "container" else None
-        if details is not None and _failed(details, _OWNER_STOPPED):
+        if details is not None and _has_error(details, _OWNER_STOPPED):
             by_owner.setdefault(owner, []).append(_to_failed(details))
     return by_owner
 
 
 def failed_without_plugin(details: Facts) -> bool:
-    """Whether the container has a restart policy but failed to start because the plugin was missing."""
-    return _failed(details, _PLUGIN_MISSING)
+    """Whether the container has run before, and failed to start because the plugin was missing.
+
+    With a restart policy, it also counts if the plugin was waiting for other hosts.
+    """
+    return _has_error(details, _WEAVE_DOWN) or (
+        _has_restart_policy(details) and _has_error(details, _MESH_NOT_READY)
+    )
 
 
-def _failed(details: Facts, reason: re.Pattern[str]) -> bool:
+def _has_error(details: Facts, reason: re.Pattern[str]) -> bool:
+    """The container of a failed `docker run` has the status `created`, and so never matches."""
     state = details["State"]
-    policy = ((details.get("HostConfig") or {}).get("RestartPolicy") or {}).get("Name") or "no"
-    error = state.get("Error") or ""
-    return state["Status"] == "exited" and policy != "no" and reason.search(error) is not None
+    return state["Status"] == "exited" and reason.search(state.get("Error") or "") is not None
+
+
+def _has_restart_policy(details: Facts) -> bool:
+    return (((details.get("HostConfig") or {}).get("RestartPolicy") or {}).get("Name") or "no") != "no"
 
 
 def _to_failed(details: Facts) -> FailedContainer:
     return FailedContainer(
-        id=details["Id"], name=details["Name"].removeprefix("/"), reason=str(details["State"]["Error"])
+        id=details["Id"],
+        name=details["Name"].removeprefix("/"),
+        reason=str(details["State"]["Error"]),
+        has_restart_policy=_has_restart_policy(details),
+        stopped_at=details["State"].get("FinishedAt") or "",
     )
 
 
 def restart_failed(client: Docker, failed: FailedContainer) -> bool:
     """Start the container if it still has the same error; True if it was started. Raises DockerError."""
     details = inspect_container(client, failed.id)
-    if details is None or not (failed_without_plugin(details) or _failed(details, _OWNER_STOPPED)):
+    if details is None or not (failed_without_plugin(details) or _has_error(details, _OWNER_STOPPED)):
         return False
     with docker_errors(f"start container {failed.name}"), suppress(NotFound):
         client.api.start(failed.id)

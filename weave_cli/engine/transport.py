@@ -12,7 +12,8 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from weave_cli.base.docker_endpoint import TlsFiles
-from weave_cli.base.settings import Settings
+from weave_cli.base.host_files import on_host, real_host_path
+from weave_cli.base.settings import Settings, host_root
 from weave_cli.base.unix_connection import connect_unix
 from weave_cli.engine.ssh_transport import connect_by_ssh
 
@@ -26,7 +27,7 @@ def connect(settings: Settings) -> socket.socket:
     """Return a connected socket that has a timeout. Raises OSError, or ValueError for an invalid address."""
     endpoint = settings.endpoint
     if endpoint.is_socket:
-        return connect_unix(settings.docker_socket, _SOCKET_TIMEOUT_S)
+        return _connect_socket(settings.docker_socket)
     if endpoint.is_ssh:
         return connect_by_ssh(endpoint.host or "")
     address = urlsplit(endpoint.host or "")
@@ -58,6 +59,19 @@ def request_headers(settings: Settings) -> dict[str, str]:
 
 def _has_no_address(settings: Settings) -> bool:
     return settings.endpoint.is_socket or settings.endpoint.is_ssh
+
+
+def _connect_socket(path: str) -> socket.socket:
+    """Connect to Docker's socket, or in a helper container to the one that has replaced it on the host.
+
+    With live-restore, a container outlasts a restart of Docker, and its mount keeps the old socket.
+    """
+    try:
+        return connect_unix(path, _SOCKET_TIMEOUT_S)
+    except ConnectionRefusedError:
+        if host_root() is None:
+            raise
+        return connect_unix(str(on_host(real_host_path(path))), _SOCKET_TIMEOUT_S)
 
 
 def _connect_tcp(host: str, port: int, tls: TlsFiles | None) -> socket.socket:

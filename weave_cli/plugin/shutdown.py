@@ -1,9 +1,10 @@
-"""Keeps the plugin running while Docker shuts down, until the other containers are disconnected.
+"""Keeps the plugin running while Docker stops all containers, until the other containers are disconnected.
 
 When Docker stops, it stops all containers at the same time, ours included, and then calls Leave,
 DeleteEndpoint and ReleaseAddress for each. Without the plugin each call would take 15 s and more, and
-endpoints and addresses would be left behind. Docker's API is already closed by then; after a `docker stop` of
-the plugin alone it still responds.
+endpoints and addresses would be left behind. Docker's API is already closed by then.
+
+A `docker stop` of all containers has the same effect, but the API still responds and reports each signal.
 """
 
 from __future__ import annotations
@@ -26,6 +27,7 @@ from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.client import docker_api
 from weave_cli.engine.errors import QueryError
 from weave_cli.plugin.journal import Journal
+from weave_cli.plugin.stopping_containers import QUIET_S
 
 log = logging.getLogger(__name__)
 
@@ -75,10 +77,10 @@ async def is_docker_reachable(settings: Settings, timeout_s: float = _API_TIMEOU
 
 async def has_docker_started(within_s: float, *, processes: str = HOST_PROC_MOUNT) -> bool:
     """Whether a dockerd started within that time; False if the host's processes are not visible."""
-    return await in_thread(lambda: any(age_s <= within_s for age_s in _read_ages(processes)), "docker")
+    return await in_thread(lambda: any(age_s <= within_s for age_s in read_docker_ages(processes)), "docker")
 
 
-def _read_ages(processes: str) -> Iterator[float]:
+def read_docker_ages(processes: str) -> Iterator[float]:
     """Seconds since the start of each dockerd."""
     now_s = time.clock_gettime(time.CLOCK_BOOTTIME)
     ticks_per_s = os.sysconf("SC_CLK_TCK")
@@ -115,4 +117,25 @@ async def drain_endpoints(
         if remaining:
             log.warning("timed out waiting for endpoints to be deleted (%d left)", len(remaining))
     except StoreError as error:
+        log.error("%s", error)
+
+
+async def outlast_stopping_containers(
+    journal: Journal, is_stop_in_progress: Callable[[], Awaitable[bool]], *, limit_s: float = _LIMIT_S
+) -> None:
+    """If other containers are being stopped with the plugin, wait until none of them needs it."""
+    loop = asyncio.get_running_loop()
+    signalled_by = loop.time() + QUIET_S
+    try:
+        if not journal.list_endpoints(is_gone=False):
+            return
+        async with asyncio.timeout(limit_s):
+            while journal.list_endpoints(is_gone=False):
+                if not await is_stop_in_progress() and loop.time() > signalled_by:
+                    return
+                await asyncio.sleep(_POLL_S)
+        await asyncio.sleep(_LAST_RELEASE_S)
+    except TimeoutError:
+        log.warning("timed out waiting for other containers to stop")
+    except (DockerError, StoreError) as error:
         log.error("%s", error)

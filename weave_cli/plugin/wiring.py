@@ -43,7 +43,8 @@ from weave_cli.plugin.recovery.container_restarter import ContainerRestarter
 from weave_cli.plugin.registrar import PluginRegistrar
 from weave_cli.plugin.server import CallHandler, DriverServer, always
 from weave_cli.plugin.shared_networks import SharedNetworks
-from weave_cli.plugin.shutdown import drain_endpoints, is_docker_ending
+from weave_cli.plugin.shutdown import drain_endpoints, is_docker_ending, outlast_stopping_containers
+from weave_cli.plugin.stopping_containers import StoppingContainers
 from weave_cli.plugin.veth_pairs import VethPairs
 from weave_cli.router_api.aio import AsyncRouterClient, keep_daemon_registered
 
@@ -85,7 +86,7 @@ class Plugin:
             ipam=None if options.managed else Ipam(drivers, journal, self._endpoints.is_in_use),
         )
         # A systemd service gets its sockets from systemd.
-        is_container = not options.managed and all(
+        is_container = self._is_container = not options.managed and all(
             listener.inode is not None for listener in sockets.values()
         )
         self._starts = StartGuesser(
@@ -102,6 +103,7 @@ class Plugin:
             wait_until_connected=self._wait_until_connected,
             on_started=self._starts.verify,
         )
+        self._stopping = StoppingContainers(docker)
         self._shared = SharedNetworks(docker, router, journal, self._restarter.wake)
         self._remote_conflicts = RemoteConflicts(router)
         self._cleaner = Cleaner(
@@ -126,6 +128,8 @@ class Plugin:
             await stop.wait()
             log.info("stopping")
             await drain_endpoints(self._journal, partial(is_docker_ending, self._docker, self._settings))
+            if self._is_container and self._docker.away_s() == 0:
+                await outlast_stopping_containers(self._journal, self._stopping.is_stop_in_progress)
         finally:
             await self.close()
 
@@ -219,6 +223,7 @@ class Plugin:
         self._registrar.on_event(event)
         self._addresses.on_event(event)
         self._shared.on_event(event)
+        self._stopping.on_event(event)
         if event.action == "prune":
             self._default.check_again()
 

@@ -64,8 +64,9 @@ def test_start_failures_caused_by_a_missing_plugin_are_recognized(error: str, po
     "details",
     [
         failed_container("", policy="always"),  # a user stopped it, or it exited
-        failed_container(_ABSENT, policy="no"),  # Docker would not start it either
-        failed_container(_ABSENT, policy=""),
+        # The plugin was running, and its user got the error.
+        failed_container("IpamDriver.RequestAddress: allocator status: awaiting consensus", policy="no"),
+        failed_container(_ABSENT, policy="no", status="created"),
         failed_container(_ABSENT, status="running"),
         failed_container(_ABSENT, status="created"),  # its `docker run` already reported the failure
         failed_container('failed to get network driver: plugin "calico" not found'),

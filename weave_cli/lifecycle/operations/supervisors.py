@@ -127,8 +127,10 @@ class Containers(Supervisor):
         docker_socket = real_host_path(self._settings.docker_socket)
         if daemon.component == "proxy":
             return make_proxy_spec(daemon, daemon.settings, docker_socket)
-        directory = self._client.facts.directory_to_correct
-        return make_plugin_spec(daemon, daemon.settings, docker_socket, directory)
+        facts = self._client.facts
+        return make_plugin_spec(
+            daemon, daemon.settings, docker_socket, facts.directory_to_correct, facts.root_directory
+        )
 
     def _check_starting(self, name: str, waited_s: float, *, is_new: bool) -> None:
         existing = lookup.find_our_container(self._client, name)

@@ -1,8 +1,9 @@
 """Restarts containers that Docker could not start because the plugin or the router was not up yet.
 
 They get their last addresses, because only one at a time requests an address (see ipam/last_address.py).
-Containers that a user stopped stay stopped. The check runs whenever Docker or the router returns, and several
-times after that, because Docker keeps failing to start containers for a while.
+Containers that a user stopped stay stopped, and so do those without a restart policy unless their start has
+just failed. The check runs whenever Docker or the router returns, and several times after that, because
+Docker keeps failing to start containers for a while.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Collection, Coroutine, Mapping, Sequence
+from itertools import chain
 from typing import Any, Final
 
 from weave_cli.attach.registrar.router_monitor import RouterMonitor
@@ -24,6 +26,7 @@ from weave_cli.engine.recovery import (
     list_failed_by_namespace_owner,
     restart_failed,
 )
+from weave_cli.plugin.recovery.failure_times import select_wanted
 
 log = logging.getLogger(__name__)
 
@@ -78,8 +81,7 @@ class ContainerRestarter:
                     log.info("could not list containers that failed to start: %s", error)
 
     async def _restart_failed(self) -> None:
-        containers = await self._docker.call(_list_failed, self._drivers)
-        sharing = await self._docker.call(list_failed_by_namespace_owner) if containers else {}
+        containers, sharing = await self._docker.call(_list_wanted, self._drivers)
         limit = asyncio.Semaphore(_MAX_PARALLEL)
         await asyncio.gather(
             *(
@@ -116,11 +118,20 @@ class ContainerRestarter:
 
 def _log_started(failed: FailedContainer) -> None:
     log.warning(
-        "started container %s, which had failed because weave was not ready when Docker started it (%s)",
+        "started container %s, which had failed because weave was not ready at its start (%s)",
         failed.name,
         failed.reason,
     )
 
 
-def _list_failed(client: Docker, drivers: frozenset[str]) -> list[FailedContainer]:
-    return list(list_failed(client, [network.id for network in list_networks_using(client, drivers)]))
+def _list_wanted(
+    client: Docker, drivers: frozenset[str]
+) -> tuple[list[FailedContainer], dict[str, list[FailedContainer]]]:
+    """Return the containers to start, and by owner those that use another container's network."""
+    failed = list(list_failed(client, [network.id for network in list_networks_using(client, drivers)]))
+    sharing = list_failed_by_namespace_owner(client) if failed else {}
+    wanted = select_wanted(client, [*failed, *chain(*sharing.values())])
+    return (
+        [container for container in failed if container in wanted],
+        {owner: [other for other in others if other in wanted] for owner, others in sharing.items()},
+    )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from datetime import UTC, datetime, timedelta
 from typing import Any, cast
 
 import pytest
@@ -105,5 +106,33 @@ def test_retries_failed_starts() -> None:
         add_stopped(engine, "stranded", _PLUGIN_MISSING)
         restarter.wake()
         await until(lambda: running(engine) == {"stranded"})
+
+    with_restarter(scenario)
+
+
+def test_restarts_containers_without_a_policy_only_after_a_recent_failure() -> None:
+    async def scenario(engine: FakeEngine, monitor: RouterMonitor, restarter: ContainerRestarter) -> None:
+        monitor.contact = cast(RouterInstance, object())
+        sidecar = "cannot join network of a non running container: recent"
+        for name, minutes, error, mode, network in (
+            ("recent", 1, _PLUGIN_MISSING, "", "mine"),
+            ("old", 60, _PLUGIN_MISSING, "", "mine"),
+            ("stopped", 1, "", "", "mine"),
+            ("old-sidecar", 60, sidecar, "container:recent", "host"),
+            ("sidecar", 1, sidecar, "container:recent", "host"),
+        ):
+            engine.add(
+                name,
+                is_running=False,
+                error=error,
+                addresses={network: ""},
+                host_config={"NetworkMode": mode},
+                finished_at=(datetime.now(UTC) - timedelta(minutes=minutes)).isoformat(),
+            )
+        engine.add("new", is_running=False, is_new=True, error=_PLUGIN_MISSING, addresses={"mine": ""})
+        restarter.wake()
+        await until(lambda: "sidecar" in running(engine))
+        await asyncio.sleep(0.05)
+        assert running(engine) == {"recent", "sidecar"}
 
     with_restarter(scenario)

@@ -10,14 +10,15 @@ from weave_cli.base.escaping import quote_argument, quote_word
 from weave_cli.base.names import GLOBAL_DRIVER, MESH_DRIVER, PLUGIN_CONTAINER
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.daemon_commands import format_restart, format_start
-from weave_cli.cli.doctor.findings import Finding, failure, ok, warning
-from weave_cli.daemon.plugin_options import CONTAINERS_OPTION
+from weave_cli.cli.doctor.findings import Finding, failure, note, ok, warning
+from weave_cli.daemon.plugin_options import CONTAINERS_MOUNT, CONTAINERS_OPTION
 from weave_cli.deploy.plugin_sockets import DIRECTORY, find_socket_state
 from weave_cli.deploy.specs import find_option
 from weave_cli.engine import lookup, networks
+from weave_cli.engine.attachments import list_networks_using
 from weave_cli.engine.client import Docker, read_engine_facts
 from weave_cli.engine.facts import OurContainer
-from weave_cli.engine.recovery import list_disconnected
+from weave_cli.engine.recovery import list_disconnected, list_failed, list_failed_by_namespace_owner
 
 _OUR_SOCKETS: Final = (f"{MESH_DRIVER}.sock", f"{GLOBAL_DRIVER}.sock")
 
@@ -55,6 +56,7 @@ def check_plugin(context: CheckContext) -> Iterator[Finding]:
         )
     elif plugin_networks:
         yield ok("plugin.networks", f"plugin networks: {names}")
+        yield from _check_failed_starts(client)
     default = context.config.network_name if is_running and context.ipam and not context.config_error else ""
     if default and not networks.inspect_network(client, default):
         yield warning(
@@ -94,7 +96,25 @@ def _can_correct_hosts_files(client: Docker, plugin: OurContainer) -> bool:
     if plugin.is_service:
         return find_option(plugin.command, CONTAINERS_OPTION) == directory
     details = lookup.inspect_container(client, plugin.id) or {}
-    return any(mount.get("Source") == directory for mount in details.get("Mounts") or ())
+    sources = {mount.get("Destination"): mount.get("Source") for mount in details.get("Mounts") or ()}
+    return sources.get(CONTAINERS_MOUNT) == directory
+
+
+def _check_failed_starts(client: Docker) -> Iterator[Finding]:
+    """Name the containers whose start failed too long ago for the plugin to repeat it."""
+    network_ids = [network.id for network in list_networks_using(client, (MESH_DRIVER, GLOBAL_DRIVER))]
+    failed = [container for container in list_failed(client, network_ids) if not container.has_restart_policy]
+    if not failed:
+        return
+    by_owner = list_failed_by_namespace_owner(client)
+    sharing = [other for owner in failed for key in (owner.id, owner.name) for other in by_owner.get(key, ())]
+    names = [container.name for container in (*reversed(failed), *sharing)]
+    yield note(
+        "plugin.failed-starts",
+        f"these containers failed to start while weave was not running: {', '.join(names)}",
+        why="they have no restart policy, so they stay down",
+        fix=f"docker start {' '.join(names)}",
+    )
 
 
 def _check_socket(context: CheckContext, path: Path, state: str, *, is_running: bool) -> Finding:

@@ -8,6 +8,7 @@ from pytest_mock import MockerFixture
 from tests.unit.cli.doctor.checks.support import CONTAINER, list_problems, make_context, stub
 from weave_cli.cli.doctor.checks import plugin
 from weave_cli.cli.doctor.checks.plugin import check_plugin
+from weave_cli.daemon.plugin_options import CONTAINERS_MOUNT
 from weave_cli.engine import lookup, networks
 
 
@@ -38,7 +39,11 @@ def test_plugin(
         (tmp_path / f"{name}.sock").write_text(state)
     our_networks = [stub(name="weave", attached=[stub(id=endpoint, name="db")])] if endpoint else []
     mocker.patch.multiple(
-        plugin, DIRECTORY=tmp_path, find_socket_state=Path.read_text, list_disconnected=lambda *_: []
+        plugin,
+        DIRECTORY=tmp_path,
+        find_socket_state=Path.read_text,
+        list_disconnected=lambda *_: [],
+        list_networks_using=lambda *_: [],
     )
     mocker.patch.multiple(
         networks, list_our_networks=lambda _: our_networks, inspect_network=lambda *_: our_networks
@@ -47,11 +52,12 @@ def test_plugin(
     assert list_problems(check_plugin(make_context(plugin=CONTAINER if runs else None))) == expected
 
 
-@pytest.mark.parametrize("mounted", ["/d/containers", "/etc"])
+@pytest.mark.parametrize("mounted", [CONTAINERS_MOUNT, "/weave/host/d/containers"])
 def test_plugin_that_cannot_correct_hosts_files(mocker: MockerFixture, tmp_path: Path, mounted: str) -> None:
     facts = stub(directory_to_correct="/d/containers")
     mocker.patch.multiple(plugin, DIRECTORY=tmp_path, read_engine_facts=lambda _: facts)
     mocker.patch.multiple(networks, list_our_networks=lambda _: [], inspect_network=lambda *_: {"Id": "1"})
-    mocker.patch.object(lookup, "inspect_container", return_value={"Mounts": [{"Source": mounted}]})
+    mount = {"Source": "/d/containers", "Destination": mounted}
+    mocker.patch.object(lookup, "inspect_container", return_value={"Mounts": [mount]})
     problems = list_problems(check_plugin(make_context(plugin=CONTAINER)))
-    assert ("plugin.hosts-files warning" in problems) == (mounted == "/etc")
+    assert ("plugin.hosts-files warning" in problems) == (mounted != CONTAINERS_MOUNT)

@@ -1,0 +1,61 @@
+"""Follows the containers that Docker is stopping, so that the plugin can outlast them.
+
+`docker stop $(docker ps -q)` signals all containers at the same time, ours included. Only Docker's events
+distinguish that from a `docker stop` of the plugin alone.
+"""
+
+from __future__ import annotations
+
+import time
+from typing import Final
+
+from weave_cli.attach.registrar.stop_signals import StopSignals
+from weave_cli.base.names import COMPONENT_LABEL
+from weave_cli.engine.async_client import AsyncDockerClient
+from weave_cli.engine.events import Event
+from weave_cli.engine.lookup import find_running
+
+#: Docker reports the next signal of one command within this time. The docker CLI stops 50 containers at a
+#: time, so it also sends signals after a container has exited.
+QUIET_S: Final = 1.0
+
+
+class StoppingContainers:
+    """Pass all of Docker's events to `on_event`."""
+
+    def __init__(self, docker: AsyncDockerClient) -> None:
+        self._docker = docker
+        self._signals = StopSignals()
+        #: Containers that got a signal, which may also be one to reload their configuration.
+        self._signalled: set[str] = set()
+        self._stopping: set[str] = set()
+        self._exited_at = float("-inf")
+
+    def on_event(self, event: Event) -> None:
+        container_id = event.container_id
+        self._signals.on_event(event, time.monotonic())
+        if event.action == "kill":
+            self._signalled.add(container_id)
+        elif event.action in ("die", "destroy") and container_id in self._signalled | self._stopping:
+            self._signalled.discard(container_id)
+            self._stopping.discard(container_id)
+            self._exited_at = time.monotonic()
+
+    async def is_stop_in_progress(self) -> bool:
+        """Whether a container that is not weave's is stopping, or one has just stopped. Raises DockerError.
+
+        A container stays stopping until it exits, because `docker stop --time` overrides its timeout.
+        """
+        if self._docker.away_s() > 0:  # no more events would arrive
+            return False
+        while self._signalled:
+            container_id = next(iter(self._signalled))
+            container = await self._docker.call(find_running, container_id)
+            self._signalled.discard(container_id)
+            if container is None:
+                self._exited_at = time.monotonic()
+            elif COMPONENT_LABEL not in container.labels and self._signals.time_left(
+                container, time.monotonic()
+            ):
+                self._stopping.add(container_id)
+        return bool(self._stopping) or time.monotonic() < self._exited_at + QUIET_S
