@@ -189,6 +189,8 @@ class NameResolver:
 
     def _find_scoped(self, name: str, question: Question, client: _LazyClient) -> Sequence[Member]:
         """The containers whose addresses the client gets for a name without the domain."""
+        if question.skips_aliases and (self._records.find_name(name) or self._records.find_link(name)):
+            return ()
         members = self._find_members(name, client, allows_host=question.is_in_domain)
         if not members and question.is_in_domain:
             members = self._find_by_id(name)

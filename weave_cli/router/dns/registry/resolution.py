@@ -45,6 +45,8 @@ class Question(NamedTuple):
     is_in_domain: bool = True
     is_short: bool = False
     """The query had a single label, to which the domain was added."""
+    skips_aliases: bool = False
+    """An alias such as example.com must not hide the records that mail and certificates depend on."""
 
     def wants(self, address: int) -> bool:
         return is_address6(address) == self.ipv6

@@ -37,6 +37,8 @@ CLASS_IN: Final = 1
 #: Types that describe a zone, not a host: NS, SOA, DS, RRSIG, NSEC, DNSKEY, NSEC3, NSEC3PARAM, CDS, CDNSKEY.
 #: Validating resolvers query them for top-level domains, which have one label like container names.
 ZONE_TYPES: Final = frozenset((2, TYPE_SOA, TYPE_DS, 46, 47, 48, 50, 51, 59, 60))
+#: Types that describe a public domain, and lead to none of its addresses: those, MX, TXT and CAA.
+DOMAIN_TYPES: Final = ZONE_TYPES | {15, 16, 257}
 
 #: Response codes of servers without EDNS support: FORMERR and NOTIMP.
 _NO_EDNS_RCODES: Final = (1, 4)

@@ -22,6 +22,7 @@ from weave_cli.router.dns.server.queries import (
     AA,
     CD,
     CLASS_IN,
+    DOMAIN_TYPES,
     HEADER_LENGTH,
     OPCODE,
     QR,
@@ -177,7 +178,7 @@ class DnsResponder:
         if len(name) == 1 and query.question_count == 1:
             if query.record_type not in ZONE_TYPES:
                 return self._short(flags, query, over_udp, find_client)
-        elif query.question_count != 1 or query.record_type not in _IS_IPV6:
+        elif query.question_count != 1:
             return Unanswered.ASK_UPSTREAM
         # An alias may be any name, but it exists only for the clients on its network.
         resolution = self._resolve(query, find_client, is_in_domain=len(name) == 1)
@@ -263,7 +264,8 @@ class DnsResponder:
         is_short = len(query.labels) <= 1
         labels = (*query.labels, *self._domain) if is_short else query.labels
         name = "".join(f"{_label_text(label)}." for label in labels)
-        question = Question(name, _IS_IPV6.get(query.record_type), is_in_domain, is_short)
+        skips_aliases = not is_in_domain and query.record_type in DOMAIN_TYPES
+        question = Question(name, _IS_IPV6.get(query.record_type), is_in_domain, is_short, skips_aliases)
         return self._names.resolve(question, find_client)
 
     def _reverse(self, flags: int, query: Query, address: int | None) -> PreparedResponses | Unanswered:

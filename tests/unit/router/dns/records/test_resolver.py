@@ -89,7 +89,19 @@ def test_full_name_has_the_replicas_of_all_hosts_also_for_the_host(names: Names)
     assert names.ask(SHOP, full) == names.ask(UNKNOWN_CLIENT, full) == "10.32.0.1 10.32.0.2 10.32.0.3"
     assert names.ask(BLOG, full) == names.ask(OFF_WEAVE, full) == "NXDOMAIN"
     assert names.ask(SHOP, full, "AAAA") == names.ask(SHOP, full, "MX") == "NOERROR"
-    assert names.ask(SHOP, "api.shop", "MX") == names.ask(PLAIN, "api", "NS") == "ASK_UPSTREAM"
+    assert names.ask(PLAIN, "api", "NS") == "ASK_UPSTREAM"
+
+
+@pytest.mark.parametrize("kind", ["HTTPS", "SVCB", "ANY", "CNAME", "SRV", "MX", "TXT", "CAA", "SOA", "NS"])
+def test_other_types_of_a_name_on_a_network_are_not_forwarded(names: Names, kind: str) -> None:
+    names.put(make_record("shop-db-1", "10.32.0.1", "db", "example.com"))
+    for name in ("db.shop", "DB.Shop", "tasks.db", "example.com.shop"):
+        assert names.ask(SHOP, name, kind) == "NOERROR", name
+        assert names.ask(BLOG, name, kind) == "ASK_UPSTREAM", name
+    assert names.ask(SHOP, "other.shop", kind) == "ASK_UPSTREAM"
+    # Mail and certificates need the public records of a domain that is also an alias.
+    is_public = kind in ("MX", "TXT", "CAA", "SOA", "NS")
+    assert names.ask(SHOP, "example.com", kind) == ("ASK_UPSTREAM" if is_public else "NOERROR")
 
 
 def test_explicit_name_resolves_for_all_networks(names: Names) -> None:

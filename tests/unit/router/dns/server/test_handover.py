@@ -1,11 +1,11 @@
 """Queries wait in the UDP socket while one server replaces another."""
 
 import socket
-from unittest.mock import Mock
 
 import dns.message
 import pytest
 
+from tests.fakes.names import FakeNames
 from weave_cli.host.system import socket_handover
 from weave_cli.router.dns.server.server import DnsServer
 
@@ -21,7 +21,7 @@ def start(tmp_path, monkeypatch):
         server = DnsServer(
             address,
             port,
-            Mock(),
+            FakeNames(),
             domain="weave.local.",
             is_complete=lambda: True,
             may_recurse=lambda _: False,
