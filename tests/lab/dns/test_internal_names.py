@@ -2,6 +2,12 @@
 
 from __future__ import annotations
 
+import dns.flags
+import dns.message
+import dns.query
+import dns.rcode
+
+from tests.kernel.namespaces import call_in
 from tests.lab.checks import ping, resolves, until, wait_for_ping
 from tests.lab.hosts import LabHost
 from tests.lab.matrix import on_engines
@@ -40,3 +46,28 @@ def test_names_on_an_internal_network(launched_pair: tuple[LabHost, LabHost]) ->
     one.run("docker network connect weave app")
     until(lambda: resolves(one, "app", "public.weave.local"), 20, "both networks' names resolve")
     assert resolves(one, "app", "db") == "10.48.0.7"
+
+
+def test_large_answers_and_other_types_arrive_with_a_low_mtu(launched_host: LabHost) -> None:
+    host = launched_host
+    host.run("weave network create --subnet 10.48.0.0/24 --opt mtu=576 shop")
+    host.run(f"{_RUN} db --net shop {_SLEEP}")
+    addresses = [f"10.48.0.{number}" for number in range(100, 170)]
+    put = "curl -sf --unix-socket /run/weave/router.sock -d fqdn=many.weave.local -X"
+    names = "'http://weave/name/weave:extern/10.48.0.[100-169]'"
+    host.run(f"{put} PUT {names}")
+    pid = host.run("docker inspect -f '{{.State.Pid}}' db")
+    namespace = str(host.outside(f"/proc/{pid}/ns/net"))
+
+    def ask(name: str, kind: str, server: str) -> dns.message.Message:
+        query = dns.message.make_query(name, kind, payload=1232)
+        return call_in(namespace, lambda: dns.query.udp(query, server, timeout=10))
+
+    assert sorted(map(str, ask("many.weave.local", "A", "10.48.0.0").answer[0])) == addresses
+    # The host has no name server that works, so a forwarded query would fail.
+    until(lambda: ask("db.shop", "A", "10.48.0.0").answer, 20, "the name is known")
+    for server in ("10.48.0.0", "172.17.0.1"):
+        response = ask("db.shop", "HTTPS", server)
+        assert (response.rcode(), response.answer) == (dns.rcode.NOERROR, [])
+        assert response.flags & dns.flags.AA
+    host.run(f"{put} DELETE {names}")

@@ -39,8 +39,11 @@ _TTL: Final = 64
 _TCP_PROTOCOL: Final = 6
 _UDP_PROTOCOL: Final = 17
 _DNS_PORT: Final = 53
-#: Holds a response of 1232 bytes, the usual EDNS limit.
-_FRAGMENT_BYTES: Final = 1240
+#: The payload that fits the lowest MTU of a mesh, 576. The MTU of a container can change at any time, and a
+#: larger packet would be dropped silently.
+_MAX_PAYLOAD: Final = 556
+#: Fragments begin at multiples of 8 bytes.
+_FRAGMENT_BYTES: Final = _MAX_PAYLOAD // 8 * 8
 
 
 class Sender(NamedTuple):
@@ -176,8 +179,9 @@ class InternalDnsHost:
         ethernet = _ETHERNET.pack(to.mac, self._mac, ETHERTYPE_IP)
         packet_id = self._rng.getrandbits(16)
         frames = []
-        for start in range(0, len(payload), _FRAGMENT_BYTES):
-            part = payload[start : start + _FRAGMENT_BYTES]
+        size = _MAX_PAYLOAD if len(payload) <= _MAX_PAYLOAD else _FRAGMENT_BYTES
+        for start in range(0, len(payload), size):
+            part = payload[start : start + size]
             fragment = start // 8
             if start + len(part) < len(payload):
                 fragment |= _MORE_FRAGMENTS

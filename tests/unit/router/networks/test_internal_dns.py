@@ -18,7 +18,7 @@ def ask(name: str, record_type: str = "A", *, payload: int | None = None) -> dns
     fragments = exchange(make_host(), query_frame(query.to_wire()))
     for fragment in fragments:
         assert internet_checksum(fragment[14:34]) == 0
-        assert len(fragment) <= 1280
+        assert len(fragment[14:]) <= 576, "it must fit the lowest MTU"
     datagram = b"".join(fragment[34:] for fragment in fragments)
     response = dns.message.from_wire(datagram[8:])
     assert query.is_response(response)
