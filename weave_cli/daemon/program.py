@@ -1,4 +1,4 @@
-"""Runs a daemon: logging, signals, exit status, and the record of a fatal error."""
+"""Runs a daemon: logging, limits, signals, exit status, and the record of a fatal error."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from typing import Any, TypeVar
 
 from weave_cli.base.errors import WeaveError
 from weave_cli.base.logs import start_logging
+from weave_cli.daemon.descriptors import raise_file_limit
 from weave_cli.daemon.exit_record import format_exit_record
 from weave_cli.daemon.options import DaemonOptions
 
@@ -31,6 +32,7 @@ def run_daemon(
             asyncio.get_running_loop().add_signal_handler(number, stop.set)
         await serve(options, stop)
 
+    raise_file_limit()
     try:
         options = read_options()
         start_logging(options.log_level)

@@ -5,9 +5,8 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
-import resource
 from collections.abc import Sequence
-from contextlib import AsyncExitStack, closing, suppress
+from contextlib import AsyncExitStack, closing
 from functools import partial
 
 from weave_cli import __version__
@@ -40,7 +39,6 @@ def main(arguments: Sequence[str]) -> int:
 async def _serve(options: ProxyOptions, stop: asyncio.Event) -> None:
     settings = read_settings()
     log.info("weave proxy %s, process %d", __version__, os.getpid())
-    _raise_file_limit()
     places = [parse_listen_address(text) for text in options.listen]
     context = None
     if options.tlscert is not None and options.tlskey is not None:
@@ -79,10 +77,3 @@ def _load_rewriter(options: ProxyOptions, settings: Settings) -> Rewriter:
     from weave_cli.proxy.rewriting.rewriter import ContainerRewriter
 
     return ContainerRewriter(options, settings, options.http_address)
-
-
-def _raise_file_limit() -> None:
-    """Allow as many open files as possible: each client needs two."""
-    _, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
-    with suppress(ValueError, OSError):
-        resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))

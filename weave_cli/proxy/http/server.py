@@ -13,6 +13,7 @@ from typing import Final
 
 from weave_cli.base.errors import DockerError, describe_error
 from weave_cli.base.host_port import join_host_port
+from weave_cli.daemon.descriptors import find_capacity
 from weave_cli.daemon.tasks import cancel
 from weave_cli.proxy.http.connection import ClientConnection, ClientTimeouts
 from weave_cli.proxy.http.exchange import Rewriter
@@ -138,7 +139,7 @@ class ProxyServer:
         stream = TlsStream(sock, self._tls)
         async with asyncio.timeout(_HANDSHAKE_TIMEOUT_S) as timeout:
             self._handshakes.append(timeout)
-            if len(self._handshakes) > _MAX_HANDSHAKES:
+            if len(self._handshakes) > find_capacity(_MAX_HANDSHAKES):
                 self._handshakes.pop(0).reschedule(0)
             try:
                 await stream.handshake()

@@ -59,7 +59,7 @@ class _Listener:
         self._udp, self._tcp = take_exposed_sockets(format_address(cidrs[0].address), DNS_PORT)
 
     async def start(self) -> None:
-        self._server = await asyncio.start_server(self._streams.accept, sock=self._tcp)
+        self._server = await self._streams.listen(self._tcp)
         self._udp.setblocking(False)
         asyncio.get_running_loop().add_reader(self._udp, self._respond)
 

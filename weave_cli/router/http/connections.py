@@ -8,6 +8,7 @@ from collections import Counter
 from collections.abc import Callable
 from typing import Final
 
+from weave_cli.daemon.descriptors import find_capacity
 from weave_cli.router.http.access import find_user
 
 MAX_CONNECTIONS: Final = 512
@@ -30,7 +31,7 @@ class ConnectionLimit:
             connection: client for connection, client in self._clients.items() if _is_open(connection)
         }
         self._clients[transport] = None
-        if len(self._clients) <= MAX_CONNECTIONS:
+        if len(self._clients) <= find_capacity(MAX_CONNECTIONS):
             return
         self._clients = {
             connection: client or _identify(connection) for connection, client in self._clients.items()

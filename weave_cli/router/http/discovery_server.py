@@ -17,6 +17,7 @@ from aiohttp import web
 
 from weave_cli.base.errors import HostError
 from weave_cli.base.names import DISCOVERY_DIRECTORY, DISCOVERY_MOUNT, DISCOVERY_SOCKET
+from weave_cli.daemon.descriptors import ACCEPT_BATCH, restore_backlog
 from weave_cli.daemon.tasks import cancel
 from weave_cli.daemon.unix_sockets import keep_socket
 from weave_cli.host.system.discovery_directory import ensure_directory
@@ -76,7 +77,10 @@ class DiscoveryServer:
         if self._listener:
             self._listener.close()
         # Not create_unix_server, which removes the file on closing from Python 3.13 on.
-        self._listener = await asyncio.get_running_loop().create_server(self._make_protocol, sock=sock)
+        self._listener = await asyncio.get_running_loop().create_server(
+            self._make_protocol, sock=sock, backlog=ACCEPT_BATCH
+        )
+        restore_backlog(self._listener)
 
     def _inherit_socket(self) -> socket.socket | None:
         sock = collect_socket(self._handover_key)

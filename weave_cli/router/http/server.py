@@ -20,6 +20,7 @@ from aiohttp.typedefs import Middleware
 from weave_cli.base.control_socket import TcpChanges
 from weave_cli.base.errors import HostError, WeaveError
 from weave_cli.base.host_port import parse_host_port
+from weave_cli.daemon.descriptors import ACCEPT_BATCH, restore_backlog
 from weave_cli.daemon.tasks import cancel
 from weave_cli.daemon.unix_sockets import keep_socket
 from weave_cli.host.system.listeners import describe_bind_error
@@ -200,8 +201,9 @@ class ApiServer:
         host, port = parse_host_port(self._address)
         try:
             self._listener = await asyncio.get_running_loop().create_server(
-                self._make_protocol, host, port, backlog=_BACKLOG, reuse_address=True
+                self._make_protocol, host, port, backlog=ACCEPT_BATCH, reuse_address=True
             )
+            restore_backlog(self._listener)
         except OSError as error:
             reason = describe_bind_error("tcp", port, error)
             is_in_use = error.errno == errno.EADDRINUSE

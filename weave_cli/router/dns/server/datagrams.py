@@ -50,13 +50,13 @@ class DatagramLoop:
         udp: DatagramSocket,
         names: VersionedNames,
         responder: DnsResponder,
-        defer: Callable[[bytes, Any], bytes | None],
+        defer: Callable[[bytes, Any, Unanswered], bytes | None],
         find_client: Callable[[Any], Client],
         may_recurse: Callable[[Any], bool],
     ) -> None:
         """Create the loop for a socket, with an empty cache.
 
-        `defer(query, client)` returns a response, or None if it will be sent later.
+        `defer(query, client, reason)` returns a response, or None if it will be sent later.
 
         `find_client(client)` identifies the client.
         """
@@ -126,7 +126,7 @@ class DatagramLoop:
             case Unanswered.ASK_UPSTREAM | Unanswered.WAIT:
                 if not self._may_recurse(client):
                     return refuse_recursion(packet, prepared)
-                return self._defer(packet, client)
+                return self._defer(packet, client, prepared)
             case PreparedResponses():
                 self._add_to_cache(packet[2:], prepared)
                 return packet[:2] + next(prepared.bodies)

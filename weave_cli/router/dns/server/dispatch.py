@@ -25,15 +25,15 @@ class QueryDispatcher:
         """Call `send` once: with the response, or with None if the query is ignored."""
         prepare = partial(self._responder.prepare, query, over_udp=not over_tcp, find_client=lambda: client)
 
-        async def send_later() -> None:
-            send(await respond_deferred(query, prepare, self._upstream, over_tcp=over_tcp))
+        async def send_later(reason: Unanswered) -> None:
+            send(await respond_deferred(query, reason, prepare, self._upstream, over_tcp=over_tcp))
 
         prepared = prepare()
         if isinstance(prepared, PreparedResponses):
             send(query[:2] + next(prepared.bodies))
         elif prepared is Unanswered.IGNORE:
             send(None)
-        elif self._upstream.reserve():
-            self._tasks.start(send_later())
+        elif self._upstream.reserve(prepared):
+            self._tasks.start(send_later(prepared))
         else:
             send(server_failure(query))

@@ -181,27 +181,27 @@ class _RunningServer:
         self._event_loop = asyncio.get_running_loop()
         self._stopping = asyncio.Event()
         self._has_event_loop.set()
-        server = await asyncio.start_server(self._streams.accept, sock=self._tcp)
+        server = await self._streams.listen(self._tcp)
         await self._stopping.wait()
         # asyncio leaks a connection that it has accepted, but not yet set up, when its server closes.
         self._event_loop.remove_reader(self._tcp)
         await asyncio.sleep(0)
         server.close()
 
-    def _defer(self, query: bytes, client: Any) -> bytes | None:
+    def _defer(self, query: bytes, client: Any, reason: Unanswered) -> bytes | None:
         """Hand a query to the event loop. Called in the UDP thread, which must not block."""
-        if not self._upstream.reserve():
+        if not self._upstream.reserve(reason):
             return server_failure(query)
-        self._event_loop.call_soon_threadsafe(self._relays.start, self._relay(query, client))
+        self._event_loop.call_soon_threadsafe(self._relays.start, self._relay(query, client, reason))
         return None
 
-    async def _relay(self, query: bytes, client: Any) -> None:
+    async def _relay(self, query: bytes, client: Any, reason: Unanswered) -> None:
         def prepare() -> PreparedResponses | Unanswered:
             return self._responder.prepare(
                 query, over_udp=True, find_client=lambda: self._find_client(client)
             )
 
-        response = await respond_deferred(query, prepare, self._upstream, over_tcp=False)
+        response = await respond_deferred(query, reason, prepare, self._upstream, over_tcp=False)
         try:
             if response is not None:
                 self._datagrams.sendto(response, client)

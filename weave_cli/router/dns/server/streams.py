@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import socket
 from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
 
+from weave_cli.daemon.descriptors import ACCEPT_BATCH, find_capacity, restore_backlog
 from weave_cli.router.dns.registry.resolution import Client
 from weave_cli.router.dns.server.responses import (
     DnsResponder,
@@ -50,9 +52,14 @@ class StreamService:
         #: Connections that are waiting for a query, oldest first.
         self._idle: dict[asyncio.StreamWriter, None] = {}
 
-    def accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def listen(self, sock: socket.socket) -> asyncio.Server:
+        server = await asyncio.start_server(self._accept, sock=sock, backlog=ACCEPT_BATCH)
+        restore_backlog(server)
+        return server
+
+    def _accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """Serve one client until it disconnects, times out or is evicted."""
-        if len(self._clients) >= MAX_CONNECTIONS and not self._drop_longest_idle():
+        if len(self._clients) >= find_capacity(MAX_CONNECTIONS) and not self._drop_longest_idle():
             writer.transport.abort()
             return
         client = asyncio.create_task(self._serve(reader, writer))
@@ -94,9 +101,9 @@ class StreamService:
             case Unanswered.ASK_UPSTREAM | Unanswered.WAIT:
                 if not self._may_recurse(client):
                     return refuse_recursion(query, prepared)
-                if not self._upstream.reserve():
+                if not self._upstream.reserve(prepared):
                     return server_failure(query)
-                return await respond_deferred(query, prepare, self._upstream, over_tcp=True)
+                return await respond_deferred(query, prepared, prepare, self._upstream, over_tcp=True)
             case PreparedResponses():
                 return query[:2] + next(prepared.bodies)
 

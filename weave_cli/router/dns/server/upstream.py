@@ -11,7 +11,6 @@ import asyncio
 import logging
 import secrets
 import socket
-import threading
 import time
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
@@ -20,6 +19,7 @@ from itertools import chain
 from typing import Any, Final
 
 from weave_cli.base.errors import describe_error
+from weave_cli.daemon.descriptors import find_capacity
 from weave_cli.daemon.tasks import Tasks
 from weave_cli.host.netlink.ip_sockets import family_of, make_socket_address
 from weave_cli.router.dns.server.queries import is_response_to, query_without_edns
@@ -29,6 +29,7 @@ from weave_cli.router.dns.server.responses import (
     add_missing_opt,
     server_failure,
 )
+from weave_cli.router.dns.server.slots import Slots
 from weave_cli.router.dns.server.upstream_order import UpstreamOrder, is_final
 
 log = logging.getLogger(__name__)
@@ -37,6 +38,9 @@ log = logging.getLogger(__name__)
 #: Maximum pending queries. Further ones fail immediately, so that a dead upstream server cannot cause
 #: unbounded socket use.
 MAX_PENDING: Final = 256
+#: Maximum queries that wait for our own names. They have no socket, and are counted separately, so that a
+#: dead upstream server does not fail the first queries of a new container.
+_MAX_WAITING: Final = 256
 #: Maximum exchanges with slow servers that continue after another server has responded.
 _MAX_LATE: Final = 256
 
@@ -67,20 +71,27 @@ class Upstream:
         self._servers = servers
         self._port = port
         self._response_timeout_s = response_timeout_s
-        self._slots = threading.BoundedSemaphore(MAX_PENDING)
+        #: A query has one socket for each server that it has asked. Three is the usual maximum.
+        self._server_count = 3
+        self._slots = {
+            Unanswered.ASK_UPSTREAM: Slots(
+                lambda: find_capacity(MAX_PENDING, descriptors_each=self._server_count)
+            ),
+            Unanswered.WAIT: Slots(lambda: _MAX_WAITING),
+        }
         self._order = UpstreamOrder()
         self._late: set[asyncio.Task[bytes]] = set()
         self._probes = Tasks("weaveDNS failed to probe a name server")
         #: Unresponsive servers that have been logged.
         self._reported: set[str] = set()
 
-    def reserve(self) -> bool:
-        """Take a slot, from any thread; False if none is free. `forward` releases it."""
-        return self._slots.acquire(blocking=False)
+    def reserve(self, reason: Unanswered) -> bool:
+        """Take a slot for forwarding or for waiting, from any thread; False if none is free."""
+        return self._slots[reason].take()
 
-    def release(self) -> None:
+    def release(self, reason: Unanswered) -> None:
         """Release a slot that was not passed to `forward`."""
-        self._slots.release()
+        self._slots[reason].release()
 
     async def forward(self, query: bytes, *, over_tcp: bool) -> bytes:
         """Return the first final response, with the query's ID. The caller must have reserved a slot.
@@ -91,7 +102,7 @@ class Upstream:
         try:
             response = await self._query_servers(query, running, over_tcp=over_tcp)
         finally:
-            self.release()
+            self.release(Unanswered.ASK_UPSTREAM)
             self._keep_listening(running)
         if response is None:
             return server_failure(query)
@@ -101,6 +112,7 @@ class Upstream:
         self, query: bytes, running: dict[asyncio.Task[bytes], str], *, over_tcp: bool
     ) -> bytes | None:
         servers = self._servers()
+        self._server_count = max(len(servers), 1)
         rounds = deque(self._order.plan(servers))
         self._start_probes(servers)
         # Leave time for the last server to respond.
@@ -138,7 +150,7 @@ class Upstream:
     def _keep_listening(self, running: Iterable[asyncio.Task[bytes]]) -> None:
         """Let abandoned exchanges finish, because a response shows that the server is alive."""
         for task in running:
-            if len(self._late) >= _MAX_LATE:
+            if len(self._late) >= find_capacity(_MAX_LATE):
                 task.cancel()
             self._late.add(task)
             task.add_done_callback(self._on_late_result)
@@ -235,20 +247,27 @@ _NAMES_POLL_S: Final = 0.05
 
 
 async def respond_deferred(
-    query: bytes, prepare: Callable[[], PreparedResponses | Unanswered], upstream: Upstream, *, over_tcp: bool
+    query: bytes,
+    reason: Unanswered,
+    prepare: Callable[[], PreparedResponses | Unanswered],
+    upstream: Upstream,
+    *,
+    over_tcp: bool,
 ) -> bytes | None:
-    """Answer from upstream, or from our names once they are back after a router restart.
+    """Answer from upstream, or from our names once they have arrived.
 
-    The caller must have reserved a slot of `upstream`. `prepare` answers from our names if it can.
+    The caller must have reserved a slot of `upstream` for `reason`. `prepare` tries our names again.
     """
-    prepared = None
+    if reason is Unanswered.ASK_UPSTREAM:
+        return await upstream.forward(query, over_tcp=over_tcp)
     try:
         prepared = await _wait_for_names(prepare)
     finally:
-        if prepared is not Unanswered.ASK_UPSTREAM:
-            upstream.release()
+        upstream.release(reason)
     match prepared:
         case Unanswered.ASK_UPSTREAM:
+            if not upstream.reserve(prepared):
+                return server_failure(query)
             return await upstream.forward(query, over_tcp=over_tcp)
         case Unanswered.WAIT:
             return server_failure(query)

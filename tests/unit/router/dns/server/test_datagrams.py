@@ -67,7 +67,7 @@ def run(
         names, domain="weave.local.", ttl=1, rng=random.Random(1), is_complete=lambda: True
     )
     loop = DatagramLoop(
-        udp, names, answerer, lambda query, client: b"upstream", find_client, lambda client: True
+        udp, names, answerer, lambda query, client, reason: b"upstream", find_client, lambda client: True
     )
     udp.at_end = loop.stop
     loop.run()

@@ -17,7 +17,9 @@ import dns.rrset
 import pytest
 
 from tests.fakes.dns_upstream import Behaviour, fake_upstream
+from tests.fakes.names import FakeNames
 from tests.unit.router.dns.server.loopback import TIMEOUT_S, addresses, ask, client, serving
+from weave_cli.router.dns.registry.resolution import Resolution
 from weave_cli.router.dns.server import upstream as dns_upstream
 from weave_cli.router.dns.server.server import DnsServer
 
@@ -269,3 +271,28 @@ def test_silent_upstream_does_not_block_local_names_and_excess_queries_fail_fast
             assert str(response.question[0].name) == f"x{dns_upstream.MAX_PENDING}.example.com."
             assert addresses(ask(server, "web.weave.local.")) == ["0.0.0.1"]
             assert addresses(ask(server, "web.weave.local.", tcp=True)) == ["0.0.0.1"]
+
+
+class _LateNames(FakeNames):
+    """The client's record arrives just after its first query."""
+
+    is_known = False
+
+    def resolve(self, question, find_client):
+        if question.name != "db.shop.":
+            return Resolution(None)
+        was_known, self.is_known = self.is_known, True
+        return Resolution([1]) if was_known else Resolution(None, is_pending=True)
+
+
+def test_a_query_waits_for_our_names_while_no_more_can_be_forwarded(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr(dns_upstream, "MAX_PENDING", 1)
+    with (
+        fake_upstream(lambda query: [], address="127.0.0.9") as silent,
+        serving(
+            _LateNames(), upstream=("127.0.0.9",), upstream_port=silent.port, directory=tmp_path
+        ) as server,
+        client(server) as udp,
+    ):
+        udp.send(dns.message.make_query(_NAME, "A").to_wire())
+        assert addresses(ask(server, "db.shop.")) == ["0.0.0.1"]
