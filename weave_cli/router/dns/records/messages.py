@@ -65,7 +65,7 @@ class Update(GossipData):
     def _encoded(self) -> bytes:
         return _encode(
             {
-                "stamp": self.stamp,
+                "stamp": _encode_stamp(self.stamp),
                 "since": self.since,
                 "put": [format_record(record) for record in self.changes.values() if record is not None],
                 "removed": [container for container, record in self.changes.items() if record is None],
@@ -83,7 +83,7 @@ class Digest(GossipData):
         return other
 
     def encode(self, now: float) -> bytes:
-        return _encode({"digest": [(origin, *stamp) for origin, stamp in self.stamps.items()]})
+        return _encode({"digest": [(origin, *_encode_stamp(stamp)) for origin, stamp in self.stamps.items()]})
 
 
 class Request(NamedTuple):
@@ -92,7 +92,7 @@ class Request(NamedTuple):
     have: Stamp
 
     def encode(self) -> bytes:
-        return _encode({"have": self.have})
+        return _encode({"have": _encode_stamp(self.have)})
 
 
 def shared_part(record: ContainerRecord) -> ContainerRecord:
@@ -121,15 +121,15 @@ def decode_message(data: bytes) -> Update | Digest | Request | None:
     if "stamp" in fields:
         return _decode_update(fields)
     if "have" in fields:
-        return Request(Stamp(*_read_numbers(fields["have"], 2)))
+        return Request(_decode_stamp(fields["have"]))
     if "digest" in fields:
         rows = [_read_numbers(row, 3) for row in _read_list(fields["digest"], MAX_PEERS)]
-        return Digest({PeerName(origin): Stamp(uid, version) for origin, uid, version in rows})
+        return Digest({PeerName(origin): Stamp(uid=uid, version=version) for origin, uid, version in rows})
     return None
 
 
 def _decode_update(fields: Mapping[str, Any]) -> Update:
-    stamp = Stamp(*_read_numbers(fields["stamp"], 2))
+    stamp = _decode_stamp(fields["stamp"])
     (since,) = _read_numbers([fields.get("since")], 1)
     removed, put = (_read_list(fields.get(key, []), MAX_CHANGES) for key in ("removed", "put"))
     if since > stamp.version or not all(isinstance(container, str) for container in removed):
@@ -139,6 +139,15 @@ def _decode_update(fields: Mapping[str, Any]) -> Update:
     except UsageError as error:
         raise _malformed("invalid record") from error
     return Update(stamp, since, {**dict.fromkeys(removed), **{record.id: record for record in records}})
+
+
+def _encode_stamp(stamp: Stamp) -> list[int]:
+    return [stamp.uid, stamp.version]
+
+
+def _decode_stamp(value: object) -> Stamp:
+    uid, version = _read_numbers(value, 2)
+    return Stamp(uid=uid, version=version)
 
 
 def _read_list(value: object, limit: int) -> list[Any]:
