@@ -24,6 +24,29 @@ _SHARE_OF_SPARE: Final = 1 / 4
 _MIN_CAPACITY: Final = 4
 #: The full pools of a hundred networks fit in this limit, so the open descriptors need not be counted.
 _AMPLE_LIMIT: Final = 65536
+#: Counting takes longer than serving a client. The reserve covers what is opened between two counts.
+_USES_PER_COUNT: Final = 16
+
+
+class _FreeDescriptors:
+    """Counts them from time to time. A race between threads only shifts the next count."""
+
+    def __init__(self) -> None:
+        self._count = 0
+        self._uses_left = 0
+
+    def estimate(self, limit: int) -> int:
+        if self._uses_left <= 0:
+            self._uses_left = _USES_PER_COUNT
+            try:
+                self._count = limit - len(os.listdir("/proc/self/fd"))
+            except OSError:  # none is left for the listing
+                self._count = 0
+        self._uses_left -= 1
+        return self._count
+
+
+_free: Final = _FreeDescriptors()
 
 
 def raise_file_limit() -> None:
@@ -38,10 +61,7 @@ def find_capacity(maximum: int, *, descriptors_each: int = 1) -> int:
     limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     if limit >= _AMPLE_LIMIT:
         return maximum
-    try:
-        spare = limit - _RESERVE - len(os.listdir("/proc/self/fd"))
-    except OSError:  # no descriptor is left for the listing
-        spare = 0
+    spare = _free.estimate(limit) - _RESERVE
     capacity = int(spare * _SHARE_OF_SPARE) // descriptors_each
     return min(maximum, max(capacity, _MIN_CAPACITY))
 
