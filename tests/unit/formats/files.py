@@ -53,6 +53,7 @@ from weave_cli.router.members.storage import MemberFile
 from weave_cli.router.networks.channel import NetworkChannel
 from weave_cli.router.networks.definitions import Held
 from weave_cli.router.networks.directory import NetworkDirectory
+from weave_cli.router.networks.former_blocks import FormerBlocks
 from weave_cli.router.peers import name_history, peer_contacts
 from weave_cli.router.peers.address_book import BOOK_KEY, AddressBook, Neighbour, TargetPeer
 from weave_cli.router.store.database import Store
@@ -175,16 +176,20 @@ def _load_plugin(path: Path) -> Any:
         }
 
 
+def _open_directory(channel: NetworkChannel, store: Store) -> NetworkDirectory:
+    return with_mocks(NetworkDirectory, channel, store, with_mocks(FormerBlocks))
+
+
 def _save_networks(store: Store, value: Any) -> None:
     channel = with_mocks(NetworkChannel, ONE)
     channel.restore(value["latest"])
     channel.held.update(value["held"])
-    with_mocks(NetworkDirectory, channel, store).save()
+    _open_directory(channel, store).save()
 
 
 def _load_networks(store: Store) -> Any:
     channel = with_mocks(NetworkChannel, ONE)
-    with_mocks(NetworkDirectory, channel, store).restore()
+    _open_directory(channel, store).restore()
     return {"latest": dict(channel.latest), "held": channel.held}
 
 

@@ -73,7 +73,17 @@ _LEASE_MESSAGE = {
     ),
     "stamp_ms": 1234,
     "ring": RING,
-    "flag": True,
+}
+#: The meaning of `Flag`, which all samples have set, for each kind of message.
+_LEASE_KINDS = {
+    "PREPARE": {"is_forced": True},
+    "PROMISE": {"is_closed": True},
+    "ACCEPT": {"is_forced": True},
+    "ACCEPTED": {"offers_vote": True},
+    "REJECT": {},
+}
+_MERGE_KINDS = {
+    kind: {} for kind in ("STATUS", "SIGHTING", "PREPARE", "PROMISE", "REFUSE", "COMMIT", "ABORT")
 }
 _MERGE_MESSAGE = {
     "seeds": (ONE,),
@@ -94,10 +104,10 @@ def _encode_gossip(message: Any) -> bytes:
     return message.encode(NOW)
 
 
-def _each_kind(module: Any, kinds: str, fields: dict[str, Any]) -> Format:
+def _each_kind(module: Any, kinds: dict[str, Any], fields: dict[str, Any]) -> Format:
     single = gob_message(None, module.encode_message, module.decode_message)
     return single._replace(
-        value=[module.Message(kind=module.Kind[kind], **fields) for kind in kinds.split()],
+        value=[module.Message(kind=module.Kind[kind], **fields, **own) for kind, own in kinds.items()],
         write=lambda messages: [*map(single.write, messages)],
         read=lambda samples: [*map(single.read, samples)],
     )
@@ -213,10 +223,8 @@ MESSAGES = {
         lambda _: with_mocks(Ipv6Notice, is_in_use=True).complete_state(NOW).encode(NOW),
         _decode_ipv6_notice,
     ),
-    "leases": _each_kind(lease_messages, "PREPARE PROMISE ACCEPT ACCEPTED REJECT", _LEASE_MESSAGE),
-    "merging": _each_kind(
-        merge_messages, "STATUS SIGHTING PREPARE PROMISE REFUSE COMMIT ABORT", _MERGE_MESSAGE
-    ),
+    "leases": _each_kind(lease_messages, _LEASE_KINDS, _LEASE_MESSAGE),
+    "merging": _each_kind(merge_messages, _MERGE_KINDS, _MERGE_MESSAGE),
     "mac-withdrawals": json_message(
         withdrawals.Withdrawal(macs={0xB198F4: frozenset({bytes.fromhex("02420a200802")})}),
         _encode_gossip,
