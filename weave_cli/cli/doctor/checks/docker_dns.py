@@ -1,9 +1,10 @@
-"""Checks for what in Docker keeps weaveDNS from working: a published port 53, `ndots`, and a reload."""
+"""Checks for what in Docker keeps weaveDNS from working: port 53, `ndots`, a reload, an inherited server."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+import shlex
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from weave_cli.base.docker_service import find_docker_service
@@ -60,6 +61,31 @@ def check_reload(version: str, resolv_confs: Mapping[str, str]) -> Iterator[Find
             why="containers that start after 'systemctl reload docker' have no name server",
             fix="# Upgrade to Docker 29.3 or later. Until then, restart Docker instead of reloading it.",
         )
+
+
+def check_inherited_server(
+    resolv_confs: Mapping[str, str], on_shared_networks: Collection[str], address: str, *, is_default: bool
+) -> Iterator[Finding]:
+    """Find containers that have weaveDNS only from the host's resolv.conf. The files are by container.
+
+    From version 28 on, Docker asks such servers from the host's namespace, and marks them as `host(ADDRESS)`.
+    `is_default` means that weaveDNS is in Docker's own `dns` setting by now.
+    """
+    marked = re.compile(rf"^# ExtServers: .*host\({re.escape(address)}\)", re.MULTILINE)
+    if not (names := sorted(name for name, text in resolv_confs.items() if marked.search(text))):
+        return
+    fix = f"docker restart {shlex.join(names)}"
+    if not is_default:
+        # Not in the same command: Docker is back a few seconds before the plugin.
+        fix = f"weave dns-default enable && {find_docker_service().restart}  # once weave is back: {fix}"
+    report = warning if any(name in on_shared_networks for name in names) else note
+    yield report(
+        "dns.inherited",
+        f"Docker asks weaveDNS from the host's address for {format_names(names)},"
+        f" because it took {address} from the host's /etc/resolv.conf",
+        why="weaveDNS cannot tell which networks they are on, so service names on other hosts do not resolve",
+        fix=fix,
+    )
 
 
 def check_default_ndots(options: Sequence[str], search: Sequence[str], domain: str) -> Iterator[Finding]:

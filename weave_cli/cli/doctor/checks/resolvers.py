@@ -90,6 +90,9 @@ def check_resolvers(context: CheckContext) -> Iterator[Finding]:
     servers = defaults or list_name_servers()
     clients = _list_clients(context, containers, address, dns["Domain"], servers)
     yield from check_clients(clients, address, servers, remote, cache(resolves))
+    on_weave = {client.name: resolv_confs[client.name] for client in clients if not client.is_internal}
+    on_shared = {client.name for client in clients if client.network_servers}
+    yield from docker_dns.check_inherited_server(on_weave, on_shared, address, is_default=address in defaults)
     users = (client.name for client in clients if address in (client.servers or servers))
     yield from docker_dns.check_container_ndots({name: resolv_confs[name] for name in users}, dns["Domain"])
 

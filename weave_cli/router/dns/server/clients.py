@@ -53,9 +53,10 @@ class _CachedClient:
 class ClientFinder:
     """Finds the interfaces and subnets of a querying container. `find` is thread-safe.
 
-    Containers query from their own network namespace, even when Docker's embedded DNS forwards for them
-    (Docker 20.10 to 28.5). So weaveDNS sees the container's address on one of Docker's bridges. Other
-    clients, such as the host itself, are unknown.
+    Containers query from their own network namespace, even when Docker's embedded DNS forwards for them. So
+    weaveDNS sees the container's address on one of Docker's bridges. Other clients, such as the host itself,
+    are unknown. That includes Docker 28 and later if it has our address only from the host's resolv.conf: its
+    queries carry no trace of the container, and doctor reports that (`dns.inherited`).
     """
 
     def __init__(
