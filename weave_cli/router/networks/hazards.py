@@ -14,7 +14,7 @@ from weave_cli.net.addresses import Cidr, Range
 from weave_cli.router.networks.channel import NetworkChannel
 from weave_cli.router.networks.definitions import read_subnet
 from weave_cli.router.networks.former_blocks import FormerBlocks
-from weave_cli.router.networks.placement import contains
+from weave_cli.router.networks.placement import SubnetOffsets, contains
 
 
 class Hazard(NamedTuple):
@@ -53,9 +53,22 @@ class AddressHazards:
         if not offset:
             return self._find_unmapped(address)
         for host in self._list_users(address):
-            if not self._uses_latest(host):
+            if self._channel.held or not self._uses_latest(host):
                 return Hazard(Range(address, address + 1), f"is in use on {self._label(host)}")
-        return self._find_former(address, offset)
+        return self._find_shadowed(address, offset) or self._find_former(address, offset)
+
+    def _find_shadowed(self, address: int, offset: int) -> Hazard | None:
+        """A definition that only this host still holds may decide the counterparts of another network."""
+        channel = self._channel
+        if not channel.held:
+            return None
+        agreed = SubnetOffsets.of(channel.latest.values()).find(Range(address, address + 1))
+        for name, network in channel.latest.items():
+            is_applied = name not in channel.held and not network.is_removed
+            if is_applied and agreed != offset and address in read_subnet(network.subnet).network:
+                reason = f"is on network {name}, which overlaps an outdated network of this host"
+                return Hazard(read_subnet(network.subnet).network, reason)
+        return None
 
     def _find_unmapped(self, address: int) -> Hazard | None:
         """Of two overlapping subnets, only the older one has a counterpart."""

@@ -13,6 +13,7 @@ from tests.fakes.router_disk import MemoryStore
 from tests.unit.router.networks.updates import US, A, RecordingChannel
 from weave_cli.net.addresses import parse_address, parse_cidr
 from weave_cli.router.networks.channel import NetworkChannel
+from weave_cli.router.networks.definitions import Definition, Held
 from weave_cli.router.networks.directory import NetworkDirectory
 from weave_cli.router.networks.former_blocks import FormerBlocks
 from weave_cli.router.networks.hazards import AddressHazards
@@ -183,3 +184,11 @@ def test_addresses_without_a_counterpart_are_refused():
     router.channel.restore({**router.channel.latest, "blog": other.create("blog", "10.60.0.0/23")})
     assert router.find_reason("10.60.0.7") == "is on network blog, which overlaps another network"
     assert not router.find_reason("10.70.0.7")
+
+
+def test_a_held_definition_does_not_allocate_the_addresses_of_another_network():
+    router = Router()
+    router.create("shop", "10.60.1.128/25")
+    router.channel.held["back"] = Held(Definition(version=1, subnet=SUBNET, allocated_from="10.33.0.0/24"))
+    assert "overlaps an outdated network" in router.find_reason("10.60.1.200")
+    assert not router.find_reason("10.60.1.7")
