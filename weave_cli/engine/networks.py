@@ -16,14 +16,7 @@ from docker.errors import APIError, NotFound
 from docker.types import IPAMConfig, IPAMPool
 
 from weave_cli import __version__
-from weave_cli.base.names import (
-    DOCKER_GATEWAY_BRIDGE,
-    GLOBAL_DRIVER,
-    ISOLATED_OPTION,
-    LABEL,
-    MESH_DRIVER,
-    SWARM_DRIVER,
-)
+from weave_cli.base.names import GLOBAL_DRIVER, ISOLATED_OPTION, LABEL, MESH_DRIVER, SWARM_DRIVER
 from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker, docker_errors
 from weave_cli.engine.errors import QueryError
@@ -35,15 +28,6 @@ from weave_cli.net.ip_ranges import find_ip_range
 #: Docker has no error codes for these cases, only these texts.
 _AMBIGUOUS: Final = "ambiguous"
 _NOT_CONNECTED: Final = "is not connected"
-
-#: The settings that Docker itself uses for docker_gwbridge.
-_GATEWAY_DEFAULTS: Final[Mapping[str, Any]] = {
-    "Options": {
-        "com.docker.network.bridge.name": DOCKER_GATEWAY_BRIDGE,
-        "com.docker.network.bridge.enable_icc": "false",
-        "com.docker.network.bridge.enable_ip_masquerade": "true",
-    }
-}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -116,11 +100,12 @@ def _find_network(client: Docker, name_or_id: str, drivers: Collection[str]) -> 
         name=details["Name"],
         driver=details["Driver"],
         attached=attached,
-        stopped=_list_stopped(client, details["Id"]),
+        stopped=list_stopped(client, details["Id"]),
     )
 
 
-def _list_stopped(client: Docker, network_id: str) -> tuple[str, ...]:
+def list_stopped(client: Docker, network_id: str) -> tuple[str, ...]:
+    """Names of the stopped containers that need the network."""
     rows = list_container_rows(client, all=True)
     stopped = [row for row in rows if row.get("State") in STOPPED_STATUSES]
     members = [
@@ -164,33 +149,6 @@ def create_network(
                 raise
             return False
     return True
-
-
-def create_gateway_network(
-    client: Docker, old: Mapping[str, Any] | None, labels: Mapping[str, str], subnet6: str = ""
-) -> None:
-    """Create docker_gwbridge, which Docker otherwise creates on first use.
-
-    old: the inspected network that it replaces. Its IPv4 subnet, options and non-weave labels are kept.
-    """
-    template = old or _GATEWAY_DEFAULTS
-    pools = [
-        pool for pool in (template.get("IPAM") or {}).get("Config") or () if "." in pool.get("Subnet", "")
-    ]
-    foreign_labels = {
-        key: value for key, value in (template.get("Labels") or {}).items() if not key.startswith(LABEL)
-    }
-    with docker_errors(f"create network {DOCKER_GATEWAY_BRIDGE}"):
-        client.api.create_network(
-            DOCKER_GATEWAY_BRIDGE,
-            driver="bridge",
-            ipam=IPAMConfig(pool_configs=[*pools, IPAMPool(subnet=subnet6)] if subnet6 else pools),
-            enable_ipv6=bool(subnet6),
-            internal=bool(template.get("Internal")),
-            options=dict(template.get("Options") or {}),
-            labels={**foreign_labels, **labels},
-            check_duplicate=True,
-        )
 
 
 def remove_network(client: Docker, network_id: str, *, name: str = "") -> None:

@@ -1,6 +1,7 @@
 """Parses the options of `docker network create -o`.
 
     works.weave.multicast            true: containers get a route for 224.0.0.0/4
+    works.weave.multicast-fallback   true: a route that yields to that one; set by `weave network create`
     works.weave.isolated             false: join the network that all `weavemesh` networks share
                                      containers: set by `weave network create --isolate-containers`
     works.weave.network              networks with the same value are one network, regardless of their IDs
@@ -11,7 +12,7 @@ Networks of drivers `weave` and `weave:swarm` are isolated by default; those of 
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
 from weave_cli.base.errors import UsageError
@@ -28,12 +29,26 @@ from weave_cli.base.names import (
 from weave_cli.net.container_isolation import KEY_PREFIX, isolates_containers
 from weave_cli.net.networks import FALSE_VALUES, derive_isolated_network
 
+#: Separate from MULTICAST_OPTION, because 0.6.0 ignores unknown options but refuses unknown values.
+MULTICAST_FALLBACK_OPTION: Final = f"{MULTICAST_OPTION}-fallback"
+
 _ISOLATED_DRIVERS: Final = frozenset({GLOBAL_DRIVER, SWARM_DRIVER})
 
 TRUE_VALUES: Final = frozenset({"1", "t", "T", "TRUE", "true", "True"})
 _KNOWN_OPTIONS: Final = frozenset(
-    {MULTICAST_OPTION, ISOLATED_OPTION, SHARED_KEY_OPTION, MTU_OPTION, IPV6_OPTION, IP_RANGE_OPTION}
+    {
+        MULTICAST_OPTION,
+        MULTICAST_FALLBACK_OPTION,
+        ISOLATED_OPTION,
+        SHARED_KEY_OPTION,
+        MTU_OPTION,
+        IPV6_OPTION,
+        IP_RANGE_OPTION,
+    }
 )
+
+#: Routers of all releases refuse a definition with more.
+_MAX_OPTIONS: Final = 8
 
 _MIN_MTU: Final = 68  # minimum for IPv4, RFC 791
 _MAX_MTU: Final = 65_535
@@ -51,6 +66,7 @@ class NetworkConfig(NamedTuple):
     isolated_network: str = ""
     mtu: int = 0
     is_guess: bool = False
+    has_multicast_fallback: bool = False
 
     @property
     def isolates_containers(self) -> bool:
@@ -78,7 +94,21 @@ def parse_config(driver: str, network_id: str, options: Mapping[str, object]) ->
         has_multicast=_parse_flag(strings, MULTICAST_OPTION, default=False),
         isolated_network=derive_isolated_network(text or network_id).key if is_isolated else "",
         mtu=_parse_mtu(strings.get(MTU_OPTION, "")),
+        has_multicast_fallback=(
+            _parse_flag(strings, MULTICAST_FALLBACK_OPTION, default=False) and MULTICAST_OPTION not in strings
+        ),
     )
+
+
+def with_default_multicast(options: Sequence[str]) -> tuple[str, ...]:
+    """Add the default to the `KEY=VALUE` options of a new network, unless they say something on multicast.
+
+    It is also left out if a definition has no room for it.
+    """
+    keys = {option.partition("=")[0] for option in options}
+    if keys.isdisjoint((MULTICAST_OPTION, MULTICAST_FALLBACK_OPTION)) and len(keys) < _MAX_OPTIONS:
+        return (*options, f"{MULTICAST_FALLBACK_OPTION}=true")
+    return tuple(options)
 
 
 def default_config(driver: str, network_id: str) -> NetworkConfig:

@@ -22,17 +22,20 @@ from weave_cli.base.names import PLUGIN_STATE
 from weave_cli.daemon.sqlite_wal import reserve_log
 from weave_cli.net.addresses import Cidr, format_address, is_address6, parse_address6
 from weave_cli.net.network_config import NetworkConfig
+from weave_cli.plugin.multicast_routes import MulticastRoute
 
 log = logging.getLogger(__name__)
 
 _SCHEMA: Final = """
 CREATE TABLE IF NOT EXISTS networks (id TEXT PRIMARY KEY, driver TEXT NOT NULL, multicast INTEGER NOT NULL,
-    realm TEXT NOT NULL DEFAULT '', mtu INTEGER NOT NULL DEFAULT 0, is_guess INTEGER NOT NULL DEFAULT 0);
+    realm TEXT NOT NULL DEFAULT '', mtu INTEGER NOT NULL DEFAULT 0, is_guess INTEGER NOT NULL DEFAULT 0,
+    multicast_fallback INTEGER NOT NULL DEFAULT 0);
 CREATE TABLE IF NOT EXISTS endpoints (
     id TEXT PRIMARY KEY, network TEXT NOT NULL, address TEXT NOT NULL,
     sandbox TEXT NOT NULL DEFAULT '', has_route INTEGER NOT NULL DEFAULT 0,
     is_gone INTEGER NOT NULL DEFAULT 0, interface TEXT NOT NULL DEFAULT '',
-    address6 TEXT NOT NULL DEFAULT '', mac TEXT NOT NULL DEFAULT '');
+    address6 TEXT NOT NULL DEFAULT '', mac TEXT NOT NULL DEFAULT '',
+    has_fallback_route INTEGER NOT NULL DEFAULT 0);
 CREATE TABLE IF NOT EXISTS addresses (
     serial INTEGER PRIMARY KEY AUTOINCREMENT, address INTEGER NOT NULL UNIQUE,
     prefix_len INTEGER NOT NULL, is_releasing INTEGER NOT NULL DEFAULT 0,
@@ -51,7 +54,8 @@ CREATE TABLE IF NOT EXISTS facts (name TEXT PRIMARY KEY, value TEXT NOT NULL);
 """
 
 #: `realm` holds the key of an isolated network. Column names must stay readable by 0.2.0 and earlier.
-_COLUMNS: Final = "driver, multicast, realm, mtu, is_guess"
+_COLUMNS: Final = "driver, multicast, realm, mtu, is_guess, multicast_fallback"
+_ROUTE_COLUMNS: Final = {MulticastRoute.EXACT: "has_route", MulticastRoute.FALLBACK: "has_fallback_route"}
 
 
 class Endpoint(NamedTuple):
@@ -91,7 +95,7 @@ class Journal:
         self._database.close()
 
     def save_network(self, network_id: str, config: NetworkConfig) -> None:
-        query = f"INSERT OR REPLACE INTO networks (id, {_COLUMNS}) VALUES (?, ?, ?, ?, ?, ?)"
+        query = f"INSERT OR REPLACE INTO networks (id, {_COLUMNS}) VALUES (?, ?, ?, ?, ?, ?, ?)"
         self._write(query, (network_id, *config), is_durable=True)
 
     def remove_network(self, network_id: str) -> None:
@@ -103,8 +107,8 @@ class Journal:
     def list_networks(self) -> list[tuple[str, NetworkConfig]]:
         rows = self._rows(f"SELECT id, {_COLUMNS} FROM networks ORDER BY id")
         return [
-            (network_id, NetworkConfig(driver, bool(multicast), key, mtu, bool(is_guess)))
-            for network_id, driver, multicast, key, mtu, is_guess in rows
+            (network_id, NetworkConfig(driver, bool(multicast), key, mtu, bool(is_guess), bool(fallback)))
+            for network_id, driver, multicast, key, mtu, is_guess, fallback in rows
         ]
 
     def read_endpoint(self, endpoint_id: str) -> Endpoint:
@@ -131,14 +135,15 @@ class Journal:
         text6 = "" if address6 is None else format_address(address6)
         self._write(query, (endpoint_id, network_id, address, interface, text6, mac))
 
-    def save_join(self, endpoint_id: str, sandbox: str, *, has_route: bool) -> None:
-        self._write(
-            "UPDATE endpoints SET sandbox = ?, has_route = ? WHERE id = ?", (sandbox, has_route, endpoint_id)
-        )
+    def save_join(self, endpoint_id: str, sandbox: str, *, route: MulticastRoute | None) -> None:
+        query = "UPDATE endpoints SET sandbox = ?, has_route = ?, has_fallback_route = ? WHERE id = ?"
+        flags = (route is MulticastRoute.EXACT, route is MulticastRoute.FALLBACK)
+        self._write(query, (sandbox, *flags, endpoint_id))
 
-    def has_route(self, sandbox: str, *, excluding: str) -> bool:
-        """Whether another endpoint in the sandbox has the multicast route."""
-        query = "SELECT 1 FROM endpoints WHERE sandbox = ? AND has_route AND NOT is_gone AND id <> ?"
+    def has_route(self, sandbox: str, route: MulticastRoute, *, excluding: str) -> bool:
+        """Whether another endpoint in the sandbox has this route."""
+        column = _ROUTE_COLUMNS[route]
+        query = f"SELECT 1 FROM endpoints WHERE sandbox = ? AND {column} AND NOT is_gone AND id <> ?"
         return bool(sandbox and self._rows(query, sandbox, excluding))
 
     def mark_endpoint_gone(self, endpoint_id: str) -> None:
@@ -298,6 +303,8 @@ def _migrate(database: sqlite3.Connection) -> None:
         ("networks", "realm TEXT NOT NULL DEFAULT ''"),
         ("networks", "mtu INTEGER NOT NULL DEFAULT 0"),
         ("networks", "is_guess INTEGER NOT NULL DEFAULT 0"),
+        ("networks", "multicast_fallback INTEGER NOT NULL DEFAULT 0"),
+        ("endpoints", "has_fallback_route INTEGER NOT NULL DEFAULT 0"),
         ("endpoints", "interface TEXT NOT NULL DEFAULT ''"),
         ("endpoints", "address6 TEXT NOT NULL DEFAULT ''"),
         ("endpoints", "mac TEXT NOT NULL DEFAULT ''"),

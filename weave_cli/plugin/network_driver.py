@@ -26,6 +26,7 @@ from weave_cli.plugin.endpoint_roles import choose_mac, choose_role
 from weave_cli.plugin.hosts_files import HostsFiles
 from weave_cli.plugin.ipam.local_endpoints import LocalEndpoints
 from weave_cli.plugin.journal import Journal
+from weave_cli.plugin.multicast_routes import choose_route
 from weave_cli.plugin.protocol import CreateEndpointRequest, Reply
 from weave_cli.plugin.server import DEADLINE_S, CallHandler, always
 from weave_cli.plugin.veth_pairs import VethPairs
@@ -49,15 +50,18 @@ class NetworkDriver:
         hosts_files: HostsFiles,
         *,
         is_global: bool,
+        wants_multicast_route: bool,
         isolating_addresses: set[int],
         on_unknown_network: Callable[[], Awaitable[None]],
         on_unused: Callable[[str], None],
         check_network: Callable[[str], None],
         check_other_hosts: Callable[[str, Sequence[int]], Awaitable[None]],
+        prepare_gateway: Callable[[], Awaitable[None]],
     ) -> None:
         """Create the network driver with this name.
 
         is_global: whether Docker shares the driver's networks between hosts.
+        wants_multicast_route: whether to add one on networks whose options leave that open.
         isolating_addresses: those that the IPAM driver has just granted on networks that isolate their
         containers. They identify such a network even if the journal was lost.
 
@@ -65,7 +69,9 @@ class NetworkDriver:
         called with the key of an isolated network that was deleted or that a container has left.
         check_network: raises UsageError if no container may join the network with this ID.
         check_other_hosts: raises UsageError if another host uses one of the addresses on that bridge.
+        prepare_gateway: awaited before Docker connects a container to its gateway bridge.
         """
+        self._prepare_gateway = prepare_gateway
         self._check_network = check_network
         self._check_other_hosts = check_other_hosts
         self._on_unused = on_unused
@@ -78,6 +84,7 @@ class NetworkDriver:
         self._endpoints = endpoints
         self._hosts_files = hosts_files
         self._is_global = is_global
+        self._wants_multicast_route = wants_multicast_route
 
     def calls(self) -> dict[str, CallHandler]:
         return {
@@ -219,15 +226,13 @@ class NetworkDriver:
                 "cannot isolate the container: the plugin has no record of its role",
                 hint="Restart the container.",
             )
-        # Docker rejects a second network with the same route in a container.
-        has_route = (
-            config is not None
-            and config.has_multicast
-            and not self._journal.has_route(request.sandbox, excluding=request.endpoint_id)
-        )
-        self._journal.save_join(request.endpoint_id, request.sandbox, has_route=has_route)
+        await self._prepare_gateway()
+        route = choose_route(config, allows_fallback=self._wants_multicast_route)
+        if route and self._journal.has_route(request.sandbox, route, excluding=request.endpoint_id):
+            route = None  # Docker rejects a second network with the same route in a container
+        self._journal.save_join(request.endpoint_id, request.sandbox, route=route)
         await self._links.ensure_guest(request.endpoint_id)
-        reply = protocol.join_reply(request.endpoint_id, has_multicast_route=has_route)
+        reply = protocol.join_reply(request.endpoint_id, multicast_route=route)
         name = self._journal.read_endpoint(request.endpoint_id).interface
         if name and not protocol.choose_name(reply, name):
             log.info(

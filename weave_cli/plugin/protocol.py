@@ -32,7 +32,6 @@ Reply = dict[str, Any]
 
 #: Name of the interface in the container; Docker appends a number: `ethwe0`.
 INTERFACE_PREFIX: Final = "ethwe"
-MULTICAST_ROUTE: Final = "224.0.0.0/4"
 
 #: Pool ID of networks that weave 1.4 created; means the default subnet.
 OLD_POOL_ID: Final = "weavepool"
@@ -259,15 +258,15 @@ def endpoint_reply(request: CreateEndpointRequest, mac: str) -> Reply:
     return {"Interface": {} if request.mac else {"MacAddress": mac}}
 
 
-def join_reply(endpoint_id: str, *, has_multicast_route: bool) -> Reply:
+def join_reply(endpoint_id: str, *, multicast_route: str | None) -> Reply:
     """Build the reply to Join.
 
     It has no gateway, so Docker adds a second interface for traffic to the outside.
     """
-    route = {"Destination": MULTICAST_ROUTE, "RouteType": _CONNECTED_ROUTE, "NextHop": ""}
+    route = {"Destination": multicast_route, "RouteType": _CONNECTED_ROUTE, "NextHop": ""}
     return {
         "InterfaceName": {"SrcName": guest_link(endpoint_id), "DstPrefix": INTERFACE_PREFIX},
-        "StaticRoutes": [route] if has_multicast_route else [],
+        "StaticRoutes": [route] if multicast_route else [],
         "Gateway": "",
         "GatewayIPv6": "",
         "DisableGatewayService": False,

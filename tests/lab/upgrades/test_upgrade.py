@@ -16,11 +16,11 @@ _OLDER: Final = "0.0.9"
 _DIRECTORY: Final = "/var/lib/older"
 #: Earlier releases had Docker find the guest end by an alternative name, so that it could not move it back.
 _KEPT_IN_CONTAINERS: Final = """
-def join_reply(endpoint_id, *, has_multicast_route, _reply=join_reply):
+def join_reply(endpoint_id, *, multicast_route, _reply=join_reply):
     from concurrent.futures import ThreadPoolExecutor
     from pyroute2 import IPRoute
 
-    reply = _reply(endpoint_id, has_multicast_route=has_multicast_route)
+    reply = _reply(endpoint_id, multicast_route=multicast_route)
     interface = reply["InterfaceName"]
     name, interface["SrcName"] = interface["SrcName"], interface["SrcName"].replace("vethwg", "vethwx")
 

@@ -117,11 +117,13 @@ def with_host(
                 endpoints,
                 HostsFiles(""),
                 is_global=False,
+                wants_multicast_route=True,
                 isolating_addresses=addresses.isolating_addresses,
                 on_unused=unused.append,
                 on_unknown_network=lambda: asyncio.sleep(0),
                 check_network=lambda _: None,
                 check_other_hosts=lambda bridge, addresses: asyncio.sleep(0),
+                prepare_gateway=lambda: asyncio.sleep(0),
             )
             try:
                 async with asyncio.timeout(20):

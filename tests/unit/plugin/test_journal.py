@@ -18,6 +18,7 @@ from weave_cli.base.errors import StoreError
 from weave_cli.net.addresses import Cidr, parse_address
 from weave_cli.net.network_config import NetworkConfig
 from weave_cli.plugin.journal import Endpoint, Journal
+from weave_cli.plugin.multicast_routes import MulticastRoute
 
 ADDRESS = parse_address("10.32.0.1")
 CIDR = Cidr(ADDRESS, 12)
@@ -33,7 +34,7 @@ def test_records_survive_a_crash(path: str) -> None:
     journal = Journal(path)
     journal.save_network("n1", CONFIG)
     journal.save_endpoint("e1", "n1", "10.32.0.1/12", "eth0")
-    journal.save_join("e1", "/var/run/docker/netns/s1", has_route=True)
+    journal.save_join("e1", "/var/run/docker/netns/s1", route=MulticastRoute.EXACT)
     journal.save_address(CIDR, State.GRANTED)
     journal.save_fact("engine shares networks", "no")
     for address in (ADDRESS + 1, ADDRESS):
@@ -46,7 +47,7 @@ def test_records_survive_a_crash(path: str) -> None:
     assert again.find_network("n2") is None
     assert again.list_endpoints(is_gone=False) == ["e1"]
     assert (again.read_endpoint("e1").interface, again.read_endpoint("e2").interface) == ("eth0", "")
-    assert again.has_route("/var/run/docker/netns/s1", excluding="e2")
+    assert again.has_route("/var/run/docker/netns/s1", MulticastRoute.EXACT, excluding="e2")
     assert again.list_addresses() == [(CIDR, State.GRANTED)]
     assert again.find_fact("engine shares networks") == "no"
     assert again.list_names() == [("c1", ADDRESS, "a.weave.local."), ("c1", ADDRESS, "b.weave.local.")]
@@ -57,12 +58,12 @@ def test_records_survive_a_crash(path: str) -> None:
 def test_has_route_considers_other_live_endpoints_of_the_sandbox(path: str) -> None:
     journal = Journal(path)
     journal.save_endpoint("e1", "n1", "")
-    journal.save_join("e1", "s1", has_route=True)
-    assert not journal.has_route("s1", excluding="e1")
-    assert not journal.has_route("s2", excluding="e2")
-    assert not journal.has_route("", excluding="e2")
+    journal.save_join("e1", "s1", route=MulticastRoute.EXACT)
+    assert not journal.has_route("s1", MulticastRoute.EXACT, excluding="e1")
+    assert not journal.has_route("s2", MulticastRoute.EXACT, excluding="e2")
+    assert not journal.has_route("", MulticastRoute.EXACT, excluding="e2")
     journal.mark_endpoint_gone("e1")
-    assert not journal.has_route("s1", excluding="e2")
+    assert not journal.has_route("s1", MulticastRoute.EXACT, excluding="e2")
     journal.close()
 
 

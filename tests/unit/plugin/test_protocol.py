@@ -97,9 +97,9 @@ def test_endpoint_reply_has_a_mac_address_only_if_docker_sent_none() -> None:
 
 
 def test_join_reply_has_the_route_only_on_request() -> None:
-    with_route = protocol.join_reply(ENDPOINT, has_multicast_route=True)
+    with_route = protocol.join_reply(ENDPOINT, multicast_route="224.0.0.0/4")
     assert with_route["StaticRoutes"] == [{"Destination": "224.0.0.0/4", "RouteType": 1, "NextHop": ""}]
-    assert protocol.join_reply(ENDPOINT, has_multicast_route=False) == {
+    assert protocol.join_reply(ENDPOINT, multicast_route=None) == {
         "InterfaceName": {"SrcName": "vethwgebe371eb1", "DstPrefix": "ethwe"},
         "StaticRoutes": [],
         "Gateway": "",
@@ -120,7 +120,7 @@ def test_an_interface_has_the_users_name(name: str, prefix: str, is_obeyed: bool
         "Options": {"com.docker.network.endpoint.ifname": name},
     }
     assert protocol.parse_create_endpoint(body).interface_name == name
-    reply = protocol.join_reply(ENDPOINT, has_multicast_route=False)
+    reply = protocol.join_reply(ENDPOINT, multicast_route=None)
     assert protocol.choose_name(reply, name) == is_obeyed
     assert reply["InterfaceName"] == {"SrcName": "vethwgebe371eb1", "DstPrefix": prefix, "DstName": name}
 

@@ -12,7 +12,7 @@ from weave_cli.deploy.observation import read_default_networks
 from weave_cli.engine import networks
 from weave_cli.engine.client import Docker
 from weave_cli.engine.recovery import list_disconnected, reconnect
-from weave_cli.lifecycle.operations.gateway_bridge import ensure_gateway_ipv6
+from weave_cli.lifecycle.operations.gateway_bridge import ensure_gateway_ipv6, ensure_gateway_settings
 from weave_cli.lifecycle.session import LaunchSession, Session
 from weave_cli.router_api.sync import RouterClient
 
@@ -41,6 +41,7 @@ def update_network(session: LaunchSession) -> None:
         if wanted.subnet6:
             warn_about_ipv6_filter(reporter)
     ensure_gateway_ipv6(client, reporter)
+    ensure_gateway_settings(client, reporter)
 
 
 def _create(client: Docker, name: str, spec: NetworkSpec, reporter: Reporter) -> None:

@@ -1,4 +1,4 @@
-"""Enables IPv6 on Docker's gateway bridge, through which containers on weave's networks reach the outside.
+"""Gives Docker's gateway bridge the host's settings and IPv6 at launch, and undoes that at reset.
 
 Docker creates that bridge with IPv4 only. Its userland proxy then relays IPv6 clients of published ports, so
 they all appear to come from the bridge's own address.
@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Iterator
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from weave_cli import __version__
 from weave_cli.base.docker_service import find_docker_service
@@ -20,20 +20,30 @@ from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import is_older
 from weave_cli.engine import lookup, networks
 from weave_cli.engine.client import Docker, read_engine_facts
+from weave_cli.engine.errors import QueryError
+from weave_cli.engine.facts import Facts
+from weave_cli.engine.gateway_network import (
+    SUBNET6,
+    copy_gateway,
+    create_gateway,
+    inspect_gateway,
+    is_replaceable,
+    read_bridge_defaults,
+    replace_if_outdated,
+)
+from weave_cli.engine.gateway_settings import REPLACED_LABEL, Creator, HostSettings, find_creator
 from weave_cli.host.firewall.docker_rules import DOCKER_RULES_LOST, has_lost_docker_rules
 from weave_cli.host.firewall.iptables import docker_manages_ipv6
+from weave_cli.host.netlink.uplink import read_uplink_mtu
 from weave_cli.host.system.own_addresses import list_external_ipv6
 from weave_cli.host.system.sysctls import list_autoconfigured_interfaces
+from weave_cli.lifecycle.gateway_advice import find_advice
 from weave_cli.lifecycle.session import Session
 
 NO_IPV6_CONSEQUENCE: Final = (
     "published ports see all IPv6 clients as the bridge's IPv4 address, and containers have no IPv6 route out"
 )
 
-#: Unique local (RFC 4193), and masqueraded, so all hosts can share it. Docker before 27 does not pick one.
-_SUBNET6: Final = "fd77:6561:7665:6777::/64"
-#: Marks a bridge that replaced an existing one, which `weave reset` restores.
-_REPLACED_LABEL: Final = f"{LABEL}.replaced"
 _SYSCTL_FILE: Final = "/etc/sysctl.d/90-accept-ra.conf"
 
 
@@ -43,6 +53,29 @@ class Obstacle(NamedTuple):
     reason: str
     fix: str
     is_command: bool = False
+
+
+def read_host_settings(client: Docker) -> HostSettings:
+    return HostSettings(read_bridge_defaults(client), read_uplink_mtu())
+
+
+def ensure_gateway_settings(client: Docker, reporter: Reporter) -> None:
+    """Replace an outdated bridge if that is allowed; otherwise warn. The plugin creates a missing one."""
+    try:
+        bridge = inspect_gateway(client)
+        if bridge is None:
+            return
+        settings = read_host_settings(client)
+        with uninterruptible():
+            is_replaced = replace_if_outdated(client, bridge, settings)
+        advice = None if is_replaced else find_advice(client, bridge, settings)
+    except QueryError as error:
+        reporter.notice(f"WARNING: {DOCKER_GATEWAY_BRIDGE} may lack settings of this host: {error.message}")
+        return
+    if is_replaced:
+        reporter.notice(f"Recreated {DOCKER_GATEWAY_BRIDGE} with the settings of this host.")
+    elif advice:
+        reporter.notice(f"WARNING: {advice.message}: {advice.why}.\nTo change it: {advice.fix}")
 
 
 def needs_ipv6(client: Docker) -> bool:
@@ -75,7 +108,7 @@ def list_obstacles(client: Docker) -> Iterator[Obstacle]:
         )
     if engine.is_in_swarm:
         yield Obstacle("the swarm uses it", "leave the swarm until the next step is done")
-    elif endpoints := (_inspect(client) or {}).get("Containers"):
+    elif endpoints := (inspect_gateway(client) or {}).get("Containers"):
         names = {row["Id"]: row["Names"][0].removeprefix("/") for row in lookup.list_container_rows(client)}
         running = sorted(names.get(key, key[:12]) for key in endpoints)
         yield Obstacle("containers use it", f"docker stop {' '.join(running)}", is_command=True)
@@ -110,40 +143,46 @@ def ensure_gateway_ipv6(client: Docker, reporter: Reporter) -> None:
 
 
 def _add_ipv6(client: Docker) -> None:
-    old = _inspect(client)
-    labels = {LABEL: __version__, **({_REPLACED_LABEL: "true"} if old else {})}
+    old = inspect_gateway(client)
+    settings = read_host_settings(client)
     with uninterruptible():
         if old is not None:
             networks.remove_network(client, old["Id"], name=DOCKER_GATEWAY_BRIDGE)
         try:
-            networks.create_gateway_network(client, old, labels, _SUBNET6)
+            _recreate(client, old, settings, with_ipv6=True)
         except DockerError:
-            if old is not None and _inspect(client) is None:
-                networks.create_gateway_network(client, old, {})
+            if old is not None and inspect_gateway(client) is None:
+                _recreate(client, old, settings, with_ipv6=False)
             raise
 
 
+def _recreate(client: Docker, old: Facts | None, settings: HostSettings, *, with_ipv6: bool) -> None:
+    if old is not None and find_creator(old) is Creator.OPERATOR:
+        labels = {LABEL: __version__, REPLACED_LABEL: "true"} if with_ipv6 else {}
+        copy_gateway(client, old, labels, with_ipv6=with_ipv6)
+    else:
+        create_gateway(client, settings, old, with_ipv6=with_ipv6)
+
+
 def restore_gateway_bridge(session: Session) -> None:
-    """Undo `ensure_gateway_ipv6`, unless the bridge is in use. Raises DockerError."""
-    bridge = _inspect(session.client)
+    """Remove weave's bridge, or restore the operator's, unless it is in use. Raises DockerError."""
+    bridge = inspect_gateway(session.client)
     if bridge is None or LABEL not in (bridge.get("Labels") or {}) or bridge.get("Containers"):
+        return
+    if REPLACED_LABEL not in bridge["Labels"] and not is_replaceable(session.client, bridge):
         return
     session.reporter.progress(f"removing network {DOCKER_GATEWAY_BRIDGE}")
     with uninterruptible():
         networks.remove_network(session.client, bridge["Id"], name=DOCKER_GATEWAY_BRIDGE)
-        if _REPLACED_LABEL in bridge["Labels"]:
-            networks.create_gateway_network(session.client, bridge, {})
+        if REPLACED_LABEL in bridge["Labels"]:
+            copy_gateway(session.client, bridge, {}, with_ipv6=False)
 
 
 def list_gateway_removal(client: Docker) -> Iterator[PlannedAction]:
     """List the actions of `restore_gateway_bridge`, assuming that weave's containers are disconnected."""
-    labels = (_inspect(client) or {}).get("Labels") or {}
+    labels = (inspect_gateway(client) or {}).get("Labels") or {}
     if LABEL in labels and not read_engine_facts(client).is_in_swarm:
-        if _REPLACED_LABEL in labels:
-            yield removal("subnet", _SUBNET6, f"from network {DOCKER_GATEWAY_BRIDGE}")
+        if REPLACED_LABEL in labels:
+            yield removal("subnet", SUBNET6, f"from network {DOCKER_GATEWAY_BRIDGE}")
         else:
             yield removal("network", DOCKER_GATEWAY_BRIDGE)
-
-
-def _inspect(client: Docker) -> dict[str, Any] | None:
-    return lookup.inspect_network(client, DOCKER_GATEWAY_BRIDGE)

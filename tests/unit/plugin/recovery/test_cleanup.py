@@ -209,6 +209,17 @@ def test_nothing_is_removed_while_docker_is_unavailable(tmp_path: Path) -> None:
     with_host(tmp_path, scenario)
 
 
+def test_an_option_that_an_earlier_release_ignored_is_recorded(tmp_path: Path) -> None:
+    async def scenario(host: Host) -> None:
+        host.engine.add_network_row("shop", "weave", options={"works.weave.multicast-fallback": "true"})
+        host.journal.save_network("shop", NetworkConfig(driver="weave", isolated_network="shop"))
+        task = await start(host.cleaner())
+        await until(lambda: host.journal.find_network("shop").has_multicast_fallback)
+        task.cancel()
+
+    with_host(tmp_path, scenario)
+
+
 def test_options_of_networks_created_elsewhere_are_recorded(tmp_path: Path) -> None:
     async def scenario(host: Host) -> None:
         host.engine.add_network_row("far", "weave", options={"works.weave.multicast": ""})

@@ -12,6 +12,7 @@ from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, failure, note, warning
 from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker
+from weave_cli.engine.errors import QueryError
 from weave_cli.engine.facts import Facts
 from weave_cli.host.devices.port_guard import HAIRPIN, ISOLATED, has_flag
 from weave_cli.host.firewall.docker_rules import DOCKER_RULES_LOST, has_lost_docker_rules
@@ -19,11 +20,13 @@ from weave_cli.host.netlink.interfaces import find_interface_address
 from weave_cli.host.netlink.links import find_link, list_links
 from weave_cli.host.netlink.netns import call_in_namespace, read_guest_addresses
 from weave_cli.host.system.remote_addresses import read_remote_addresses
+from weave_cli.lifecycle.gateway_advice import find_advice
 from weave_cli.lifecycle.operations.gateway_bridge import (
     NO_IPV6_CONSEQUENCE,
     describe_fix,
     list_obstacles,
     needs_ipv6,
+    read_host_settings,
 )
 
 
@@ -41,8 +44,23 @@ def check_gateway(context: CheckContext) -> Iterator[Finding]:
         yield from _check_ipv6(context.client)
     if bridge := lookup.inspect_network(context.client, DOCKER_GATEWAY_BRIDGE):
         endpoints = bridge.get("Containers") or {}
+        yield from _check_settings(context.client, bridge)
         yield from _check_published_ports(context.client, endpoints)
         yield from _check_addresses(context.client, endpoints)
+
+
+def _check_settings(client: Docker, bridge: Facts) -> Iterator[Finding]:
+    """Check that the bridge has the engine's default options, and an MTU that fits the uplink."""
+    try:
+        settings = read_host_settings(client)
+    except QueryError as error:  # as from an authorization plugin
+        yield note("gateway.unchecked", f"settings not checked: {error.message}")
+        return
+    advice = find_advice(client, bridge, settings)
+    if advice and advice.is_harmful:
+        yield warning("gateway.settings", advice.message, why=advice.why, fix=advice.fix)
+    elif advice:
+        yield note("gateway.settings", advice.message, why=advice.why, fix=advice.fix)
 
 
 def _check_ipv6(client: Docker) -> Iterator[Finding]:

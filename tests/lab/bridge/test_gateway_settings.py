@@ -1,0 +1,182 @@
+"""docker_gwbridge follows Docker's default network options and the uplink's MTU."""
+
+import json
+
+import pytest
+
+from tests.advice import covers
+from tests.lab.bridge.engine_config import BINDING, MTU, bridge_defaults, configure, wait_for_plugin
+from tests.lab.checks import until, wait_for_ping
+from tests.lab.matrix import on_engines
+from tests.lab.operations import list_problems
+from tests.lab.other_builds import OTHER, install_release
+from tests.lab.systemd import boot_with_systemd
+
+_ON_LOOPBACK = bridge_defaults({BINDING: "127.0.0.1"})
+_NAMED = "-o com.docker.network.bridge.name=docker_gwbridge"
+_LAST_RELEASE = "05063b79"
+
+
+@pytest.fixture
+def own_host(host):
+    yield host
+    host.replace()
+
+
+def serve(host, name, options):
+    host.run(f"docker run -d --init --name {name} --net=weave {options} busybox httpd -f -h /etc")
+
+
+def find_listeners(host, port):
+    """Return the addresses at which the port responds, once it does on loopback."""
+    until(lambda: host.run(f"curl -fs -m 3 127.0.0.1:{port}/hostname"), 90, f"port {port} responds")
+    is_public = host.sh(f"curl -fs -m 3 $HOST1:{port}/hostname").status == 0
+    return "public" if is_public else "loopback"
+
+
+def inspect(host):
+    return json.loads(host.run("docker network inspect docker_gwbridge"))[0]
+
+
+def diagnose(host):
+    rows = json.loads(host.sh("weave doctor -o json", timeout=120).stdout)["data"]["findings"]
+    return next((row for row in rows if row["code"] == "gateway.settings"), None)
+
+
+def read_fix(output):
+    return output.partition("To change it: ")[2].splitlines()[0]
+
+
+@on_engines("28.5")
+def test_ports_stay_on_loopback_also_after_a_prune(own_host):
+    host = own_host
+    configure(host, _ON_LOOPBACK)
+    host.run("weave launch", timeout=200)
+    serve(host, "web", "-p 8002:80 -p 0.0.0.0:8003:80")
+    assert (find_listeners(host, 8002), find_listeners(host, 8003)) == ("loopback", "public")
+
+    host.run("docker stop web")
+    host.run("docker network create -d weavemesh --subnet 172.29.0.0/24 --label kept kept")
+    assert "docker_gwbridge" in host.run("docker network prune -f --filter label!=kept")
+    host.run("docker run -d --init --name next --net=kept -p 8005:80 busybox httpd -f -h /etc")
+    assert find_listeners(host, 8005) == "loopback"
+    assert "probe" not in host.run("docker network ls")
+
+
+@pytest.mark.night
+@covers("gateway.settings")
+@on_engines("28.5")
+def test_a_bridge_in_use_is_reported_with_a_fix(own_host):
+    host = own_host
+    host.run("weave launch", timeout=200)
+    serve(host, "web", "--restart=always -p 8002:80 -p 0.0.0.0:8003:80")
+    host.run("docker run -d --init --name holder --restart=always --net=docker_gwbridge busybox sleep 1d")
+    configure(host, _ON_LOOPBACK)
+    assert find_listeners(host, 8002) == "public"
+    serve(host, "once", "--rm --network-alias=other -p 8004:80")
+    host.run("docker run -d --init --name guest --net=container:web busybox sleep 1d")
+    finding = diagnose(host)
+    assert finding["verdict"] == "warning"
+    assert finding["seen"].endswith("affects holder, once (8004/tcp), web (8002/tcp)")
+    host.run(finding["mend"], timeout=200)
+    assert [find_listeners(host, port) for port in (8002, 8003, 8004)] == ["loopback", "public", "loopback"]
+    wait_for_ping(host, "guest", "other")
+    wait_for_ping(host, "holder", "$HOST1")
+    assert diagnose(host) is None
+
+    # Once it is unused, it also follows the removal of a setting.
+    host.run("docker rm -f once guest holder web")
+    configure(host, {})
+    wait_for_plugin(host)
+    assert BINDING not in inspect(host)["Options"]
+
+
+@pytest.mark.night
+@pytest.mark.parametrize("supervisor", ["containers", "services"])
+@on_engines("28.5")
+def test_a_boot_without_the_bridge(own_host, supervisor):
+    """Docker starts containers before it serves the API through which the plugin creates the bridge."""
+    host = own_host
+    host.run("cat >/etc/docker/daemon.json", stdin=json.dumps(_ON_LOOPBACK))
+    boot_with_systemd(host)
+    host.run("weave launch", timeout=200)
+    if supervisor == "services":
+        host.run("weave install-service", timeout=200)
+    serve(host, "web", "--restart=always -p 8002:80")
+    host.run("docker stop web && docker network rm docker_gwbridge && sync")
+    host.power_off()
+    host.boot()
+    assert find_listeners(host, 8002) == "loopback"
+
+
+@pytest.mark.night
+@pytest.mark.parametrize("remedy", ["fix", "reboot"])
+@on_engines("28.5")
+def test_upgrade_with_a_bridge_that_docker_created(own_host, remedy):
+    host = own_host
+    configure(host, _ON_LOOPBACK)
+    install_release(host, _LAST_RELEASE)
+    host.run(f"{OTHER} launch", timeout=400)
+    serve(host, "web", "--restart=always -p 8002:80")
+    assert find_listeners(host, 8002) == "public"
+    old = inspect(host)
+
+    output = host.run("weave relaunch 2>&1", timeout=400)
+    assert "this affects web (8002/tcp)" in output
+    assert inspect(host)["Id"] == old["Id"]
+    if remedy == "fix":
+        host.run(read_fix(output), timeout=120)
+    else:
+        until(lambda: host.run("docker logs weaveplugin 2>&1 | grep 'lacks settings'"), 30, "it has noticed")
+        host.power_off()
+        host.boot()
+    assert find_listeners(host, 8002) == "loopback"
+    assert inspect(host)["IPAM"]["Config"][0]["Subnet"] == old["IPAM"]["Config"][0]["Subnet"]
+    assert list_problems(host, "gateway") == []
+
+
+@pytest.mark.night
+@on_engines("28.5")
+def test_the_bridge_of_a_swarm_is_left_alone(own_host):
+    host = own_host
+    host.run("cat >/etc/docker/daemon.json", stdin=json.dumps(_ON_LOOPBACK))
+    boot_with_systemd(host)
+    host.run("docker swarm init --advertise-addr $HOST1")
+    old = until(lambda: inspect(host)["Containers"] and inspect(host), 30, "the swarm has its bridge")
+    assert "lacks the setting host_binding_ipv4=127.0.0.1" in host.run("weave launch 2>&1", timeout=200)
+    serve(host, "web", "-p 8002:80")
+    assert (inspect(host)["Id"], find_listeners(host, 8002)) == (old["Id"], "public")
+    host.run(diagnose(host)["mend"], timeout=400)
+    assert find_listeners(host, 8002) == "loopback"
+    until(lambda: "ingress-sbox" in inspect(host)["Containers"], 30, "the routing mesh is back")
+
+
+@pytest.mark.night
+@on_engines("20.10", "28.5")
+def test_mtu_of_the_uplink(lab, own_host, engine):
+    host = own_host
+    read_mtu = "docker run --rm --net=weave busybox cat /sys/class/net/eth0/mtu"
+    host.run("weave launch", timeout=200)
+    assert host.run(read_mtu) == "1500"
+    lab.set_mtu(host, 1450)
+    assert host.run(read_mtu) == "1450"
+
+    # Even with the options that Docker would give it, the operator's bridge is not replaced.
+    options = (
+        "-o com.docker.network.bridge.enable_icc=false -o com.docker.network.bridge.enable_ip_masquerade=true"
+    )
+    host.run("docker network rm docker_gwbridge")
+    host.run(f"docker network create --subnet 172.30.0.0/24 {_NAMED} {options} docker_gwbridge")
+    assert "lacks the setting mtu=1450" in host.run("weave relaunch 2>&1", timeout=200)
+    serve(host, "web", "--restart=always -p 8002:80")
+    assert (host.run(read_mtu), diagnose(host)["verdict"]) == ("1500", "note")
+
+    configure(host, bridge_defaults({MTU: "1400"}) if engine == "28.5" else {"mtu": 1450})
+    find_listeners(host, 8002)
+    finding = diagnose(host)
+    assert (finding["verdict"], finding["why"]) == ("warning", "large downloads can hang")
+    host.run(finding["mend"], timeout=120)
+    assert host.run(read_mtu) == ("1400" if engine == "28.5" else "1450")
+    assert diagnose(host) is None
+    host.run("weave reset --force", timeout=120)
+    assert inspect(host)["IPAM"]["Config"][0]["Subnet"] == "172.30.0.0/24"

@@ -1,0 +1,42 @@
+"""The multicast routes of new networks."""
+
+import pytest
+
+from tests.unit.plugin.drivers import with_host
+from weave_cli.net.addresses import parse_cidr
+from weave_cli.net.network_config import parse_config, with_default_multicast
+from weave_cli.plugin import multicast_routes
+
+_FALLBACK = {"works.weave.multicast-fallback": "true"}
+
+
+def test_each_route_is_added_once(tmp_path):
+    async def scenario(host):
+        options = {"a": _FALLBACK, "b": _FALLBACK, "c": {"works.weave.multicast": "true"}}
+        routes = []
+        for name, values in options.items():
+            generic = {"com.docker.network.generic": values}
+            await host.call("NetworkDriver.CreateNetwork", NetworkID=name, Options=generic)
+            routes.append([route["Destination"] for route in await host.connect(name, f"e{name}", "s1")])
+        assert routes == [["224.0.0.0/3"], [], ["224.0.0.0/4"]]
+        await host.call("NetworkDriver.DeleteEndpoint", NetworkID="a", EndpointID="ea")
+        assert len(await host.connect("a", "again", "s1")) == 1
+
+    with_host(tmp_path, scenario)
+
+
+@pytest.mark.parametrize(
+    ("options", "allows_fallback", "subnet", "route"),
+    [
+        ([], True, "172.17.0.0/16", "224.0.0.0/3"),
+        ([], False, "172.17.0.0/16", None),
+        ([], True, "240.1.0.0/16", None),
+        (["works.weave.multicast=false"], True, "172.17.0.0/16", None),
+        (["works.weave.multicast=true"], False, "172.17.0.0/16", "224.0.0.0/4"),
+        ([f"option{number}=1" for number in range(8)], True, "172.17.0.0/16", None),
+    ],
+)
+def test_route_of_a_new_network(monkeypatch, options, allows_fallback, subnet, route):
+    monkeypatch.setattr(multicast_routes, "list_routes", lambda: [(parse_cidr(subnet), "docker0")])
+    config = parse_config("weave", "n1", dict(text.split("=") for text in with_default_multicast(options)))
+    assert multicast_routes.choose_route(config, allows_fallback=allows_fallback) == route

@@ -1,0 +1,135 @@
+"""Creates and replaces docker_gwbridge, which carries outbound traffic and published ports of containers."""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
+
+from docker.types import IPAMConfig, IPAMPool
+
+from weave_cli import __version__
+from weave_cli.base.errors import DockerError
+from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, LABEL
+from weave_cli.base.settings import is_older
+from weave_cli.engine import lookup, networks
+from weave_cli.engine.client import Docker, docker_errors, read_engine_facts
+from weave_cli.engine.gateway_settings import (
+    IPV6_OPTION,
+    Creator,
+    HostSettings,
+    choose_options,
+    find_creator,
+    list_differences,
+    read_options,
+)
+from weave_cli.engine.sdk import send_request
+
+#: Unique local (RFC 4193), and masqueraded, so all hosts can share it. Docker before 27 does not pick one.
+SUBNET6: Final = "fd77:6561:7665:6777::/64"
+#: The API version of Docker 24, which introduced `default-network-opts`.
+_DEFAULTS_SINCE: Final = "1.43"
+
+
+def inspect_gateway(client: Docker) -> dict[str, Any] | None:
+    return lookup.inspect_network(client, DOCKER_GATEWAY_BRIDGE)
+
+
+def read_bridge_defaults(client: Docker) -> dict[str, str]:
+    """Return the `default-network-opts` for bridges with which the engine runs. Raises DockerError.
+
+    The API does not report them, and daemon.json may have changed since Docker started. So this reads them
+    from a temporary configuration-only network, which has no device, subnet or firewall rule.
+    """
+    if is_older(client.api_version, _DEFAULTS_SINCE):
+        return {}
+    name = f"weave-probe-{secrets.token_hex(4)}"
+    body = {"Name": name, "Driver": "bridge", "ConfigOnly": True, "Labels": {LABEL: __version__}}
+    try:
+        with docker_errors("read Docker's default network options"):
+            send_request(client.api, "POST", "/networks/create", json=body)
+            probe = client.api.inspect_network(name)
+    finally:
+        networks.remove_network(client, name, name=name)
+    return read_options(probe) | ({IPV6_OPTION: "true"} if probe.get("EnableIPv6") else {})
+
+
+def list_pools(bridge: Mapping[str, Any] | None, *, with_ipv6: bool) -> list[IPAMPool]:
+    """Return the IPAM pools of an inspected bridge."""
+    pools = ((bridge or {}).get("IPAM") or {}).get("Config") or ()
+    return [pool for pool in pools if with_ipv6 or "." in pool.get("Subnet", "")]
+
+
+def has_our_ipv6(bridge: Mapping[str, Any]) -> bool:
+    return any(pool.get("Subnet") == SUBNET6 for pool in list_pools(bridge, with_ipv6=True))
+
+
+def create_gateway(
+    client: Docker, settings: HostSettings, old: Mapping[str, Any] | None, *, with_ipv6: bool
+) -> None:
+    """Create weave's own bridge. old: the one that it replaces, whose IPv4 subnet is kept."""
+    pools = list_pools(old, with_ipv6=False)
+    _create(client, pools, choose_options(settings), {LABEL: __version__}, with_ipv6=with_ipv6)
+
+
+def copy_gateway(
+    client: Docker, old: Mapping[str, Any], labels: Mapping[str, str], *, with_ipv6: bool
+) -> None:
+    """Create a bridge with the IPv4 subnet, the options and the foreign labels of a removed one."""
+    foreign = {key: value for key, value in (old.get("Labels") or {}).items() if not key.startswith(LABEL)}
+    _create(
+        client,
+        list_pools(old, with_ipv6=False),
+        read_options(old),
+        {**foreign, **labels},
+        with_ipv6=with_ipv6,
+        is_internal=bool(old.get("Internal")),
+    )
+
+
+def _create(
+    client: Docker,
+    pools: Sequence[IPAMPool],
+    options: dict[str, str],
+    labels: dict[str, str],
+    *,
+    with_ipv6: bool,
+    is_internal: bool = False,
+) -> None:
+    with docker_errors(f"create network {DOCKER_GATEWAY_BRIDGE}"):
+        client.api.create_network(
+            DOCKER_GATEWAY_BRIDGE,
+            driver="bridge",
+            ipam=IPAMConfig(pool_configs=[*pools, IPAMPool(subnet=SUBNET6)] if with_ipv6 else list(pools)),
+            enable_ipv6=with_ipv6,  # the SDK omits False, so the engine's default applies
+            internal=is_internal,
+            options=options,
+            labels=labels,
+            check_duplicate=True,
+        )
+
+
+def is_replaceable(client: Docker, bridge: Mapping[str, Any]) -> bool:
+    """Whether the bridge belongs to neither the operator nor a swarm, and no container needs it."""
+    return (
+        find_creator(bridge) is not Creator.OPERATOR
+        and not bridge.get("Containers")
+        and not networks.list_stopped(client, bridge["Id"])
+        and not read_engine_facts(client).is_in_swarm
+    )
+
+
+def replace_if_outdated(client: Docker, bridge: Mapping[str, Any], settings: HostSettings) -> bool:
+    """Replace the bridge if that is needed and allowed, and return whether it was. Raises DockerError.
+
+    Docker refuses the removal if a container has joined the bridge in the meantime.
+    """
+    if not list_differences(bridge, settings) or not is_replaceable(client, bridge):
+        return False
+    networks.remove_network(client, bridge["Id"], name=DOCKER_GATEWAY_BRIDGE)
+    try:
+        create_gateway(client, settings, bridge, with_ipv6=has_our_ipv6(bridge))
+    except DockerError:
+        if inspect_gateway(client) is None:  # otherwise the plugin and a command did this at once
+            raise
+    return True

@@ -1,0 +1,111 @@
+"""Compares docker_gwbridge with the settings that the engine gives a new bridge network. No I/O.
+
+Docker applies `default-network-opts` to networks that are created through its API, but not to the gateway
+bridge that it creates itself. All other settings of dockerd apply to every bridge, or only to docker0.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from enum import Enum, auto
+from typing import Any, Final, NamedTuple
+
+from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, LABEL, MTU_OPTION
+
+NAME_OPTION: Final = "com.docker.network.bridge.name"
+BINDING_OPTION: Final = "com.docker.network.bridge.host_binding_ipv4"
+_ICC_OPTION: Final = "com.docker.network.bridge.enable_icc"
+_MASQUERADE_OPTION: Final = "com.docker.network.bridge.enable_ip_masquerade"
+_IPV4_OPTION: Final = "com.docker.network.enable_ipv4"
+IPV6_OPTION: Final = "com.docker.network.enable_ipv6"
+
+#: Marks a bridge that replaced the operator's to add IPv6, and that `weave reset` restores.
+REPLACED_LABEL: Final = f"{LABEL}.replaced"
+
+#: All weave networks share the bridge, so it must isolate its containers whatever the defaults say.
+_REQUIRED: Final = {NAME_OPTION: DOCKER_GATEWAY_BRIDGE, _ICC_OPTION: "false"}
+_SET_BY_DOCKER: Final = {**_REQUIRED, _MASQUERADE_OPTION: "true"}
+
+#: The options that affect outbound traffic or published ports, with the values that apply if they are absent.
+_BUILT_IN: Final = {
+    BINDING_OPTION: "0.0.0.0",
+    MTU_OPTION: "1500",
+    _MASQUERADE_OPTION: "true",
+    IPV6_OPTION: "false",
+    "com.docker.network.bridge.gateway_mode_ipv4": "nat",
+    "com.docker.network.bridge.gateway_mode_ipv6": "nat",
+    "com.docker.network.bridge.inhibit_ipv4": "false",
+    "com.docker.network.bridge.trusted_host_interfaces": "",
+    "com.docker.network.host_ipv4": "",
+    "com.docker.network.host_ipv6": "",
+}
+_STANDARD_MTU: Final = int(_BUILT_IN[MTU_OPTION])
+
+
+class Creator(Enum):
+    DOCKER = auto()
+    WEAVE = auto()
+    OPERATOR = auto()
+
+
+class Difference(NamedTuple):
+    """An option of the bridge, its value, and the value that it should have."""
+
+    option: str
+    actual: str
+    wanted: str
+
+
+class HostSettings(NamedTuple):
+    """What the bridge must follow."""
+
+    defaults: Mapping[str, str]
+    """The engine's `default-network-opts` for bridges."""
+    uplink_mtu: int
+
+
+def find_creator(bridge: Mapping[str, Any]) -> Creator:
+    """Tell from an inspected bridge who created it. A swarm's bridge counts as Docker's."""
+    labels = bridge.get("Labels") or {}
+    if LABEL in labels and REPLACED_LABEL not in labels:
+        return Creator.WEAVE
+    # `docker network create` always sends IPAM options, even if there are none.
+    has_ipam_options = (bridge.get("IPAM") or {}).get("Options") is not None
+    is_customized = labels or has_ipam_options or bridge.get("EnableIPv6") or bridge.get("Internal")
+    return Creator.OPERATOR if is_customized or read_options(bridge) != _SET_BY_DOCKER else Creator.DOCKER
+
+
+def read_options(bridge: Mapping[str, Any]) -> dict[str, str]:
+    """Return the driver options, except the two that newer engines list for every network."""
+    options = bridge.get("Options") or {}
+    return {key: value for key, value in options.items() if key not in (_IPV4_OPTION, IPV6_OPTION)}
+
+
+def choose_options(settings: HostSettings) -> dict[str, str]:
+    """Return the options with which to create the bridge. Docker adds its defaults to them."""
+    needs_mtu = MTU_OPTION not in settings.defaults and settings.uplink_mtu < _STANDARD_MTU
+    return {**_REQUIRED, MTU_OPTION: str(settings.uplink_mtu)} if needs_mtu else dict(_REQUIRED)
+
+
+def list_differences(bridge: Mapping[str, Any], settings: HostSettings) -> list[Difference]:
+    """Return where the bridge departs from the settings. Options that the operator gave it take priority."""
+    own = read_options(bridge)
+    actual = {**_BUILT_IN, **own}
+    wanted = {**_BUILT_IN, **settings.defaults}
+    if find_creator(bridge) is Creator.OPERATOR:
+        wanted |= own
+    if bridge.get("EnableIPv6"):  # weave may have added it for its own networks
+        actual[IPV6_OPTION] = wanted[IPV6_OPTION]
+    if MTU_OPTION not in settings.defaults:
+        wanted[MTU_OPTION] = str(min(parse_mtu(actual[MTU_OPTION]), settings.uplink_mtu))
+        actual[MTU_OPTION] = str(parse_mtu(actual[MTU_OPTION]))
+    return [
+        Difference(option, actual[option], wanted[option])
+        for option in _BUILT_IN
+        if actual[option] != wanted[option]
+    ]
+
+
+def parse_mtu(text: str) -> int:
+    """Docker uses the standard MTU for 0 and for negative values."""
+    return (int(text) if text.isdecimal() else 0) or _STANDARD_MTU

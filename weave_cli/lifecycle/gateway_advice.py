@@ -1,0 +1,183 @@
+"""Explains, for launch and doctor, which settings docker_gwbridge lacks, who is affected, and the fix."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, Final, NamedTuple
+
+from weave_cli import __version__
+from weave_cli.base.docker_service import find_docker_service
+from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, LABEL, MTU_OPTION
+from weave_cli.engine import gateway_network, lookup, networks
+from weave_cli.engine.client import Docker, read_engine_facts
+from weave_cli.engine.facts import Facts, read_networks
+from weave_cli.engine.gateway_settings import (
+    BINDING_OPTION,
+    Creator,
+    Difference,
+    HostSettings,
+    choose_options,
+    find_creator,
+    list_differences,
+    parse_mtu,
+    read_options,
+)
+from weave_cli.engine.recovery import prepare_reconnect
+
+_SWARM_TASK_LABEL: Final = "com.docker.swarm.task.id"
+#: Networks of these drivers have their own way out, or none.
+_DRIVERS_WITHOUT_GATEWAY: Final = ("bridge", "macvlan", "ipvlan", "host", "null")
+_ALL_ADDRESSES: Final = ("0.0.0.0", "::")
+_POOL_OPTIONS: Final = {"Subnet": "--subnet", "IPRange": "--ip-range", "Gateway": "--gateway"}
+
+
+class GatewayAdvice(NamedTuple):
+    message: str
+    why: str
+    fix: str
+    """A line for a shell."""
+    is_harmful: bool
+    """Running containers are more exposed than on an ordinary bridge, or lose large packets."""
+
+
+def find_advice(client: Docker, bridge: Mapping[str, Any], settings: HostSettings) -> GatewayAdvice | None:
+    """None if the bridge follows the settings, or will be replaced before the next container joins it."""
+    differences = list_differences(bridge, settings)
+    if not differences or gateway_network.is_replaceable(client, bridge):
+        return None
+    endpoints = bridge.get("Containers") or {}
+    members = sorted(filter(None, (lookup.inspect_container(client, key) for key in endpoints)), key=_name)
+    by_option = {difference.option: difference for difference in differences}
+    binding = by_option.get(BINDING_OPTION)
+    mtu = by_option.get(MTU_OPTION)
+    ports = {_name(member): list(_list_ports(member, binding)) for member in members}
+
+    effects = []
+    is_exposed = binding is not None and binding.wanted not in _ALL_ADDRESSES and any(ports.values())
+    if binding:
+        effects.append(f"ports without an address are published on {binding.actual}, not {binding.wanted}")
+    is_too_large = mtu is not None and parse_mtu(mtu.actual) > parse_mtu(mtu.wanted)
+    if is_too_large:
+        effects.append("large downloads can hang")
+    # Unless Docker is configured for a lower MTU, its other bridges have the same problem.
+    loses_packets = is_too_large and bool(members) and _has_mtu_setting(client, settings)
+
+    message = f"{DOCKER_GATEWAY_BRIDGE} lacks {', '.join(map(_describe, differences))}"
+    if members:
+        listed = (f"{name} ({', '.join(own)})" if own else name for name, own in ports.items())
+        message += f"; this affects {', '.join(listed)}"
+    return GatewayAdvice(
+        message,
+        why="; ".join(effects) or "outbound traffic and published ports differ from those on other bridges",
+        fix=_describe_fix(client, bridge, members, settings),
+        is_harmful=is_exposed or loses_packets,
+    )
+
+
+def _name(container: Facts) -> str:
+    return str(container["Name"]).removeprefix("/")
+
+
+def _describe(difference: Difference) -> str:
+    return f"the setting {difference.option.rpartition('.')[2]}={difference.wanted or 'none'}"
+
+
+def _has_mtu_setting(client: Docker, settings: HostSettings) -> bool:
+    """Whether Docker has a default MTU for new bridges, or one for docker0 that fits the uplink."""
+    docker0 = lookup.inspect_network(client, "bridge") or {}
+    docker0_mtu = parse_mtu(read_options(docker0).get(MTU_OPTION, ""))
+    return MTU_OPTION in settings.defaults or docker0_mtu <= settings.uplink_mtu
+
+
+def _list_ports(container: Facts, binding: Difference | None) -> Iterator[str]:
+    """Yield the published ports. If the default address differs, only those that were given no address."""
+    requested = container["HostConfig"].get("PortBindings") or {}
+    for port, published in sorted((container["NetworkSettings"].get("Ports") or {}).items()):
+        numbers = {entry["HostPort"] for entry in published or ()}
+        if binding:
+            on_default = {entry["HostPort"] for entry in published or () if entry["HostIp"] == binding.actual}
+            explicit = {entry["HostPort"] for entry in requested.get(port) or () if entry.get("HostIp")}
+            numbers = on_default - explicit
+        yield from (f"{number}/{port.partition('/')[2]}" for number in sorted(numbers))
+
+
+def _describe_fix(
+    client: Docker, bridge: Mapping[str, Any], members: Sequence[Facts], settings: HostSettings
+) -> str:
+    """Return commands that take all containers off the bridge, recreate it, and bring them back."""
+    tasks = [member for member in members if _SWARM_TASK_LABEL in (member["Config"].get("Labels") or {})]
+    if tasks:  # the swarm would replace them as soon as they stop
+        return "# on a manager: docker node update --availability drain NODE; then run 'weave doctor' again"
+    before: list[str] = []
+    after: list[str] = []
+    # Stopping would delete a container that was run with --rm.
+    lasting = [member for member in members if not member["HostConfig"].get("AutoRemove")]
+    if stopped := [*map(_name, lasting), *_list_guests(client, lasting)]:
+        before.append(f"docker stop {' '.join(stopped)}")
+    for name, network, connect in _list_reconnections(client, bridge, members, lasting):
+        before.append(f"docker network disconnect {shlex.quote(network)} {name}")
+        after.append(connect)
+    if read_engine_facts(client).is_in_swarm:
+        endpoints = bridge.get("Containers") or {}
+        ingress = [entry["Name"] for key, entry in endpoints.items() if key.endswith("-sbox")]
+        before += (f"docker network disconnect -f {DOCKER_GATEWAY_BRIDGE} {name}" for name in ingress)
+        if ingress:  # only a restart connects the swarm's routing mesh again
+            after = [find_docker_service().restart, "weave relaunch", *after]
+    if stopped:
+        after.append(f"docker start {' '.join(stopped)}")
+    replace = f"docker network rm {DOCKER_GATEWAY_BRIDGE} && {_describe_creation(bridge, settings)}"
+    return "; ".join([*before, replace, *after])
+
+
+def _list_guests(client: Docker, owners: Sequence[Facts]) -> Iterator[str]:
+    """Yield the containers in the network namespaces of the owners, which a restart would cut off."""
+    modes = {f"container:{key}" for owner in owners for key in (owner["Id"], _name(owner))}
+    for row in lookup.list_container_rows(client):
+        is_guest = (row.get("HostConfig") or {}).get("NetworkMode") in modes
+        guest = lookup.inspect_container(client, row["Id"]) if is_guest else None
+        if guest is not None and not guest["HostConfig"].get("AutoRemove"):
+            yield _name(guest)
+
+
+class _Reconnection(NamedTuple):
+    container: str
+    network: str
+    command: str
+
+
+def _list_reconnections(
+    client: Docker, bridge: Mapping[str, Any], members: Sequence[Facts], lasting: Sequence[Facts]
+) -> Iterator[_Reconnection]:
+    """Yield the connections that stopping does not end: of `--rm` containers, and to the bridge itself."""
+    rows = lookup.list_network_rows(client)
+    indirect = {
+        row["Name"] for row in rows if row["Driver"] not in _DRIVERS_WITHOUT_GATEWAY and not row["Internal"]
+    }
+    for member in members:
+        names = {DOCKER_GATEWAY_BRIDGE} if member in lasting else {DOCKER_GATEWAY_BRIDGE, *indirect}
+        for network in sorted(names.intersection(read_networks(member))):
+            if endpoint := prepare_reconnect(client, member["Id"], network):
+                yield _Reconnection(endpoint.name, network, endpoint.connect_command(network))
+    for name in networks.list_stopped(client, bridge["Id"]):
+        command = f"docker network connect {DOCKER_GATEWAY_BRIDGE} {name}"
+        yield _Reconnection(name, DOCKER_GATEWAY_BRIDGE, command)
+
+
+def _describe_creation(bridge: Mapping[str, Any], settings: HostSettings) -> str:
+    """Return the command for a bridge with the same subnets. Docker adds its default options."""
+    options = choose_options(settings)
+    labels = {LABEL: __version__}
+    if find_creator(bridge) is Creator.OPERATOR:
+        outdated = {difference.option for difference in list_differences(bridge, settings)}
+        options |= {key: value for key, value in read_options(bridge).items() if key not in outdated}
+        labels = bridge.get("Labels") or {}
+    arguments = ["docker", "network", "create"]
+    arguments += [flag for flag, key in (("--ipv6", "EnableIPv6"), ("--internal", "Internal")) if bridge[key]]
+    for pool in gateway_network.list_pools(bridge, with_ipv6=True):
+        # Older engines show an IPv6 gateway with its prefix length.
+        values = {**pool, "Gateway": (pool.get("Gateway") or "").partition("/")[0]}
+        arguments += (f"{flag}={values[key]}" for key, flag in _POOL_OPTIONS.items() if values.get(key))
+    arguments += (f"--label={key}={value}" for key, value in labels.items())
+    arguments += (f"--opt={key}={value}" for key, value in options.items())
+    return shlex.join([*arguments, DOCKER_GATEWAY_BRIDGE])

@@ -1,0 +1,37 @@
+"""Chooses the route that sends a container's multicast to a weave network instead of the default route."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+from typing import Final
+
+from weave_cli.host.netlink.routes import list_routes
+from weave_cli.net.addresses import parse_cidr
+from weave_cli.net.network_config import NetworkConfig
+
+_RESERVED: Final = parse_cidr("240.0.0.0/4")
+
+
+class MulticastRoute(StrEnum):
+    EXACT = "224.0.0.0/4"
+    FALLBACK = "224.0.0.0/3"
+    """Yields to a route for 224.0.0.0/4, which a container can still add: Docker cannot set a metric.
+
+    It also covers the broadcast address 255.255.255.255, and the reserved addresses from 240.0.0.0.
+    """
+
+
+def choose_route(config: NetworkConfig | None, *, allows_fallback: bool) -> MulticastRoute | None:
+    """Return the route for containers on this network. allows_fallback: no `--no-multicast-route`."""
+    if config is None:
+        return None
+    if config.has_multicast:
+        return MulticastRoute.EXACT
+    if config.has_multicast_fallback and allows_fallback and not _uses_reserved_addresses():
+        return MulticastRoute.FALLBACK
+    return None
+
+
+def _uses_reserved_addresses() -> bool:
+    """Whether the host has subnets there, such as Docker's bridges, which the route would cut off."""
+    return any(route.address in _RESERVED.network for route, _ in list_routes())
