@@ -29,6 +29,7 @@ from weave_cli.host.system.firewall_lock import keep_lock_shared
 from weave_cli.host.system.host_names import keep_copies_current
 from weave_cli.host.system.run_directory import keep_router_linked
 from weave_cli.plugin.docker_networks import DefaultNetwork
+from weave_cli.plugin.gateway_keeper import GatewayKeeper
 from weave_cli.plugin.hosts_files import HostsFiles
 from weave_cli.plugin.ipam.ipam_driver import IpamDriver
 from weave_cli.plugin.ipam.last_address import StartGuesser
@@ -105,6 +106,7 @@ class Plugin:
         )
         self._stopping = StoppingContainers(docker)
         self._shared = SharedNetworks(docker, router, journal, self._restarter.wake)
+        self._gateway = GatewayKeeper(docker, journal)
         self._remote_conflicts = RemoteConflicts(router)
         self._cleaner = Cleaner(
             docker, router, journal, addresses.table, links, drivers=drivers, interval_s=RECONCILE_INTERVAL_S
@@ -152,11 +154,13 @@ class Plugin:
             self._endpoints,
             HostsFiles(self._options.containers_directory),
             is_global=is_global,
+            wants_multicast_route=self._options.wants_multicast_route,
             isolating_addresses=self._ipam.isolating_addresses,
             on_unknown_network=self._cleaner.refresh_options,
             on_unused=self._drop_isolated_network_later,
             check_network=self._shared.check_start,
             check_other_hosts=self._remote_conflicts.check,
+            prepare_gateway=self._gateway.prepare,
         ).calls()
         if name != SWARM_DRIVER:
             calls |= self._ipam.calls()
@@ -188,6 +192,7 @@ class Plugin:
             "DNS names": self._registrar.run,
             "cleanup": self._cleaner.run,
             "restarts": self._restarter.run,
+            "gateway bridge": self._gateway.run,
             "engine check": self._check_engine,
         }
         if not options.managed:
@@ -217,6 +222,7 @@ class Plugin:
         self._registrar.on_subscribed()
         self._resync()
         self._default.check_again()
+        self._gateway.check_again()
         self._subscribed.set()
 
     def _on_event(self, event: Event) -> None:

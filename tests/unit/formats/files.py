@@ -36,6 +36,7 @@ from weave_cli.net.addresses import parse_any_address, parse_cidr
 from weave_cli.net.host_keys import HostKey
 from weave_cli.net.network_config import NetworkConfig
 from weave_cli.plugin.journal import Endpoint, Journal
+from weave_cli.plugin.multicast_routes import MulticastRoute
 from weave_cli.router.datapath.exposures import decode_exposures, encode_exposures
 from weave_cli.router.discovery.storage import Storage
 from weave_cli.router.dns.records.replication import FormerRecords
@@ -153,7 +154,7 @@ def _save_plugin(path: Path, value: Any) -> None:
         journal.save_endpoint(
             "e1", "n1", str(_CIDR), "eth7", parse_any_address("fd00::2"), mac="02:00:00:00:00:01"
         )
-        journal.save_join("e1", "/sandbox", has_route=True)
+        journal.save_join("e1", "/sandbox", route=MulticastRoute.EXACT)
         journal.mark_endpoint_gone("e2")
         for cidr, state in value["addresses"]:
             journal.save_address(cidr, state)

@@ -41,7 +41,7 @@ from weave_cli.net.addresses import is_ipv6, parse_subnet
 from weave_cli.net.container_isolation import ISOLATE_CONTAINERS
 from weave_cli.net.ip_ranges import format_ip_ranges, parse_ip_ranges
 from weave_cli.net.ipv6 import parse_subnet6
-from weave_cli.net.network_config import parse_config
+from weave_cli.net.network_config import parse_config, with_default_multicast
 from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
 from weave_cli.router_api.exposures import EXPOSED
 from weave_cli.router_api.responses import MeshWideNetwork
@@ -141,7 +141,10 @@ def _create(name: str, subnet: str | None, options: Sequence[str], *, is_interna
         progress.progress(f"waiting for network {name}")
         with uninterruptible(FINISHED):  # other hosts may create it immediately
             reason = call_router(
-                lambda api: api.create_network(name, subnet, options, is_internal=is_internal), settings
+                lambda api: api.create_network(
+                    name, subnet, with_default_multicast(options), is_internal=is_internal
+                ),
+                settings,
             )
             _wait_for_docker(docker, name, exists=True)
         created = next(net for net in _read_networks() if net.name == name)

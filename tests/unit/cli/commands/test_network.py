@@ -90,7 +90,8 @@ def test_change_is_finished_before_an_interrupt(
     _change_at_third_poll(engine, has_shop=action != "create", interrupted_poll=2)
     assert root.run(["network", action, "shop"]) == 130
     assert FINISHED in capsys.readouterr().err
-    assert (api.asked, len(engine.queries)) == ([(f"{method} /network/shop", "")], 3)
+    form = "option=works.weave.multicast-fallback%3Dtrue" if action == "create" else ""
+    assert (api.asked, len(engine.queries)) == ([(f"{method} /network/shop", form)], 3)
 
 
 def test_interrupt_before_the_request_creates_nothing(
