@@ -7,9 +7,11 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from ipaddress import IPv4Address, IPv4Network
 from typing import Final
+
+from tests.placements import Placement
 
 #: Owner of addresses from `weave expose`, in the router's table.
 EXPOSED: Final = "weave:expose"
@@ -98,6 +100,12 @@ class Host:
     """The router's allocations by owner: a container ID, or the address itself if Docker requested it."""
     named: Mapping[str, frozenset[str]]
     """weaveDNS records that this host's router registered: addresses by container."""
+    networks: Mapping[str, Placement] = field(default_factory=dict)
+    """The router's shared networks, without removed ones."""
+    subnets: Mapping[str, str] = field(default_factory=dict)
+    """Docker's copies of the shared networks."""
+    troubled_networks: frozenset[str] = frozenset()
+    """The shared networks for which the router reports a problem."""
 
     @property
     def used(self) -> frozenset[str]:

@@ -15,9 +15,10 @@ from typing import Any, Final, TypeVar
 
 from tests.lab.addresses.consistency import PROXIED, Container, Endpoint, Host, Interface, RingPart
 from tests.lab.hosts import LabHost
+from tests.placements import Placement
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_files import resolve_plugin_socket
-from weave_cli.base.names import BRIDGE, GUEST_LINK
+from weave_cli.base.names import BRIDGE, GUEST_LINK, SHARED_LABEL
 from weave_cli.host.netlink.interfaces import dump_interfaces, read_mtu
 from weave_cli.host.netlink.netns import call_in_namespace_fd
 from weave_cli.host.system.unix_sockets import has_listener
@@ -105,9 +106,8 @@ class Observer:
         try:
             owned = router.read("/ip")["owned"] or ()
             report = router.read("/report")
-            networks = {
-                network["Name"] for network in docker.read("/networks") if network["Driver"] in _DRIVERS
-            }
+            definitions = router.read("/network")
+            networks = {row["Name"]: row for row in docker.read("/networks") if row["Driver"] in _DRIVERS}
             endpoints = _list_endpoints(docker, networks)
             rows = docker.read("/containers/json?all=1")
             inspected = [
@@ -156,6 +156,17 @@ class Observer:
                 for entry in owned
             },
             named=named,
+            networks={
+                row["name"]: Placement.parse(row["subnet"], row.get("allocatedFrom"))
+                for row in definitions
+                if not row["removed"]
+            },
+            subnets={
+                name: row["IPAM"]["Config"][0]["Subnet"]
+                for name, row in networks.items()
+                if SHARED_LABEL in (row["Labels"] or ())
+            },
+            troubled_networks=frozenset(row["Network"] for row in report.get("NetworkProblems", ())),
         )
 
     def _remember(self, containers: Sequence[Container]) -> None:

@@ -13,9 +13,11 @@ import random
 import re
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
+from ipaddress import IPv4Network
 from typing import Final
 
 from tests.lab.addresses.consistency import PROXIED, Container, Host, find_faults
+from tests.placements import Placement
 
 #: Network `weave` is small, so freed addresses are soon reused and hosts request space from each other.
 LAUNCH_OPTIONS: Final = "--ipalloc-range 10.32.0.0/22 --ipalloc-default-subnet 10.32.0.0/26"
@@ -24,6 +26,21 @@ ISOLATED_NETWORK: Final = "shop"
 #: Spread over the ring segments of all hosts.
 _FIXED: Final = tuple(f"10.32.0.{last}" for last in (5, 17, 27, 36, 47, 58))
 _SLOTS: Final = "abcde"
+#: Networks that the steps create and remove.
+_CHANGING_NETWORKS: Final = ("blog", "wiki")
+#: Their subnets are equal, overlap or are disjoint. The last one is inside the range.
+_SUBNETS: Final = (
+    "10.48.0.0/28",
+    "10.48.0.0/28",
+    "10.48.0.0/27 --ip-range 10.48.0.0/28",
+    "10.48.0.0/27",
+    "10.48.0.16/28",
+    "10.32.3.240/28",
+)
+#: One of them exists from the start.
+FIRST_NETWORK: Final = f"--subnet {_SUBNETS[0]} {_CHANGING_NETWORKS[0]}"
+#: Containers on those networks have `--rm`: a stopped one could not keep an address on a replaced network.
+_NETWORK_SLOTS: Final = "xyz"
 _AT_ONCE: Final = (1, 2, 2, 3, 3, 4)
 #: How many kinds of step to try on a host, which may have no suitable container for some.
 _TRIES: Final = 5
@@ -31,10 +48,16 @@ _TRIES: Final = 5
 _SAME_ADDRESS: Final = 0.3
 #: Probability that a round ends an isolation.
 _HEALING: Final = 0.2
+#: Fraction of steps that concern the changing networks.
+_NETWORK_SHARE: Final = 0.25
+#: While a host is separated, all do, for this many steps.
+_SEPARATED_STEPS: Final = 12
 
 _LINE: Final = re.compile(r"(& )?host(\d+)([$!]) (.+)")
 #: A letter and the host's number.
-_NAME: Final = re.compile(r"\b[a-e]\d+\b")
+_NAME: Final = re.compile(r"\b[a-ex-z]\d+\b")
+_NETWORK: Final = re.compile(rf"\b({'|'.join(_CHANGING_NETWORKS)})\b")
+_SUBNET: Final = re.compile(r"--subnet (\S+)")
 _ADDRESS: Final = re.compile(r"--ip (\S+)")
 
 
@@ -68,6 +91,20 @@ class Step:
         """From --ip; empty without."""
         match = _ADDRESS.search(self.command)
         return match[1] if match else ""
+
+    @property
+    def network(self) -> str:
+        """The changing network that the step creates, removes or uses, or ""."""
+        match = _NETWORK.search(self.command)
+        return match[0] if match else ""
+
+    @property
+    def created_network(self) -> str:
+        return self.command.split()[-1] if "weave network create" in self.command else ""
+
+    @property
+    def removes_network(self) -> bool:
+        return "weave network rm" in self.command
 
 
 Round = tuple[Step, ...]
@@ -198,6 +235,50 @@ def _connect_fixed(context: _Context) -> str | None:
     )(context)
 
 
+def _create(context: _Context, name: str, subnet: str = "") -> str:
+    return f"weave network create --subnet {subnet or context.rng.choice(_SUBNETS)} {name}"
+
+
+def _create_network(context: _Context) -> str | None:
+    names = [name for name in _CHANGING_NETWORKS if name not in context.host.networks]
+    return _create(context, context.rng.choice(names)) if names else None
+
+
+def _pick_network(context: _Context, *, is_unused: bool = False) -> str | None:
+    """One of the host's changing networks. is_unused: by this host; others may still use it."""
+    host = context.host
+    names = [
+        name
+        for name in _CHANGING_NETWORKS
+        if name in host.subnets and not (is_unused and any(map(_is_on(name), host.containers)))
+    ]
+    return context.rng.choice(names) if names else None
+
+
+def _remove_network(context: _Context) -> str | None:
+    name = _pick_network(context, is_unused=True)
+    return name and f"weave network rm {name}"
+
+
+def _recreate_network(context: _Context) -> str | None:
+    """With the same subnet in half of the cases, and sometimes under the other name."""
+    if (name := _pick_network(context, is_unused=True)) is None:
+        return None
+    subnet = context.rng.choice((context.host.subnets[name], ""))
+    new_name = context.rng.choice((name, name, *_CHANGING_NETWORKS))
+    return f"weave network rm {name} && {_create(context, new_name, subnet)}"
+
+
+def _run_on_network(context: _Context) -> str | None:
+    network = _pick_network(context)
+    name = context.name()
+    if not (network and name):
+        return None
+    fixed = IPv4Network(context.host.subnets[network])[context.rng.choice((1, 1, 2))]
+    option = context.rng.choice(("", f"--ip {fixed} "))
+    return f"docker run -d --init --rm --name {name} --net {network} {option}busybox sleep 1d"
+
+
 def _always(command: str) -> StepFactory:
     return lambda _: command
 
@@ -240,6 +321,14 @@ EVERYDAY: Final[Sequence[Kind]] = (
     Kind(0.5, _always("weave hide")),
 )
 
+NETWORK_CHANGES: Final[Sequence[Kind]] = (
+    Kind(2, _create_network),
+    Kind(1, _remove_network),
+    Kind(4, _recreate_network),
+    Kind(8, _run_on_network),
+    Kind(3, _on_container("docker rm -f", _is_any)),
+)
+
 DISRUPTIONS: Final[Sequence[Kind]] = (
     Kind(3, _kill("weave")),
     Kind(3, _kill("weaveplugin")),
@@ -251,6 +340,7 @@ DISRUPTIONS: Final[Sequence[Kind]] = (
     Kind(1, _always("relaunch"), is_action=True),
     Kind(1, _always("lose-volume"), is_action=True),
     Kind(1, _always("isolate"), is_action=True),
+    Kind(6, _always("separate"), is_action=True),
     Kind(1, _always("expire-off"), is_action=True),
     Kind(1, _always("expire-cut"), is_action=True),
 )
@@ -264,40 +354,58 @@ class Chooser:
         self._chance = random.Random(seed)
         self._disruptions = disruptions
         self._isolated = 0
+        self._separated_steps = 0
 
     def next_round(self, hosts: Sequence[Host]) -> Round:
         """Choose steps on different containers. Sometimes several request the same address."""
         rng = self._chance
         steps: list[Step] = []
+        if self._separated_steps:
+            return self._next_while_separated(hosts)
         if self._isolated and rng.random() < _HEALING:
-            healed, self._isolated = self._isolated, 0
-            return (Step(healed, "heal", True),)
+            return self._heal()
         if not self._isolated and rng.random() < self._disruptions:
             steps += self._choose(DISRUPTIONS, rng.choice(hosts), steps)
-            if steps[0].command == "isolate":
+            if steps[0].command in ("isolate", "separate"):
                 self._isolated = steps[0].host
+            if steps[0].command == "separate":
+                self._separated_steps = _SEPARATED_STEPS
+                return tuple(steps)
         wanted = len(steps) + rng.choice(_AT_ONCE)
         while len(steps) < wanted:
-            steps += self._choose(EVERYDAY, rng.choice(hosts), steps)
+            kinds = NETWORK_CHANGES if rng.random() < _NETWORK_SHARE else EVERYDAY
+            steps += self._choose(kinds, rng.choice(hosts), steps)
         if rng.random() < _SAME_ADDRESS:
-            address = rng.choice(_FIXED)
-            steps = [replace(step, command=_ADDRESS.sub(f"--ip {address}", step.command)) for step in steps]
+            option = f"--ip {rng.choice(_FIXED)}"
+            steps = [
+                step if step.network else replace(step, command=_ADDRESS.sub(option, step.command))
+                for step in steps
+            ]
         return tuple(steps)
+
+    def _next_while_separated(self, hosts: Sequence[Host]) -> Round:
+        """One step on the changing networks, as often on one side as on the other."""
+        self._separated_steps -= 1
+        if not self._separated_steps:
+            return self._heal()
+        host = self._chance.choice((hosts[self._isolated - 1], *hosts))
+        return tuple(self._choose(NETWORK_CHANGES, host, ()))
+
+    def _heal(self) -> Round:
+        healed, self._isolated = self._isolated, 0
+        return (Step(healed, "heal", True),)
 
     def _choose(self, kinds: Sequence[Kind], host: Host, others: Sequence[Step]) -> list[Step]:
         """Return one step, or none if the host has no suitable container."""
         number = int(host.name.removeprefix("host"))
         busy = {step.container for step in others}
-        names = (
-            {f"{letter}{number}" for letter in _SLOTS}
-            - {container.name for container in host.containers}
-            - busy
-        )
+        slots = _NETWORK_SLOTS if kinds is NETWORK_CHANGES else _SLOTS
+        names = {f"{letter}{number}" for letter in slots} - busy
         context = _Context(
             rng=self._chance,
             host=host,
-            containers=[container for container in host.containers if container.name not in busy],
-            free_names=sorted(names),
+            containers=[container for container in host.containers if container.name in names],
+            free_names=sorted(names - {container.name for container in host.containers}),
         )
         for kind in self._chance.choices(kinds, [kind.weight for kind in kinds], k=_TRIES):
             if command := kind.make(context):
@@ -323,4 +431,42 @@ def is_failure_expected(step: Step, before: Sequence[Host], after: Sequence[Host
     # A crash can leave an address allocated for a while. The rule "leftover address" limits that time.
     held |= {fault.about for fault in find_faults(before) if fault.rule == "leftover address"}
     held |= {address for host in before for address in host.unexplained}
-    return bool(wanted & held)
+    # The block of a changing network may lie in the default subnet.
+    placements = {placement for host in (*before, *after) for placement in host.networks.values()}
+    return bool(_add_counterparts(wanted, placements) & _add_counterparts(held, placements))
+
+
+def _add_counterparts(addresses: set[str], placements: Iterable[Placement]) -> set[str]:
+    return addresses | {
+        placement.find_counterpart(address)
+        for placement in placements
+        for address in addresses
+        if placement.has(address)
+    }
+
+
+def is_network_failure_expected(step: Step, steps: Round, before: Sequence[Host]) -> bool:
+    """Whether a step on a changing network was allowed to fail, because of the state of the networks."""
+    if not step.network:
+        return False
+    others = [other for other in steps if other is not step and other.network]
+    if any(other.created_network or other.removes_network for other in others):
+        return True
+    if any(host.troubled_networks for host in before):
+        return True
+    if step.removes_network:
+        containers = [container for host in before for container in host.containers]
+        if any(map(_is_on(step.network), containers)) or step.network in {other.network for other in others}:
+            return True
+    return bool(step.created_network) and _is_taken(step, before[step.host - 1])
+
+
+def _is_taken(step: Step, host: Host) -> bool:
+    """Whether another network has the name or a part of the subnet that the step asks for."""
+    removed = step.network if step.removes_network else ""
+    remaining = {name: placement for name, placement in host.networks.items() if name != removed}
+    (subnet,) = map(IPv4Network, _SUBNET.findall(step.command))
+    return step.created_network in remaining or any(
+        subnet.overlaps(placement.subnet) or subnet.overlaps(placement.block)
+        for placement in remaining.values()
+    )

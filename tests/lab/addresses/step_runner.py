@@ -9,14 +9,17 @@ from itertools import chain
 from typing import Any, Final
 
 from tests.lab.addresses.consistency import EVENTUAL, Fault, Host, find_faults
+from tests.lab.addresses.duplicates import DuplicateJudge, describe_reports, resolve_duplicate
 from tests.lab.addresses.observation import ObservationError, Observer
 from tests.lab.addresses.random_steps import (
+    FIRST_NETWORK,
     ISOLATED_NETWORK,
     LAUNCH_OPTIONS,
     Round,
     Step,
     format_rounds,
     is_failure_expected,
+    is_network_failure_expected,
 )
 from tests.lab.addresses.restarts import find_down, find_moved, find_readdressed, list_started_together
 from tests.lab.box import BoxError
@@ -58,6 +61,7 @@ class Runner:
         """The log lines in which a plugin has released the addresses of stopped containers."""
         self._since: dict[Fault, float] = {}
         """When each fault was first seen, for those that are there now."""
+        self._judge = DuplicateJudge()
         self.rounds: list[Round] = []
         self.seen: Sequence[Host] = ()
         """The state of the hosts when they last settled."""
@@ -79,16 +83,23 @@ class Runner:
         at_once(*(lambda host=host: host.run("docker run --rm --net weave busybox") for host in self._hosts))
         self.seen = self._settle((), self.seen, _DISRUPTED_S)
         self._rest = [state_of(host) for host in self._hosts]
+        self.run((Step(1, f"weave network create {FIRST_NETWORK}"),))
+        self.rounds.clear()
 
     def run(self, steps: Round) -> None:
         """Run the steps concurrently. Raises AssertionError if the hosts do not become consistent."""
+        if not steps:
+            return
         self.rounds.append(steps)
         is_disrupted = any(step.is_disruption for step in steps)
         before = self.seen
         results = at_once(*(lambda step=step: self._carry_out(step) for step in steps))
         if is_disrupted or self._cut:
             self._accept_shortages()
+        self._judge.note_steps([step for step, result in zip(steps, results, strict=True) if not result])
         self.seen = self._settle(steps, before, _DISRUPTED_S if is_disrupted else _SETTLE_S)
+        if not self._cut:
+            self._resolve_duplicates()
         if readdressed := list(find_readdressed(before, self.seen, steps)):
             raise AssertionError(self._explain(map(str, readdressed)))
         if is_disrupted or self._cut:
@@ -96,17 +107,39 @@ class Runner:
         if moved := list(find_moved(before, self.seen, list_started_together(before, self.seen, steps))):
             raise AssertionError(self._explain(map(str, moved)))
         for step, result in zip(steps, results, strict=True):
-            if result and not is_failure_expected(step, before, self.seen):
+            if not result or is_network_failure_expected(step, steps, before):
+                continue
+            if not is_failure_expected(step, before, self.seen):
                 raise AssertionError(self._explain([f"refused without a reason: {result}"]))
 
     def finish(self) -> None:
         """Wait until nothing is left over, with the containers of the last step and then without them."""
         self._heal(self._hosts[0])
+        self._resolve_duplicates()
         until(self._has_settled, _EVENTUAL_S, "nothing is left over")
         for host in self._hosts:
             host.run("weave hide; docker ps -aq --filter ancestor=busybox | xargs -r docker rm -f")
+        until(self._remove_changing_networks, _EVENTUAL_S, "the changing networks are removed")
         for host, baseline in zip(self._hosts, self._rest, strict=True):
             _wait_for_baseline(host, baseline)
+
+    def _remove_changing_networks(self) -> bool:
+        host = self._hosts[0]
+        names = networks(host) - {ISOLATED_NETWORK}
+        for name in names:
+            host.run(f"weave network rm {name}")
+        return not names
+
+    def _resolve_duplicates(self) -> None:
+        """Status must show each duplicate that could not be prevented, and the suggested fix must end it."""
+        while duplicates := self._judge.find_unavoidable(self.seen):
+            try:
+                resolve_duplicate(duplicates[0], self._hosts)
+            except AssertionError as error:
+                raise AssertionError(self._explain([str(error)])) from error
+            self.seen = self._settle((), (), _DISRUPTED_S)
+            if duplicates[0] in self._judge.find_unavoidable(self.seen):
+                raise AssertionError(self._explain([f"the fix has not helped: {duplicates[0]}"]))
 
     def _accept_shortages(self) -> None:
         """A host that cannot get more addresses from another one uses those of its stopped containers."""
@@ -148,7 +181,10 @@ class Runner:
             try:
                 seen = [observer.observe() for observer in self._observers]
                 faults = [*find_faults(seen), *find_down(before, seen, {step.container for step in steps})]
-                problems = list(map(str, self._overdue(faults, began, limit)))
+                self._judge.note_hosts(seen)
+                excused = {duplicate.address for duplicate in self._judge.find_unavoidable(seen)}
+                faults = [fault for fault in faults if fault.about not in excused]
+                problems = list(map(self._describe, self._overdue(faults, began, limit)))
             except ObservationError as error:
                 seen, faults = [], []
                 problems = [str(error)] if time.monotonic() - began > limit else []
@@ -170,6 +206,11 @@ class Runner:
                     yield fault
             elif now - max(since, began) > limit:
                 yield fault
+
+    def _describe(self, fault: Fault) -> str:
+        if fault.rule != "shared IP address":
+            return str(fault)
+        return f"{fault}; {describe_reports(fault.about, self._hosts)}"
 
     def _explain(self, problems: Iterable[str]) -> str:
         shown = self.rounds[-_SHOWN_ROUNDS:]
@@ -228,6 +269,7 @@ class Runner:
     def _lose_volume(self, host: LabHost) -> None:
         host.run(f"weave stop && {LOSE_VOLUME}", timeout=_DISRUPTED_S)
         self._observers[host.number - 1].forget_all()
+        self._judge.forget(host.name)
         # Other hosts may have allocated addresses that this host's containers still use.
         self._follow_advice(host, self._launch_on(host))
 
@@ -294,6 +336,12 @@ class Runner:
         self._cut.add(host.number)
         self._lab.partition([host], [other for other in self._hosts if other is not host])
 
+    def _separate(self, host: LabHost) -> None:
+        """Cut a host off without open connections, so that neither side counts the other's containers."""
+        host.run("docker stop weave", timeout=_DISRUPTED_S)
+        self._cut_off(host)
+        host.run("docker start weave", timeout=_DISRUPTED_S)
+
     def _heal(self, _: LabHost) -> None:
         self._cut.clear()
         self._lab.unblock()
@@ -313,6 +361,7 @@ _ACTIONS: Final[Mapping[str, Callable[[Runner, LabHost], None]]] = {
     "relaunch": Runner._relaunch,
     "lose-volume": Runner._lose_volume,
     "isolate": Runner._cut_off,
+    "separate": Runner._separate,
     "heal": Runner._heal,
     "expire-off": Runner._expire_off,
     "expire-cut": Runner._expire_cut,

@@ -1,0 +1,114 @@
+"""Tells duplicates that hosts could not prevent from all others, and checks that status shows them."""
+
+from __future__ import annotations
+
+import json
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from itertools import combinations
+from typing import Final, NamedTuple
+
+from tests.lab.addresses.consistency import Endpoint, Host
+from tests.lab.addresses.random_steps import Step
+from tests.lab.checks import until
+from tests.lab.hosts import LabHost
+from tests.placements import Placement, PlacementHistory
+
+_REPORT_S: Final = 90.0
+
+
+class Duplicate(NamedTuple):
+    address: str
+    hosts: tuple[str, ...]
+    containers: tuple[str, ...]
+
+
+class _User(NamedTuple):
+    host: str
+    container: str
+    counterpart: str
+
+
+class DuplicateJudge:
+    """Follows which block each container's address came from, and what the hosts knew."""
+
+    def __init__(self) -> None:
+        self._history = PlacementHistory()
+        self._creations: list[Step] = []
+        self._networks: defaultdict[tuple[str, str], list[Placement]] = defaultdict(list)
+        """The placements that a host has had for a network, oldest first."""
+        self._users: dict[str, _User] = {}
+        """By endpoint."""
+
+    def note_steps(self, successful: Iterable[Step]) -> None:
+        self._creations = [step for step in successful if step.created_network]
+
+    def forget(self, host: str) -> None:
+        self._history.forget(host)
+
+    def note_hosts(self, hosts: Sequence[Host]) -> None:
+        for step in self._creations:
+            author = hosts[step.host - 1]
+            if placement := author.networks.get(step.created_network):
+                self._history.note_created(author.name, placement)
+        self._creations = []
+        for host in hosts:
+            self._history.note_seen(host.name, host.networks.values())
+            for name, placement in host.networks.items():
+                placements = self._networks[host.name, name]
+                if placements[-1:] != [placement]:
+                    placements.append(placement)
+            for container in host.containers:
+                for endpoint in container.endpoints:
+                    if endpoint.address and (counterpart := self._find_counterpart(host, endpoint)):
+                        self._users.setdefault(endpoint.id, _User(host.name, container.name, counterpart))
+
+    def _find_counterpart(self, host: Host, endpoint: Endpoint) -> str:
+        placements = reversed(self._networks[host.name, endpoint.network])
+        latest = next((placement for placement in placements if placement.has(endpoint.address)), None)
+        return latest.find_counterpart(endpoint.address) if latest else ""
+
+    def find_unavoidable(self, hosts: Sequence[Host]) -> list[Duplicate]:
+        users: defaultdict[str, list[_User]] = defaultdict(list)
+        for host in hosts:
+            for container in host.containers:
+                for endpoint in container.endpoints:
+                    if endpoint.address in container.addresses and endpoint.id in self._users:
+                        users[endpoint.address].append(self._users[endpoint.id])
+        return [
+            Duplicate(address, tuple(user.host for user in group), tuple(user.container for user in group))
+            for address, group in users.items()
+            if len(group) > 1 and all(self._is_unavoidable(address, *pair) for pair in combinations(group, 2))
+        ]
+
+    def _is_unavoidable(self, address: str, first: _User, second: _User) -> bool:
+        is_apart = first.host != second.host
+        return is_apart and self._history.is_unavoidable(address, first.counterpart, second.counterpart)
+
+
+def _shows(host: LabHost, address: str) -> bool:
+    return address in host.sh("weave status").stdout.replace(",", " ").replace(":", " ").split()
+
+
+def describe_reports(address: str, hosts: Iterable[LabHost]) -> str:
+    names = [host.name for host in hosts if _shows(host, address)]
+    return f"status shows it on {', '.join(names) or 'no host'}"
+
+
+def resolve_duplicate(duplicate: Duplicate, hosts: Iterable[LabHost]) -> None:
+    """Wait until status shows the duplicate on each host involved, and run what doctor suggests there."""
+    involved = [host for host in hosts if host.name in duplicate.hosts]
+    for host in involved:
+        until(lambda: _shows(host, duplicate.address), _REPORT_S, f"{host.name} shows {duplicate}")  # noqa: B023
+    fixes = [(host, _find_fix(host, duplicate.address)) for host in involved]
+    assert any(fix.startswith("#") for _, fix in fixes), f"no container may keep {duplicate.address}: {fixes}"
+    for host, fix in fixes:
+        host.sh(fix, timeout=_REPORT_S)
+
+
+def _find_fix(host: LabHost, address: str) -> str:
+    """Doctor's fix, which is a comment on the host whose container keeps the address."""
+    findings = json.loads(host.sh("weave doctor -o json", timeout=120).stdout)["data"]["findings"]
+    fixes = [row["fix"] for row in findings if row["verdict"] == "failure" and address in row["seen"].split()]
+    assert fixes, f"doctor on {host.name} does not mention {address}: {findings}"
+    return fixes[0]
