@@ -22,6 +22,8 @@ from weave_cli.router.mesh.gossip import Channel
 from weave_cli.router.mesh.node import MeshNode
 
 START = 1_000_000.0
+#: Keeps a timer from firing just before its time on a clock with an offset.
+_ROUNDING_S = 1e-6
 
 
 @dataclass(eq=False)
@@ -90,6 +92,8 @@ class FakeNetwork:
         self.stations: dict[int, Station] = {}
         #: Addresses with port at which new connections are refused.
         self.blocked: set[str] = set()
+        #: How far each station's clock is ahead. Change it only while the router is stopped.
+        self.clock_offsets: dict[int, float] = {}
         self.messages = 0
         self.data = 0
         self._group: dict[int, int] = {}
@@ -114,7 +118,7 @@ class FakeNetwork:
         """Run `weave connect` on one station, with the addresses of the others and no port."""
         station = self.stations[number]
         targets = [DirectTarget(f"host{other}", self.stations[other].ip) for other in others]
-        station.node.connect(targets, replace=False, now=self.now)
+        station.node.connect(targets, replace=False, now=self.time_at(number))
         self.drain(station)
 
     def partition(self, *groups: Sequence[int]) -> None:
@@ -152,6 +156,10 @@ class FakeNetwork:
         station.is_up = True
         station.wake_at = float("inf")
         self.drain(station)
+
+    def time_at(self, number: int) -> float:
+        """The time on a station's clock."""
+        return self.now + self.clock_offsets.get(number, 0)
 
     def run_for(self, seconds: float) -> None:
         self.run_until(lambda: False, seconds)
@@ -192,7 +200,10 @@ class FakeNetwork:
                     self._close(station.ends[event.conn_id], event.failure.message, notify_node=False)
             elif isinstance(event, PeersForgotten):
                 station.forgotten += sorted(event.names)
-        wake = max(self.next_wake(station), self.now)
+        wake = self.next_wake(station)
+        if offset := self.clock_offsets.get(station.number):
+            wake += _ROUNDING_S - offset
+        wake = max(wake, self.now)
         if wake < station.wake_at:
             station.wake_at = wake
             self._later(wake - self.now, self._wake(station, node, wake))
@@ -203,7 +214,7 @@ class FakeNetwork:
         return station.node.next_wake()
 
     def on_wake(self, station: Station) -> None:
-        station.node.on_wake(self.now)
+        station.node.on_wake(self.time_at(station.number))
 
     def on_message(self, station: Station, tag: int, payload: bytes) -> None:
         """Called for every message that a station sends."""
@@ -222,7 +233,7 @@ class FakeNetwork:
             discovery=self.discovery,
             connection_limit=self.connection_limit,
             rng=random.Random(self.rng.random()),
-            now=self.now,
+            now=self.time_at(number),
         )
         words = FakeWordChannel()
         node.open_channel(channel_name, words)
@@ -259,7 +270,9 @@ class FakeNetwork:
             ]
             if not listeners or address in self.blocked or not self._can_reach(station, listeners[0]):
                 station.node.dial_failed(
-                    address, Failure("connection refused", FailureCode.CONNECTION_REFUSED), self.now
+                    address,
+                    Failure("connection refused", FailureCode.CONNECTION_REFUSED),
+                    self.time_at(station.number),
                 )
                 self.drain(station)
                 return
@@ -286,7 +299,9 @@ class FakeNetwork:
         ends[0].other, ends[1].other = ends[1], ends[0]
         for end in ends:
             end.station.ends[end.conn_id] = end
-            end.features = end.node.connection_features(address if end.outbound else None, self.now)
+            end.features = end.node.connection_features(
+                address if end.outbound else None, self.time_at(end.station.number)
+            )
             # Both have sent their features, which take a different time in each direction.
             end.free_at = self.now + self.rng.uniform(1, 2) * delay_s
             self._later(end.free_at - self.now, self._introduce(end))
@@ -308,7 +323,9 @@ class FakeNetwork:
             except RemoteProtocolError as error:
                 self._close(end, str(error), notify_node=False)
                 if end.outbound:
-                    end.node.dial_failed(end.address, Failure.from_error(error), self.now)
+                    end.node.dial_failed(
+                        end.address, Failure.from_error(error), self.time_at(end.station.number)
+                    )
                 self.drain(end.station)
                 return
             end.is_added = True
@@ -318,7 +335,7 @@ class FakeNetwork:
                 address=end.address,
                 outbound=end.outbound,
                 connection_uid=end.secret ^ end.other.secret,
-                now=self.now,
+                now=self.time_at(end.station.number),
                 sent=end.features,
             )
             self.drain(end.station)
@@ -331,7 +348,7 @@ class FakeNetwork:
     def _establish(self, end: ConnectionEnd) -> Callable[[], None]:
         def action() -> None:
             if end.is_open:
-                end.node.connection_established(end.conn_id, self.now)
+                end.node.connection_established(end.conn_id, self.time_at(end.station.number))
                 self.drain(end.station)
 
         return action
@@ -341,7 +358,7 @@ class FakeNetwork:
             end = station.ends.get(conn_id)
             if end is None:
                 return
-            for tag, payload in end.node.send_pending(conn_id, self.now):
+            for tag, payload in end.node.send_pending(conn_id, self.time_at(station.number)):
                 self.messages += 1
                 self.data += len(payload)
                 self.on_message(station, tag, payload)
@@ -354,7 +371,7 @@ class FakeNetwork:
     def _deliver(self, end: ConnectionEnd, tag: int, payload: bytes) -> Callable[[], None]:
         def action() -> None:
             if end.is_open and self._can_reach(end.station, end.other.station):
-                end.node.receive(end.conn_id, tag, payload, self.now)
+                end.node.receive(end.conn_id, tag, payload, self.time_at(end.station.number))
                 self.drain(end.station)
 
         return action
@@ -373,9 +390,9 @@ class FakeNetwork:
 
     def _report_end(self, end: ConnectionEnd, reason: str) -> None:
         if end.is_added:
-            end.node.connection_ended(end.conn_id, Failure(reason), self.now)
+            end.node.connection_ended(end.conn_id, Failure(reason), self.time_at(end.station.number))
         elif end.outbound:
-            end.node.dial_failed(end.address, Failure(reason), self.now)
+            end.node.dial_failed(end.address, Failure(reason), self.time_at(end.station.number))
         self.drain(end.station)
 
     def _open_ends(self) -> list[ConnectionEnd]:

@@ -91,7 +91,7 @@ class RouterNetwork(FakeNetwork):
         self.hosts[number].waiting[request] = ident
         wanted = subnet or self.whole
         core = self.cores[number]
-        core.allocator.allocate(request, ident, wanted, is_container=True, now=self.now)
+        core.allocator.allocate(request, ident, wanted, is_container=True, now=self.time_at(number))
         self.drain(self.stations[number])
         return ident
 
@@ -108,8 +108,8 @@ class RouterNetwork(FakeNetwork):
         """Remove a container."""
         cidr = self.hosts[number].containers.pop(ident)
         core = self.cores[number]
-        core.registry.remove(container=ident, now=self.now)
-        core.allocator.free(ident, cidr.address, self.now)
+        core.registry.remove(container=ident, now=self.time_at(number))
+        core.allocator.free(ident, cidr.address, self.time_at(number))
         self.drain(self.stations[number])
 
     def restart_with(self, number: int, copy: DiskCopy | None = None) -> None:
@@ -122,7 +122,7 @@ class RouterNetwork(FakeNetwork):
         station, core = self.stations[number], self.cores[number]
         for ident in core.allocator.owned():
             if ident not in host.containers:
-                core.allocator.delete(ident, self.now)
+                core.allocator.delete(ident, self.time_at(number))
         for ident, cidr in host.containers.items():
             self._claim(number, next(self._numbers), ident, cidr, blocking=False)
             self._register(number, ident, cidr)
@@ -131,7 +131,9 @@ class RouterNetwork(FakeNetwork):
     def take_over(self, number: int, dead: int) -> int:
         """Run `weave rmpeer` on one host; returns the number of addresses gained."""
         self.guard.takes_over(peer_name(dead))
-        gained = self.cores[number].allocator.take_over(f"host{dead}", self.now, find_refusal=lambda _: "")
+        gained = self.cores[number].allocator.take_over(
+            f"host{dead}", self.time_at(number), find_refusal=lambda _: ""
+        )
         self.drain(self.stations[number])
         return gained
 
@@ -140,7 +142,7 @@ class RouterNetwork(FakeNetwork):
         for ident in list(self.hosts[number].containers):
             self.remove(number, ident)
         self.cores[number].founding.leave()
-        self.cores[number].allocator.leave(self.now)
+        self.cores[number].allocator.leave(self.time_at(number))
         self.drain(self.stations[number])
         self.run_for(1)
         self.stop(number)
@@ -159,11 +161,8 @@ class RouterNetwork(FakeNetwork):
 
     def on_wake(self, station: Station) -> None:
         core = self.cores[station.number]
-        core.node.on_wake(self.now)
-        core.founding.on_wake(self.now)
-        core.merging.on_wake(self.now)
-        core.allocator.on_wake(self.now)
-        core.registry.on_wake(self.now)
+        for part in (core.node, core.founding, core.merging, core.allocator, core.registry):
+            part.on_wake(self.time_at(station.number))
 
     def on_message(self, station: Station, tag: int, payload: bytes) -> None:
         self.guard.hear(station.name, tag, payload)
@@ -172,16 +171,19 @@ class RouterNetwork(FakeNetwork):
         number = station.number
         if number not in self.cores or self.cores[number].node is not station.node:
             self._build(station)
-        self.cores[number].founding.settle(self.now)
+        self.cores[number].founding.settle(self.time_at(number))
         super().drain(station)
         if station.forgotten:
             forgotten, station.forgotten = frozenset(station.forgotten), []
-            self.cores[number].allocator.peers_forgotten(forgotten)
-            self.cores[number].registry.peers_forgotten(forgotten, self.now)
+            self._on_forgotten(number, forgotten)
             super().drain(station)
         # This precedes all sending, because messages are pulled by a separate action.
         self.hosts[number].disk.commit()
         self._process_outcomes(number)
+
+    def _on_forgotten(self, number: int, names: frozenset[PeerName]) -> None:
+        self.cores[number].allocator.peers_forgotten(names)
+        self.cores[number].registry.peers_forgotten(names, self.time_at(number))
 
     def _build(self, station: Station) -> None:
         number, node = station.number, station.node
@@ -246,7 +248,12 @@ class RouterNetwork(FakeNetwork):
 
     def _claim(self, number: int, request: int, ident: str, cidr: Cidr, *, blocking: bool) -> None:
         self.cores[number].allocator.claim(
-            request, ident, cidr, no_error_on_unknown=not blocking, is_container=True, now=self.now
+            request,
+            ident,
+            cidr,
+            no_error_on_unknown=not blocking,
+            is_container=True,
+            now=self.time_at(number),
         )
 
     def _close(self, end: ConnectionEnd, reason: str, *, notify_node: bool) -> None:
@@ -255,7 +262,7 @@ class RouterNetwork(FakeNetwork):
         super()._close(end, reason, notify_node=notify_node)
 
     def _register(self, number: int, ident: str, cidr: Cidr) -> None:
-        self.cores[number].registry.add(f"{ident}.weave.local.", ident, cidr.address, self.now)
+        self.cores[number].registry.add(f"{ident}.weave.local.", ident, cidr.address, self.time_at(number))
         super().drain(self.stations[number])
 
     # Invariants

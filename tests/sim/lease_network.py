@@ -131,7 +131,7 @@ class LeaseNetwork(RouterNetwork):
     def on_wake(self, station: Station) -> None:
         super().on_wake(station)
         if station.number in self.leases:
-            self.leases[station.number].on_wake(self.now)
+            self.leases[station.number].on_wake(self.time_at(station.number))
 
     def on_message(self, station: Station, tag: int, payload: bytes) -> None:
         super().on_message(station, tag, payload)

@@ -1,180 +1,348 @@
-"""Hosts with the real gossip, storage, arbiter and comparison of shared networks, and a model of Docker."""
+"""Whole routers on Docker hosts: LeaseNetwork's cores, with the real shared networks and address service."""
 
 from __future__ import annotations
 
-from collections.abc import Collection
-from typing import Any, cast
-from unittest.mock import AsyncMock
+import asyncio
+from contextlib import ExitStack, suppress
+from functools import partial
+from types import SimpleNamespace
+from unittest.mock import Mock, patch
 
-from tests.fakes.network import FakeNetwork, Station
-from tests.fakes.router_disk import MemoryStore
-from weave_cli.base.names import SHARED_KEY_OPTION
-from weave_cli.net.networks import derive_isolated_network
-from weave_cli.plugin.network_comparison import Action, NetworkSpec, compare, make_spec
+from tests.fakes.router_disk import DiskCopy, MemoryStore
+from tests.sim.addresses.daemon import MemoryJournal
+from tests.sim.docker_host import Docker, Plugin
+from tests.sim.event_loop import SimulatedLoop
+from tests.sim.lease_network import LeaseNetwork
+from weave_cli.base.errors import WeaveError
+from weave_cli.net.addresses import parse_address, parse_cidr
+from weave_cli.net.ipam_init import IpamInit
+from weave_cli.router.dns.records.messages import CHANNEL as RECORDS
+from weave_cli.router.dns.records.replication import RecordReplicator
+from weave_cli.router.ipam.service import AllocatorService
 from weave_cli.router.networks import channel, host_reports
-from weave_cli.router.networks.arbiter import NetworkArbiter
-from weave_cli.router.networks.definitions import Definition, next_version
-from weave_cli.router.networks.directory import NetworkDirectory
-from weave_cli.router.networks.former_blocks import FormerBlocks
-from weave_cli.router_api.network_copies import Copy, Member
+from weave_cli.router.networks.placement import SubnetSurvey, list_blocks
+from weave_cli.router.networks.subsystem import NetworksSubsystem
+from weave_cli.router.options import parse_options
+from weave_cli.router.peers.inquiries import InquiryService
+from weave_cli.router.peers.inquiry_messages import CHANNEL as INQUIRIES
+from weave_cli.router.peers.inquiry_messages import FACTS
+from weave_cli.router_api.report.duplicate_addresses import IN_USE, make_key
 
-_TICK_S = 0.5
+#: Small, so that blocks are often reused.
+_RANGE = "10.32.0.0/22"
+_OPTIONS = parse_options(["--ipalloc-range", _RANGE])
+#: Enough for tasks that wait for nothing.
+_MOMENT_S = 0.001
+
+
+class Router:
+    """One run of a router: what router/assembly.py adds to the cores, without data path and API."""
+
+    def __init__(self, host: Host) -> None:
+        mesh, number = host.mesh, host.number
+        self._host = host
+        self._clock = partial(mesh.time_at, number)
+        self.node = node = mesh.cores[number].node
+        self.allocator = allocator = mesh.cores[number].allocator
+        self.records = RecordReplicator(node.local_peer.name, node)
+        self._inquiries = InquiryService(
+            {FACTS: self._report_facts, IN_USE: self._report_in_use}, list, self._clock, self._pump
+        )
+        context = SimpleNamespace(
+            options=_OPTIONS,
+            name=node.local_peer.name,
+            node=node,
+            store=mesh.hosts[number].store,
+            clock=self._clock,
+            pump=SimpleNamespace(run=self._pump, run_for_caller=self._pump),
+        )
+        datapath = SimpleNamespace(
+            upkeep=SimpleNamespace(find_mtu=lambda: None),
+            set_isolated_members=lambda members: None,
+            report_isolated_networks_to=partial(setattr, self, "_announce"),
+        )
+        self.networks = NetworksSubsystem(
+            context,
+            datapath,
+            SimpleNamespace(registry=mesh.cores[number].registry, records=self.records),
+            survey=self._survey,
+            list_available=allocator.list_available,
+            ask=self._inquiries.ask_all,
+            ask_self=self._inquiries.respond,
+            find_owner=lambda address: allocator.ring.owner_of(address),
+            count_free=lambda part: self.addresses.count_free(part),
+            is_owner_away=allocator.is_owner_away,
+            list_owners=allocator.other_owners,
+            is_reachable=allocator.is_reachable,
+            label=allocator.name_of,
+            on_defined=self._on_defined,
+        )
+        self.addresses = AllocatorService(
+            allocator,
+            self._clock,
+            self._pump,
+            list_networks=lambda: self.networks.channel.networks.values(),
+            find_hazard=self.networks.hazards.find,
+            find_refusal=lambda peer: "",
+        )
+        node.open_channel(RECORDS, self.records)
+        if host.is_old:
+            self.networks.monitor.arbiter.update = lambda now: False
+        else:
+            node.open_channel(host_reports.CHANNEL, self.networks.monitor.reports)
+        node.open_channel(channel.CHANNEL, self.networks.channel)
+        node.open_channel(INQUIRIES, self._inquiries)
+
+    def start(self) -> None:
+        self.update_devices()
+        self.networks.start()
+
+    def stop(self) -> None:
+        self.networks.stop()
+        self.addresses.cancel_all()
+
+    def report(self):
+        report = {}
+        self.networks.add_to(report)
+        return report
+
+    def is_exhausted(self) -> bool:
+        return self.allocator.may_move_space() and bool(self.allocator.view().pending_allocations)
+
+    def update_devices(self) -> None:
+        docker = self._host.docker
+        isolated = (container for container in docker.list_running() if container.network != "weave")
+        self._announce(frozenset(docker.find_devices(container).vni for container in isolated))
+
+    def put_record(self, record) -> None:
+        self.records.put(record, self._clock())
+        self._pump()
+
+    def remove_record(self, container: str) -> None:
+        self.records.remove(container, self._clock())
+        self._pump()
+
+    def _pump(self) -> None:
+        if self._host.router is self:
+            self._host.mesh.drain(self._host.mesh.stations[self._host.number])
+
+    def _on_defined(self) -> None:
+        self.addresses.networks_changed()
+        self._host.mesh.on_defined(self._host)
+
+    async def _survey(self) -> SubnetSurvey:
+        return SubnetSurvey(free_blocks=list_blocks(self._host.mesh.whole))
+
+    async def _report_facts(self, _about):
+        return {"version": "0.5.0"}
+
+    async def _report_in_use(self, keys):
+        docker = self._host.docker
+        used = {
+            make_key(docker.find_devices(user).bridge, user.cidr.address) for user in docker.list_running()
+        }
+        return {"inUse": sorted(used.intersection(keys))}
 
 
 class Host:
-    """An old host has no arbiter and sends no reports, like 0.5.0."""
+    """The operator's view of a host. An old host has no arbiter and sends no reports, like 0.5.0."""
 
-    def __init__(self, mesh: Mesh, station: Station, *, is_old: bool) -> None:
+    def __init__(self, mesh: Mesh, number: int, *, is_old: bool) -> None:
         self.mesh = mesh
-        self.station = station
+        self.number = number
+        self.name = f"host{number}"
         self.is_old = is_old
-        self.store = MemoryStore()
-        self.docker: dict[str, NetworkSpec] = {}
-        self.running: set[str] = set()
-        self.stopped: set[str] = set()
-        self.refusing: set[str] = set()
-        self.start_router()
+        self.router: Router | None = None
+        self._install()
+
+    def create_network(
+        self, name: str, subnet: str | None = None, options=None, *, is_internal=False
+    ) -> bool:
+        directory = self.router.networks.directory
+        cidr = parse_cidr(subnet) if subnet else None
+        return self._command(directory.create(name, cidr, options or {}, is_internal=is_internal))
+
+    def remove_network(self, name: str) -> bool:
+        async def remove() -> None:
+            self.router.networks.directory.remove(name)
+
+        return self._command(remove())
+
+    def run(self, network: str, fixed: str = ""):
+        """Create a container and begin to start it."""
+        container = self.docker.create(
+            self.mesh.name_container(), network, parse_address(fixed) if fixed else None
+        )
+        self.start(container)
+        return container
+
+    def start(self, container) -> None:
+        self.docker.plugin.spawn(self.docker.start(container))
+
+    def stop_router(self) -> None:
+        router, self.router = self.router, None
+        if router:
+            self.docker.plugin.attach(None)
+            self.mesh.stop(self.number)
+            router.stop()
 
     def start_router(self) -> None:
-        node = self.station.node
-        us = self.station.name
-        self.channel = channel.NetworkChannel(
-            us, node, on_change=self.wake, on_defined=self._on_defined, is_owner_away=lambda: False
-        )
-        self.directory = NetworkDirectory(
-            self.channel,
-            cast(Any, self.store),
-            FormerBlocks(list, lambda peer: True),
-            whole=None,
-            default=None,
-            nickname_of=node.nickname_of,
-            clock=lambda: self.mesh.now,
-            pump=lambda: None,
-            survey=AsyncMock(),
-            list_available=list,
-            find_mtu=lambda: None,
-        )
-        self.directory.restore()
-        first = host_reports.HostReport(
-            version=next_version(self.mesh.now, 0), uid=self.station.uid, release="1"
-        )
-        self.reports = host_reports.HostReports(us, first, node.uid_of, lambda: None)
-        self.arbiter = NetworkArbiter(us, self.channel, self.reports, node.map_uids, self.mesh.now)
-        if not self.is_old:
-            node.open_channel(host_reports.CHANNEL, self.reports)
-        node.open_channel(channel.CHANNEL, self.channel)
-        self._containers_changed()
+        self.stop_router()
+        self.mesh.restart_with(self.number)
 
-    def wake(self) -> None:
-        self._is_due = True
+    def power_off(self) -> None:
+        self.stop_router()
+        self.docker.plugin.stop()
+        self._restarting = self.docker.list_running()
+        for container in self._restarting:
+            container.cidr = None
 
-    def create(self, name: str, subnet: int, *, is_internal: bool = False) -> None:
-        definition = Definition(version=0, subnet=f"10.32.{subnet}.0/24", is_internal=is_internal)
-        self.channel.define(name, definition, self.mesh.now)
-        self.mesh.advance(1)
+    def boot(self) -> None:
+        self.docker.plugin = Plugin(self.docker, self._journal, self._facts)
+        self.start_router()
+        for container in self._restarting:
+            self.start(container)
 
-    def remove(self, name: str) -> None:
-        self.directory.remove(name)
-        self.mesh.advance(1)
+    def reset(self) -> None:
+        """`weave reset`, which hands the addresses over to a host in reach. `boot` launches again."""
+        for container in list(self.docker.containers.values()):
+            self.docker.remove(container)
+        self.mesh.cores[self.number].founding.leave()
+        self._command(self.router.addresses.leave())
+        self.mesh.run_for(0.3)
+        self.power_off()
+        stored = self.mesh.hosts[self.number]
+        stored.disk.load(DiskCopy())
+        stored.store = MemoryStore()
+        self.mesh.lease_hosts[self.number].disk.clear()
+        self._install()
 
-    def run(self, name: str) -> bool:
-        """Start a container, if Docker and the plugin allow it."""
-        if name not in self.docker or name in self.refusing:
-            return False
-        self.running.add(name)
-        self._containers_changed()
-        self.mesh.advance(1)
-        return True
+    def remove_peer(self, other: Host) -> bool:
+        return self._command(self.router.addresses.remove_peer(other.name))
 
-    def stop(self, name: str) -> None:
-        if name in self.running:
-            self.running.remove(name)
-            self.stopped.add(name)
-            self._containers_changed()
+    def rejoin(self) -> None:
+        now = self.mesh.time_at(self.number)
+        if self.router.allocator.rejoin(now):
+            self.router.node.retry(now)
+            self.mesh.drain(self.mesh.stations[self.number])
+            self.docker.plugin.resync()
 
     def list_problems(self) -> set[tuple[str, str, str]]:
-        return {
-            (self.station.node.nickname_of(peer), name, copy.state)
-            for peer, report in self.reports.current().items()
-            for name, copy in report.problems.items()
-        }
+        rows = self.router.report().get("NetworkProblems", ())
+        return {(row["NickName"], row["Network"], row["State"]) for row in rows}
 
-    def tick(self) -> None:
-        if self._is_due or self.arbiter.is_waiting:
-            self._is_due = False
-            self.arbiter.copies = {row["name"]: self._apply(row) for row in self.directory.networks()}
-            if not self.is_old and self.arbiter.update(self.mesh.now):
-                self.directory.save()
-                self.wake()
-        self.mesh.drain(self.station)
+    def _install(self) -> None:
+        self._journal = MemoryJournal()
+        self._facts = {}
+        self._restarting = []
+        self.docker = Docker(self.mesh.whole, lambda container: self.mesh.on_started(self, container))
+        self.docker.plugin = Plugin(self.docker, self._journal, self._facts)
 
-    def _apply(self, row: Any) -> Copy:
-        name = row["name"]
-        wanted = make_spec(row, has_ipv6=True)
-        result = compare(name, wanted, self.docker.get(name), is_in_use=name in self.running)
-        self.refusing.discard(name)
-        if result.action is not Action.NONE:
-            assert name not in self.running
-            self.docker.pop(name, None)
-            if wanted:
-                self.docker[name] = wanted
-        elif result.refuses_starts:
-            self.refusing.add(name)
-        running = (Member("web"),) if name in self.running else ()
-        return Copy(result.state, row["version"], result.differences, running, name in self.stopped)
+    def _command(self, work) -> bool:
+        """Wait for a request to the router, and return whether it has succeeded."""
 
-    def _containers_changed(self) -> None:
-        keys = (self.docker[name].options[SHARED_KEY_OPTION] for name in self.running)
-        self.channel.set_ours((derive_isolated_network(key).vni for key in keys), self.mesh.now)
-        self.wake()
+        async def run() -> bool:
+            with suppress(WeaveError):
+                await work
+                return True
+            return False
 
-    def _on_defined(self) -> None:
-        if not self.is_old:
-            self.arbiter.update(self.mesh.now)
-        self.directory.save()
-        self.wake()
+        task = asyncio.create_task(run())
+        self.mesh.run_for(_MOMENT_S)
+        assert self.mesh.run_until(task.done, 30), "the router does not respond"
+        return task.result()
 
 
-class Mesh(FakeNetwork):
-    def __init__(self, seed: int, count: int, *, old: Collection[int] = (), discovery: bool = True) -> None:
-        super().__init__(seed, discovery=discovery)
+class Mesh(LeaseNetwork):
+    """Hosts on which weave is launched without peers. Use it in a `with` statement."""
+
+    def __init__(self, seed: int, kinds: str, *, discovery: bool = True, clock_offsets=()) -> None:
+        """kinds: a letter per host: p(ermanent), e(phemeral) or o(ld)."""
+        self._arguments = (seed, kinds, discovery)
+        self._first_offsets = clock_offsets
+        self._stack = ExitStack()
+        self.machines: list[Host] = []
+
+    def __enter__(self) -> Mesh:
+        seed, kinds, discovery = self._arguments
+        self._loop = self._stack.enter_context(SimulatedLoop(lambda: self.now, self._later))
+        self._stack.enter_context(patch("weave_cli.router.networks.subsystem.InternalDnsSockets", Mock()))
+        super().__init__(seed, kinds, whole=_RANGE, discovery=discovery)
         self.spread = 20
-        self.hosts: list[Host] = []
-        self.hosts = [Host(self, station, is_old=station.number in old) for station in self.add(count)]
-        self.join(5)
+        return self
 
-    def drain(self, station: Station) -> None:
-        super().drain(station)
-        if station.forgotten:
-            host = self.hosts[station.number - 1]
-            host.channel.peers_forgotten(station.forgotten)
-            host.reports.peers_forgotten(station.forgotten)
-            station.forgotten.clear()
+    def __exit__(self, *_) -> None:
+        with self._stack:
+            for host in self.machines:
+                host.power_off()
+            self._loop.cancel_tasks()
+            self.run_for(_MOMENT_S)
 
-    def advance(self, seconds: float) -> None:
-        for _ in range(int(seconds / _TICK_S)):
-            for host in self.hosts:
-                host.tick()
-            self.run_for(_TICK_S)
+    def add(self, count: int, **options):
+        self.make_setup = lambda _: IpamInit()
+        self.clock_offsets.update(self._first_offsets)
+        _, kinds, _ = self._arguments
+        self.machines = [Host(self, number, is_old=kind == "o") for number, kind in enumerate(kinds, 1)]
+        return super().add(count, **options)
+
+    def name_container(self) -> str:
+        return f"c{next(self._numbers)}"
 
     def split(self, *numbers: int) -> None:
         """Cut these hosts off from the others."""
         self.partition([], numbers)
-        self.advance(5)
+        self.run_for(5)
 
-    def join(self, seconds: float = 100) -> None:
+    def meet(self) -> None:
+        """End the partition, and let each host dial the one before it, if there is one, at once."""
         self.heal()
-        for number in range(2, len(self.hosts) + 1):
-            self.connect(number, number - 1)
-        self.advance(seconds)
+        for number in self.running():
+            self.targets.pop(number, None)
+            self.connect(number, *[other for other in self.stations if other < number][-1:])
 
-    def restart_router(self, host: Host) -> None:
-        self.restart(host.station.number)
-        host.start_router()
+    # Hooks for checks
 
-    def list_subnets(self, name: str) -> list[int | None]:
-        """The third byte of the subnet that each host's Docker has."""
-        return [
-            int(host.docker[name].subnet.split(".")[2]) if name in host.docker else None
-            for host in self.hosts
-        ]
+    def on_defined(self, host: Host) -> None:
+        """Called when a host's definitions have changed."""
+
+    def on_started(self, host: Host, container) -> None:
+        """Called when a container has got its interface."""
+
+    # FakeNetwork hooks
+
+    def next_wake(self, station) -> float:
+        wake = self.machines[station.number - 1].router.records.next_wake()
+        return min(super().next_wake(station), float("inf") if wake is None else wake)
+
+    def on_wake(self, station) -> None:
+        super().on_wake(station)
+        self.machines[station.number - 1].router.records.on_wake(self.time_at(station.number))
+
+    def on_message(self, station, tag: int, payload: bytes) -> None:
+        """The other simulations check the messages, which takes a third of their time."""
+
+    def drain(self, station) -> None:
+        if station.is_up:
+            super().drain(station)
+
+    def _build(self, station) -> None:
+        super()._build(station)
+        host = self.machines[station.number - 1]
+        self.lease_hosts[host.number].on_rejoined = lambda: self._loop.call_soon(host.docker.plugin.resync)
+        host.router = Router(host)
+        host.router.start()
+        host.docker.plugin.attach(host.router)
+
+    def _on_forgotten(self, number: int, names) -> None:
+        super()._on_forgotten(number, names)
+        self.machines[number - 1].router.networks.peers_forgotten(names)
+
+    def _process_outcomes(self, number: int) -> None:
+        host = self.machines[number - 1]
+        host.router.addresses.deliver()
+        lost = self.lease_hosts[number].lost
+        while lost:
+            owner, _ = lost.pop()
+            for container in host.docker.list_running():
+                if container.cidr.address == parse_address(owner):
+                    self._loop.call_soon(host.docker.stop, container)

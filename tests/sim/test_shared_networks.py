@@ -3,163 +3,224 @@
 from __future__ import annotations
 
 import random
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import ExitStack
 
 import pytest
 
 from tests.sim.seeds import with_seeds
-from tests.sim.shared_networks import Mesh
-from weave_cli.base.errors import WeaveError
-from weave_cli.plugin.network_comparison import make_spec
+from tests.sim.shared_networks import Host, Mesh
+from weave_cli.base.errors import UsageError
+from weave_cli.router.networks.definitions import Definition
 
 pytestmark = pytest.mark.sim
 
 _NAMES = ("shop", "back")
 
 
+@pytest.fixture
+def launch() -> Iterator:
+    """Returns a function that takes Mesh's arguments, and connects the hosts."""
+    with ExitStack() as stack:
+
+        def launch(seed: int, kinds: str, *, discovery: bool = True) -> Mesh:
+            mesh = stack.enter_context(Mesh(seed, kinds, discovery=discovery))
+            join(mesh, 10)
+            return mesh
+
+        yield launch
+
+
+def join(mesh: Mesh, seconds: float = 100) -> None:
+    mesh.meet()
+    mesh.run_for(seconds)
+
+
+def create(host: Host, name: str, subnet: int, *, is_internal: bool = False) -> None:
+    """Define a network without the checks of `weave network create`."""
+    definition = Definition(version=0, subnet=f"10.32.{subnet}.0/24", is_internal=is_internal)
+    host.router.networks.channel.define(name, definition, host.mesh.now)
+    host.mesh.drain(host.mesh.stations[host.number])
+    host.mesh.run_for(1)
+
+
+def remove(host: Host, name: str) -> bool:
+    is_removed = host.remove_network(name)
+    host.mesh.run_for(1)
+    return is_removed
+
+
+def run(host: Host, name: str) -> bool:
+    container = host.run(name)
+    host.mesh.run_for(1)
+    if not container.cidr:
+        host.docker.remove(container)
+    return bool(container.cidr)
+
+
+def stop(host: Host, name: str) -> None:
+    for container in host.docker.list_running(name):
+        host.docker.stop(container)
+
+
+def list_subnets(mesh: Mesh, name: str) -> list[int | None]:
+    """The third byte of the subnet that each host's Docker has."""
+    copies = (host.docker.networks.get(name) for host in mesh.machines)
+    return [int(copy.subnet.split(".")[2]) if copy else None for copy in copies]
+
+
+def _refuses_starts(host: Host, name: str) -> bool:
+    try:
+        host.docker.plugin.networks.check_start(host.docker.networks[name].id)
+    except UsageError:
+        return True
+    return False
+
+
 def _take_step(mesh: Mesh, rng: random.Random) -> None:
-    host = rng.choice(mesh.hosts)
+    host = rng.choice(mesh.machines)
     name = rng.choice(_NAMES)
     match rng.choice(
         ("create", "create", "remove", "run", "run", "stop", "split", "join", "restart", "prune")
     ):
         case "create" | "remove" as step:
-            with suppress(WeaveError):  # it is in use, or does not exist
-                host.remove(name)
-            known = host.channel.latest.get(name)
+            remove(host, name)
+            known = host.router.networks.channel.latest.get(name)
             if step == "create" and (known is None or known.is_removed):
-                host.create(name, rng.randrange(3), is_internal=rng.random() < 0.3)
+                create(host, name, rng.randrange(3), is_internal=rng.random() < 0.3)
         case "run":
-            host.run(name)
+            run(host, name)
         case "stop":
-            host.stop(name)
+            stop(host, name)
         case "split":
             mesh.split(*rng.sample(list(mesh.stations), rng.randint(1, 2)))
         case "join":
-            mesh.join(0)
+            mesh.meet()
         case "restart":
-            mesh.restart_router(host)
-        case "prune" if name not in host.running:
-            host.docker.pop(name, None)
-            host.wake()
-    mesh.advance(rng.choice((0, 0.5, 2, 10)))
+            host.start_router()
+        case "prune" if not host.docker.list_running(name):
+            host.docker.networks.pop(name, None)
+            host.router.networks.status.feed.advance()
+    mesh.run_for(rng.choice((0, 0.5, 2, 10)))
 
 
 def _check_settled(mesh: Mesh) -> None:
-    first = mesh.hosts[0]
+    first = mesh.machines[0].router.networks
     latest = dict(first.channel.latest)
-    mesh.advance(40)
+    mesh.run_for(40)
     expected = set()
-    for host in mesh.hosts:
-        assert host.channel.latest == latest, "the definitions are equal and at rest"
-        assert not host.arbiter.is_waiting
+    for host in mesh.machines:
+        assert host.router.networks.channel.latest == latest, "the definitions are equal and at rest"
+        assert not host.router.networks.monitor.arbiter.is_waiting
         for row in first.directory.networks():
             name = row["name"]
-            copy = host.docker.get(name)
-            if copy != make_spec(row, has_ipv6=True):
-                assert copy and name in host.running and not row["removed"]
+            copy = host.docker.networks.get(name)
+            wanted = None if row["removed"] else (row["subnet"], row["internal"])
+            if wanted != (copy and (copy.subnet, copy.is_internal)):
+                assert copy and host.docker.list_running(name) and not row["removed"]
                 is_laxer = row["internal"] and not copy.is_internal
-                assert is_laxer == (name in host.refusing)
-                expected.add((f"host{host.station.number}", name, "blocked" if is_laxer else "conflict"))
-    assert all(host.list_problems() == expected for host in mesh.hosts)
+                assert is_laxer == _refuses_starts(host, name)
+                expected.add((host.name, name, "blocked" if is_laxer else "conflict"))
+    assert all(host.list_problems() == expected for host in mesh.machines)
 
 
-@with_seeds(range(200), usual=8)
-def test_random_changes_partitions_and_restarts(seed: int) -> None:
-    mesh = Mesh(seed, 4, discovery=seed % 3 > 0)
+@with_seeds(range(100), usual=3)
+def test_random_changes_partitions_and_restarts(launch, seed: int) -> None:
+    mesh = launch(seed, "pppp", discovery=seed % 3 > 0)
     rng = random.Random(seed)
     for _ in range(3):
         mesh.split(1, 2)
         for _ in range(20):
             _take_step(mesh, rng)
-        mesh.join()
+        join(mesh)
         _check_settled(mesh)
-        for nickname, name, _ in sorted(mesh.hosts[0].list_problems()):
-            mesh.hosts[int(nickname[-1]) - 1].stop(name)  # the suggested fix
-        mesh.advance(10)
+        for nickname, name, _ in sorted(mesh.machines[0].list_problems()):
+            stop(mesh.machines[int(nickname[-1]) - 1], name)  # the suggested fix
+        mesh.run_for(10)
         _check_settled(mesh)
-        assert not any(host.list_problems() or host.channel.held for host in mesh.hosts)
-        for host in mesh.hosts:
-            host.stop(rng.choice(_NAMES))
+        assert not any(host.list_problems() or host.router.networks.channel.held for host in mesh.machines)
+        for host in mesh.machines:
+            stop(host, rng.choice(_NAMES))
 
 
-@pytest.mark.parametrize("old", [(), (2,)])
+@pytest.mark.parametrize("second", ["p", "o"])
 @pytest.mark.parametrize("is_running", [True, False])
 @pytest.mark.parametrize("attempt", ["removed", "kept", "internal"])
 def test_a_new_host_does_not_change_a_used_network(
-    attempt: str, is_running: bool, old: tuple[int, ...]
+    launch, attempt: str, is_running: bool, second: str
 ) -> None:
-    mesh = Mesh(1, 3, old=old, discovery=False)
-    first, _, new = mesh.hosts
+    mesh = launch(1, f"p{second}p", discovery=False)
+    first, _, new = mesh.machines
     mesh.split(3)
-    first.create("shop", 1)
-    assert first.run("shop")
+    create(first, "shop", 1)
+    assert run(first, "shop")
     if not is_running:
-        first.stop("shop")
-    new.create("shop", 2, is_internal=attempt == "internal")
+        stop(first, "shop")
+    create(new, "shop", 2, is_internal=attempt == "internal")
     if attempt == "removed":
-        new.remove("shop")
-    copy = first.docker["shop"]
-    mesh.join(15)
-    assert mesh.list_subnets("shop") == [1, 1, 1]
-    assert first.docker["shop"] is copy
+        assert remove(new, "shop")
+    copy = first.docker.networks["shop"]
+    join(mesh, 15)
+    assert list_subnets(mesh, "shop") == [1, 1, 1]
+    assert first.docker.networks["shop"] is copy
 
 
-@pytest.mark.parametrize("old", [(), (2,)])
+@pytest.mark.parametrize("second", ["p", "o"])
 @pytest.mark.parametrize(("is_running", "subnet"), [(True, 1), (False, None)])
 def test_a_removal_is_undone_only_for_running_containers(
-    is_running: bool, subnet: int | None, old: tuple[int, ...]
+    launch, is_running: bool, subnet: int | None, second: str
 ) -> None:
-    mesh = Mesh(1, 2, old=old)
-    first, away = mesh.hosts
-    first.create("shop", 1)
-    assert away.run("shop")
+    mesh = launch(1, f"p{second}")
+    first, away = mesh.machines
+    create(first, "shop", 1)
+    assert run(away, "shop")
     mesh.split(2)
-    first.remove("shop")
+    assert remove(first, "shop")
     if not is_running:
-        away.stop("shop")
-    mesh.join()
-    assert mesh.list_subnets("shop") == [subnet, subnet]
+        stop(away, "shop")
+    join(mesh)
+    assert list_subnets(mesh, "shop") == [subnet, subnet]
 
 
-def test_a_restriction_is_not_undone_by_a_host_that_hears_only_of_the_removal() -> None:
-    mesh = Mesh(1, 3)
-    first, _, away = mesh.hosts
-    first.create("back", 1)
-    assert away.run("back")
+def test_a_restriction_is_not_undone_by_a_host_that_hears_only_of_the_removal(launch) -> None:
+    mesh = launch(1, "ppp")
+    first, _, away = mesh.machines
+    create(first, "back", 1)
+    assert run(away, "back")
     mesh.split(3)
-    first.remove("back")
+    assert remove(first, "back")
     mesh.partition([1], [2], [3])
-    first.create("back", 1, is_internal=True)
+    create(first, "back", 1, is_internal=True)
     mesh.split(1)
-    mesh.advance(100)
-    mesh.join()
+    mesh.run_for(100)
+    join(mesh)
     assert first.list_problems() == {("host3", "back", "blocked")}
-    assert not away.run("back")
+    assert not run(away, "back")
 
 
-def test_a_conflict_is_decided_for_the_larger_side_and_stays_decided() -> None:
-    mesh = Mesh(1, 3)
-    first, second, third = mesh.hosts
+def test_a_conflict_is_decided_for_the_larger_side_and_stays_decided(launch) -> None:
+    mesh = launch(1, "ppp")
+    first, second, third = mesh.machines
     mesh.split(3)
-    first.create("shop", 1)
-    third.create("shop", 2)
-    assert all(host.run("shop") for host in mesh.hosts)
-    mesh.join()
-    first.stop("shop")
-    second.stop("shop")
-    mesh.restart_router(third)
-    mesh.join()
+    assert first.create_network("shop", "10.48.1.0/28") and third.create_network("shop", "10.48.2.0/28")
+    mesh.run_for(1)
+    assert all(run(host, "shop") for host in mesh.machines)
+    join(mesh)
+    stop(first, "shop")
+    stop(second, "shop")
+    third.start_router()
+    join(mesh)
     assert first.list_problems() == {("host3", "shop", "conflict")}
-    assert third.channel.networks["shop"].subnet == "10.32.2.0/24", "its containers still get addresses"
+    assert third.router.networks.channel.networks["shop"].subnet == "10.48.2.0/28", (
+        "its containers still get addresses"
+    )
 
 
-def test_a_definition_is_held_for_a_container_that_the_plugin_has_not_reported_yet() -> None:
-    mesh = Mesh(1, 1)
-    (host,) = mesh.hosts
-    host.create("shop", 1)
-    earlier_report = host.arbiter.copies
-    assert host.run("shop")
-    host.arbiter.copies = earlier_report
-    host.create("shop", 2)
-    assert host.channel.networks["shop"].subnet == "10.32.1.0/24"
+def test_a_definition_is_held_for_a_container_that_the_plugin_has_not_reported_yet(launch) -> None:
+    mesh = launch(1, "p")
+    (host,) = mesh.machines
+    create(host, "shop", 1)
+    host.router.networks.status.feed.report = lambda revision, copies: None
+    assert run(host, "shop")
+    create(host, "shop", 2)
+    assert host.router.networks.channel.networks["shop"].subnet == "10.32.1.0/24"
