@@ -91,7 +91,7 @@ night-bursts:
 	    $(patsubst %,tests/lab/*/test_%.py,addresses concurrent_commands reset interrupts) $(ON_ENGINE)
 night-simulations:
 	$(PYTEST) -q -n auto --dist worksteal -m night tests/sim tests/unit
-	$(PYTEST) -q -n auto --dist worksteal -m 'not night' tests/sim/test_router_cores.py --sim-seeds 1000
+	$(PYTEST) -q -n auto --dist worksteal -m 'not night' tests/sim/test_{router_cores,whole_router}.py --sim-seeds 1000
 
 .PHONY: pythons
 pythons: venv ## run unit and surface tests on Python 3.11 to 3.14; root; select with ROWS='3.12-newest 3.11-oldest'

@@ -323,7 +323,8 @@ def merge_rings(
     entries, updated = merger.run(theirs.entries)
     ring = Ring(ours.whole, entries, ours.seeds or theirs.seeds)
     for index, entry in enumerate(ring.entries):
-        if entry.peer == us and entry.free > (size := ring.size_of(index)):
+        # A host that was removed while it ran may have split a range that its heir has counted as a whole.
+        if (entry.peer == us or accepts_loss) and entry.free > (size := ring.size_of(index)):
             ring.entries[index] = replace(entry, free=size)
     try:
         ring.check()
