@@ -7,7 +7,7 @@ from pathlib import Path
 
 _ROOT = Path(__file__).parents[2]
 #: Set by weave for its own containers, not by users.
-_INTERNAL_VARIABLES = {"WEAVE_HELPER_ROOT", "WEAVE_RESTARTED"}
+_INTERNAL_VARIABLES = {"WEAVE_CONTAINER_KEY", "WEAVE_HELPER_ROOT", "WEAVE_RESTARTED"}
 
 
 def _read(pattern: str) -> str:
