@@ -15,6 +15,7 @@ from weave_cli.base.settings import Settings
 from weave_cli.cli.doctor.checks.firewall import FirewallState, check_firewall
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, Verdict
+from weave_cli.cli.doctor.firewall_rules import find_blockers
 from weave_cli.engine.attachments import list_driver_networks
 from weave_cli.host.devices.bridge import read_bridge
 from weave_cli.host.firewall import iptables
@@ -65,11 +66,12 @@ def read_firewall(context: CheckContext) -> FirewallState:
     ports = (("tcp", port), ("udp", port), *(() if is_guarded else kernel_ports))
     has_bridge = read_bridge() is not None
     subnet = parse_cidr(context.ipam["DefaultSubnet"] if context.ipam else DEFAULT_RANGE)
-    port_probe, probe_error = _probe_ports(context, ports, ipv6=False)
+    port_probe, probe_error = _probe_ports(context, ports, listing, ipv6=False)
+    dns_probe = _probe_dns(context)
     state = FirewallState(
         backend=backend,
         docker_backends=tuple(iptables.find_docker_backends()),
-        docker_in_nftables=bool(list_docker_bridges()),
+        nftables_bridges=tuple(list_docker_bridges()),
         repairs=tuple(iptables.find_repairs(expected, backend)),
         listing=listing,
         ports=ports,
@@ -78,13 +80,14 @@ def read_firewall(context: CheckContext) -> FirewallState:
         bridge_probe=probe_bridge(subnet) if has_bridge else None,
         port_probe=port_probe,
         probe_error=probe_error,
-        dns_probe=_probe_dns(context),
+        dns_probe=dns_probe,
+        dns_zone=_find_blocking_zone(dns_probe),
         docker_bridges=(context.settings.docker_bridge, DOCKER_GATEWAY_BRIDGE),
         zone=_find_blocking_zone(port_probe),
         drops_bridged_ipv6=_has_ipv6_networks(context) and drops_bridged_ipv6(),
     )
     uses_ipv6 = (port_probe is None and not probe_error) or bool(_list_peers(context, ipv6=True))
-    port_probe, probe_error = _probe_ports(context, ports, ipv6=True)
+    port_probe, probe_error = _probe_ports(context, ports, listing6, ipv6=True)
     if port_probe is None and not probe_error:
         return state
     ipv6 = replace(
@@ -136,7 +139,9 @@ def find_guarded_address(report: Report | None, listing: Sequence[str]) -> str:
     return host_of(report["DNS"]["Address"])
 
 
-def _probe_ports(context: CheckContext, ports: Sequence[Port], *, ipv6: bool) -> tuple[PortProbe | None, str]:
+def _probe_ports(
+    context: CheckContext, ports: Sequence[Port], listing: Sequence[str], *, ipv6: bool
+) -> tuple[PortProbe | None, str]:
     """Return the probe's result, or None and the error.
 
     With trusted subnets, our own rules close the VXLAN port to all other hosts. It is probed only from a
@@ -147,11 +152,12 @@ def _probe_ports(context: CheckContext, ports: Sequence[Port], *, ipv6: bool) ->
     path = find_path(next(iter(peers), None), ipv6=ipv6)
     if path is None:
         return None, ""
+    outgoing = [blocker.port for blocker in find_blockers(listing, "OUTPUT", ports, path.other)]
     try:
         if not trusted or is_in_subnets(path.other, trusted):
-            return probe_ports(ports, path), ""
+            return probe_ports(ports, path, outgoing=outgoing), ""
         vxlan = ("udp", choose_ports(context.port, trusted).vxlan)
-        result = probe_ports([port for port in ports if port != vxlan], path)
+        result = probe_ports([port for port in ports if port != vxlan], path, outgoing=outgoing)
         if peers and is_in_subnets(peers[-1], trusted) and (path := find_path(peers[-1], ipv6=ipv6)):
             second = probe_ports([vxlan], path)
             # The device selects the firewalld zone that the fix names.

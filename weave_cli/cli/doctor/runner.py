@@ -7,7 +7,8 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Final
 
 from weave_cli.base.errors import WeaveError
-from weave_cli.base.settings import Settings
+from weave_cli.base.escaping import escape_line
+from weave_cli.base.settings import Settings, wants_traceback
 from weave_cli.cli.doctor.checks import (
     access,
     connections,
@@ -28,6 +29,7 @@ from weave_cli.cli.doctor.checks.resolvers import check_resolvers
 from weave_cli.cli.doctor.context import CheckContext, DockerRequiredError, read_context
 from weave_cli.cli.doctor.findings import Finding, Findings, as_comment, failure, note
 from weave_cli.cli.doctor.firewall_facts import read_firewall
+from weave_cli.cli.output.console import BUG_HINT, describe_bug, print_bug
 from weave_cli.host.kernel_probe import probe_kernel
 
 #: In order of dependency: a problem in one category can cause those in later ones.
@@ -73,4 +75,13 @@ def run_check(name: str, context: CheckContext) -> Iterator[Finding]:
             f"cannot check: {error}",
             why="problems in this category may go unnoticed",
             fix=as_comment(hint or "") or "WEAVE_DEBUG=1 weave doctor",
+        )
+    except Exception as error:  # a bug in one check must not hide the findings of the others
+        if wants_traceback():
+            print_bug(error, wants_trace=True)
+        yield failure(
+            f"{name}.seen",
+            f"cannot check: {escape_line(describe_bug(error))}",
+            why="problems in this category may go unnoticed",
+            fix=as_comment(BUG_HINT),
         )

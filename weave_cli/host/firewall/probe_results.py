@@ -68,6 +68,11 @@ class PortProbe(NamedTuple):
     device: str
     blocked: tuple[BlockedPort, ...]
     is_ipv6: bool = False
+    own: str = ""
+    other: str = ""
+    """The address of the simulated host, which sent to `own`."""
+    blocked_outgoing: tuple[Port, ...] = ()
+    """The ports of that host that this one cannot reach, of those that were probed."""
 
 
 def is_iptables_table(family: str, table: str) -> bool:

@@ -48,6 +48,8 @@ _BRIDGE_TIMEOUT_S = 1.0
 _PORT_TIMEOUT_S = 0.5
 _REMOTE_DEVICE: Final = "other"  # the simulated remote host's device
 _IPTABLES_TABLES: Final = ("raw", "mangle", "filter")
+#: The table and chain in which doctor also looks for rules against outgoing packets.
+_OUTPUT: Final = ("filter", "OUTPUT")
 #: ipset sets are not copied, so rules that match one are skipped. They are usually ban lists.
 _NOT_COPIED: Final = "--match-set"
 
@@ -165,8 +167,11 @@ def find_path(other: str | None, *, ipv6: bool = False) -> Path | None:
     return None
 
 
-def probe_ports(ports: Sequence[Port], path: Path) -> PortProbe:
-    """Find out which ports are blocked. Raises HostError if the firewall rules cannot be copied."""
+def probe_ports(ports: Sequence[Port], path: Path, *, outgoing: Sequence[Port] = ()) -> PortProbe:
+    """Find out which of this host's `ports` are blocked, and which `outgoing` ones of the other host.
+
+    Raises HostError if the firewall rules cannot be copied.
+    """
     ipv6 = is_ipv6(path.own)
     iptables, nftables = _read_rules(ipv6=ipv6)
     inputs = [*iptables, (["nft", "-f", "-"], nftables)] if nftables else iptables
@@ -180,7 +185,10 @@ def probe_ports(ports: Sequence[Port], path: Path) -> PortProbe:
                 if (result := run_program(command, stdin=text + "\n")).returncode != 0:
                     raise HostError(f"cannot copy the firewall rules: {result.stderr.strip()}")
             blocked = tuple(filter(None, (_probe_port(port, path, remote_namespace) for port in ports)))
-            return PortProbe(path.device, blocked, ipv6)
+            unreachable = tuple(port for port in outgoing if not _leaves(port, path, remote_namespace))
+            return PortProbe(
+                path.device, blocked, ipv6, own=path.own, other=path.other, blocked_outgoing=unreachable
+            )
 
     return call_in_new_namespace(run)
 
@@ -219,13 +227,24 @@ def _probe_port(port: Port, path: Path, remote_namespace: int) -> BlockedPort | 
         return BlockedPort(port, None if events is None else find_dropping_chain(events))
 
 
+def _leaves(port: Port, path: Path, remote_namespace: int) -> bool:
+    protocol, number = port
+    kind = socket.SOCK_STREAM if protocol == "tcp" else socket.SOCK_DGRAM
+    family = family_of(path.own)
+    with socket.socket(family, kind) as source, _open_socket(remote_namespace, kind, family) as target:
+        source.bind((path.own, 0 if protocol == "tcp" else number))  # as the router does
+        target.bind((path.other, number))
+        return _arrives(source, target, _PORT_TIMEOUT_S)
+
+
 def _read_rules(*, ipv6: bool) -> tuple[list[tuple[list[str], str]], str]:
     """Read the rules for incoming packets, as iptables commands with their input and input for `nft -f`."""
     family = "ip6" if ipv6 else "ip"
     tables = dict.fromkeys(
         (chain.family, chain.table)
         for chain in list_base_chains()
-        if chain.hook in (PREROUTING, INPUT) and chain.family in ("inet", family) and chain.kind != "nat"
+        if chain.family in ("inet", family) and chain.kind != "nat"
+        if chain.hook in (PREROUTING, INPUT) or (chain.family, chain.table, chain.name) == (family, *_OUTPUT)
     )
     iptables = []
     for backend, table in itertools.product((NFT, LEGACY), _IPTABLES_TABLES):

@@ -3,24 +3,26 @@
 from __future__ import annotations
 
 import re
-import shlex
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from weave_cli.base.names import BRIDGE, DOCKER_BRIDGE, DOCKER_GATEWAY_BRIDGE
+from weave_cli.base.names import DOCKER_BRIDGE, DOCKER_GATEWAY_BRIDGE
 from weave_cli.cli.doctor.findings import Finding, Verdict, failure, note, ok, warning
+from weave_cli.cli.doctor.firewall_fixes import (
+    accept_before,
+    accept_bridges,
+    accept_forwarding,
+    accept_from,
+    allow_in_ufw,
+    open_ports,
+)
+from weave_cli.cli.doctor.firewall_rules import Blocker, find_blockers, find_reply_blocker
 from weave_cli.host.firewall.probe_results import BlockedPort, BridgeProbe, DroppingChain, Port, PortProbe
-from weave_cli.net.networks import BRIDGE_PREFIX
 
-_DROPS: Final = re.compile(r"-j (DROP|REJECT)\b")
-_PORTS: Final = re.compile(r"--dports? (\S+)")
 _JUMP: Final = re.compile(r"-(?:D|I|A) \S+ (?:\d+ )?-j WEAVE\S*")
 #: A rule that an operator added as an exception to the FORWARD policy.
 _ACCEPTED: Final = re.compile(r"-A (FORWARD|DOCKER-USER) .*-j ACCEPT$")
-_CHECKED_CHAINS: Final = ("INPUT", "OUTPUT")
-_NFT: Final = "iptables-nft"
-_PERSIST_HINT: Final = "  # also add it to /etc/nftables.conf to make it permanent"
 _BLOCKED_PORT_EFFECT: Final = "other hosts cannot connect, or traffic takes a slower path"
 
 
@@ -51,8 +53,10 @@ class FirewallState:
     """The probe from containers to weaveDNS; None if weaveDNS is not running."""
     docker_bridges: tuple[str, ...] = (DOCKER_BRIDGE, DOCKER_GATEWAY_BRIDGE)
     """The bridges on which DNS queries from containers arrive."""
-    docker_in_nftables: bool = False
-    """Docker has its own nftables table, as with firewall-backend=nftables."""
+    dns_zone: str = ""
+    """The firewalld zone that blocks those queries."""
+    nftables_bridges: tuple[str, ...] = ()
+    """The bridges in Docker's own nftables table, which it has with firewall-backend=nftables."""
     ipv6: FirewallState | None = None
     """The state for IPv6, if the host has an IPv6 route."""
     uses_ipv6: bool = False
@@ -63,6 +67,15 @@ class FirewallState:
     @property
     def is_ipv6(self) -> bool:
         return self.backend.startswith("ip6")
+
+    @property
+    def blocked(self) -> tuple[BlockedPort, ...]:
+        return () if self.port_probe is None else self.port_probe.blocked
+
+    @property
+    def peer(self) -> str:
+        """The address that the ports were probed from; empty if they were not."""
+        return "" if self.port_probe is None else self.port_probe.other
 
 
 def check_firewall(state: FirewallState) -> Iterator[Finding]:
@@ -75,7 +88,7 @@ def check_firewall(state: FirewallState) -> Iterator[Finding]:
             why="packets must pass both, and neither lists the other's rules",
             fix="update-alternatives --config iptables  # then reboot",
         )
-    if state.docker_in_nftables:
+    if state.nftables_bridges:
         yield from _check_changed_backend(state)
     if state.router_runs or state.has_bridge:
         yield from _check_weave_rules(state)
@@ -86,10 +99,12 @@ def check_firewall(state: FirewallState) -> Iterator[Finding]:
             "firewall.bridge",
             "IPv6: containers cannot reach each other: firewalld's reverse path filter drops their packets",
             why="with br_netfilter it also sees bridged packets, for which this host has no route",
-            fix="sed -i '/^IPv6_rpfilter=/d' /etc/firewalld/firewalld.conf;"
+            fix="# firewalld cannot exempt one device. To turn that filter off for all of them:"
+            " sed -i '/^IPv6_rpfilter=/d' /etc/firewalld/firewalld.conf;"
             " echo IPv6_rpfilter=no >>/etc/firewalld/firewalld.conf; firewall-cmd --reload",
         )
-    if state.port_probe is not None or state.probe_error or state.ipv6 is None:
+    has_ipv4_route = state.port_probe is not None or bool(state.probe_error)
+    if has_ipv4_route or state.ipv6 is None:
         yield from _check_ports(state)
     if state.ipv6 is not None:
         rule_findings = _check_weave_rules(state.ipv6) if state.router_runs else ()
@@ -99,25 +114,29 @@ def check_firewall(state: FirewallState) -> Iterator[Finding]:
             verdict = finding.verdict if matters else min(finding.verdict, Verdict.NOTE)
             yield replace(finding, message=f"IPv6: {finding.message}", verdict=verdict)
     if state.dns_probe is not None:
-        yield from _check_dns(state.dns_probe, state.docker_bridges)
+        yield from _check_dns(state.dns_probe, state)
 
 
 def _check_changed_backend(state: FirewallState) -> Iterator[Finding]:
     """Find rules that stay until a reboot after Docker's firewall-backend is changed."""
     why = "containers may have no external connectivity, and their published ports may be unreachable"
-    if "-A FORWARD -j DOCKER-FORWARD" in state.listing:
+    uses_iptables = "-A FORWARD -j DOCKER-FORWARD" in state.listing
+    drops_everything = "-P FORWARD DROP" in state.listing and not any(map(_ACCEPTED.match, state.listing))
+    if uses_iptables:
         yield warning(
             "firewall.backend",
             "Docker uses iptables, but its old nftables rules remain",
             why=why,
             fix="nft delete table ip docker-bridges; nft delete table ip6 docker-bridges",
         )
-    elif "-P FORWARD DROP" in state.listing and not any(map(_ACCEPTED.match, state.listing)):
+    elif drops_everything:
+        bridges = sorted({*state.docker_bridges, *state.nftables_bridges})
         yield warning(
             "firewall.forward",
             "Docker uses nftables, but iptables drops forwarded packets",
             why=why,
-            fix=f"{state.backend} -P FORWARD ACCEPT",
+            fix=f"{accept_forwarding(state.backend, bridges)}"
+            "  # repeat for new Docker networks; a policy that Docker has set ends at the next reboot",
         )
 
 
@@ -126,7 +145,9 @@ def _check_weave_rules(state: FirewallState) -> Iterator[Finding]:
         yield ok("firewall.rules", "weave's rules are in place")
         return
     missing = [line for line in state.repairs if line.startswith(("-A", "-I", "-D"))]
-    if all(_JUMP.fullmatch(line) for line in missing) and any(line.startswith("-D") for line in missing):
+    are_all_jumps = all(map(_JUMP.fullmatch, missing))
+    moves_a_rule = any(line.startswith("-D") for line in missing)
+    if are_all_jumps and moves_a_rule:
         yield _report_rule_order(state)
         return
     shown = "; ".join(missing[:3]) + (f"; and {len(missing) - 3} more" if len(missing) > 3 else "")
@@ -165,45 +186,56 @@ def _check_bridge(probe: BridgeProbe) -> Iterator[Finding]:
         why="one table can drop what another accepts; Docker's own networks may be affected as well",
         fix="iptables-legacy -S; ebtables -L; nft list ruleset"
         if probe.dropping_chain is None
-        else _accept_bridges(probe.dropping_chain),
+        else accept_bridges(probe.dropping_chain),
     )
 
 
 def _check_ports(state: FirewallState) -> Iterator[Finding]:
-    blocked = () if state.port_probe is None else state.port_probe.blocked
-    blocking = [
-        rule
-        for rule in find_blocking_rules(state.listing, state.ports)
-        if rule[0] != "INPUT" or state.port_probe is None or rule[2:] in [entry.port for entry in blocked]
-    ]
-    for chain, rule, protocol, port in blocking:
-        yield failure(
-            "firewall.ports",
-            f"a rule in {chain} blocks {protocol.upper()} port {port}: {rule}",
-            why=_BLOCKED_PORT_EFFECT,
-            fix=f"{state.backend} -D {_quote_rule(rule.removeprefix('-A '))}",
-        )
-    named = [rule[2:] for rule in blocking]
-    others = [entry for entry in blocked if entry.port not in named]
+    blockers = list(_find_blockers(state))
+    for blocker in blockers:
+        yield _describe_blocker(blocker, state)
+    explained = {
+        blocker.port for blocker in blockers if blocker.rule.chain == "INPUT" or blocker.drops_replies
+    }
+    others = [entry for entry in state.blocked if entry.port not in explained]
     for dropping_chain in dict.fromkeys(entry.dropping_chain for entry in others):
-        yield _describe_blocked(
-            dropping_chain, [entry for entry in others if entry.dropping_chain == dropping_chain], state
-        )
+        ports = [entry.port for entry in others if entry.dropping_chain == dropping_chain]
+        yield _describe_blocked(dropping_chain, ports, state)
     if state.probe_error:
         yield note("firewall.ports", f"could not probe the mesh ports: {state.probe_error}")
-    elif not blocking and not others:
+    elif not blockers and not others:
         yield ok("firewall.ports", "the firewall allows the mesh ports")
 
 
-def _quote_rule(rule: str) -> str:
-    """Quote a rule that iptables printed, so that it can be pasted into a shell.
+def _find_blockers(state: FirewallState) -> Iterator[Blocker]:
+    """Yield the rules that drop a mesh port, except where a probe shows that packets get through."""
+    probe = state.port_probe
+    incoming = state.ports if probe is None else [entry.port for entry in probe.blocked]
+    outgoing = state.ports if probe is None else probe.blocked_outgoing
+    yield from find_blockers(state.listing, "INPUT", incoming, state.peer)
+    yield from find_blockers(state.listing, "OUTPUT", outgoing, state.peer)
+    for entry in state.blocked:
+        protocol, _ = entry.port
+        # Only incoming packets are traced, so a dropped reply has no chain.
+        may_lack_reply = protocol == "tcp" and entry.dropping_chain is None
+        if may_lack_reply and (blocker := find_reply_blocker(state.listing, entry.port, state.peer)):
+            yield blocker
 
-    iptables prints comments in double quotes, within which a shell expands `$` and backticks.
-    """
-    return re.sub(r'"((?:\\.|[^"\\])*)"', lambda match: shlex.quote(re.sub(r"\\(.)", r"\1", match[1])), rule)
+
+def _describe_blocker(blocker: Blocker, state: FirewallState) -> Finding:
+    protocol, number = blocker.port
+    traffic = f"{'replies from ' if blocker.drops_replies else ''}{protocol.upper()} port {number}"
+    # Without replies, this host can still connect to the others.
+    report = warning if blocker.drops_replies else failure
+    return report(
+        "firewall.ports",
+        f"a rule in {blocker.rule.chain} blocks {traffic}: {blocker.rule.text}",
+        why=_BLOCKED_PORT_EFFECT,
+        fix=accept_before(blocker, state.backend, state.peer),
+    )
 
 
-def _check_dns(probe: PortProbe, docker_bridges: Sequence[str]) -> Iterator[Finding]:
+def _check_dns(probe: PortProbe, state: FirewallState) -> Iterator[Finding]:
     if not probe.blocked:
         yield ok("firewall.dns", "the firewall allows containers to query weaveDNS")
     for entry in probe.blocked:
@@ -211,107 +243,28 @@ def _check_dns(probe: PortProbe, docker_bridges: Sequence[str]) -> Iterator[Find
             "firewall.dns",
             f"{entry.dropping_chain or 'an iptables-legacy rule'} blocks queries from containers to weaveDNS",
             why="containers cannot find each other by name",
-            fix=_accept_from(docker_bridges, entry.port, entry.dropping_chain),
+            fix=accept_from(
+                state.docker_bridges, entry.port, entry.dropping_chain, address=probe.own, zone=state.dns_zone
+            ),
         )
 
 
 def _describe_blocked(
-    dropping_chain: DroppingChain | None, blocked: Sequence[BlockedPort], state: FirewallState
+    dropping_chain: DroppingChain | None, ports: Sequence[Port], state: FirewallState
 ) -> Finding:
-    ports = [entry.port for entry in blocked]
     named = ", ".join(f"{number}/{protocol}" for protocol, number in ports)
     has_ufw = any(line.startswith(("-N ufw-", "-N ufw6-")) for line in state.listing)
-    if has_ufw and (dropping_chain is None or dropping_chain.is_iptables):
+    may_be_ufw = dropping_chain is None or (dropping_chain.is_iptables and dropping_chain.table == "filter")
+    if has_ufw and may_be_ufw:
         culprit = "ufw"
-        fix = "; ".join(f"ufw allow {number}/{protocol}" for protocol, number in ports)
+        user_chain = "ufw6-user-input" if state.is_ipv6 else "ufw-user-input"
+        is_denied = any(find_blockers(state.listing, user_chain, ports, state.peer))
+        fix = allow_in_ufw(ports, denied_on=state.port_probe.device if is_denied and state.port_probe else "")
     else:
         # If nftables did not drop the packet, iptables-legacy did.
         culprit = "an iptables-legacy rule" if dropping_chain is None else str(dropping_chain)
-        fix = _open_ports(dropping_chain, ports, zone=state.zone)
+        fix = open_ports(dropping_chain, ports, zone=state.zone)
     if state.is_ipv6:
         culprit, fix = (text.replace("iptables", "ip6tables") for text in (culprit, fix))
     message = f"{culprit} blocks {named} from other hosts"
     return warning("firewall.policy", message, why=_BLOCKED_PORT_EFFECT, fix=fix)
-
-
-def find_blocking_rules(listing: Sequence[str], ports: Sequence[Port]) -> Iterator[tuple[str, str, str, int]]:
-    """Yield (chain, rule, protocol, port) for rules in INPUT or OUTPUT that drop or reject a mesh port."""
-    for line in listing:
-        match = re.match(r"-A (\S+) ", line)
-        if match is None or match[1] not in _CHECKED_CHAINS or not _DROPS.search(line):
-            continue
-        for protocol, port in ports:
-            if f"-p {protocol} " in line and _covers(line, port):
-                yield match[1], line, protocol, port
-
-
-def _covers(line: str, port: int) -> bool:
-    match = _PORTS.search(line)
-    if match is None or "! --dport" in line:
-        return False
-    for part in match[1].split(","):
-        low, _, high = part.partition(":")
-        if int(low or 0) <= port <= int(high or low or 65535):
-            return True
-    return False
-
-
-def _accept_bridges(dropping_chain: DroppingChain) -> str:
-    """Return the command that lets containers on one host reach each other."""
-    if dropping_chain.is_firewalld:
-        return _trust_devices((BRIDGE, f"{BRIDGE_PREFIX}+"))
-    if dropping_chain.is_iptables:
-        end = f" -o {BRIDGE}" if dropping_chain.is_leaving else ""
-        return f"{_NFT} -t {dropping_chain.table} -I {dropping_chain.base_chain} -i {BRIDGE}{end} -j ACCEPT"
-    if dropping_chain.family == "bridge":
-        return f"{dropping_chain.insert} meta ibrname {BRIDGE} accept{_PERSIST_HINT}"
-    both_ways = dropping_chain.is_leaving
-    rules = [
-        f"{dropping_chain.insert} 'iifname {name}{f' oifname {name}' if both_ways else ''} accept'"
-        for name in (BRIDGE, f'"{BRIDGE_PREFIX}*"')
-    ]
-    return "; ".join(rules) + _PERSIST_HINT
-
-
-def _open_ports(dropping_chain: DroppingChain | None, ports: Sequence[Port], *, zone: str) -> str:
-    """Return the command that opens ports to other hosts.
-
-    `dropping_chain` is None outside nftables. `zone` is the firewalld zone of the device to other hosts.
-    """
-    if dropping_chain is None:
-        return _accept_ports("iptables-legacy -I INPUT", ports)
-    if dropping_chain.is_firewalld:
-        added = " ".join(f"--add-port={n}/{name}" for name, n in ports)
-        if zone:
-            added = f"--zone={zone} {added}"
-        return _configure_firewalld(added)
-    if dropping_chain.is_iptables:
-        return _accept_ports(f"{_NFT} -t {dropping_chain.table} -I {dropping_chain.base_chain}", ports)
-    return (
-        "; ".join(f"{dropping_chain.insert} {name} dport {number} accept" for name, number in ports)
-        + _PERSIST_HINT
-    )
-
-
-def _accept_from(devices: Sequence[str], port: Port, dropping_chain: DroppingChain | None) -> str:
-    """Return the command that opens a port to local containers, whose packets arrive on these devices."""
-    protocol, number = port
-    if dropping_chain is not None and dropping_chain.is_firewalld:
-        return _trust_devices(devices)
-    if dropping_chain is None or dropping_chain.is_iptables:
-        program = "iptables-legacy" if dropping_chain is None else _NFT
-        return "; ".join(_accept_ports(f"{program} -I INPUT -i {device}", [port]) for device in devices)
-    rule = f"'iifname {{ {', '.join(devices)} }} {protocol} dport {number} accept'"
-    return f"{dropping_chain.insert} {rule}{_PERSIST_HINT}"
-
-
-def _trust_devices(devices: Sequence[str]) -> str:
-    return _configure_firewalld(" ".join(f"--zone=trusted --change-interface={device}" for device in devices))
-
-
-def _configure_firewalld(change: str) -> str:
-    return f"firewall-cmd --permanent {change}; firewall-cmd {change}"
-
-
-def _accept_ports(command: str, ports: Sequence[Port]) -> str:
-    return "; ".join(f"{command} -p {name} --dport {number} -j ACCEPT" for name, number in ports)

@@ -24,9 +24,11 @@ _FIREWALL = FirewallState(
 #: What Docker leaves in iptables when its firewall-backend is changed to nftables.
 _CHANGED_BACKEND = replace(
     _FIREWALL,
-    docker_in_nftables=True,
+    nftables_bridges=("docker0",),
     listing=("-P INPUT ACCEPT", "-P FORWARD DROP", "-N DOCKER-USER", "-A FORWARD -j DOCKER-USER"),
 )
+
+_HIGH_PORTS = "-A OUTPUT -p tcp -m tcp --dport 1024:65535 -j DROP"
 
 _DISPLACED = ("*filter", "-D FORWARD -j WEAVE-FORWARD", "-I FORWARD 1 -j WEAVE-FORWARD", "COMMIT")
 
@@ -39,7 +41,7 @@ def blocking(
     port: int, *rules: str, policy: str = "ACCEPT", dropping_chain: DroppingChain | None = None
 ) -> FirewallState:
     """A firewall that drops packets to this UDP port."""
-    probe = PortProbe("eth0", (BlockedPort(("udp", port), dropping_chain),))
+    probe = PortProbe("eth0", (BlockedPort(("udp", port), dropping_chain),), other="192.0.2.7")
     return replace(listing(*rules, policy=policy), port_probe=probe)
 
 
@@ -52,7 +54,7 @@ def blocking(
             ["firewall.backend warning"],
         ),
         (_CHANGED_BACKEND, ["firewall.forward warning"]),
-        (replace(_CHANGED_BACKEND, docker_in_nftables=False), []),
+        (replace(_CHANGED_BACKEND, nftables_bridges=()), []),
         (
             replace(_CHANGED_BACKEND, listing=("-P FORWARD DROP", "-A FORWARD -j DOCKER-FORWARD")),
             ["firewall.backend warning"],
@@ -75,7 +77,12 @@ def blocking(
         ),
         (blocking(6784, "-A INPUT -p udp -m udp --dport 6784 -j DROP"), ["firewall.ports failure"]),
         (listing("-A INPUT -s 10.9.9.9 -p udp -m udp --dport 6784 -j DROP"), []),  # packets get through
-        (listing("-A OUTPUT -p tcp -m tcp --dport 6000:7000 -j REJECT"), ["firewall.ports failure"]),
+        (replace(listing(_HIGH_PORTS), port_probe=None), ["firewall.ports failure"]),
+        (
+            replace(listing("-A OUTPUT -p tcp -m tcp --dport 6783 -j ACCEPT", _HIGH_PORTS), port_probe=None),
+            [],
+        ),
+        (listing(_HIGH_PORTS), []),  # packets get through
         (
             replace(listing("-A INPUT -p udp -m multiport --dports 53,6783,6784 -j DROP"), port_probe=None),
             ["firewall.ports failure"] * 2,
@@ -99,10 +106,34 @@ def test_firewall(state: FirewallState, expected: list[str]) -> None:
     assert list_problems(check_firewall(state)) == expected
 
 
-def test_blocking_rule_has_a_command_that_deletes_it() -> None:
-    state = blocking(6784, "-A INPUT -p udp -m udp --dport 6784 -j DROP")
+@pytest.mark.parametrize(("source", "exception"), [("", ""), (" ! -s 10.0.0.0/8", " -s 192.0.2.7")])
+def test_blocking_rule_gets_an_exception_just_ahead_of_it(source: str, exception: str) -> None:
+    state = blocking(6784, "-A INPUT -j bans", f"-A INPUT{source} -p udp -m udp --dport 6784 -j DROP")
     (finding,) = (entry for entry in check_firewall(state) if entry.verdict is Verdict.FAILURE)
-    assert finding.fix == "iptables-nft -D INPUT -p udp -m udp --dport 6784 -j DROP"
+    assert finding.fix.startswith(f"iptables-nft -I INPUT 2{exception} -p udp --dport 6784 -j ACCEPT  #")
+
+
+@pytest.mark.parametrize(
+    "rule",
+    [
+        '-p tcp -m comment --comment "was --dport ssh" -j DROP',
+        '-p tcp -m comment --comment "\\" --dport 6783 " -j DROP',
+        '-p tcp -m tcp --dport 6783 -j LOG --log-prefix "not -j DROP"',
+        "-p tcp -m tcp ! --dport 6783 -j DROP",
+    ],
+)
+def test_text_in_a_rule_is_not_an_option(rule: str) -> None:
+    assert list_problems(check_firewall(replace(listing(f"-A INPUT {rule}"), port_probe=None))) == []
+
+
+def test_no_fix_weakens_the_firewall() -> None:
+    forward, reverse_path = (
+        finding.fix
+        for finding in check_firewall(replace(_CHANGED_BACKEND, drops_bridged_ipv6=True))
+        if finding.fix
+    )
+    assert "-A FORWARD -i docker0 -j ACCEPT" in forward and " -P " not in forward
+    assert reverse_path.startswith("#")
 
 
 def test_docker_may_have_no_iptables_rules() -> None:

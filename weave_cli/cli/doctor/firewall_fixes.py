@@ -1,0 +1,115 @@
+"""Commands that let weave's traffic through a firewall. They only add rules. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from weave_cli.base.escaping import quote_word
+from weave_cli.base.names import BRIDGE
+from weave_cli.cli.doctor.firewall_rules import Blocker
+from weave_cli.host.firewall.probe_results import DroppingChain, Port
+from weave_cli.net.networks import BRIDGE_PREFIX
+
+_NFT: Final = "iptables-nft"
+_PERSIST_HINT: Final = "  # also add it to /etc/nftables.conf to make it permanent"
+
+
+def accept_before(blocker: Blocker, program: str, peer: str) -> str:
+    """Return the command that makes an exception to a rule. The rules ahead of it still apply."""
+    rule = blocker.rule
+    protocol, number = blocker.port
+    host = f" {rule.peer_option} {peer}" if rule.names_peers else ""
+    end = "--sport" if blocker.drops_replies else "--dport"
+    return (
+        f"{program} -I {rule.chain} {rule.number}{host} -p {protocol} {end} {number} -j ACCEPT"
+        "  # also add it where that rule is configured"
+    )
+
+
+def accept_forwarding(program: str, bridges: Sequence[str]) -> str:
+    """Return the command that leaves the filtering of Docker's bridges to Docker's own table."""
+    rules = (f"-A FORWARD {end} {quote_word(bridge)} -j ACCEPT" for bridge in bridges for end in ("-i", "-o"))
+    return "; ".join(f"{program} {rule}" for rule in rules)
+
+
+def allow_in_ufw(ports: Sequence[Port], *, denied_on: str) -> str:
+    """`denied_on` is the device on which a rule of the operator denies the ports; empty if none does."""
+    if not denied_on:
+        return "; ".join(f"ufw allow {number}/{protocol}" for protocol, number in ports)
+    # A plain `ufw allow` would come after that rule, or replace it.
+    return "; ".join(
+        f"ufw prepend allow in on {quote_word(denied_on)} to any port {number} proto {protocol}"
+        for protocol, number in ports
+    )
+
+
+def accept_bridges(dropping_chain: DroppingChain) -> str:
+    """Return the command that lets containers on one host reach each other."""
+    if dropping_chain.is_firewalld:
+        return _trust_devices((BRIDGE, f"{BRIDGE_PREFIX}+"))
+    if dropping_chain.is_iptables:
+        end = f" -o {BRIDGE}" if dropping_chain.is_leaving else ""
+        return f"{_insert_with_iptables(dropping_chain)} -i {BRIDGE}{end} -j ACCEPT"
+    if dropping_chain.family == "bridge":
+        return f"{dropping_chain.insert} meta ibrname {BRIDGE} accept{_PERSIST_HINT}"
+    both_ways = dropping_chain.is_leaving
+    rules = [
+        f"{dropping_chain.insert} 'iifname {name}{f' oifname {name}' if both_ways else ''} accept'"
+        for name in (BRIDGE, f'"{BRIDGE_PREFIX}*"')
+    ]
+    return "; ".join(rules) + _PERSIST_HINT
+
+
+def open_ports(dropping_chain: DroppingChain | None, ports: Sequence[Port], *, zone: str) -> str:
+    """Return the command that opens ports to other hosts.
+
+    `dropping_chain` is None outside nftables. `zone` is the firewalld zone of the device to other hosts.
+    """
+    if dropping_chain is None or dropping_chain.is_iptables:
+        return _accept_ports(_insert_with_iptables(dropping_chain), ports)
+    if dropping_chain.is_firewalld:
+        added = " ".join(f"--add-port={n}/{name}" for name, n in ports)
+        return _configure_firewalld(added, zone=zone)
+    return (
+        "; ".join(f"{dropping_chain.insert} {name} dport {number} accept" for name, number in ports)
+        + _PERSIST_HINT
+    )
+
+
+def accept_from(
+    devices: Sequence[str], port: Port, dropping_chain: DroppingChain | None, *, address: str, zone: str
+) -> str:
+    """Return the command that opens a port to local containers, whose packets arrive on these devices.
+
+    `address` is the one that they send to, and `zone` the firewalld zone that rejects them.
+    """
+    protocol, number = port
+    if dropping_chain is not None and dropping_chain.is_firewalld:
+        rule = f"rule family=ipv4 destination address={address} port port={number} protocol={protocol} accept"
+        return _configure_firewalld(f"--add-rich-rule='{rule}'", zone=zone)
+    if dropping_chain is None or dropping_chain.is_iptables:
+        insert = _insert_with_iptables(dropping_chain)
+        return "; ".join(_accept_ports(f"{insert} -i {device}", [port]) for device in devices)
+    rule = f"'iifname {{ {', '.join(devices)} }} {protocol} dport {number} accept'"
+    return f"{dropping_chain.insert} {rule}{_PERSIST_HINT}"
+
+
+def _trust_devices(devices: Sequence[str]) -> str:
+    return _configure_firewalld(" ".join(f"--zone=trusted --change-interface={device}" for device in devices))
+
+
+def _insert_with_iptables(dropping_chain: DroppingChain | None) -> str:
+    if dropping_chain is None:
+        return "iptables-legacy -I INPUT"
+    return f"{_NFT} -t {dropping_chain.table} -I {dropping_chain.base_chain}"
+
+
+def _configure_firewalld(change: str, *, zone: str = "") -> str:
+    if zone:
+        change = f"--zone={zone} {change}"
+    return f"firewall-cmd --permanent {change}; firewall-cmd {change}"
+
+
+def _accept_ports(command: str, ports: Sequence[Port]) -> str:
+    return "; ".join(f"{command} -p {name} --dport {number} -j ACCEPT" for name, number in ports)
