@@ -54,6 +54,8 @@ class FailureCode(StrEnum):
     RANGE_MISMATCH = "range-mismatch"
     SEED_MISMATCH = "seed-mismatch"
     ADDRESS_CONFLICT = "address-conflict"
+    #: The other end of ADDRESS_CONFLICT, as the peer reports it.
+    PEER_MUST_REJOIN = "peer-must-rejoin"
 
     #: An open TCP connection timed out.
     TIMEOUT = "timeout"
@@ -91,6 +93,7 @@ INCOMPATIBILITIES: Final = frozenset(
         FailureCode.RANGE_MISMATCH,
         FailureCode.SEED_MISMATCH,
         FailureCode.ADDRESS_CONFLICT,
+        FailureCode.PEER_MUST_REJOIN,
     }
 )
 

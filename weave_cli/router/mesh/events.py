@@ -28,6 +28,8 @@ class CloseConnection:
 
     conn_id: int
     failure: Failure
+    explanation: bytes = b""
+    """A BROADCAST message to send first, which tells the peer the reason."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -36,7 +36,7 @@ from weave_cli.router.mesh.membership import Membership
 from weave_cli.router.mesh.name_conflicts import read_since
 from weave_cli.router.mesh.outbox import Outbox
 from weave_cli.router.mesh.peers import Peer, PeerTable
-from weave_cli.router.mesh.rejections import PROBATION_S, Rejections
+from weave_cli.router.mesh.rejections import PROBATION_S, Rejections, explain_address_conflict
 from weave_cli.router.mesh.routes import Routes
 from weave_cli.router.mesh.topology import are_well_connected, sends_to_all, topology_features
 from weave_cli.router.wire.intro import Features
@@ -273,12 +273,18 @@ class MeshNode:
             is_brief = now - connection.introduced_at < PROBATION_S
             if is_brief and abs(connection.clock_skew_s) > CLOCK_SKEW_LIMIT_S:
                 failure = Failure.clock_skew(connection.clock_skew_s)
+            elif is_brief:
+                failure = (
+                    self.rejections.find_explanation(connection.remote, connection.introduced_at) or failure
+                )
             self._remove(connection, failure, now)
             self._membership.collect(now)
         self._do_due_work(now)
 
     def _close(self, connection: LocalConnection, failure: Failure, now: float) -> None:
-        self._events.append(CloseConnection(connection.conn_id, failure))
+        must_rejoin = failure.code is FailureCode.ADDRESS_CONFLICT
+        explanation = explain_address_conflict(self._local_peer.name, now) if must_rejoin else b""
+        self._events.append(CloseConnection(connection.conn_id, failure, explanation))
         self._remove(connection, failure, now)
 
     def _remove(self, connection: LocalConnection, failure: Failure, now: float) -> None:

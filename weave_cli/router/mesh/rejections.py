@@ -15,6 +15,7 @@ from weave_cli.base.connection_failures import Failure, FailureCode, MergeObstac
 from weave_cli.base.errors import RemoteProtocolError, UsageError
 from weave_cli.base.names import PeerName, format_peer_name, parse_peer_name
 from weave_cli.router.mesh.gossip import GossipData, Gossiper
+from weave_cli.router.wire.messages import Gossip, encode_gossip
 
 CHANNEL: Final = "rejections"
 
@@ -98,6 +99,12 @@ def _decode_side(row: object) -> MeshSide:
     raise ValueError("malformed mesh")
 
 
+def explain_address_conflict(us: PeerName, now: float) -> bytes:
+    """Return the broadcast by which this host reports itself: the others cannot see the conflict."""
+    failure = Failure("its addresses were taken over: run 'weave rejoin' there", FailureCode.PEER_MUST_REJOIN)
+    return encode_gossip(Gossip(CHANNEL, us, _Update({us: failure}).encode(now)))
+
+
 class Rejections(Gossiper):
     """Recent rejections by any router. `is_known` returns whether a peer is in the topology."""
 
@@ -116,6 +123,13 @@ class Rejections(Gossiper):
         for name, failure in update.failures.items():
             self._record(name, "", failure, now)
         return update
+
+    def find_explanation(self, name: PeerName, since: float) -> Failure | None:
+        """The reason that the peer has given for closing its connections, at this time or later."""
+        rejection = self._rejections.get(name)
+        if rejection is None or rejection.last_at < since:
+            return None
+        return rejection.failure if rejection.failure.code is FailureCode.PEER_MUST_REJOIN else None
 
     def is_recent(self, name: PeerName, now: float) -> bool:
         return name in self._rejections and now - self._rejections[name].last_at < _LIFETIME_S

@@ -249,6 +249,12 @@ class MeshRunner:
         if link := self._links.get(conn_id):
             link.close(failure)
 
+    def _explain_and_close(self, event: CloseConnection) -> None:
+        if link := self._links.get(event.conn_id):
+            self._overlays.end_connection(link.number)
+            link.send((Tag.BROADCAST, event.explanation))
+            link.close_soon(event.failure)
+
     def end_lost_connections(self, silent: frozenset[PeerName]) -> None:
         """Close connections to silent neighbours that cannot recover, so that they are redialled at once."""
         for link in [link for link in self._links.values() if link.peer in silent]:
@@ -292,8 +298,10 @@ class MeshRunner:
                         self.transport.dial(address, self._dial_failed)
                     else:
                         self._node.dial_failed(address, refusal, self._clock())
-                case CloseConnection(conn_id=conn_id, failure=failure):
+                case CloseConnection(conn_id=conn_id, failure=failure, explanation=b""):
                     self.close_connection(conn_id, failure)
+                case CloseConnection() as event:
+                    self._explain_and_close(event)
                 case PeersForgotten(names=names):
                     self._on_forgotten(names)
                 case RoutesChanged():

@@ -58,6 +58,10 @@ _ADVICE: Final[Mapping[FailureCode, Advice]] = {
     FailureCode.ADDRESS_CONFLICT: Advice(
         "other hosts own addresses that containers on this host use", "weave rejoin"
     ),
+    FailureCode.PEER_MUST_REJOIN: Advice(
+        "that host was restored from an old backup or removed, and uses addresses that others now own",
+        "# on that host: weave rejoin",
+    ),
     # An invitation works for members, which have no password file, and for hosts with a password.
     **dict.fromkeys(
         (*PASSWORD_FAILURES, FailureCode.DECRYPTION_FAILED),

@@ -3,7 +3,7 @@ from __future__ import annotations
 import pytest
 
 from tests.fakes.gossip import FakeWordChannel, words
-from tests.fakes.mesh_nodes import features_of
+from tests.fakes.mesh_nodes import features_of, make_node
 from tests.unit.router.mesh.node_driver import (
     UID,
     US,
@@ -15,11 +15,12 @@ from tests.unit.router.mesh.node_driver import (
     our_version,
     topology_message,
 )
-from weave_cli.base.connection_failures import SELF_CONNECTION, Failure, FailureCode
+from weave_cli.base.connection_failures import SELF_CONNECTION, Failure, FailureCode, PeerRejectedError
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName
 from weave_cli.router.mesh.dial_schedule import DirectTarget
 from weave_cli.router.mesh.events import CloseConnection, DataPending, Dial, PeersForgotten, RoutesChanged
+from weave_cli.router.mesh.gossip import Gossiper
 from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.mesh.topology_codec import decode_peers
 from weave_cli.router.wire.messages import Tag, Unicast, decode_gossip, encode_gossip, encode_unicast
@@ -337,3 +338,20 @@ def test_channel_sends_along_the_routes(node: MeshNode) -> None:
         (4, gossip_message(US, b"g")),
         (6, gossip_message(US, b"b")),
     ]
+
+
+def test_host_whose_addresses_were_taken_over_tells_its_peer(node: MeshNode) -> None:
+    class OutdatedRing(Gossiper):
+        def on_gossip(self, data: bytes, now: float) -> None:
+            raise PeerRejectedError(Failure("taken over", FailureCode.ADDRESS_CONFLICT))
+
+    restored = make_node(PeerName(2))
+    restored.open_channel("words", OutdatedRing())
+    add(restored, 1, US)
+    add(node, 1, 2)
+    restored.receive(1, Tag.GOSSIP, gossip_message(US, b"ring"), 0)
+    (closing,) = (event for event in events(restored) if isinstance(event, CloseConnection))
+    node.receive(1, Tag.BROADCAST, closing.explanation, 0)
+    node.connection_ended(1, Failure("connection reset by peer"), 0.3)
+    rejection = node.rejections.current(0.3)[PeerName(2)]
+    assert rejection.failure.code is FailureCode.PEER_MUST_REJOIN and rejection.ip
