@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import subprocess
+from pathlib import Path
 
 from tests.lab.hosts import Lab, LabHost
 
@@ -14,6 +15,10 @@ def copy_host(lab: Lab, source: LabHost, number: int) -> LabHost:
     """
     copy = lab.host(number)
     copy.power_off()
-    subprocess.run(["find", copy.disk, "-mindepth", "1", "-delete"], check=True)
-    subprocess.run(["cp", "-a", f"{source.disk}/.", copy.disk], check=True)
+    copy_disk(source.disk, copy.disk)
     return copy
+
+
+def copy_disk(source: Path, target: Path) -> None:
+    subprocess.run(["find", target, "-mindepth", "1", "-delete"], check=True)
+    subprocess.run(["cp", "-a", f"{source}/.", target], check=True)

@@ -86,9 +86,6 @@ def expand(
             choices = [(first, scope, module), (second, scope, module)]
         case ast.Name(name) | ast.Call(ast.Name(name)):
             choices = list(find_values(name, scope, module))
-        case ast.Attribute(_, "replacement" | "registration" as name):
-            addresses = parse(ROOT / "weave_cli/router_api/report/address_use.py")
-            choices = list(find_values(name, addresses, addresses))
         case _:
             choices = []
     return {text for choice in choices for text in expand(*choice, parents)} or {VALUE}

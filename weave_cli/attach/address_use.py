@@ -8,7 +8,7 @@ from contextlib import suppress
 from typing import Final
 
 from weave_cli.base.error_codes import NoticeCode
-from weave_cli.base.errors import UsageError
+from weave_cli.base.errors import RouterError, UsageError
 from weave_cli.base.names import BRIDGE, EXPOSE_OWNER, GLOBAL_DRIVER, MESH_DRIVER
 from weave_cli.base.reporter import Reporter
 from weave_cli.engine import lookup
@@ -18,6 +18,9 @@ from weave_cli.host.devices.guest import read_guest
 from weave_cli.host.netlink.netns import read_interfaces
 from weave_cli.net.addresses import Cidr, format_address, parse_address, parse_cidr
 from weave_cli.router_api.endpoints import list_network_entries
+from weave_cli.router_api.network_calls import list_host_copies
+from weave_cli.router_api.network_copies import CopyState
+from weave_cli.router_api.report.address_fixes import advise_on_replacement
 from weave_cli.router_api.report.address_use import (
     AddressSource,
     UnrecordedAddress,
@@ -25,6 +28,7 @@ from weave_cli.router_api.report.address_use import (
     find_shared,
     find_unrecorded,
 )
+from weave_cli.router_api.report.networks import NetworkProblem, to_problem
 from weave_cli.router_api.sync import RouterClient
 
 #: Time for a router without state to connect to its peers and claim addresses from them.
@@ -114,7 +118,7 @@ def warn_about_conflicts(
     for address, other in find_shared(sort_owners_first(api, used)):
         reporter.notice(
             f"WARNING: {address.user} and {other.user} have the same address {other.ip}.\n"
-            f"To give {other.user} another one: {other.replacement}",
+            f"To give {other.user} another one: {_advise(api, other)}",
             NoticeCode.UNCLAIMED,
         )
     for entry in list_unrecorded(client, api, used):
@@ -123,7 +127,7 @@ def warn_about_conflicts(
             reporter.notice(
                 f"WARNING: {address.user} has the address {address.ip},"
                 f" which is also in use on {entry.holder}.\n"
-                f"To give {address.user} another one: {address.replacement}",
+                f"To give {address.user} another one: {_advise(api, address)}",
                 NoticeCode.UNCLAIMED,
             )
     if pending:
@@ -133,6 +137,21 @@ def warn_about_conflicts(
             "Once they are connected, 'weave doctor' reports any duplicates.",
             NoticeCode.UNCLAIMED,
         )
+
+
+def _advise(api: RouterClient, used: UsedAddress) -> str:
+    return advise_on_replacement(used, api.read_report().get("IPAM"), _read_local_problems(api, used.network))
+
+
+def _read_local_problems(api: RouterClient, network: str) -> list[NetworkProblem]:
+    """Wait for the plugin's view of a shared network: this host may only just have learned of a change."""
+    deadline = time.monotonic() + _CLAIM_TIMEOUT_S
+    with suppress(RouterError):  # not a shared network
+        while network and (hosts := api.send(list_host_copies(network, is_local=True))):
+            if hosts[0]["state"] != CopyState.PENDING or time.monotonic() > deadline:
+                return [to_problem(network, hosts[0], is_local=True)]
+            time.sleep(_POLL_S)
+    return []
 
 
 def _wait_for_claims(api: RouterClient, addresses: Set[int], reporter: Reporter) -> Set[int]:

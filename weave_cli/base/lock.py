@@ -21,9 +21,12 @@ from weave_cli.base.host_files import on_host
 from weave_cli.base.reporter import Reporter
 
 _PATH: Final = Path("/run/weave.lock")
+#: The owner of the containers of `weave connectivity test`.
+CONNECTIVITY_TEST: Final = "connectivity test"
 
 _FLOCK: Final = struct.Struct("@hhqqi4x")  # struct flock: type, whence, start, length, process
 # From asm-generic/fcntl.h. A Python that was built with old headers does not have them.
+_F_OFD_GETLK = 36
 _F_OFD_SETLK = 37
 _F_OFD_SETLKW = 38
 _OWNER_BYTES: Final = 6
@@ -43,8 +46,22 @@ def owner_lock(owner: str, reporter: Reporter, *, path: Path | None = None) -> A
 
     It covers one byte of the host's lock file, so containers leave no lock files behind.
     """
-    offset = int.from_bytes(hashlib.sha256(owner.encode()).digest()[:_OWNER_BYTES], "big")
-    return _held(path, offset, reporter)
+    return _held(path, _find_offset(owner), reporter)
+
+
+def is_owner_locked(owner: str) -> bool:
+    """Whether a command holds this owner's lock. Does not take it."""
+    request = _FLOCK.pack(fcntl.F_WRLCK, os.SEEK_SET, _find_offset(owner), 1, 0)
+    try:
+        with on_host(_PATH).open("rb") as file:
+            kind, *_ = _FLOCK.unpack(fcntl.fcntl(file, _F_OFD_GETLK, request))
+    except FileNotFoundError:
+        return False
+    return bool(kind != fcntl.F_UNLCK)
+
+
+def _find_offset(owner: str) -> int:
+    return int.from_bytes(hashlib.sha256(owner.encode()).digest()[:_OWNER_BYTES], "big")
 
 
 @contextmanager

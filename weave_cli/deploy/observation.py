@@ -69,7 +69,7 @@ def find_component(client: Docker, name: str) -> OurContainer | None:
 def describe_foreign(container: OurContainer) -> own_containers.NameInUseError:
     return own_containers.NameInUseError(
         f"container {container.name} was not created by weave (image {container.image})",
-        hint=f"Remove it with the program that created it, or with 'docker rm -f {container.name}'.",
+        hint=f"Rename it: docker rename {container.name} {container.name}-old",
     )
 
 

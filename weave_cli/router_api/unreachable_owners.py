@@ -34,7 +34,10 @@ def describe_unreachable_owners(hosts: Sequence[str]) -> str:
 
 
 def describe_remedy(host: str) -> str:
-    return f"bring {host} back (only if it is permanently gone, run 'weave rmpeer {host}')"
+    return (
+        f"bring {host} back (only if it is permanently gone, run 'weave rmpeer {host}',"
+        f" or in an encrypted mesh 'weave revoke {host}')"
+    )
 
 
 def _read_hosts(response: Response) -> list[str]:

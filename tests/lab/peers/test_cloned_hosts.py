@@ -73,7 +73,7 @@ def test_removed_host_rejoins_with_its_containers(two_hosts: tuple[LabHost, LabH
     until(lambda: "taken over" in host1.run("weave rmpeer host2"), 20, "host2 is removed")
     host1.run(f"docker run --net=weave --ip {lost} -d --init busybox sleep 1d")
     host2.run("docker start weave")
-    until(lambda: "host1) has taken over" in host2.run("weave status"), 60, "host2 reports the takeover")
+    until(lambda: "host1 has taken over" in host2.run("weave status"), 60, "host2 reports the takeover")
     output = host2.sh("weave doctor").stdout
     assert "fix: weave rejoin" in output and "rmpeer" not in output
     assert "run 'weave rejoin' here" in host2.sh("docker run --rm --net=weave busybox true").stderr

@@ -40,6 +40,28 @@ def test_rmpeer_gets_the_peer_name_unless_the_nickname_is_harmless(nickname: str
         assert fix.endswith(f": weave rmpeer {argument}")
 
 
+@pytest.mark.parametrize(
+    ("members", "command"),
+    [
+        ({OWNER: "host7"}, "weave revoke host7"),
+        ({OWNER: "host7", "7a:42:00:00:ff:fe": "host7"}, f"weave revoke {OWNER}"),
+        ({"7a:42:00:00:ff:fe": "host7"}, "weave rmpeer host7"),  # already revoked, or Weave Net
+    ],
+)
+def test_dead_member_is_to_be_revoked(members: dict[str, str], command: str) -> None:
+    report = mesh_report(2, gone=["host7"])
+    router = report["Router"]
+    router["UnreachablePeers"] = [
+        {"Name": OWNER, "NickName": "host7", "Address": "", "Seconds": GONE_AFTER_S, "Refusal": ""}
+    ]
+    router["Members"] = [
+        {"Key": "", "Name": name, "NickName": nickname, "Joined": 0, "InvitedBy": "", "IsInMesh": False}
+        for name, nickname in members.items()
+    ]
+    (finding,) = check_allocator(report["IPAM"], members=router["Members"])
+    assert finding.fix.endswith(command) and list_hosts(report)[0].fix.endswith(command)
+
+
 def test_owners_with_the_same_nickname_are_distinguished() -> None:
     ipam = mesh_report(2, gone=["twin", "twin"])["IPAM"]
     assert ipam["Entries"]
@@ -68,7 +90,7 @@ def test_comment_of_a_firewall_rule_is_not_expanded() -> None:
         has_bridge=False,
     )
     *_, finding = check_firewall(state)
-    assert finding.fix.endswith("""--comment '$(reboot) "now"' -j DROP""")
+    assert finding.fix and "reboot" not in finding.fix
 
 
 def test_path_of_the_password_file_is_one_argument(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -13,7 +13,7 @@ from weave_cli.base.errors import RouterError, UsageError
 from weave_cli.base.host_files import on_host
 from weave_cli.base.host_port import parse_host_port, split_host_port
 from weave_cli.base.plan import PlannedAction
-from weave_cli.base.settings import read_settings
+from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli.commands.connect_result import wait_for_result
 from weave_cli.cli.commands.dry_run import plan_takeover
 from weave_cli.cli.framework.output_options import get_output, print_dry_run, report_no_effect
@@ -85,9 +85,21 @@ def rmpeer(*, peers: tuple[str, ...], dry_run: bool) -> int:
             if count == 0:
                 reason = f"no other host named {peer} owns addresses; see 'weave status ipam'."
                 statuses.append(report_no_effect(reason))
+            _warn_about_membership(peer, settings)
             takeovers.append({"peer": peer, "message": message, "error": None})
     output.emit("Takeovers", {"takeovers": takeovers})
     return max(statuses)
+
+
+def _warn_about_membership(peer: str, settings: Settings) -> None:
+    with suppress(RouterError):  # the takeover has succeeded
+        for member in read_report(settings)["Router"].get("Members", ()):
+            if peer in (member["Name"], member["NickName"]) and not member["IsInMesh"]:
+                get_output().notice(
+                    f"{member['NickName'] or peer} is still a member of the encrypted mesh."
+                    f" To lock it out: weave revoke {member['Name']}",
+                    NoticeCode.NOTE,
+                )
 
 
 def prime() -> None:

@@ -81,7 +81,8 @@ def _find_address(settings: Settings) -> str:
         if address.startswith("unix://") and not settings.endpoint.is_socket:
             raise RouterError(
                 f"The proxy listens at {address} only, which other hosts cannot reach.",
-                hint="Give it a port: 'weave stop-proxy', then 'weave launch-proxy -H tcp://IP:12375'.",
+                hint="Give it a port that requires client certificates:"
+                " weave relaunch -H tcp://IP:12375 --tlsverify --tlscacert CA --tlscert CERT --tlskey KEY",
                 code=Code.PROXY_ABSENT,
             )
         return address

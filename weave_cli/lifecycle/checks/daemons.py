@@ -118,7 +118,7 @@ def check_name(state: HostState, component: Component, *, is_service: bool) -> N
         kind = "another running container" if other.is_running else "another container"
         raise own_containers.NameInUseError(
             f"cannot launch the {component}: there is {kind} named {other.name} (image {other.image})",
-            hint=f"Rename or remove it: docker rm -f {other.name}",
+            hint=f"Rename it: docker rename {other.name} {other.name}-old",
         )
 
 
@@ -219,7 +219,7 @@ def _check_network(client: Docker, name: str) -> None:
     ):
         raise own_containers.NameInUseError(
             f"cannot launch the plugin: a network named {name} already exists (driver {network['Driver']})",
-            hint=f"Remove it: docker network rm {name}. Or choose another name with --mesh-network-name.",
+            hint=f"Choose another name with --mesh-network-name. If it is unused: docker network rm {name}",
         )
 
 
@@ -235,7 +235,7 @@ def check_swarm(client: Docker) -> None:
     if existing is not None and existing.version is None:
         raise own_containers.NameInUseError(
             f"plugin {SWARM_DRIVER} already exists and was not created by weave",
-            hint=f"Remove it: docker plugin rm -f {SWARM_DRIVER}",
+            hint=f"If it is unused: docker plugin rm -f {SWARM_DRIVER}",
         )
 
 

@@ -50,29 +50,6 @@ class UsedAddress:
     def user(self) -> str:
         return f"container {self.container}" if self.container else "this host"
 
-    @property
-    def replacement(self) -> str:
-        """The commands that replace the address with another one."""
-        match self.assigned_by:
-            case AddressSource.ATTACH:
-                return f"weave detach {self.cidr} {self.container} && weave attach {self.container}"
-            case AddressSource.EXPOSE:
-                return f"weave hide {self.cidr} && weave expose"
-        if self.is_fixed:
-            names = f"{self.network} {self.container}"
-            return f"docker network disconnect {names} && docker network connect {names}"
-        return f"docker restart {self.container}"
-
-    @property
-    def registration(self) -> str:
-        """The command that registers the address with the router."""
-        match self.assigned_by:
-            case AddressSource.ATTACH:
-                return f"weave attach {self.cidr} {self.container}"
-            case AddressSource.EXPOSE:
-                return f"weave expose {self.cidr}"
-        return f"docker restart {self.container}"
-
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class UnrecordedAddress:

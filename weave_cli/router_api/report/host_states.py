@@ -43,7 +43,7 @@ from weave_cli.router_api.report.report_states import (
     describe_storage,
     find_lease,
     find_ring_state,
-    identify_owner,
+    format_removal,
     list_owners,
 )
 from weave_cli.router_api.report.reports import (
@@ -98,6 +98,7 @@ _REFUSALS: Final = {
     FailureCode.PEER_NOT_ADMITTED: "it was revoked, or needs an invitation",
     FailureCode.NAME_CONFLICT: "two hosts have the same peer name",
     FailureCode.ADDRESS_CONFLICT: "both hosts claim the same addresses",
+    FailureCode.PEER_MUST_REJOIN: "its addresses were taken over",
     FailureCode.RANGE_MISMATCH: "it has another --ipalloc-range",
     FailureCode.SEED_MISMATCH: "it belongs to another mesh",
 }
@@ -161,7 +162,8 @@ class _Evidence:
     connection: LocalConnection | None = None
     target: LocalConnection | None = None
     relay: str = ""
-    rmpeer_argument: str = ""
+    removal: str = ""
+    """The command that removes the host; empty unless it owns addresses."""
     refusal: Failure = NO_FAILURE
     silent_s: int | None = None
     absent_s: int | None = None
@@ -290,7 +292,7 @@ def _list_peers(report: Report) -> list[_Evidence]:
                 host=host,
                 connection=live.get(name),
                 relay=members.get(hops[name], "") if hops.get(name, name) != name else "",
-                rmpeer_argument=identify_owner(owner, owners.values()) if owner else name,
+                removal=format_removal(owner, owners.values(), router.get("Members", ())) if owner else "",
                 refusal=find_refusal(absent[name]) if name in absent else NO_FAILURE,
                 silent_s=silent[name]["Seconds"] if name in silent else None,
                 absent_s=absent[name]["Seconds"] if name in absent else None,
@@ -429,10 +431,7 @@ def _assess_absent(host: Host, evidence: _Evidence, router: Router) -> Host:
     if (seconds or 0) >= GONE_AFTER_S:
         state = HostState.GONE
         if host.owned:
-            fix = (
-                "# start it, or if it never comes back, on one host only:"
-                f" weave rmpeer {evidence.rmpeer_argument}"
-            )
+            fix = f"# start it, or if it never comes back, on one host only: {evidence.removal}"
     if evidence.lease is not None:
         fix = f"# wait: {describe_removal(evidence.lease)}"
     return replace(

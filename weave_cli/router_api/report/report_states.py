@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from enum import StrEnum
@@ -101,6 +101,15 @@ def identify_owner(owner: Owner, owners: Iterable[Owner]) -> str:
     is_shared = any(other.nickname == owner.nickname and other.name != owner.name for other in owners)
     is_safe = is_plain_word(owner.nickname) and ":" not in owner.nickname
     return owner.nickname if is_safe and not is_shared else owner.name
+
+
+def format_removal(owner: Owner, owners: Iterable[Owner], members: Sequence[Member]) -> str:
+    """The command that removes a host for good. `weave rmpeer` would leave a member its access."""
+    argument = identify_owner(owner, owners)
+    if all(member["Name"] != owner.name for member in members):
+        return f"weave rmpeer {argument}"
+    namesakes = {member["Name"] for member in members if member["NickName"] == argument}
+    return f"weave revoke {argument if namesakes == {owner.name} else owner.name}"
 
 
 def list_owners(ipam: Ipam, own_name: str) -> list[Owner]:

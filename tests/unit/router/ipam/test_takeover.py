@@ -42,7 +42,7 @@ def test_removed_host_allocates_nothing_until_it_rejoins(
     host1, host2 = hosts
     first, second = (address_of(host2, host2.allocate(ident)) for ident in ("first", "second"))
     remove_and_return(mesh, host1, host2)
-    reason = "7a:00:00:00:00:08 (host8) has taken over addresses of this host: run 'weave rejoin' here"
+    reason = "host8 has taken over addresses of this host: run 'weave rejoin' here"
     assert (
         host2.answers[host2.allocate("third")]
         == host2.answers[host2.claim("third", "10.32.0.60/26")]

@@ -16,6 +16,7 @@ from weave_cli.cli.doctor.checks.containers import check_addresses
 from weave_cli.cli.doctor.findings import Verdict
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.router_api.allocation_pause import is_allocation_paused, pause_allocation
+from weave_cli.router_api.report.address_fixes import advise_on_replacement
 from weave_cli.router_api.report.address_use import AddressSource, UsedAddress, find_shared, find_unrecorded
 from weave_cli.router_api.report.reports import Ipam
 from weave_cli.router_api.sync import RouterClient
@@ -105,6 +106,19 @@ def test_doctor_shows_how_to_replace_an_address(use: UsedAddress, command: str) 
     (finding,) = check_addresses([use], list(find_unrecorded([use], {}, _DIVIDED, _US, outside={})))
     assert (finding.verdict, finding.fix) == (Verdict.FAILURE, command)
     assert "10.32.0.5, which belongs to host1" in finding.message
+
+
+def test_replacement_stays_in_the_subnet() -> None:
+    use = used("10.32.0.5/30", assigned_by=AddressSource.ATTACH)
+    assert advise_on_replacement(use, _DIVIDED, ()).endswith("weave attach net:10.32.0.4/30 web")
+
+
+def test_outdated_network_is_replaced_before_a_container_starts_again() -> None:
+    problem = {"Network": "shop", "IsLocal": True, "State": "blocked", "Containers": ["db", "web"]}
+    use = used("10.32.0.5/24", network="shop")
+    fix = "docker stop db web && weave network wait shop; docker start db web"
+    assert advise_on_replacement(use, _DIVIDED, [problem]) == fix
+    assert advise_on_replacement(use, _DIVIDED, [{**problem, "IsLocal": False}]) == "docker restart web"
 
 
 def test_doctor_accepts_recorded_addresses() -> None:

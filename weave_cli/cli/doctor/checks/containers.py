@@ -34,7 +34,14 @@ from weave_cli.host.devices.guest_mtu import LargerMtu, find_larger_mtus
 from weave_cli.host.devices.veth import is_link_present
 from weave_cli.host.netlink.netns import read_interfaces
 from weave_cli.net.addresses import Cidr, format_address, parse_cidr
+from weave_cli.router_api.report.address_fixes import (
+    advise_on_registration,
+    advise_on_replacement,
+    format_container_restart,
+)
 from weave_cli.router_api.report.address_use import UnrecordedAddress, UsedAddress, find_shared
+from weave_cli.router_api.report.networks import NetworkProblem
+from weave_cli.router_api.report.reports import Ipam
 from weave_cli.router_api.sync import RouterClient
 
 #: Name prefix of the host ends of weave's veth pairs.
@@ -47,16 +54,17 @@ def check_containers(context: CheckContext) -> Iterator[Finding]:
     with_network = [container for container in running if container.has_own_network]
     yield from check_mtus(with_network)
     yield from check_interfaces(with_network)
+    problems = context.report.get("NetworkProblems", ()) if context.report else ()
     unrecorded: Sequence[UnrecordedAddress] = ()
     used: Sequence[UsedAddress] = ()
     if context.ipam:
         used = list_used(client)
         api = RouterClient(context.settings.http_address)
         unrecorded = list_unrecorded(client, api, used)
-        yield from check_addresses(sort_owners_first(api, used), unrecorded)
+        yield from check_addresses(sort_owners_first(api, used), unrecorded, context.ipam, problems)
     explained = {entry.used.container for entry in unrecorded}
     yield from _check_endpoints(
-        client, [container for container in with_network if container.name not in explained]
+        client, [container for container in with_network if container.name not in explained], problems
     )
     yield from check_duplicates(context, used, reported={entry.used.cidr.address for entry in unrecorded})
     yield from check_docker_ipam(context)
@@ -125,7 +133,10 @@ def check_interfaces(containers: Sequence[RunningContainer]) -> Iterable[Finding
 
 
 def check_addresses(
-    used: Sequence[UsedAddress], unrecorded: Sequence[UnrecordedAddress]
+    used: Sequence[UsedAddress],
+    unrecorded: Sequence[UnrecordedAddress],
+    ipam: Ipam | None = None,
+    problems: Sequence[NetworkProblem] = (),
 ) -> Iterator[Finding]:
     code = "containers.address"
     shared = tuple(find_shared(used))
@@ -134,7 +145,7 @@ def check_addresses(
             code,
             f"{address.user} and {other.user} have the same address {address.ip}",
             why="connections may reach either of them",
-            fix=other.replacement,
+            fix=advise_on_replacement(other, ipam, problems),
         )
     for entry in unrecorded:
         address = entry.used
@@ -143,20 +154,22 @@ def check_addresses(
                 code,
                 f"the router does not know that {address.user} has the address {address.ip}",
                 why="it may allocate the address to another container",
-                fix=address.registration,
+                fix=advise_on_registration(address, problems),
             )
         else:
             yield failure(
                 code,
                 f"{address.user} has the address {address.ip}, which belongs to {entry.holder}",
                 why="a container on that host may have the same address, and connections may reach either",
-                fix=address.replacement,
+                fix=advise_on_replacement(address, ipam, problems),
             )
     if used and not shared and not unrecorded:
         yield ok(code, f"{format_count(len(used), 'address')} in use, all recorded by the router")
 
 
-def _check_endpoints(client: Docker, containers: Sequence[RunningContainer]) -> Iterator[Finding]:
+def _check_endpoints(
+    client: Docker, containers: Sequence[RunningContainer], problems: Sequence[NetworkProblem]
+) -> Iterator[Finding]:
     """Find containers that Docker lists on one of our networks, although their interface is gone."""
     ours = {net.id for net in list_driver_networks(client) if net.driver in (MESH_DRIVER, GLOBAL_DRIVER)}
     for container in containers:
@@ -177,7 +190,7 @@ def _check_endpoints(client: Docker, containers: Sequence[RunningContainer]) -> 
                         f"container {container.name} has lost its interface"
                         f" on network {endpoint.network_name}",
                         why=f"it is unreachable at {endpoint.address}",
-                        fix=f"docker restart {container.name}",
+                        fix=format_container_restart(container.name, endpoint.network_name, problems),
                     )
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterator
+from collections.abc import Container, Iterator, Sequence
 
 from weave_cli.base.plurals import format_count
 from weave_cli.cli.doctor.checks.reserves import check_reserves
@@ -23,10 +23,10 @@ from weave_cli.router_api.report.report_states import (
     describe_storage,
     find_lease,
     find_ring_state,
-    identify_owner,
+    format_removal,
     list_owners,
 )
-from weave_cli.router_api.report.reports import Ipam, PauseCode, Storage
+from weave_cli.router_api.report.reports import Ipam, Member, PauseCode, Storage
 
 
 def check_daemons(context: CheckContext) -> Iterator[Finding]:
@@ -70,7 +70,11 @@ def check_daemons(context: CheckContext) -> Iterator[Finding]:
         yield from check_managed(managed, is_ready=managed.is_enabled and is_swarm_plugin_listening())
     if context.ipam:
         hosts = list_hosts(context.report) if context.report else []
-        yield from check_allocator(context.ipam, may_run={host.key for host in hosts if host.may_run})
+        yield from check_allocator(
+            context.ipam,
+            may_run={host.key for host in hosts if host.may_run},
+            members=context.report["Router"].get("Members", ()) if context.report else (),
+        )
     if context.report:
         yield from check_reserves(context.report)
         yield check_storage(context.report.get("Storage"))
@@ -91,7 +95,7 @@ def _check_daemon(
             code,
             f"the name {name} is taken by a container that weave did not create",
             why=f"{daemon} cannot be launched",
-            fix=f"docker rename {name} {name}-old  # or: docker rm -f {name}",
+            fix=f"docker rename {name} {name}-old",
         )
         return
     supervisor, kind = ("systemd", "service") if container.is_service else ("Docker", "container")
@@ -120,7 +124,7 @@ def _check_daemon(
             f"{code}-restarts",
             f"{supervisor} has restarted {kind} {name} {format_count(container.restart_count, 'time')}",
             why="it crashed; see its log",
-            fix=log,
+            fix=f"{log}  # once the cause is fixed, reset the count: {restart}",
         )
 
 
@@ -152,19 +156,23 @@ def check_managed(plugin: ManagedPlugin, *, is_ready: bool) -> Iterator[Finding]
         yield ok(code, f"the swarm plugin ({name}) is running")
 
 
-def check_allocator(ipam: Ipam, *, may_run: Container[str] = ()) -> Iterator[Finding]:
+def check_allocator(
+    ipam: Ipam, *, may_run: Container[str] = (), members: Sequence[Member] = ()
+) -> Iterator[Finding]:
     """Check the state of the address allocator.
 
     `may_run` names peers that are unreachable because of a refusal, which connections.py reports.
     """
     state = find_ring_state(ipam)
     code = "daemons.addresses"
+    # While other hosts are away, `weave revoke` alone does not free a member's addresses.
+    remove = "weave rmpeer HOST && weave revoke HOST" if members else "weave rmpeer HOST"
     if "Refusal" in ipam and ipam.get("HasLapsed"):
         yield failure(
             code,
             f"no addresses are allocated: {ipam['Refusal']}",
             why="they could be duplicates",
-            fix="# reconnect these hosts, or for each that is permanently gone: weave rmpeer HOST",
+            fix=f"# reconnect these hosts, or for each that is permanently gone: {remove}",
         )
         return
     if "Refusal" in ipam:
@@ -180,7 +188,7 @@ def check_allocator(ipam: Ipam, *, may_run: Container[str] = ()) -> Iterator[Fin
         # This host's view of the owners may be outdated, so do not suggest 'weave rmpeer'.
         fix = "# wait a minute, or add another host with 'weave connect'"
         if ipam["Pause"] == PauseCode.INTERRUPTED_MERGE:  # only the host that led the merge knows its outcome
-            fix = "weave status ipam  # start the unreachable host; if it is gone, run 'weave rmpeer'"
+            fix = f"weave status ipam  # start the unreachable host, or if it is gone: {remove}"
         yield warning(
             code,
             f"addresses cannot be allocated yet: {describe_pause(ipam['Pause'])}",
@@ -204,8 +212,8 @@ def check_allocator(ipam: Ipam, *, may_run: Container[str] = ()) -> Iterator[Fin
         yield ok(code, f"address allocation: {labels.get(state, state)}")
     owners = list_owners(ipam, "")
     for owner in (owner for owner in owners if not owner.is_reachable):
-        takeover = f"weave rmpeer {identify_owner(owner, owners)}"
-        fix = f"# start it again, or if it is permanently gone, on one host only: {takeover}"
+        removal = format_removal(owner, owners, members)
+        fix = f"# start it again, or if it is permanently gone, on one host only: {removal}"
         if owner.name in may_run:
             fix = "# fix the refused connection: its containers may still use these addresses"
         elif lease := find_lease(ipam, owner.name):

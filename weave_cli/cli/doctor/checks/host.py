@@ -120,9 +120,9 @@ def check_ports(context: CheckContext) -> Iterator[Finding]:
         elif is_kernel_socket or (process is not None and _is_router_process(process.pid, context)):
             yield ok(code, f"{label} is in use by the router")
         else:
-            then = f" && {restart}" if context.router_runs else ""
-            stop = f"kill {process.pid}{then}  #" if process else f"# stop that program{then},"
-            if str(owner).startswith(PORT_PUBLISHERS):  # killing dockerd would stop all containers
+            then = f" and run '{restart}'" if context.router_runs else ""
+            stop = f"# stop that program{then},"
+            if str(owner).startswith(PORT_PUBLISHERS):  # stopping dockerd would stop all containers
                 stop = f"# publish the container's port on another address or port{then},"
             elif advice := advise_on_dnsmasq(needed, str(owner)):
                 stop = f"# {advice}{then},"
@@ -200,7 +200,7 @@ def _advise_on_removal(host: str, device: str) -> str:
     if not (network := find_network_id(device)):
         return ""
     where = "" if host == _THIS_HOST else f"on {quote_word(host)}, "
-    return f"docker network rm {network}  # {where}then create it with another --subnet"
+    return f"# {where}create that network again with another --subnet, after: docker network rm {network}"
 
 
 def _advise_on_range(context: CheckContext, taken: Sequence[Cidr]) -> str:
@@ -212,5 +212,8 @@ def _advise_on_range(context: CheckContext, taken: Sequence[Cidr]) -> str:
             return f"weave launch {option}  # plus your other options, with the same range on all hosts"
         if context.config.get("router", "--ipalloc-default-subnet"):
             option += " --unset ipalloc-default-subnet"
-        return f"{START_OVER} --force {option}  # on all hosts, after removing their containers"
+        return (
+            f"{START_OVER} --force {option}"
+            "  # on all hosts, after removing their containers; then create the shared networks again"
+        )
     return "# all hosts need an --ipalloc-range that overlaps with no route"

@@ -4,26 +4,36 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterable, Iterator, Sequence
-from typing import Final
 
 from weave_cli.base.escaping import quote_word
+from weave_cli.base.lock import CONNECTIVITY_TEST, is_owner_locked
 from weave_cli.base.names import BRIDGE, HOST_LINK_PREFIX, TEST_LABEL
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, failure, ok, warning
+from weave_cli.engine.client import Docker
+from weave_cli.engine.facts import read_row_name
 from weave_cli.engine.lookup import list_container_rows
 from weave_cli.host.netlink.links import Link, list_links
 from weave_cli.net.networks import AUTOMATIC
 
-_GO_DEVICES: Final = ("datapath", "vethwe-")
-
 
 def check_leftovers(context: CheckContext) -> Iterable[Finding]:
-    rows = list_container_rows(context.docker, all=True, filters={"label": TEST_LABEL})
-    links = list_links()
-    findings = find_leftovers(
-        links, [row["Names"][0].removeprefix("/") for row in rows], is_launched=context.is_launched
-    )
+    abandoned = _list_abandoned(context.docker)
+    findings = find_leftovers(list_links(), abandoned, is_launched=context.is_launched)
     return list(findings) or [ok("leftovers.none", "no leftovers found")]
+
+
+def _list_abandoned(client: Docker) -> list[str]:
+    """Return the containers of connectivity tests that no longer run."""
+
+    def list_names() -> set[str]:
+        return set(map(read_row_name, list_container_rows(client, all=True, filters={"label": TEST_LABEL})))
+
+    names = list_names()
+    if not names or is_owner_locked(CONNECTIVITY_TEST):
+        return []
+    # Their test may have ended since they were listed.
+    return sorted(names & list_names())
 
 
 def find_leftovers(
@@ -39,12 +49,13 @@ def find_leftovers(
                 why="left by an interrupted command; harmless unless many accumulate",
                 fix=f"ip link del {quote_word(link.name)}",
             )
-        elif link.name.startswith(_GO_DEVICES):
+        elif link.name == "datapath" or link.name.startswith("vethwe-"):
             yield failure(
                 "leftovers.foreign",
                 f"network device {link.name} belongs to another weave router",
                 why="the routers cannot run at the same time",
-                fix=f"ip link del {quote_word(link.name)}  # or run 'weave reset' with that installation",
+                fix="# run 'weave reset' with that installation, or if it is gone:"
+                f" ip link del {quote_word(link.name)}",
             )
         elif link.name == BRIDGE and not is_launched and link.index not in in_use:
             yield warning(

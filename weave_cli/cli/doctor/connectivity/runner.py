@@ -10,7 +10,7 @@ from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import UsageError, WeaveError
 from weave_cli.base.escaping import escape_line, quote_word
 from weave_cli.base.host_port import host_of
-from weave_cli.base.lock import owner_lock
+from weave_cli.base.lock import CONNECTIVITY_TEST, owner_lock
 from weave_cli.base.names import image_name
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
@@ -47,7 +47,6 @@ from weave_cli.router_api.sync import RouterClient
 
 #: Docker's own DNS server on user-defined networks.
 _DOCKER_DNS: Final = "127.0.0.11"
-_LOCK: Final = "connectivity test"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -79,7 +78,7 @@ def run_test(
     if "DNS" in report:
         domain = report["DNS"]["Domain"]
         dns = host_of(report["DNS"]["Address"])
-    with owner_lock(_LOCK, reporter):
+    with owner_lock(CONNECTIVITY_TEST, reporter):
         leftovers = remove_test_containers(client)
         if leftovers:
             reporter.notice(

@@ -89,9 +89,9 @@ def test_ranges(
     mocker.patch.object(host, "list_routes", return_value=[(parse_cidr(route), "br-0123456789ab")])
     (finding,) = check_ranges(make_context(report=report))
     assert list_problems([finding]) == expected
-    assert finding.fix.startswith("docker network rm 0123456789ab") == (
-        f"the route {route}" in finding.message
-    )
+    command, _, remark = finding.fix.partition("#")
+    assert "docker network rm" not in command
+    assert ("docker network rm 0123456789ab" in remark) == (f"the route {route}" in finding.message)
 
 
 def test_route_that_overlaps_with_a_shared_network_is_found(

@@ -1,0 +1,86 @@
+"""Advice about other hosts: one that is dead, restored from a snapshot, or not connected directly."""
+
+from __future__ import annotations
+
+import re
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from tests.advice import covers
+from tests.lab.checks import until, wait_for_ping
+from tests.lab.copies import copy_disk
+from tests.lab.doctor.test_fixes import diagnose, find_fix
+from tests.lab.hosts import LabHost
+from tests.lab.operations import address, report, start, wait_for_connections
+from weave_cli.router_api.report.host_states import list_hosts
+
+pytestmark = [pytest.mark.lab, pytest.mark.night, pytest.mark.timeout(900)]
+
+_LIMIT_S = 240
+
+
+def test_dead_member_is_revoked(two_hosts: tuple[LabHost, LabHost]) -> None:
+    first, second = two_hosts
+    first.run("weave launch-router --encrypt", timeout=_LIMIT_S)
+    second.run(f"weave launch-router --join {first.run('weave invite -q')} && weave expose", timeout=_LIMIT_S)
+    second.run("docker stop weave")
+    command = find_fix(first, "owns addresses but is unreachable").rpartition(": ")[2]
+    assert command == "weave revoke host2"
+    first.run(command)
+    assert [member["NickName"] for member in report(first)["Router"]["Members"]] == ["host1"]
+    until(lambda: "host2" not in str(diagnose(first)), 60, "doctor no longer names the host")
+
+
+def test_restored_host_with_an_outdated_network(two_hosts: tuple[LabHost, LabHost], tmp_path: Path) -> None:
+    first, second = two_hosts
+    create = "weave network create --subnet 10.48.0.0/24"
+    second.run(f"weave launch --proxy=false && {create} shop", timeout=_LIMIT_S)
+    taken = start(second, "web", "--net=shop --restart=always")
+    second.power_off()
+    copy_disk(second.disk, tmp_path)
+    second.boot()
+
+    # After the snapshot, a host joins and gets the container's address, and the network becomes internal.
+    first.run("weave launch --proxy=false $HOST2", timeout=_LIMIT_S)
+    until(lambda: first.run("weave network wait shop") == "", 90, "the new host has the network")
+    second.run("docker rm -f web")
+    first.run(f"weave network rm shop && {create} --internal shop", timeout=_LIMIT_S)
+    first.run(f"docker create --init --name new --net=shop --ip {taken} busybox sleep 1d")
+    until(lambda: first.run("docker start new"), 60, "the address is released")
+
+    first.run("docker stop weave")
+    second.power_off()
+    copy_disk(tmp_path, second.disk)
+    subprocess.run(["find", tmp_path, "-mindepth", "1", "-delete"], check=True)
+    second.boot()
+    until(lambda: address(second, "web") == taken, 90, "the container has its old address")
+    first.run("docker start weave")
+
+    until(lambda: "host1 has taken over" in second.run("weave status"), 90, "the restored host names host1")
+    reason = "its addresses were taken over"
+    until(lambda: [host.reason for host in list_hosts(report(first))] == [reason], 90, "host1 knows why")
+    command = find_fix(first, "restored from an old backup").removeprefix("# on that host: ")
+    output = second.run(f"{command} 2>&1", timeout=_LIMIT_S)
+    second.run(re.search("To give container web another one: (.*)", output)[1], timeout=_LIMIT_S)
+    assert address(second, "web") != taken
+    wait_for_ping(second, "web", taken)
+    for host in two_hosts:
+        until(lambda host=host: all(row["verdict"] == "note" for row in diagnose(host)), 90, "all is well")
+
+
+@covers("status: no direct connection")
+def test_relayed_host_is_connected(three_hosts: tuple[LabHost, LabHost, LabHost]) -> None:
+    first, second, third = three_hosts
+    first.run("weave launch-router --no-discovery", timeout=_LIMIT_S)
+    for host in (second, third):
+        host.run("weave launch-router --no-discovery $HOST1", timeout=_LIMIT_S)
+
+    def list_fixes() -> list[str]:
+        return [host.fix for host in list_hosts(report(second)) if host.reason == "no direct connection"]
+
+    (fix,) = until(list_fixes, 60, "the third host is relayed")
+    second.run(fix)
+    wait_for_connections(second, 2)
+    assert not list_fixes()
