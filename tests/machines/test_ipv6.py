@@ -39,7 +39,7 @@ def test_doctor_opens_the_firewall_for_ipv6(lab: Lab, machine: Machine, peer: La
     fixes = {code: fix for code, fix in find_problems(machine).items() if code.startswith("firewall.")}
     assert set(fixes) == {"firewall.policy", *(["firewall.bridge"] * has_filter)}
     for fix in fixes.values():
-        machine.run(fix)
+        machine.run(fix.rpartition("for all of them: ")[2])  # that choice is left to the operator
     peer.run("weave launch --ipv6 $HOST1_IPV6", timeout=300)
     check_connectivity(machine, peer, "-6")
 

@@ -149,7 +149,8 @@ class RingPeer(Gossiper):
         takeover = self._pool.takeover
         if (refusal := self._refusal()) is not None or takeover is None:
             return refusal or (self.lease.refusal() if self.lease else None)
-        return f"{self.label(takeover.owner)} has taken over addresses of this host: run 'weave rejoin' here"
+        owner = self._nicknames.identify(takeover.owner)
+        return f"{owner} has taken over addresses of this host: run 'weave rejoin' here"
 
     @property
     def ring(self) -> Ring:
@@ -194,7 +195,10 @@ class RingPeer(Gossiper):
 
     def peers_forgotten(self, names: Iterable[PeerName]) -> None:
         """Drop the nicknames of peers that left the mesh and own nothing."""
-        self._nicknames.forget(names, keep=self._pool.ring.owners())
+        # An outdated ring may lack the peer that has taken over our addresses.
+        takeover = self._pool.takeover
+        new_owners = [takeover.owner] if takeover else []
+        self._nicknames.forget(names, keep=[*self._pool.ring.owners(), *new_owners])
 
     def on_unicast(self, source: PeerName, data: bytes, now: float) -> None:
         if not data:

@@ -24,6 +24,7 @@ from weave_cli.router_api.report.address_conflicts import (
     format_replacement,
     list_yielding,
 )
+from weave_cli.router_api.report.address_fixes import advise_on_replacement
 from weave_cli.router_api.report.address_use import AddressSource, UsedAddress
 from weave_cli.router_api.report.duplicate_addresses import (
     IN_USE,
@@ -34,6 +35,7 @@ from weave_cli.router_api.report.duplicate_addresses import (
     read_users,
 )
 from weave_cli.router_api.report.networks import NetworkProblem
+from weave_cli.router_api.report.reports import Ipam
 from weave_cli.router_api.sync import RouterClient
 
 
@@ -53,7 +55,9 @@ def check_duplicates(
             # For an address that is not the allocator's, the check of this host's bridges knows the fix.
             if address not in explained and (duplicate["IsAllocated"] or not is_local):
                 explained.add(address)
-                yield explain_duplicate(duplicate, report.get("NetworkProblems", []), by_address.get(address))
+                yield explain_duplicate(
+                    duplicate, report.get("NetworkProblems", []), by_address.get(address), context.ipam
+                )
     has_peers = any(peer.responds for peer in context.peers)
     if has_peers:
         yield from _check_ips(context, by_address, explained)
@@ -61,7 +65,10 @@ def check_duplicates(
 
 
 def explain_duplicate(
-    duplicate: DuplicateAddress, problems: Sequence[NetworkProblem], local: UsedAddress | None
+    duplicate: DuplicateAddress,
+    problems: Sequence[NetworkProblem],
+    local: UsedAddress | None,
+    ipam: Ipam | None = None,
 ) -> Finding:
     """Describe a duplicate from the router's report. local: this host's use of the address, if any."""
     yielding = list_yielding(duplicate)
@@ -72,7 +79,7 @@ def explain_duplicate(
     elif command := find_network_fix(own, problems):
         fix = command
     elif local is not None:
-        fix = local.replacement
+        fix = advise_on_replacement(local, ipam, problems)
     elif own["Container"]:
         fix = as_comment(f"give container {own['Container']} another address")
     else:
