@@ -11,7 +11,8 @@ from tests.lab.operations import at_once, report, wait_for_connections
 
 pytestmark = pytest.mark.timeout(900)
 
-_FIXED = {"small": "10.60.1.13", "large": "10.60.2.190"}
+#: Otherwise these are in the first reserve that the founder grants.
+_FIXED = {"small": "10.60.1.14", "large": "10.60.2.190"}
 
 
 def count_free(host):

@@ -10,15 +10,15 @@ from weave_cli.net.addresses import Range, parse_address, parse_cidr
 from weave_cli.router.ipam.fixed_addresses import MAX_FIXED, FixedAddresses
 
 
-@pytest.mark.parametrize(("subnet", "fixed"), [("10.32.9.0/28", 13), ("10.32.9.0/24", 190)])
-def test_fixed_address_stays_out_of_the_reserve_of_a_host_that_joins_later(subnet, fixed):
+@pytest.mark.parametrize(("subnet", "fixed"), [("10.32.9.0/28", 13), ("10.32.9.0/24", 180)])
+def test_fixed_address_stays_out_of_the_reserve_of_a_later_host(subnet, fixed):
     mesh = ReserveMesh(subnet)
     one = mesh.join()
     assert mesh.run_and_remove(one, fixed)
     mesh.restart(one)
-    idle = mesh.join()
-    assert len(mesh.list_free(idle)) >= 3
-    mesh.cut([one], [idle])
+    idle = [mesh.join(), mesh.join()]
+    assert all(len(mesh.list_free(peer)) >= 2 for peer in idle)
+    mesh.cut([one], idle)
     assert mesh.run_and_remove(one, fixed)
 
 
