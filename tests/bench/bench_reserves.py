@@ -42,7 +42,9 @@ def measure(hosts: int, networks: int) -> Figures:
         subnets.append(next(find_free_parts(mesh.range, 24, f"net{number}", subnets, [])))
     began = time.process_time()
     for peer in peers:
-        Reserves(peer.name, peer.allocator, is_observer=False, count_peers=lambda: hosts)
+        peer.allocator.reserves = Reserves(
+            peer.name, peer.allocator, is_observer=False, count_peers=lambda: hosts
+        )
         peer.allocator.set_network_parts((subnet.network for subnet in subnets), mesh.now)
     mesh.wait(600)
     cpu_s = time.process_time() - began

@@ -30,7 +30,7 @@ def check(data: bytes) -> None:
         peer.allocate("c1")
         mesh.deliver()
     mesh.add(2)
-    Reserves(peer.name, peer.allocator, is_observer=False, count_peers=lambda: 2)
+    peer.allocator.reserves = Reserves(peer.name, peer.allocator, is_observer=False, count_peers=lambda: 2)
     try:
         match choice % 3:
             case 0:

@@ -55,6 +55,7 @@ def check(data: bytes) -> None:
         is_refused=lambda _: False,
         listener=host,
     )
+    peer.allocator.lease = leases
     leases.channel = NullChannel()
     leases.on_wake(mesh.now)
     with suppress(RemoteProtocolError):

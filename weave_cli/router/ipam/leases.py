@@ -87,7 +87,7 @@ class LeaseView:
 class Leases(LeasePeer):
     """Renews this host's lease, and removes ephemeral hosts whose leases have expired.
 
-    Implements the allocator's LeaseGuard, and installs itself there.
+    Implements the allocator's LeaseGuard.
     """
 
     def __init__(
@@ -103,7 +103,7 @@ class Leases(LeasePeer):
         is_refused: Callable[[PeerName], bool],
         listener: LeaseListener,
     ) -> None:
-        """Set up the leases, and register with the allocator.
+        """Restore the leases from the store.
 
         seconds: this host's lease; 0 if it is permanent. is_reachable: a peer is known and responds.
         is_refused: it is running, but cannot connect.
@@ -122,7 +122,6 @@ class Leases(LeasePeer):
         #: Space requests that wait for our next proposal.
         self._requests: dict[tuple[PeerName, Range], None] = {}
         self._wake_at: float | None = 0.0
-        allocator.lease = self
 
     # LeaseGuard
 

@@ -61,7 +61,7 @@ class _Contact:
 
 
 class Merging(Gossiper):
-    """Decides which of two meshes gives up its ring. Installs itself as the allocator's MergeGuard.
+    """Decides which of two meshes gives up its ring. Implements the allocator's MergeGuard.
 
     Open its channel before the allocator's, so that a new neighbour gets the status before the ring.
     """
@@ -83,7 +83,6 @@ class Merging(Gossiper):
         self._adopted_at = float("-inf")
         self._is_redial_due = False
         self._wake_at = 0.0 if self.is_voting else None
-        allocator.merging = self
 
     @property
     def _seeds(self) -> tuple[PeerName, ...]:

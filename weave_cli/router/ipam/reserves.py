@@ -72,12 +72,12 @@ class _Request:
 
 
 class Reserves:
-    """Requests this host's reserves, and grants those of others. Installs itself as the ReserveKeeper."""
+    """Requests this host's reserves, and grants those of others. Implements the allocator's ReserveKeeper."""
 
     def __init__(
         self, name: PeerName, allocator: Allocator, *, is_observer: bool, count_peers: Callable[[], int]
     ) -> None:
-        """Register with the allocator.
+        """Schedule the first review.
 
         count_peers: the number of hosts in the mesh, including this one.
         """
@@ -99,7 +99,6 @@ class Reserves:
         self._received: dict[PeerName, Mapping[Cidr, Demand]] = {}
         self._review_at: float | None = None
         self._grant_at: float | None = None
-        allocator.reserves = self
         self.networks_changed(0.0)
 
     def view(self) -> dict[Cidr, ReserveView]:

@@ -89,6 +89,9 @@ class IpamSubsystem:
             is_refused=lambda name: bool(peers.contacts.find_refusal(name)),
             listener=self.effects,
         )
+        self.allocator.merging = self.merging
+        self.allocator.reserves = self._reserves
+        self.allocator.lease = self.leases
         self.service = AllocatorService(
             self.allocator,
             context.clock,

@@ -28,7 +28,9 @@ class ReserveMesh(FakeAllocatorMesh):
 
     def _set_up(self, peer, *, has_reserves, knows_ip_range):
         if has_reserves:
-            Reserves(peer.name, peer.allocator, is_observer=False, count_peers=lambda: len(self.peers))
+            peer.allocator.reserves = Reserves(
+                peer.name, peer.allocator, is_observer=False, count_peers=lambda: len(self.peers)
+            )
         ip_ranges = self.ip_ranges if knows_ip_range else {}
         peer.allocator.set_network_parts([self.subnet.network], self.now, ip_ranges)
         self.gossip()
