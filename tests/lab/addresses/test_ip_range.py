@@ -1,7 +1,7 @@
 """`weave network create --ip-range`."""
 
 import json
-from ipaddress import ip_address, ip_network
+from ipaddress import ip_address, ip_interface, ip_network
 
 import pytest
 
@@ -36,6 +36,9 @@ def test_automatic_addresses_come_from_the_range_until_it_is_full(launched_pair)
     assert automatic == {str(address) for address in ip_network(ranges[0])}
     address6 = inspect(host1, "web0")["NetworkSettings"]["Networks"]["shop"]["GlobalIPv6Address"]
     assert ip_address(address6) in ip_network(ranges[1])
+    (exposure,) = report(host1)["Exposures"]
+    assert ip_interface(exposure["Addresses"][1]).ip in ip_network(ranges[1])
+    host1.run(f"ping -c1 -w10 {address6}")
     wait_for_ping(host1, "web0", fixed)
 
     assert_refused(host2.sh("docker run --rm --net=shop busybox true"), "the IP range is full", 125)

@@ -18,6 +18,7 @@ from weave_cli.host.firewall.rules import IsolatedExposure
 from weave_cli.host.netlink.links import find_link, remove_link
 from weave_cli.host.netlink.route_conflicts import check_connected_subnets, check_routes
 from weave_cli.net.addresses import Address, Cidr, Cidr6, format_address
+from weave_cli.net.ip_ranges import find_ip_range
 from weave_cli.net.ipv6 import derive_address6, parse_subnet6
 from weave_cli.net.networks import Network, derive_isolated_network
 from weave_cli.router.context import RouterContext
@@ -206,7 +207,7 @@ class ExposeSubsystem:
             network=network,
             mac=exposure_mac(self._context.name, network.vni),
             cidr=cidr,
-            cidr6=derive_address6(subnet6, cidr.address) if subnet6 else None,
+            cidr6=_derive_cidr6(definition, subnet6, cidr.address) if subnet6 else None,
             is_internal=definition.is_internal,
             max_mtu=int(mtu) if mtu.isdecimal() else None,
         )
@@ -321,3 +322,9 @@ class ExposeSubsystem:
 def _check_routes(link: ExposureLink) -> None:
     for cidr in link.cidrs:
         check_routes(cidr, link.network.exposure)
+
+
+def _derive_cidr6(definition: Definition, subnet6: Cidr, ipv4: int) -> Cidr6:
+    """The host's IPv6 address on a network, which is in its `--ip-range` like those of containers."""
+    ip_range = find_ip_range(dict(definition.options), str(subnet6)) or subnet6
+    return Cidr6(derive_address6(ip_range, ipv4).address, subnet6.prefix_len)
