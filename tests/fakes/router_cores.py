@@ -217,14 +217,13 @@ class RouterNetwork(FakeNetwork):
         merging = Merging(node, allocator, host.store, random.Random(station.uid))
         if MERGING_FEATURE in node.features():
             node.open_channel(MERGING, merging)
-            Reserves(
+            allocator.merging = merging
+            allocator.reserves = Reserves(
                 station.name,
                 allocator,
                 is_observer=host.setup.is_observer,
                 count_peers=lambda: len(node.map_uids()),
             )
-        else:
-            allocator.merging = None
         node.open_channel(ADDRESSES, allocator)
         node.open_channel(FOUNDING, founding)
         registry = NameRegistry(name=station.name, domain="weave.local.", directory=node)

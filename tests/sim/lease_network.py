@@ -154,6 +154,7 @@ class LeaseNetwork(RouterNetwork):
             is_refused=lambda _: False,
             listener=host,
         )
+        self.cores[number].allocator.lease = self.leases[number]
         station.node.open_channel(CHANNEL, self.leases[number])
 
     def _process_outcomes(self, number: int) -> None:
