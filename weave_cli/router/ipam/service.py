@@ -118,7 +118,8 @@ class AllocatorService:
         except RequestRefusedError as error:
             if not offset:
                 raise
-            if error.reason is Reason.OWNED_BY_PEER and not no_error_on_unknown:
+            is_taken = error.reason in (Reason.OWNED_BY_PEER, Reason.ADDRESS_IN_USE)
+            if is_taken and not no_error_on_unknown:  # the plugin forgets the address, and never releases it
                 self._drop_former_counterparts(cidr.address, offset)
             text = error.message.replace(str(allocated), str(cidr))
             text += f" (allocated as {format_address(allocated.address)})"
