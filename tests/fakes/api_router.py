@@ -96,7 +96,7 @@ def report_node(
 ) -> Report:
     """The report of a router named host1 that has only this mesh node and these overlay connections."""
     options = parse_options(["--nickname=host1"])
-    context: Any = SimpleNamespace(name=US, options=options, node=node, clock=lambda: now)
+    context: Any = SimpleNamespace(name=US, options=options, node=node, clock=lambda: now, to_unix=float)
     peers: Any = SimpleNamespace(
         targets=SimpleNamespace(wanted=lambda: list(node.direct_targets())),
         finder=SimpleNamespace(list_departed=set, nat=SimpleNamespace(report=list)),

@@ -125,7 +125,6 @@ class LoopbackPeer:
             guard=Mock(NameGuard, refusal=lambda: None),
             contacts=self.contacts,
             clock=clock,
-            monotonic=clock,
             pump=self.pump,
             trusts=lambda remote_ip: trusts,
             on_forgotten=self.forgotten.extend,

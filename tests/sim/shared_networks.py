@@ -13,6 +13,7 @@ from tests.sim.addresses.daemon import MemoryJournal
 from tests.sim.docker_host import Docker, Plugin
 from tests.sim.event_loop import SimulatedLoop
 from tests.sim.lease_network import LeaseNetwork
+from weave_cli.base.clock import same_time
 from weave_cli.base.errors import WeaveError
 from weave_cli.net.addresses import parse_address, parse_cidr
 from weave_cli.net.ipam_init import IpamInit
@@ -54,6 +55,7 @@ class Router:
             node=node,
             store=mesh.hosts[number].store,
             clock=self._clock,
+            to_unix=same_time,
             pump=SimpleNamespace(run=self._pump, run_for_caller=self._pump),
         )
         datapath = SimpleNamespace(

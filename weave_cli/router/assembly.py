@@ -10,11 +10,11 @@ import asyncio
 import contextlib
 import logging
 import random
-import time
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
+from weave_cli.base.clock import read_steady, steady_to_unix
 from weave_cli.base.errors import UsageError
 from weave_cli.base.names import PeerName, format_peer_name
 from weave_cli.daemon.router_options import RouterOptions
@@ -182,17 +182,19 @@ class Router:
             discovery=options.discovery,
             connection_limit=options.connection_limit,
             rng=random.Random(uid),
-            now=time.time(),
+            now=read_steady(),
+            to_unix=steady_to_unix,
         )
         return RouterContext(
             options=options,
             name=name,
             uid=uid,
             resumes=SENTINEL.exists() or options.resumes,
-            clock=time.time,
+            clock=read_steady,
+            to_unix=steady_to_unix,
             store=store,
             node=node,
-            pump=Pump([node], time.time, self._settle),
+            pump=Pump([node], read_steady, self._settle),
         )
 
     def _make_members(self) -> MembersSubsystem | None:
@@ -217,7 +219,7 @@ class Router:
                 IN_USE: report_in_use,
             },
             lambda: [peer.name for peer in context.node.peers() if peer.name != context.name],
-            context.clock,
+            context.unix_time,
             context.pump.run,
         )
 

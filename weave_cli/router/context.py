@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from weave_cli.base.clock import ToUnix
 from weave_cli.base.names import PeerName
 from weave_cli.daemon.router_options import RouterOptions
 from weave_cli.router.mesh.node import MeshNode
@@ -22,8 +23,12 @@ class RouterContext:
     uid: int
     #: True after a restart or with `--resume`: containers may already be using the network.
     resumes: bool
-    #: Unix seconds, as used in gossip.
+    #: The steady clock: every `now` and every timer.
     clock: Callable[[], float]
+    to_unix: ToUnix
     store: Store
     node: MeshNode
     pump: Pump
+
+    def unix_time(self) -> float:
+        return self.to_unix(self.clock())

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Final, Protocol
@@ -18,16 +17,13 @@ log = logging.getLogger(__name__)
 
 #: Interval between attempts to write the journal.
 _RETRY_S: Final = 1.0
-#: A larger backward change of the clock is a step, not a gradual adjustment.
-_CLOCK_STEP_S: Final = 1.0
 
 
 class TimerSource(Protocol):
-    """A part of the router with timers. Times are in Unix seconds."""
+    """A part of the router with timers. Times are those of the steady clock."""
 
     def next_wake(self) -> float | None: ...
     def on_wake(self, now: float) -> None: ...
-    def set_back(self, by_s: float) -> None: ...
 
 
 class Pump:
@@ -48,7 +44,6 @@ class Pump:
         self._run_again = False
         self._logged_error = ""
         """The last write error that was logged."""
-        self._clock_lead_s = clock() - time.monotonic()
 
     def add_timer_source(self, source: TimerSource) -> None:
         self._timer_sources.append(source)
@@ -67,7 +62,6 @@ class Pump:
             # Links that close during `settle` call this again; the running loop handles it.
             self._run_again = True
             return
-        self._follow_clock()
         self._is_running = True
         has_failed = True
         try:
@@ -101,20 +95,9 @@ class Pump:
             delay_s = max(0.0, min(wakes) - self._clock())
         self._timer = asyncio.get_running_loop().call_later(delay_s, self._on_timer)
 
-    def _follow_clock(self) -> None:
-        """Move the timers, which are in Unix time, if the clock was set back."""
-        previous_s = self._clock_lead_s
-        self._clock_lead_s = self._clock() - time.monotonic()
-        set_back_s = previous_s - self._clock_lead_s
-        if set_back_s > _CLOCK_STEP_S:
-            log.warning("the clock was set back by %.0f s", set_back_s)
-            for source in self._timer_sources:
-                source.set_back(set_back_s)
-
     def _on_timer(self) -> None:
         # Ensures a retry even if a timer source raises.
         self._set_timer(_RETRY_S)
-        self._follow_clock()
         now = self._clock()
         for source in self._timer_sources:
             source.on_wake(now)

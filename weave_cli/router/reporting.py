@@ -10,6 +10,7 @@ from collections.abc import Container, Iterable, Iterator
 from datetime import UTC, datetime
 
 from weave_cli import __version__
+from weave_cli.base.clock import ToUnix
 from weave_cli.base.connection_failures import INCOMPATIBILITIES, PASSWORD_MISMATCHES
 from weave_cli.base.escaping import escape_line
 from weave_cli.base.names import TAP_DEVICE, VXLAN_DEVICE, PeerName, format_peer_name
@@ -102,7 +103,7 @@ def _router(context: RouterContext, peers: PeersSubsystem, datapath: DataPathSub
         ],
         "Connections": [
             *_list_connections(context, peers.runner, overlays),
-            *_list_targets(node, peers.finder.list_departed(), now),
+            *_list_targets(node, peers.finder.list_departed(), now, context.to_unix),
         ],
         "TerminationCount": peers.runner.terminations,
         "Targets": peers.targets.wanted(),
@@ -186,14 +187,16 @@ def _list_connections(
         yield entry
 
 
-def _list_targets(node: MeshNode, departed: Container[str], now: float) -> Iterator[LocalConnection]:
+def _list_targets(
+    node: MeshNode, departed: Container[str], now: float, to_unix: ToUnix
+) -> Iterator[LocalConnection]:
     """Yield the targets that have no connection."""
     for target in node.targets():
         entry: LocalConnection = {
             "Address": target.address,
             "Outbound": True,
             "State": target.state,
-            "Info": escape_line(_target_info(target)),
+            "Info": escape_line(_target_info(target, to_unix)),
             "Attrs": None,
             "Seconds": max(0, int(now - target.since)),
         }
@@ -210,23 +213,23 @@ def _label_peer(node: MeshNode, name: PeerName) -> PeerLabel:
     return {"Name": format_peer_name(name), "NickName": escape_line(node.nickname_of(name))}
 
 
-def _target_info(target: TargetStatus) -> str:
+def _target_info(target: TargetStatus, to_unix: ToUnix) -> str:
     """Describe a target in the Go router's format."""
     match target.state:
         case "failed":
-            return f"{target.failure}, retry: {_format_time(target.next_try)}"
+            return f"{target.failure}, retry: {_format_time(target.next_try, to_unix)}"
         case "waiting":
-            return f"until: {_format_time(target.next_try)}"
+            return f"until: {_format_time(target.next_try, to_unix)}"
         case "retrying":
             return str(target.failure or "")
     return ""
 
 
-def _format_time(when: float | None) -> str:
+def _format_time(when: float | None, to_unix: ToUnix) -> str:
     """Format a time like Go's `time.Time.String`."""
     if when is None:
         return "never"
-    return f"{datetime.fromtimestamp(when, UTC):%Y-%m-%d %H:%M:%S.%f} +0000 UTC"
+    return f"{datetime.fromtimestamp(to_unix(when), UTC):%Y-%m-%d %H:%M:%S.%f} +0000 UTC"
 
 
 def report_addresses(allocator: Allocator) -> Ipam:

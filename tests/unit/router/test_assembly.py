@@ -1,7 +1,6 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 import socket
 import threading
 import time
@@ -17,6 +16,8 @@ from weave_cli.base.connection_failures import Failure
 from weave_cli.base.errors import HostError, UsageError
 from weave_cli.net.addresses import parse_address, parse_cidr
 from weave_cli.router.assembly import Router
+from weave_cli.router.dns.registry.gossip import decode_message
+from weave_cli.router.ipam.messages import decode_state
 from weave_cli.router.mesh.dial_schedule import DirectTarget
 from weave_cli.router.networks.definitions import Definition
 from weave_cli.router.options import parse_options
@@ -58,29 +59,40 @@ def until_timer_s(router: Router) -> float:
     return router._context.pump._timer.when() - asyncio.get_running_loop().time()
 
 
-async def test_clock_that_is_set_back_delays_nothing(
-    router: Router, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+@pytest.mark.parametrize("step_s", [-HOUR_S, 24 * HOUR_S])
+async def test_setting_the_system_time_moves_timestamps_but_no_timer(
+    router: Router, monkeypatch: pytest.MonkeyPatch, step_s: float
 ) -> None:
-    caplog.set_level(logging.WARNING)
-    target = DirectTarget(text="host9", address="10.9.9.9:1")
-    router._context.node.connect([target], replace=False, now=time.time())
-    router._context.node.dial_failed(target.address, Failure("refused"), time.time())
+    context = router._context
     assert router._dns and router._ipam
-    router._dns.registry.add("gone.weave.local.", "c", 1, time.time())
-    router._dns.registry.remove(now=time.time())
-    router._ipam.allocator.wait_for_ring(1, time.time())
-    router._context.pump.run()
-    monkeypatch.setattr(router._context.pump, "_clock", lambda: time.time() - HOUR_S)
-    router._context.pump.run()
-    assert until_timer_s(router) < 30
-    assert router._context.pump._timer is not None
-    router._context.pump._timer.cancel()
-    now = time.time() - HOUR_S
-    parts = (router._context.node, router._ipam.allocator, router._dns.registry)
-    assert [part.next_wake() < now + 30 for part in parts] == [True] * 3  # type: ignore
-    (status,) = router._context.node.targets()
-    assert status.next_try is not None and status.next_try < now + 30
-    assert caplog.messages == ["the clock was set back by 3600 s"]
+    registry = router._dns.registry
+    target = DirectTarget(text="host9", address="10.9.9.9:1")
+    context.node.connect([target], replace=False, now=context.clock())
+    context.node.dial_failed(target.address, Failure("refused"), context.clock())
+    registry.add("gone.weave.local.", "c", 1, context.clock())
+    router._ipam.allocator.wait_for_ring(1, context.clock())
+    context.pump.run()
+    before = context.clock()
+    real_time = time.time
+    monkeypatch.setattr(time, "time", lambda: real_time() + step_s)
+    context.pump.run()
+    assert until_timer_s(router) < 30 and 0 <= context.clock() - before < 30
+    context.pump.stop()
+
+    now = context.clock()
+    registry.remove(now=now)
+    router._shared_networks.channel.define("shop", Definition(version=0, subnet="10.32.1.0/24"), now)
+    names = registry.complete_state(now)
+    assert names is not None
+    timestamps = [
+        int(context.node.connection_features(None, now)["Clock"]),
+        decode_message(names.encode(now))[0],
+        registry.entries()[0].tombstone,
+        decode_state(router._ipam.allocator.encode_state(now)).now,
+        router._shared_networks.channel.latest["shop"].version / 1000,
+        router._shared_networks.monitor.reports.ours.version / 1000 + step_s,
+    ]
+    assert timestamps == [pytest.approx(time.time(), abs=60)] * len(timestamps)
 
 
 @pytest.mark.parametrize("options", [["--resume"], ["10.9.9.2"]], ids=["resumed", "new peers"])
@@ -268,7 +280,7 @@ def test_defining_or_removing_a_network_updates_dns(router: Router) -> None:
         parse_address("10.40.1.5"),
     )
     assert router._dns is not None
-    registry, now = router._dns.registry, time.time()
+    registry, now = router._dns.registry, router._context.clock()
     registry.add("web.weave.local.", "c1", on_weave, now)
     registry.add("web.weave.local.", "c2", on_shop, now)
     for is_removed, expected in ((False, [on_weave]), (True, [on_weave, on_shop])):

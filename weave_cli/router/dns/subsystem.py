@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 
@@ -42,14 +41,15 @@ class DnsSubsystem:
             domain=options.dns_domain,
             directory=context.node,
             default_subnet=options.default_subnet,
+            to_unix=context.to_unix,
         )
-        names = RecoveringNames(self.registry, take_name_snapshot(store, clock()), time.monotonic)
+        names = RecoveringNames(self.registry, take_name_snapshot(store, context.unix_time()), clock)
         self._context = context
         self._names = names
         #: Stops the servers inside networks.
         self.on_stop: list[Callable[[], None]] = []
         self.records = records = RecordReplicator(context.name, context.node)
-        records.restore(take_record_snapshot(store, clock()), clock())
+        records.restore(take_record_snapshot(store, context.unix_time()), clock())
         self.resolver = NameResolver(self.registry, names, records.table)
         self.is_complete = names.is_complete
         follows_bridge = options.dns_follows_bridge
@@ -84,7 +84,7 @@ class DnsSubsystem:
     def save(self) -> None:
         """Save snapshots for the next run. Call this before connections close, which removes peers' names."""
         store = self._context.store
-        now = self._context.clock()
+        now = self._context.unix_time()
         missing = () if self._names.is_complete() else self._names.list_missing()
         save_name_snapshot(store, self.registry.entries(), now, missing)
         save_record_snapshot(store, self.records.export(), now)

@@ -52,7 +52,7 @@ class RepeatedRequests:
 
     def is_repeat(self, requester: PeerName, wanted: Range, now: float) -> bool:
         """Whether this request was denied a moment ago. If not, the caller must deny it now."""
-        self._denied_at = {key: at for key, at in self._denied_at.items() if 0 <= now - at < _REPEAT_S}
+        self._denied_at = {key: at for key, at in self._denied_at.items() if now - at < _REPEAT_S}
         if self._denied_at.pop((requester, wanted), None) is not None:
             return True
         self._denied_at[requester, wanted] = now

@@ -169,10 +169,6 @@ class Founding(Gossiper):
     def next_wake(self) -> float | None:
         return self._review_at
 
-    def set_back(self, by_s: float) -> None:
-        if self._review_at is not None:
-            self._review_at -= by_s
-
     def on_wake(self, now: float) -> None:
         if self._review_at is None or now < self._review_at or not self._allocator.ring.is_empty:
             return

@@ -48,7 +48,7 @@ class Round:
 class LeasePeer(Gossiper, ABC):
     """Proposes and votes on the leases of ephemeral hosts.
 
-    `uptime` is a clock that is never set and includes time in suspend; `now` is Unix time.
+    `uptime` is a clock that is never set and includes time in suspend.
     """
 
     def __init__(

@@ -245,10 +245,6 @@ class Leases(LeasePeer):
     def next_wake(self) -> float | None:
         return self._wake_at
 
-    def set_back(self, by_s: float) -> None:
-        if self._wake_at is not None:
-            self._wake_at -= by_s
-
     def on_wake(self, now: float) -> None:
         if self._wake_at is None or now < self._wake_at:
             return

@@ -162,10 +162,6 @@ class MergeVote:
 
     # Timers
 
-    def set_back(self, by_s: float) -> None:
-        if self._round is not None:
-            self._round.deadline -= by_s
-
     def tick(self, now: float) -> None:
         """Enforce the deadline, or repeat the promise."""
         if self._round and now >= self._round.deadline:

@@ -142,14 +142,6 @@ class Merging(Gossiper):
     def next_wake(self) -> float | None:
         return self._wake_at
 
-    def set_back(self, by_s: float) -> None:
-        self._vote.set_back(by_s)
-        self._adopted_at -= by_s
-        if self._wake_at is not None:
-            self._wake_at -= by_s
-        if self._orphaned_at is not None:
-            self._orphaned_at -= by_s
-
     def on_wake(self, now: float) -> None:
         if self._wake_at is None or now < self._wake_at:
             return

@@ -178,14 +178,6 @@ class Reserves:
             self._review_at = None
             self._review(now)
 
-    def set_back(self, by_s: float) -> None:
-        if self._review_at is not None:
-            self._review_at -= by_s
-        if self._grant_at is not None:
-            self._grant_at -= by_s
-        for request in self._requests.values():
-            request.deadline -= by_s
-
     # Requester
 
     def _review(self, now: float) -> None:

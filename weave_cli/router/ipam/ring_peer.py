@@ -11,6 +11,7 @@ import random
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final, Protocol
 
+from weave_cli.base.clock import ToUnix, same_time
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import UNKNOWN_PEER, PeerName, format_peer_name
 from weave_cli.net.addresses import Cidr, Range
@@ -89,7 +90,6 @@ class ReserveKeeper(Protocol):
     def wake(self, now: float) -> None: ...
     def next_wake(self) -> float | None: ...
     def on_wake(self, now: float) -> None: ...
-    def set_back(self, by_s: float) -> None: ...
 
 
 class RingPeer(Gossiper):
@@ -112,13 +112,15 @@ class RingPeer(Gossiper):
         list_targets: Callable[[], Sequence[str]],
         count_hosts: Callable[[Sequence[str]], int],
         count_voters: Callable[[], int],
+        to_unix: ToUnix = same_time,
     ) -> None:
         """Restore the allocator's state, or divide the range if seeds are given.
 
         uid: identifies this run. saved: from an earlier run under the same name. refusal: why this host
-        must currently stay out of the mesh, or None. The last three determine the quorum: see `Election`.
+        must currently stay out of the mesh, or None. The next three determine the quorum: see `Election`.
         """
         self._refusal = refusal
+        self._to_unix = to_unix
         self._us = name
         self.default_subnet = default_subnet
         self._directory = directory
@@ -233,7 +235,7 @@ class RingPeer(Gossiper):
         ring = self._pool.ring
         claims = self._election.claims_to_send() if ring.is_empty else None
         state = State(
-            now=int(now),
+            now=int(self._to_unix(now)),
             sender=self._us,
             nicknames=self._nicknames.as_dict(),
             paxos=None if claims is None else dict(claims),
@@ -263,15 +265,6 @@ class RingPeer(Gossiper):
         self._refuse_pending_if_blocked()
         self._operations.tick(now)
         self._schedule_retry(now)
-
-    def set_back(self, by_s: float) -> None:
-        if self._retry_at is not None:
-            self._retry_at -= by_s
-        if self._peer_deadline is not None:
-            self._peer_deadline -= by_s
-        self._recovery_ends_at -= by_s
-        if self.reserves:
-            self.reserves.set_back(by_s)
 
     def begin_election(self, now: float) -> None:
         """Start an election, or request a ring if this peer is an observer. No-op if already started."""
@@ -374,7 +367,9 @@ class RingPeer(Gossiper):
         """Send our vote only to the proposer. Go routers broadcast it, at n² messages per round."""
         proposer, ours = self._election.vote()
         nicknames = {self._us: self._nicknames.of(self._us)}
-        vote = encode_state(State(now=int(now), sender=self._us, nicknames=nicknames, paxos=ours))
+        vote = encode_state(
+            State(now=int(self._to_unix(now)), sender=self._us, nicknames=nicknames, paxos=ours)
+        )
         if proposer == self._us or not self._unicast(proposer, UnicastKind.RING_UPDATE, vote):
             self._broadcast()
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import random
-import time
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 
@@ -61,6 +60,7 @@ class IpamSubsystem:
             list_targets=peers.targets.wanted,
             count_hosts=context.node.count_hosts,
             count_voters=lambda: self.founding.count_voters(),
+            to_unix=context.to_unix,
         )
         self.founding: Founding = Founding(
             context.node,
@@ -83,7 +83,7 @@ class IpamSubsystem:
             seconds=options.lease_s,
             allocator=self.allocator,
             store=journal,
-            uptime=lambda: time.clock_gettime(time.CLOCK_BOOTTIME),
+            uptime=context.clock,
             is_known=context.node.is_known,
             is_reachable=self.allocator.is_reachable,
             is_refused=lambda name: bool(peers.contacts.find_refusal(name)),

@@ -64,7 +64,9 @@ class MembersSubsystem:
         self._founding = ipam.founding if ipam else None
         self._passwords = [*filter(None, split_passwords(read_password_file(options.password_file)))]
         path = Path(options.state_directory) / MEMBERS_FILE
-        self._file = file = MemberFile(path, self._passwords, context.name, options.nickname, context.clock())
+        self._file = file = MemberFile(
+            path, self._passwords, context.name, options.nickname, context.unix_time()
+        )
         context.store.add_commit_hook(file)
         self._roster = file.roster
         self._invitations = file.invitations
@@ -87,7 +89,7 @@ class MembersSubsystem:
         self._seen_changes = (-1, -1)
         self._seen_revocations = len(self._roster.revocations)
         self._describe_self()
-        self._roster.set_time(context.clock())
+        self._roster.set_time(context.unix_time())
         if self._founding:
             # Of the ephemeral members only the inviter counts: the others may be long gone.
             admissions = self._roster.admissions.get(self._roster.key.public, ())
@@ -98,7 +100,7 @@ class MembersSubsystem:
         """Act on changes of the roster and the topology, and once an hour."""
         roster = self._roster
         node = self._context.node
-        roster.set_time(self._context.clock())
+        roster.set_time(self._context.unix_time())
         if self._seen_changes == (changes := (roster.changes, node.topology_changes)):
             return
         self._seen_changes = changes
@@ -135,7 +137,7 @@ class MembersSubsystem:
         if self._roster.is_full:
             raise RouterError("the list of members is full: this network can admit no more hosts")
         options = self._context.options
-        now = self._context.clock()
+        now = self._context.unix_time()
         hosts = [*map(split_target, addresses)] or [(ip, None) for ip in _list_own_addresses(options.host)]
         if not hosts:
             raise RouterError("this host has no address that other hosts can reach; give one with --address")
@@ -154,7 +156,7 @@ class MembersSubsystem:
         return _describe(invitation, text)
 
     def list_invitations(self) -> list[InvitationData]:
-        return [*map(_describe, self._invitations.list_open(self._context.clock()))]
+        return [*map(_describe, self._invitations.list_open(self._context.unix_time()))]
 
     def remove_invitation(self, invitation_id: str) -> None:
         if not self._invitations.remove(invitation_id):
@@ -162,9 +164,9 @@ class MembersSubsystem:
         self._context.pump.run_for_caller()
 
     def _answer_join(self, sealed: bytes, source: str) -> bytes:
-        now = self._context.clock()
+        now = self._context.unix_time()
         key = self._roster.key
-        if not self._joins.allows(source, now):
+        if not self._joins.allows(source, self._context.clock()):
             return BUSY
         if (request := open_request(sealed, key)) is None:
             return UNREADABLE
@@ -275,7 +277,7 @@ class MembersSubsystem:
                     context.name,
                     context.options.nickname,
                     self._addresses,
-                    context.clock(),
+                    context.unix_time(),
                     has_left=self._has_left,
                     is_ephemeral=context.options.lease_s > 0,
                 )

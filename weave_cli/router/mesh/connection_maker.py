@@ -274,11 +274,6 @@ class ConnectionMaker:
         is_busy = any(len(peer.linked) - len(peer.established) >= _JOIN_BURST for peer in neighbours)
         return self._grew_at + _MAX_PAUSE_S if is_busy else 0.0
 
-    def set_back(self, by_s: float) -> None:
-        self._evaluations.set_back(by_s)
-        self.schedule.set_back(by_s)
-        self._grew_at -= by_s
-
     def direct_targets(self) -> tuple[str, ...]:
         """Direct targets as the user gave them, in that order."""
         return tuple(self._direct)

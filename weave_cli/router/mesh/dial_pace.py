@@ -88,12 +88,8 @@ class DialPace:
                 self._paused_at = now
                 self._jitter = self._rng.random()
             self._first_pause_s = max(self._first_pause_s, missing * _FIRST_PAUSE_PER_CONNECTION_S)
-        is_known = waiting > _UNPACED_BACKLOG and 0 <= now - self._measured_at < _MEASUREMENT_LIFETIME_S
+        is_known = waiting > _UNPACED_BACKLOG and now - self._measured_at < _MEASUREMENT_LIFETIME_S
         self._delay_s = delay_s if is_known and (delay_s := sorted(self._delays_s)[1]) >= _BUSY_S else 0.0
-
-    def set_back(self, by_s: float) -> None:
-        self._paused_at -= by_s
-        self._measured_at -= by_s
 
     @property
     def max_concurrent(self) -> int:

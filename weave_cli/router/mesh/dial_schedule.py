@@ -87,7 +87,7 @@ class TargetStatus:
     """An address without a connection.
 
     `state` is `waiting` (no attempt has failed yet), `failed` (waiting after an error), `connecting`, or
-    `retrying` (an attempt after an error). `next_try` is a Unix time in the two waiting states; None means
+    `retrying` (an attempt after an error). `next_try` is a time in the two waiting states; None means
     never. `since` is when the address was last connected, or else when it was added.
     """
 
@@ -360,18 +360,6 @@ class Targets:
         if target.lost_at is None or now - target.lost_at > FAST_RETRY_S:
             longest_s = MAX_PASSWORD_INTERVAL_S if failure.code in PASSWORD_FAILURES else MAX_INTERVAL_S
             target.interval_s = min(target.interval_s * INTERVAL_GROWTH, longest_s)
-
-    def set_back(self, by_s: float) -> None:
-        self.pace.set_back(by_s)
-        for target in self._targets.values():
-            target.tried_at -= by_s
-            target.since -= by_s
-            if target.lost_at is not None:
-                target.lost_at -= by_s
-            if target.next_try is not None:
-                target.next_try -= by_s
-        if self.next_try is not None:
-            self.next_try -= by_s
 
     def statuses(self) -> tuple[TargetStatus, ...]:
         """Targets that are waiting or being dialled, for `weave status connections`."""

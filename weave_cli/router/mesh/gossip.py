@@ -1,7 +1,7 @@
 """Interfaces between a mesh node and its gossip channels.
 
 Each channel (allocator, nameserver, topology) is implemented by a Gossiper, which sends through a Channel and
-never sees connections or routes. `now` is Unix time.
+never sees connections or routes. `now` is the time of the steady clock (base/clock.py).
 """
 
 from __future__ import annotations

@@ -98,10 +98,6 @@ class Membership:
         if self._route_reports.take(now):
             self._emit(RoutesChanged())
 
-    def set_back(self, by_s: float) -> None:
-        for timer in (self.updates, self._collections, self._route_reports, self._shortcuts, self.rejections):
-            timer.set_back(by_s)
-
     def _on_applied(self, result: UpdateResult, to_relay: frozenset[PeerName], now: float) -> None:
         if result.stale_self is not None:
             self._local_peer.exceed_version(result.stale_self)

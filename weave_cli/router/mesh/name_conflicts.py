@@ -133,8 +133,7 @@ class NameConflicts(Gossiper):
             self.channel.broadcast(update)
 
     def current(self, now: float) -> tuple[NameConflict, ...]:
-        # A time in the future is from before the clock was set back.
-        for conflict in [key for key, seen in self._seen.items() if abs(now - seen) > EXPIRY_S]:
+        for conflict in [key for key, seen in self._seen.items() if now - seen > EXPIRY_S]:
             del self._seen[conflict]
         return tuple(self._seen)
 
@@ -177,7 +176,7 @@ class NameConflicts(Gossiper):
 
     def _learn(self, received: Mapping[NameConflict, float], now: float) -> ConflictUpdate | None:
         """Store the conflicts and return those that were new."""
-        self._ended = {conflict: end for conflict, end in self._ended.items() if 0 <= now - end <= EXPIRY_S}
+        self._ended = {conflict: end for conflict, end in self._ended.items() if now - end <= EXPIRY_S}
         update = {
             conflict: seen
             for conflict, seen in received.items()

@@ -2,7 +2,7 @@
 
 The runtime owns the sockets and the clock. It reports what happened (`add_connection`, `receive`,
 `connection_ended`, `dial_failed`, ...), acts on `next_event`, sends what `send_pending` returns, and calls
-`on_wake` at `next_wake`. Times are Unix time in seconds.
+`on_wake` at `next_wake`. Times are seconds of the steady clock.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ import re
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
+from weave_cli.base.clock import ToUnix, same_time
 from weave_cli.base.connection_failures import (
     CLOCK_SKEW_LIMIT_S,
     INCOMPATIBILITIES,
@@ -68,7 +69,9 @@ class MeshNode:
         connection_limit: int,
         rng: random.Random,
         now: float,
+        to_unix: ToUnix = same_time,
     ) -> None:
+        self._to_unix = to_unix
         local_peer = Peer(name=name, nickname=nickname, uid=uid, short_id=short_id)
         self._peers = PeerTable(local_peer)
         self._local_peer = LocalPeer(local_peer, self._peers, connection_limit=connection_limit, rng=rng)
@@ -133,7 +136,7 @@ class MeshNode:
     def connection_features(self, dialled: str | None, now: float) -> Mapping[str, str]:
         """Additional features for one connection; `dialled` is its address if it is outbound."""
         is_named = dialled is not None and self._maker.is_direct(dialled)
-        return {_NAMED_FEATURE: "true" if is_named else "false", _CLOCK_FEATURE: str(int(now))}
+        return {_NAMED_FEATURE: "true" if is_named else "false", _CLOCK_FEATURE: str(int(self._to_unix(now)))}
 
     def check_introduction(self, features: Features, address: str, outbound: bool) -> None:
         """Raise RemoteProtocolError if the peer must be rejected (docs/protocol/mesh.md#features)."""
@@ -188,7 +191,7 @@ class MeshNode:
             name_since=read_since(features.extra),
             other_address=features.extra.get(OTHER_ADDRESS_FEATURE, ""),
             is_named=None if None in named else "true" in named,
-            clock_skew_s=int(clock) - int(now) if re.fullmatch("[0-9]{1,12}", clock) else 0,
+            clock_skew_s=int(clock) - int(self._to_unix(now)) if re.fullmatch("[0-9]{1,12}", clock) else 0,
             introduced_at=now,
         )
         try:
@@ -362,12 +365,6 @@ class MeshNode:
             self._membership.collect_if_requested(now)
             self._channels.gossip_complete_states(now)
         self._do_due_work(now)
-
-    def set_back(self, by_s: float) -> None:
-        """Adjust all timers after the clock was set back by this many seconds."""
-        self._next_gossip -= by_s
-        self._membership.set_back(by_s)
-        self._maker.set_back(by_s)
 
     def _do_due_work(self, now: float) -> None:
         """Run due rate-limited work. Every public method that may schedule some ends with this."""

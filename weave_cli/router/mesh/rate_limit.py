@@ -26,11 +26,6 @@ class RateLimiter:
         if self.due is None:
             self.due = max(now, self._last + self.gap_s)
 
-    def set_back(self, by_s: float) -> None:
-        self._last -= by_s
-        if self.due is not None:
-            self.due -= by_s
-
     def take_early(self, now: float) -> bool:
         """Consume the request even if it is not due yet. If True, the caller must do the work."""
         if self.due is None:
@@ -68,9 +63,3 @@ class Debouncer:
         """Record a run. One that happened early, for another reason, does not start a gap."""
         self._done_at = now if self.is_due(now) else float("-inf")
         self._first = self.due = None
-
-    def set_back(self, by_s: float) -> None:
-        self._done_at -= by_s
-        if self._first is not None and self.due is not None:
-            self._first -= by_s
-            self.due -= by_s

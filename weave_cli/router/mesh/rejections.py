@@ -157,13 +157,6 @@ class Rejections(Gossiper):
                 del self._rejections[name]
             rejection.known_at = None
 
-    def set_back(self, by_s: float) -> None:
-        for rejection in self._rejections.values():
-            rejection.first_at -= by_s
-            rejection.last_at -= by_s
-            if rejection.known_at is not None:
-                rejection.known_at -= by_s
-
     def _record(self, name: PeerName, ip: str, failure: Failure, now: float) -> None:
         first_at = now
         if (previous := self._rejections.pop(name, None)) and now - previous.last_at < _LIFETIME_S:

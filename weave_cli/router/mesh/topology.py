@@ -221,10 +221,6 @@ class TopologyUpdates:
             return earliest(self._routine.due, self._losses.due, self._urgent.due)
         return earliest(self._routine.due, self._losses.due, self._relays.due, self._late_relays.due)
 
-    def set_back(self, by_s: float) -> None:
-        for timer in (self._urgent, self._routine, self._losses, self._relays, self._late_relays):
-            timer.set_back(by_s)
-
     def send(self, now: float) -> None:
         """Queue the updates that are due."""
         if self._urgent.take(now) or self._routine.is_due(now) or self._losses.is_due(now):

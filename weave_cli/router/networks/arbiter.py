@@ -47,6 +47,30 @@ class _Users(NamedTuple):
     stopped: int
 
 
+class _Contest(NamedTuple):
+    """The use of our definition, and of the later one that conflicts with it."""
+
+    ours: _Users
+    theirs: _Users
+    has_unknown_users: bool
+    """Hosts with earlier releases, which do not report their definition, may use the later one."""
+    adds_restriction: bool
+
+    def beats_redefinition(self) -> bool:
+        """Whether ours, which has running containers, prevails over a deliberate change."""
+        return not self.theirs.running and not self.has_unknown_users
+
+    def beats_independent(self) -> bool:
+        """Whether ours prevails over a definition whose author did not know it."""
+        is_unused = not self.ours.running and not self.ours.stopped
+        may_be_outnumbered = self.has_unknown_users and not self.ours.running
+        if is_unused or may_be_outnumbered:
+            return False
+        if self.ours == self.theirs:
+            return not self.adds_restriction
+        return self.ours > self.theirs
+
+
 @lru_cache(maxsize=2 * MAX_NETWORKS)
 def _derive_vni(name: str, definition: Definition) -> int:
     return derive_isolated_network(network_key(name, definition)).vni
@@ -142,37 +166,41 @@ class NetworkArbiter:
                 self.is_waiting = True
 
     def _decide(self, name: str, ours: Definition, latest: Definition, now: float) -> _Outcome:
-        # Whoever first used the name after our definition was written cannot have known it.
-        is_unrelated = latest.origin > ours.version
-        is_tightened = not latest.is_removed and not latest.restrictions <= ours.restrictions
-        if is_tightened and not is_unrelated:
-            return _Outcome.FOLLOW
-        if latest.is_removed and is_unrelated:
-            return _Outcome.RESTORE
-        if self._may_start_containers(name, latest, now):
-            return _Outcome.WAIT
+        # A host that first used the name after our definition was written cannot have known it.
+        is_independent = latest.origin > ours.version
         if latest.is_removed:
-            return _Outcome.RESTORE if self._is_in_use(name, ours) else _Outcome.FOLLOW
-        our_users = self._count_users(name, ours)
-        if not is_unrelated and not our_users.running:
+            return _Outcome.RESTORE if is_independent else self._decide_removal(name, ours, now)
+        adds_restriction = not latest.restrictions <= ours.restrictions
+        if adds_restriction and not is_independent:
             return _Outcome.FOLLOW
-        has_all_reports = self._reports.current().keys() >= set(self._list_peers())
-        if not self._has_waited("reports", name, _MIN_WAIT_S if has_all_reports else _MAX_WAIT_S, now):
+        if self._may_start_containers(name, now):
             return _Outcome.WAIT
-        their_users = self._count_users(name, latest)
-        # Earlier releases do not say which definition they use.
-        has_unknown_users = self._has_unreported_users(name, latest)
-        if not is_unrelated:
-            prevails = not their_users.running and not has_unknown_users
-        elif not any(our_users) or (has_unknown_users and not our_users.running):
-            prevails = False
-        else:
-            prevails = our_users > their_users or (our_users == their_users and not is_tightened)
+        our_users = self._count_users(name, ours)
+        if not is_independent and not our_users.running:
+            return _Outcome.FOLLOW
+        if not self._has_waited_for_reports(name, now):
+            return _Outcome.WAIT
+        contest = _Contest(
+            ours=our_users,
+            theirs=self._count_users(name, latest),
+            has_unknown_users=self._has_unreported_users(name, latest),
+            adds_restriction=adds_restriction,
+        )
+        prevails = contest.beats_independent() if is_independent else contest.beats_redefinition()
         return _Outcome.RESTORE if prevails else _Outcome.FOLLOW
 
-    def _may_start_containers(self, name: str, latest: Definition, now: float) -> bool:
+    def _decide_removal(self, name: str, ours: Definition, now: float) -> _Outcome:
+        if self._may_start_containers(name, now):
+            return _Outcome.WAIT
+        return _Outcome.RESTORE if self._is_in_use(name, ours) else _Outcome.FOLLOW
+
+    def _has_waited_for_reports(self, name: str, now: float) -> bool:
+        has_all_reports = self._reports.current().keys() >= set(self._list_peers())
+        return self._has_waited("reports", name, _MIN_WAIT_S if has_all_reports else _MAX_WAIT_S, now)
+
+    def _may_start_containers(self, name: str, now: float) -> bool:
         """Whether this host missed the change, and started too recently to know if it uses the network."""
-        if latest.version > self._started_at * 1000 or abs(now - self._started_at) > _STARTUP_S:
+        if name in self._channel.witnessed or now - self._started_at > _STARTUP_S:
             return False
         copy = (self.copies or {}).get(name)
         return copy is None or (copy.has_stopped and not copy.running)
@@ -200,10 +228,10 @@ class NetworkArbiter:
                 self._channel.publish(name)
 
     def _has_waited(self, purpose: str, name: str, duration_s: float, now: float) -> bool:
-        """Whether every update has asked for this long. A clock that is set back ends the wait."""
+        """Whether every update has asked for this long."""
         key = (purpose, name)
         self._used_timers.add(key)
-        if 0 <= now - self._timers.setdefault(key, now) < duration_s:
+        if now - self._timers.setdefault(key, now) < duration_s:
             self.is_waiting = True
             return False
         return True

@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from typing import Final
 
+from weave_cli.base.clock import ToUnix, same_time
 from weave_cli.base.names import PeerName
 from weave_cli.router.mesh.gossip import Gossiper, PeerDirectory
 from weave_cli.router.networks.definitions import (
@@ -38,6 +39,7 @@ class NetworkChannel(Gossiper):
         on_change: Callable[[], None],
         on_defined: Callable[[], None],
         is_owner_away: Callable[[], bool],
+        to_unix: ToUnix = same_time,
     ) -> None:
         """Create the gossip channel for networks.
 
@@ -46,12 +48,15 @@ class NetworkChannel(Gossiper):
         networks that were removed in the meantime.
         """
         self._on_defined = on_defined
+        self._to_unix = to_unix
         self._is_owner_away = is_owner_away
         self._networks: dict[str, Definition] = {}
         self.held: dict[str, Held] = {}
         """Maintained by the arbiter."""
         self.removed: dict[str, Definition] = {}
         """The definition that last lost against each tombstone in a merge."""
+        self.witnessed: set[str] = set()
+        """The networks whose latest change was made here, or announced while this host was connected."""
         self._ignored: set[str] = set()
         """Networks for which the clock warning was logged."""
         self._us = us
@@ -100,20 +105,24 @@ class NetworkChannel(Gossiper):
 
     def _expire(self, now: float) -> None:
         """Drop expired tombstones, unless an unreachable peer could restore their networks."""
-        expired = [name for name, definition in self._networks.items() if definition.is_expired(now)]
+        expired = [
+            name for name, definition in self._networks.items() if definition.is_expired(self._to_unix(now))
+        ]
         if expired and not self._is_owner_away():
             for name in expired:
                 del self._networks[name]
                 self.removed.pop(name, None)
+                self.witnessed.discard(name)
             self._on_defined()
 
     def define(self, name: str, definition: Definition, now: float) -> None:
         """Create or change a network on all hosts; the version is chosen here."""
         before = self._networks.get(name)
-        version = next_version(now, -1 if before is None else before.version)
+        version = next_version(self._to_unix(now), -1 if before is None else before.version)
         origin = version if before is None else min(before.origin, self.networks[name].origin)
         self._networks[name] = replace(definition, version=version, origin=origin)
         self.removed.pop(name, None)
+        self.witnessed.add(name)
         self._on_defined()
         self.publish(name)
 
@@ -140,13 +149,13 @@ class NetworkChannel(Gossiper):
     # Methods of Gossiper
 
     def on_unicast(self, source: PeerName, data: bytes, now: float) -> None:
-        self._merge(data, now)
+        self._merge(data, now, is_announced=True)
 
     def on_broadcast(self, source: PeerName, data: bytes, now: float) -> NetworkUpdate | None:
-        return self._merge(data, now)
+        return self._merge(data, now, is_announced=True)
 
     def on_gossip(self, data: bytes, now: float) -> NetworkUpdate | None:
-        return self._merge(data, now)
+        return self._merge(data, now, is_announced=False)
 
     def complete_state(self, now: float) -> NetworkUpdate | None:
         self._expire(now)
@@ -154,8 +163,11 @@ class NetworkChannel(Gossiper):
             return None
         return NetworkUpdate(dict(self._presences), dict(self._networks))
 
-    def _merge(self, data: bytes, now: float) -> NetworkUpdate | None:
-        """Merge a received update; returns the part that was new."""
+    def _merge(self, data: bytes, now: float, *, is_announced: bool) -> NetworkUpdate | None:
+        """Merge a received update; returns the part that was new.
+
+        is_announced: it is about a change that was just made, rather than a neighbour's whole state.
+        """
         received = decode_update(data)
         changed: dict[PeerName, Presence] = {}
         for name, presence in received.peers.items():
@@ -169,11 +181,15 @@ class NetworkChannel(Gossiper):
                 changed[name] = self._presences[name] = presence
         if changed:
             self._on_change()
-        defined = self._merge_definitions(received.networks, now)
+        defined = self._merge_definitions(received.networks, self._to_unix(now), is_announced=is_announced)
         return NetworkUpdate(changed, defined) if changed or defined else None
 
-    def _merge_definitions(self, received: Mapping[str, Definition], now: float) -> dict[str, Definition]:
-        for name in [name for name, definition in received.items() if definition.is_from_the_future(now)]:
+    def _merge_definitions(
+        self, received: Mapping[str, Definition], unix_time: float, *, is_announced: bool
+    ) -> dict[str, Definition]:
+        for name in [
+            name for name, definition in received.items() if definition.is_from_the_future(unix_time)
+        ]:
             if name not in self._ignored and len(self._ignored) < MAX_NETWORKS:
                 self._ignored.add(name)
                 log.warning(
@@ -185,8 +201,8 @@ class NetworkChannel(Gossiper):
         received = {
             name: definition
             for name, definition in received.items()
-            if not definition.is_from_the_future(now)
-            and (name in self._networks or not definition.is_expired(now))
+            if not definition.is_from_the_future(unix_time)
+            and (name in self._networks or not definition.is_expired(unix_time))
         }
         merged = merge_definitions(self._networks, received)
         if len(merged) > MAX_NETWORKS:
@@ -203,12 +219,14 @@ class NetworkChannel(Gossiper):
                 self.removed[name] = loser
         if changed:
             self._networks = merged
+            self.witnessed.difference_update(changed)
+            self.witnessed.update(changed if is_announced else ())
             self._on_defined()
         # A definition may just have been reinstated.
         return {name: self._networks[name] for name in changed}
 
     def _announce(self, vnis: frozenset[int], now: float, *, above: int = 0) -> None:
         before = self._presences.get(self._us)
-        version = next_version(now, above if before is None else max(above, before.version))
+        version = next_version(self._to_unix(now), above if before is None else max(above, before.version))
         presence = self._presences[self._us] = Presence(version, vnis)
         self.channel.broadcast(NetworkUpdate({self._us: presence}))

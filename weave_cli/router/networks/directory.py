@@ -181,7 +181,7 @@ class NetworkDirectory:
 
     async def _get_survey(self) -> SubnetSurvey:
         """Cache the survey briefly, for networks that are created in a row."""
-        if self._cached_survey is None or not 0 <= self._clock() - self._surveyed_at < _SURVEY_CACHE_S:
+        if self._cached_survey is None or self._clock() - self._surveyed_at >= _SURVEY_CACHE_S:
             self._cached_survey = await self._run_survey()
             self._surveyed_at = self._clock()
         return self._cached_survey

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Any, Final, Self
 
+from weave_cli.base.clock import ToUnix, same_time
 from weave_cli.base.errors import RemoteProtocolError, UsageError
 from weave_cli.base.names import PeerName, format_peer_name, parse_peer_name
 from weave_cli.router.mesh.gossip import GossipData, Gossiper
@@ -84,7 +85,12 @@ class HostReports(Gossiper):
     """The latest report of each host."""
 
     def __init__(
-        self, us: PeerName, ours: HostReport, uid_of: Callable[[PeerName], int], on_sync: Callable[[], None]
+        self,
+        us: PeerName,
+        ours: HostReport,
+        uid_of: Callable[[PeerName], int],
+        on_sync: Callable[[], None],
+        to_unix: ToUnix = same_time,
     ) -> None:
         """Create the channel with this host's first report.
 
@@ -93,6 +99,7 @@ class HostReports(Gossiper):
         self._us = us
         self._uid_of = uid_of
         self._on_sync = on_sync
+        self._to_unix = to_unix
         self._reports = {us: ours}
 
     @property
@@ -127,7 +134,7 @@ class HostReports(Gossiper):
         return ReportUpdate(self.current())
 
     def _announce(self, report: HostReport, now: float) -> None:
-        self._reports[self._us] = replace(report, version=next_version(now, report.version))
+        self._reports[self._us] = replace(report, version=next_version(self._to_unix(now), report.version))
         self.channel.broadcast(ReportUpdate({self._us: self.ours}))
 
     def _merge(self, data: bytes, now: float) -> ReportUpdate | None:

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Final
 
 from weave_cli import __version__
+from weave_cli.base.clock import ToUnix, same_time
 from weave_cli.base.names import MESH_NETWORK
 from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.networks.arbiter import NetworkArbiter
@@ -30,6 +31,7 @@ class NetworkMonitor:
         pump: Callable[[], None],
         on_applied: Callable[[], None],
         on_sync: Callable[[], None],
+        to_unix: ToUnix = same_time,
     ) -> None:
         """Create the monitor, after the channel has loaded its definitions.
 
@@ -41,8 +43,8 @@ class NetworkMonitor:
         self._on_applied = on_applied
         self._timer: asyncio.TimerHandle | None = None
         self._is_started = False
-        first = HostReport(version=next_version(clock(), 0), uid=us.uid, release=__version__)
-        self.reports = HostReports(us.name, first, node.uid_of, on_sync)
+        first = HostReport(version=next_version(to_unix(clock()), 0), uid=us.uid, release=__version__)
+        self.reports = HostReports(us.name, first, node.uid_of, on_sync, to_unix)
         self.arbiter = NetworkArbiter(
             us.name, channel, self.reports, lambda: [peer.name for peer in node.peers()], clock()
         )

@@ -70,6 +70,7 @@ class NetworksSubsystem:
             on_change=self._members_changed,
             on_defined=lambda: self.monitor.definitions_changed(),
             is_owner_away=is_owner_away,
+            to_unix=context.to_unix,
         )
         former = FormerBlocks(list_owners, self._is_following)
         self.directory = NetworkDirectory(
@@ -93,6 +94,7 @@ class NetworksSubsystem:
             pump=context.pump.run,
             on_applied=self._definitions_changed,
             on_sync=self._on_sync,
+            to_unix=context.to_unix,
         )
         self.hazards = AddressHazards(
             self.channel,

@@ -67,7 +67,7 @@ class InquiryService(Gossiper):
     ) -> None:
         """Start with no pending inquiries.
 
-        list_peers: returns the peers to send requests to.
+        list_peers: returns the peers to send requests to. clock: Unix time, which hosts compare.
         """
         self._handlers = handlers
         self._list_peers = list_peers
@@ -114,14 +114,14 @@ class InquiryService(Gossiper):
     def on_unicast(self, source: PeerName, data: bytes, now: float) -> None:
         message = decode_message(data)
         if isinstance(message, InquiryResponse):
-            self._on_response(source, message, now)
+            self._on_response(source, message)
         elif self._active_requests >= _MAX_CONCURRENT_REQUESTS:
             log.info("too many concurrent inquiries: ignoring one from %s", format_peer_name(source))
         else:
             self._active_requests += 1
             self._tasks.start(self._handle_request(source, message))
 
-    def _on_response(self, source: PeerName, response: InquiryResponse, now: float) -> None:
+    def _on_response(self, source: PeerName, response: InquiryResponse) -> None:
         inquiry = self._inquiries.get(response.number)
         if inquiry is None or source not in inquiry.pending:
             return
@@ -130,7 +130,7 @@ class InquiryService(Gossiper):
         content.pop("skewS", None)
         if isinstance(peer_time, int | float) and 0 <= peer_time < _MAX_TIMESTAMP:
             # Assume that the peer read its clock halfway between request and response.
-            content["skewS"] = float(peer_time) - (inquiry.sent_at + now) / 2
+            content["skewS"] = float(peer_time) - (inquiry.sent_at + self._clock()) / 2
         inquiry.responses[source] = content
         inquiry.pending.discard(source)
         if not inquiry.pending:

@@ -54,7 +54,6 @@ class MeshRunner:
         guard: NameGuard,
         contacts: PeerContacts,
         clock: Callable[[], float],
-        monotonic: Callable[[], float],
         pump: Callable[[], None],
         trusts: Callable[[str], bool],
         on_forgotten: Callable[[Iterable[PeerName]], None],
@@ -62,8 +61,8 @@ class MeshRunner:
     ) -> None:
         """Create the runner for a mesh node, with no links yet.
 
-        monotonic: the clock for the links' timeouts. trusts: whether frames to a remote address may be
-        unencrypted. on_ipv6: called for each IPv6 connection.
+        trusts: whether frames to a remote address may be unencrypted. on_ipv6: called for each IPv6
+        connection.
         """
         self._on_ipv6 = on_ipv6
         self._guard = guard
@@ -77,7 +76,7 @@ class MeshRunner:
         self._links: dict[int, PeerLink] = {}
         #: Links with data to send, in order, so that a response is sent before the broadcast after it.
         self._pending: dict[int, None] = {}
-        self.transport = Transport(self, introduction, monotonic, port)
+        self.transport = Transport(self, introduction, clock, port)
         #: Set in an encrypted mesh, before the first connection.
         self.gate: Gate | None = None
         self.terminations = 0

@@ -12,6 +12,7 @@ import logging
 from collections.abc import Callable, Iterable, Mapping
 from typing import Final
 
+from weave_cli.base.clock import ToUnix, same_time
 from weave_cli.base.connection_failures import Failure, FailureCode, PeerRejectedError
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.escaping import escape_line
@@ -47,11 +48,13 @@ class NameGuard:
     Consulted for each new connection and before each address allocation.
     """
 
-    def __init__(self, name: PeerName, uid: int, store: Store, clock: Callable[[], float]) -> None:
+    def __init__(
+        self, name: PeerName, uid: int, store: Store, clock: Callable[[], float], to_unix: ToUnix = same_time
+    ) -> None:
         self._name = name
         self._uid = uid
         self._clock = clock
-        self._history = NameHistory(store, list_external_addresses(), clock())
+        self._history = NameHistory(store, list_external_addresses(), to_unix(clock()))
         self.conflicts = NameConflicts(name, uid, self._history.since)
         self._duplicates = DuplicateNameDetector()
         #: `ip:port` of hosts that may know whether the original still runs.

@@ -7,11 +7,11 @@ not appear to be gone for good.
 from __future__ import annotations
 
 import json
-import time
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
+from weave_cli.base.clock import ToUnix, same_time
 from weave_cli.base.connection_failures import Failure
 from weave_cli.base.escaping import escape_line
 from weave_cli.base.names import PeerName, format_peer_name, parse_peer_name
@@ -29,7 +29,7 @@ _REFUSAL_LIFETIME_S: Final = 180.0
 _MAX_REFUSALS: Final = 200
 #: How long a silent host is listed. After that, it is reported only if it owns addresses.
 _SILENCE_LIFETIME_S: Final = 3600.0
-#: A larger change of the clock is a step, not a gradual adjustment.
+#: A larger change of the system time is a step, not a gradual adjustment.
 _CLOCK_STEP_S: Final = 2.0
 #: While a mesh forms, new contacts are written in batches, because each write waits for the disk.
 _SAVE_GAP_PER_HOST_S: Final = 0.05
@@ -55,8 +55,14 @@ class _Contact:
     nickname: str = ""
     address: str = ""
     since: float | None = None
-    #: Whether `since` was set during this run of the router.
-    is_recent: bool = False
+    """Unix time, as stored."""
+    lost_at: float | None = None
+    """The same moment on the steady clock, if it was during this run of the router."""
+
+    def measure_absence(self, now: float, to_unix: ToUnix) -> float:
+        if self.lost_at is not None:
+            return now - self.lost_at
+        return 0 if self.since is None else to_unix(now) - self.since
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,19 +92,17 @@ class PeerContacts:
     owners: Callable[[], Iterable[PeerName]]
     rejections: Callable[[float], Mapping[PeerName, Rejection]]
     """Peers that this or another host rejected after their introduction."""
-    monotonic: Callable[[], float] = time.monotonic
+    to_unix: ToUnix = same_time
     _contacts: dict[PeerName, _Contact] = field(default_factory=dict)
     _unreachable: set[PeerName] = field(default_factory=set)
     _refusals: dict[str, _Refusal] = field(default_factory=dict)
     _silent_neighbours: frozenset[PeerName] = frozenset()
     _silences: dict[PeerName, _Silence] = field(default_factory=dict)
     """The silent neighbours, including those that have since left the mesh."""
-    _clock_lead_s: float = 0.0
     _saves: RateLimiter = field(default_factory=lambda: RateLimiter(0))
 
     def restore(self) -> None:
         """Load the stored contacts. Call this at startup, before any peer is connected."""
-        self._clock_lead_s = self.clock() - self.monotonic()
         for name, (nickname, address, since) in json.loads(self.store.find_text(_KEY) or "{}").items():
             self._contacts[parse_peer_name(name)] = _Contact(nickname, address, since)
         self.forgotten({*self._contacts, *self.owners()})
@@ -125,7 +129,7 @@ class PeerContacts:
 
     def refused(self, ip: str, failure: Failure) -> None:
         """Record that the router at this address does not have our password."""
-        now = self.monotonic()
+        now = self.clock()
         previous = self._find_recent_refusal(ip)
         self._refusals.pop(ip, None)
         self._refusals[ip] = _Refusal(failure, previous.first_at if previous else now, now)
@@ -135,7 +139,7 @@ class PeerContacts:
     def set_silent(self, names: frozenset[PeerName]) -> None:
         """Replace the set of neighbours that do not respond."""
         owners = set(self.owners())
-        since = self.monotonic() - SILENCE_LIMIT_S
+        since = self.clock() - SILENCE_LIMIT_S
         for name in names - self._silent_neighbours:
             self._silences[name] = _Silence(self._contacts.get(name, _Contact()), since, name in owners)
         self._silent_neighbours = names
@@ -152,19 +156,20 @@ class PeerContacts:
                 continue
             contact = self._contacts.setdefault(name, _Contact())
             if contact.since is None:
-                contact.since = self.clock()
-                contact.is_recent = True
+                contact.lost_at = self.clock()
+                contact.since = self.to_unix(contact.lost_at)
             self._unreachable.add(name)
         self._save()
 
     def settle(self) -> None:
         """Detect peers that have returned. Call this after each event."""
-        self._follow_clock()
+        self._correct_stored_times()
         self._end_silences()
         returned = [name for name in self._unreachable if self.is_known(name)]
         for name in returned:
             self._unreachable.discard(name)
             self._contacts[name].since = None
+            self._contacts[name].lost_at = None
         if returned:
             self._save()
 
@@ -174,9 +179,6 @@ class PeerContacts:
     def on_wake(self, now: float) -> None:
         if self._saves.take(now):
             self._save()
-
-    def set_back(self, by_s: float) -> None:
-        self._saves.set_back(by_s)
 
     def find_refusal(self, name: PeerName) -> str:
         """Why the peer's host was refused in the last few minutes; empty if it was not."""
@@ -195,7 +197,7 @@ class PeerContacts:
                 refused.pop(contact.address, None)
         for ip in self._refusals:
             if refusal := self._find_recent_refusal(ip):
-                refused[ip] = (refusal.failure, self.monotonic() - refusal.first_at)
+                refused[ip] = (refusal.failure, self.clock() - refusal.first_at)
         return [
             {
                 "Address": ip,
@@ -213,7 +215,7 @@ class PeerContacts:
                 "Name": format_peer_name(name),
                 "NickName": escape_line(silence.contact.nickname),
                 "Address": silence.contact.address,
-                "Seconds": int(self.monotonic() - silence.since),
+                "Seconds": int(self.clock() - silence.since),
             }
             for name, silence in self._silences.items()
             # An owner that no longer owns anything was removed with `weave rmpeer`.
@@ -228,15 +230,15 @@ class PeerContacts:
             if self.is_known(name):
                 continue
             contact = self._contacts.get(name, _Contact())
-            since = now if contact.since is None else contact.since
+            seconds = contact.measure_absence(now, self.to_unix)
             if name in rejections:  # each of its attempts resets `since`
-                since = min(since, rejections[name].first_at)
+                seconds = max(seconds, now - rejections[name].first_at)
             peers.append(
                 UnreachablePeer(
                     name=name,
                     nickname=contact.nickname,
                     address=contact.address,
-                    seconds=max(0, int(now - since)),
+                    seconds=max(0, int(seconds)),
                     failure=self._find_failure(name),
                 )
             )
@@ -251,27 +253,22 @@ class PeerContacts:
 
     def _find_recent_refusal(self, ip: str) -> _Refusal | None:
         refusal = self._refusals.get(ip)
-        return refusal if refusal and self.monotonic() - refusal.last_at < _REFUSAL_LIFETIME_S else None
+        return refusal if refusal and self.clock() - refusal.last_at < _REFUSAL_LIFETIME_S else None
 
     def _end_silences(self) -> None:
         for name in self._silences.keys() - self._silent_neighbours:
-            if self.is_known(name) or self.monotonic() - self._silences[name].since > _SILENCE_LIFETIME_S:
+            if self.is_known(name) or self.clock() - self._silences[name].since > _SILENCE_LIFETIME_S:
                 del self._silences[name]
 
-    def _follow_clock(self) -> None:
-        """Adjust the stored times after the clock was set.
-
-        A clock that is set after the router has started must not change the reported durations.
-        """
-        lead_s = self.clock() - self.monotonic()
-        step_s = lead_s - self._clock_lead_s
-        self._clock_lead_s = lead_s
-        if abs(step_s) < _CLOCK_STEP_S:
-            return
-        for contact in self._contacts.values():
-            if contact.since is not None and contact.is_recent:
-                contact.since += step_s
-        self._save()
+    def _correct_stored_times(self) -> None:
+        """Store the times again after the system time was set, for the next run of the router."""
+        for name in self._unreachable:
+            contact = self._contacts[name]
+            if contact.lost_at is None or contact.since is None:
+                continue
+            if abs(self.to_unix(contact.lost_at) - contact.since) >= _CLOCK_STEP_S:
+                contact.since = self.to_unix(contact.lost_at)
+                self._save()
 
     def _save(self) -> None:
         contacts = {

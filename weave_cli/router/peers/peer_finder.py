@@ -76,14 +76,16 @@ class PeerFinder:
 
     def next_wake(self) -> float | None:
         is_idle = self._seen is None or self._is_stopped
-        return None if is_idle else self._reviews.due or self._book.next_expiry()
+        return None if is_idle else self._reviews.due or self._find_expiry()
 
     def on_wake(self, now: float) -> None:
-        if (expiry := self._book.next_expiry()) is not None and expiry <= now:
+        if (expiry := self._find_expiry()) is not None and expiry <= now:
             self._reviews.request(now)
 
-    def set_back(self, by_s: float) -> None:
-        self._reviews.set_back(by_s)
+    def _find_expiry(self) -> float | None:
+        """The address book is stored, so its times are Unix time."""
+        expiry = self._book.next_expiry()
+        return None if expiry is None else expiry - self._context.to_unix(0)
 
     def _review(self, now: float) -> None:
         book = self._book
@@ -93,7 +95,7 @@ class PeerFinder:
         candidates = self.nat.list_candidates()
         self._review_neighbours(candidates.addresses)
         self._review_targets(now)
-        book.expire(uids, now)
+        book.expire(uids, self._context.to_unix(now))
         if self._context.options.discovery:
             candidates = replace(candidates, addresses={**book.list_candidates(), **candidates.addresses})
         self._node.set_candidates(candidates, now)
@@ -147,7 +149,9 @@ class PeerFinder:
         book.departed.append(target.uid)
         if self._context.options.discovery and self._is_invited():
             del book.targets[text]
-            book.neighbours[target.name] = Neighbour(target.address, 0, None, expires=now + _RETURN_S)
+            book.neighbours[target.name] = Neighbour(
+                target.address, 0, None, expires=self._context.to_unix(now) + _RETURN_S
+            )
             self._targets.forget([text])
         else:
             book.targets[text] = target._replace(has_left=True)

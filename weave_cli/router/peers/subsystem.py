@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import os
 import random
-import time
 from collections.abc import Callable, Iterable, Mapping
 
 from weave_cli.base.host_port import join_host_port
@@ -80,8 +79,10 @@ class PeersSubsystem:
         self._rng = random.SystemRandom()
         self._is_listening = False
         follow_port_change(store, options)
-        self.guard = NameGuard(context.name, context.uid, store, clock)
-        self.contacts = PeerContacts(store, clock, node.is_known, list_owners, node.rejections.current)
+        self.guard = NameGuard(context.name, context.uid, store, clock, context.to_unix)
+        self.contacts = PeerContacts(
+            store, clock, node.is_known, list_owners, node.rejections.current, context.to_unix
+        )
         self.targets = ConfiguredPeers(
             node,
             store,
@@ -98,7 +99,6 @@ class PeersSubsystem:
             guard=self.guard,
             contacts=self.contacts,
             clock=clock,
-            monotonic=time.monotonic,
             pump=context.pump.run,
             trusts=self.trusts,
             on_forgotten=on_forgotten,

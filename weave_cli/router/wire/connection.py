@@ -277,9 +277,6 @@ class WireConnection:
                 return False
         # Only complete pieces extend the deadline, so trickling bytes cannot keep a connection open.
         self._read_deadline = now + READ_TIMEOUT_S
-        if self._heartbeat_at is not None:
-            # A clock that was set back must not delay the next heartbeat.
-            self._heartbeat_at = min(self._heartbeat_at, now + HEARTBEAT_INTERVAL_S)
         return True
 
     def _begin(self, version: int) -> None:

@@ -58,8 +58,6 @@ def test_conflict_expires_when_both_hosts_are_no_longer_seen(original: NameConfl
     original.note(CONFLICT, 1000.0)
     assert original.current(1000.0 + EXPIRY_S) == (CONFLICT,)
     assert original.current(1001.0 + EXPIRY_S) == ()
-    original.note(CONFLICT, 5000.0)
-    assert original.current(1000.0) == (), "the clock was set back"
 
 
 def test_updates_are_relayed_only_while_they_are_new(original: NameConflicts) -> None:

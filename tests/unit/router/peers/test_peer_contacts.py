@@ -31,11 +31,11 @@ class Mesh:
         self.known.clear()
         self.contacts = PeerContacts(
             self._store,
-            lambda: self.now + self.clock_error,
+            lambda: self.now,
             lambda name: name in self.known,
             lambda: self.owners,
             lambda now: {},
-            lambda: self.now,
+            lambda steady: steady + self.clock_error,
         )
         self.contacts.restore()
 

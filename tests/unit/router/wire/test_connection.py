@@ -209,15 +209,6 @@ def test_heartbeats_every_thirty_seconds_keep_both_ends_alive() -> None:
     assert [events_of(end) for end in ends] == [[], []]
 
 
-def test_heartbeats_continue_after_the_clock_is_set_back() -> None:
-    one, two = pair(now=10_000.0)
-    two.on_wake(10_030.0)
-    one.receive(two.data_to_send(), 6_400.0)
-    assert one.next_wake() == 6_430.0
-    one.on_wake(6_430.0)
-    assert one.data_to_send() == frame_message(b"\0")
-
-
 def test_silence_of_a_minute_ends_the_connection() -> None:
     one, _ = pair(now=0.0)
     one.receive(frame_message(b"\0"), 50.0)

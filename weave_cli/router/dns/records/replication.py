@@ -70,7 +70,7 @@ class _PendingRequest(NamedTuple):
 
 
 class RecordReplicator(Gossiper):
-    """Keeps `table` in sync with the mesh. `now` is Unix time."""
+    """Keeps `table` in sync with the mesh."""
 
     def __init__(self, name: PeerName, topology: Topology) -> None:
         self.table = RecordTable()
@@ -263,13 +263,6 @@ class RecordReplicator(Gossiper):
             for container, stored in list(self.table.records_of(origin).items()):
                 if stored.is_former:
                     self.table.remove(origin, container)
-
-    def set_back(self, by_s: float) -> None:
-        self._step_at -= by_s
-        if self._repeat_at is not None:
-            self._repeat_at -= by_s
-        self._requests = {name: r._replace(at=r.at - by_s) for name, r in self._requests.items()}
-        self._expiries = {name: e._replace(at=e.at - by_s) for name, e in self._expiries.items()}
 
     def _follow_topology(self, now: float) -> None:
         """Retire the records of routers that are gone, and request those of new ones."""

@@ -6,6 +6,7 @@ import hashlib
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, Final, Self
 
+from weave_cli.base.clock import ToUnix, same_time
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import is_address6
@@ -33,7 +34,10 @@ class NameGossip(GossipData):
     `timestamp` is that of a relayed broadcast; None means the time of sending.
     """
 
-    def __init__(self, entries: Iterable[Entry], timestamp: int | None = None) -> None:
+    def __init__(
+        self, entries: Iterable[Entry], timestamp: int | None = None, *, to_unix: ToUnix = same_time
+    ) -> None:
+        self._to_unix = to_unix
         self.entries = merge_entries(entries)
         self._timestamp = timestamp
         #: Cached with its timestamp, because the complete state goes to several neighbours repeatedly.
@@ -46,18 +50,18 @@ class NameGossip(GossipData):
         ours = self._timestamp
         theirs = other._timestamp
         later = None if ours is None or theirs is None else max(ours, theirs)
-        return type(self)([*self.entries.values(), *other.entries.values()], later)
+        return type(self)([*self.entries.values(), *other.entries.values()], later, to_unix=self._to_unix)
 
     def split(self) -> Sequence[Self]:
         """Split into messages that fit; receivers merge each one independently."""
         if self._parts is None:
             fits = sum(map(_max_size, self.entries.values())) <= _PART_BYTES
             parts = () if fits else _split_entries(self.entries.values())
-            self._parts = [type(self)(part, self._timestamp) for part in parts]
+            self._parts = [type(self)(part, self._timestamp, to_unix=self._to_unix) for part in parts]
         return self._parts or (self,)
 
     def encode(self, now: float) -> bytes:
-        timestamp = int(now) if self._timestamp is None else self._timestamp
+        timestamp = int(self._to_unix(now)) if self._timestamp is None else self._timestamp
         if self._encoded is None or self._encoded[0] != timestamp:
             restamped = None if self._encoded is None else restamp_message(self._encoded[1], timestamp)
             self._encoded = (timestamp, restamped or self._encode(timestamp))
@@ -248,8 +252,3 @@ class PendingEntries:
             self._entries.clear()
         self.check_at = now + _PENDING_POLL_S if self._entries else None
         return ready
-
-    def set_back(self, by_s: float) -> None:
-        self._until -= by_s
-        if self.check_at is not None:
-            self.check_at -= by_s

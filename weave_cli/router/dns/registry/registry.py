@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterable
 from dataclasses import replace
 from typing import Final, NamedTuple
 
+from weave_cli.base.clock import ToUnix, same_time
 from weave_cli.base.connection_failures import CLOCK_SKEW_LIMIT_S, Failure, PeerRejectedError
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName
@@ -63,9 +64,16 @@ class NameRegistry(NameTable, Gossiper):
     """A NameTable that this host can change, and that gossip keeps in sync with the mesh."""
 
     def __init__(
-        self, *, name: PeerName, domain: str, directory: PeerDirectory, default_subnet: Cidr | None = None
+        self,
+        *,
+        name: PeerName,
+        domain: str,
+        directory: PeerDirectory,
+        default_subnet: Cidr | None = None,
+        to_unix: ToUnix = same_time,
     ) -> None:
         super().__init__(name, default_subnet)
+        self._to_unix = to_unix
         self.domain = domain if domain.endswith(".") else f"{domain}."
         self._directory = directory
         self._known_states = KnownStates()
@@ -140,7 +148,7 @@ class NameRegistry(NameTable, Gossiper):
             self._local.add(new_entry.revived(is_hostname=entry.is_hostname))
 
     def _tombstone(self, entries: Iterable[Entry], now: float) -> None:
-        tombstones = [entry.tombstoned(now) for entry in entries]
+        tombstones = [entry.tombstoned(self._to_unix(now)) for entry in entries]
         _log.debug("removing %s", tombstones)
         self._store(tombstones, now)
         self._announce(tombstones, now)
@@ -152,25 +160,29 @@ class NameRegistry(NameTable, Gossiper):
     ) -> NameGossip | None:
         """Apply a peer's announcement, and relay its valid part with the original timestamp."""
         received = self._receive(data, now, ipv6=ipv6)
-        return NameGossip(received.entries, received.timestamp) if received.entries else None
+        return (
+            NameGossip(received.entries, received.timestamp, to_unix=self._to_unix)
+            if received.entries
+            else None
+        )
 
     def on_gossip(self, data: bytes, now: float, *, ipv6: bool = False) -> NameGossip | None:
         """Apply a neighbour's state, and relay only what was new."""
         split = split_message(data) if len(data) >= MIN_KNOWN_STATE_BYTES else None
         if split is not None and self._known_states.has(split[1], self.generation):
-            _check_clock(split[0], now)
+            _check_clock(split[0], self._to_unix(now))
             return None
         received = self._receive(data, now, ipv6=ipv6)
         if split is not None and not received.has_pending:
             self._known_states.add(split[1], self.generation)
-        return NameGossip(received.new_entries) if received.new_entries else None
+        return NameGossip(received.new_entries, to_unix=self._to_unix) if received.new_entries else None
 
     def complete_state(self, now: float, *, ipv6: bool = False) -> NameGossip | None:
         """All entries of all peers, including tombstones."""
         state = self._states.get(ipv6)
         if state is None or state[0] != self.generation:
             entries = split_families(self._entries.values())[ipv6]
-            state = self._states[ipv6] = (self.generation, NameGossip(entries))
+            state = self._states[ipv6] = (self.generation, NameGossip(entries, to_unix=self._to_unix))
         return state[1] if state[1].entries else None
 
     # Topology and time
@@ -184,7 +196,7 @@ class NameRegistry(NameTable, Gossiper):
         self._pending.keep(removed, now, for_s=PENDING_AFTER_LEAVING_S)
 
     def next_wake(self) -> float | None:
-        """When to call on_wake, as Unix time; None if nothing is due."""
+        """When to call on_wake; None if nothing is due."""
         return earliest(self._repeat_at, self._sweep_at, self._pending.check_at)
 
     def on_wake(self, now: float) -> None:
@@ -199,23 +211,16 @@ class NameRegistry(NameTable, Gossiper):
         if self._sweep_at is not None and now >= self._sweep_at:
             self._sweep(now)
 
-    def set_back(self, by_s: float) -> None:
-        if self._repeat_at is not None:
-            self._repeat_at -= by_s
-        if self._sweep_at is not None:
-            self._sweep_at -= by_s
-        self._pending.set_back(by_s)
-
     def _sweep(self, now: float) -> None:
         tombstones = [entry for entry in self._entries.values() if not entry.is_alive]
-        old = [entry for entry in tombstones if _is_expired(entry, now)]
+        old = [entry for entry in tombstones if _is_expired(entry, self._to_unix(now))]
         self._delete(old)
         self._sweep_at = now + TOMBSTONE_LIFE_S if len(old) < len(tombstones) else None
 
     def _receive(self, data: bytes, now: float, *, ipv6: bool) -> _Received:
         """Apply a message, after correcting what it claims about our own entries."""
         timestamp, sent = decode_message(data, ipv6=ipv6)
-        _check_clock(timestamp, now)
+        _check_clock(timestamp, self._to_unix(now))
         origins = {origin for origin in {e.origin for e in sent} if self._directory.is_known(origin)}
         received: list[Entry] = []
         corrected: list[Entry] = []
@@ -252,7 +257,7 @@ class NameRegistry(NameTable, Gossiper):
             return
         for gossiper, entries in zip((self, self.ipv6), split_families(new_entries), strict=True):
             if entries:
-                gossiper.channel.gossip(NameGossip(entries))
+                gossiper.channel.gossip(NameGossip(entries, to_unix=self._to_unix))
 
     def _correct(self, claimed: Entry, now: float) -> Entry:
         """Return another peer's state of one of our entries, corrected if it is wrong.
@@ -261,7 +266,7 @@ class NameRegistry(NameTable, Gossiper):
         """
         ours = self._entries.get(claimed.identity)
         if ours is None:
-            return claimed.tombstoned(now) if claimed.is_alive else claimed
+            return claimed.tombstoned(self._to_unix(now)) if claimed.is_alive else claimed
         is_newer = claimed.version > ours.version
         is_different = claimed.version == ours.version and claimed.tombstone != ours.tombstone
         return ours.superseding(claimed) if is_newer or is_different else claimed
@@ -272,7 +277,7 @@ class NameRegistry(NameTable, Gossiper):
         Peers sweep at different times. If they accepted each other's old tombstones, none would ever
         disappear.
         """
-        return entry.identity not in self._entries and _is_expired(entry, now)
+        return entry.identity not in self._entries and _is_expired(entry, self._to_unix(now))
 
     def _store(self, entries: Collection[Entry], now: float) -> None:
         self._put(entries)
@@ -290,7 +295,7 @@ class NameRegistry(NameTable, Gossiper):
     def _broadcast(self, entries: Collection[Entry]) -> None:
         for gossiper, family in zip((self, self.ipv6), split_families(entries), strict=True):
             if family:
-                gossiper.channel.broadcast(NameGossip(family))
+                gossiper.channel.broadcast(NameGossip(family, to_unix=self._to_unix))
 
 
 class _Ipv6Gossiper(Gossiper):
@@ -307,12 +312,12 @@ class _Ipv6Gossiper(Gossiper):
         return self._registry.complete_state(now, ipv6=True)
 
 
-def _check_clock(timestamp: int, now: float) -> None:
+def _check_clock(timestamp: int, unix_time: float) -> None:
     """Reject the sender if its clock differs too much from ours."""
-    skew_s = timestamp - int(now)
+    skew_s = timestamp - int(unix_time)
     if abs(skew_s) > CLOCK_SKEW_LIMIT_S:
         raise PeerRejectedError(Failure.clock_skew(skew_s))
 
 
-def _is_expired(entry: Entry, now: float) -> bool:
-    return not entry.is_alive and entry.tombstone < now - TOMBSTONE_LIFE_S
+def _is_expired(entry: Entry, unix_time: float) -> bool:
+    return not entry.is_alive and entry.tombstone < unix_time - TOMBSTONE_LIFE_S

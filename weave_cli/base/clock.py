@@ -1,0 +1,31 @@
+"""The clock for the router's timers, and its conversion to Unix time.
+
+Durations must not depend on the system time, which is often set after the daemons have started. Unix time is
+only for values that are stored, sent or shown.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from typing import Final
+
+#: Converts a time of the steady clock to Unix seconds, by the system time as it is set now.
+ToUnix = Callable[[float], float]
+
+#: Keeps 0 in the distant past right after a boot, and makes a confusion with Unix time fail at once.
+_START_S: Final = 1e8
+
+
+def read_steady() -> float:
+    """Seconds on a clock that is never set, and that keeps running while the host is suspended."""
+    return _START_S + time.clock_gettime(time.CLOCK_BOOTTIME)
+
+
+def steady_to_unix(steady: float) -> float:
+    return time.time() + (steady - read_steady())
+
+
+def same_time(steady: float) -> float:
+    """The conversion for a protocol core that runs on Unix time, as in a simulation."""
+    return steady
