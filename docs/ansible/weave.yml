@@ -1,4 +1,4 @@
-# Joins Docker hosts into one encrypted network. ../guides/ansible.md describes the variables.
+# Joins Docker hosts into an encrypted mesh. ../guides/ansible.md describes the variables.
 - name: Bring up the weave network
   hosts: weave
   become: true

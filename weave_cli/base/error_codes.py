@@ -136,14 +136,14 @@ class Code(_DescribedCode):
     TAKEOVER_REFUSED = "takeover-refused", "a peer's addresses could not be taken over"
 
     # Joining and revoking
-    NOT_ENCRYPTED = "not-encrypted", "invitations and revocations need an encrypted network"
+    NOT_ENCRYPTED = "not-encrypted", "invitations and revocations need an encrypted mesh"
     TOKEN_EXPIRED = "token-expired", "the invitation has expired"
     TOKEN_USED = "token-used", "the invitation has been used by as many hosts as it allows"
     TOKEN_WITHDRAWN = "token-withdrawn", "the invitation was removed, or its host was reset or revoked"
     INVITER_UNREACHABLE = "inviter-unreachable", "cannot connect to the host that made the invitation"
     CLOCK_SKEW = "clock-skew", "the clocks of this host and the inviter differ too much"
-    OTHER_NETWORK = "other-network", "this host's stored secret or options are not those of the network"
-    SECRET_LOST = "secret-lost", "this host was in an encrypted network, but has lost its secret or key"
+    OTHER_NETWORK = "other-network", "this host's stored secret or options are not those of the mesh"
+    SECRET_LOST = "secret-lost", "this host was in an encrypted mesh, but has lost its secret or key"
     JOIN_FAILED = "join-failed", "the router could not connect to the inviter; the launch was rolled back"
     HOSTS_CUT_OFF = "hosts-cut-off", "hosts without a key would be cut off; the message lists them"
 
@@ -156,7 +156,7 @@ class Code(_DescribedCode):
     KERNEL_FEATURE = "kernel-feature", "the kernel lacks a required feature"
     FIREWALL = "firewall", "the firewall rules cannot be read or changed"
     PORT_IN_USE = "port-in-use", "a required port is in use by another program"
-    RANGE_OVERLAP = "range-overlap", "the allocation range overlaps with a route, or with a pool of Docker"
+    RANGE_OVERLAP = "range-overlap", "the address range overlaps with a route, or with a pool of Docker"
     BRIDGE_MISSING = "bridge-missing", "a bridge is missing or has no address"
     BRIDGE_FOREIGN = "bridge-foreign", "a conflicting network device exists that this weave did not create"
     STORE = "store", "the router's or plugin's database cannot be read or written"

@@ -1,4 +1,4 @@
-"""Read the network's password from a file, and reject a file that other users can access.
+"""Read the mesh's password from a file, and reject a file that other users can access.
 
 The password never appears in a command line, an environment, a log or a report. During a password rotation,
 the file that `weave launch` writes for the router contains both the new and the old password.
@@ -40,7 +40,7 @@ def read_password_file(path: str) -> bytes:
     except OSError as error:
         raise UsageError(
             f"cannot read password file {path}: {error.strerror or error}",
-            hint="Specify a file that contains only the network's password.",
+            hint="Specify a file that contains only the mesh's password.",
             code=Code.BAD_PASSWORD,
         ) from error
 

@@ -205,5 +205,5 @@ def remove_config() -> None:
     except OSError as error:
         raise StoreError(
             f"cannot remove {CONFIG_DIRECTORY}: {error.strerror or error}",
-            hint="Remove it manually: it may contain the network's password.",
+            hint="Remove it manually: it may contain the mesh's password.",
         ) from error

@@ -95,7 +95,7 @@ def uninstall() -> None:
     except OSError as error:
         raise HostError(
             f"cannot remove {error.filename or SERVICE_STATE}: {error.strerror}",
-            hint=f"Remove {SERVICE_STATE} manually: it may contain the network's password.",
+            hint=f"Remove {SERVICE_STATE} manually: it may contain the mesh's password.",
         ) from error
 
 

@@ -85,7 +85,7 @@ def make_launch_goal(request: Request, only: Component | None) -> Goal:
     kept = {name for name in wanted if _find_launched(state, name)}
 
     if "router" in kept and old.password and enrolment.is_member():
-        request.reporter.notice("This host is already a member of that network.", NoticeCode.NOTHING_TO_DO)
+        request.reporter.notice("This host is already a member of that mesh.", NoticeCode.NOTHING_TO_DO)
     elif "router" in wanted:
         config = _configure_router(request, keeps_stored=keeps_stored)
     elif only == "proxy":
@@ -161,7 +161,7 @@ def _list_mesh_conflicts(request: Request, values: Values, new: HostConfig) -> l
     ):
         return []
     return [
-        f"{flag} must be the same on all hosts, and this network has"
+        f"{flag} must be the same on all hosts, and this mesh has"
         f" {describe_value(find_effective(values, flag))}"
         for flag in list_changed(values, new.values("router"))
         if flag in MESH_WIDE

@@ -46,7 +46,7 @@ def warn_about_losses(session: Session, old: HostConfig) -> None:
         session.reporter.notice(warning, NoticeCode.OPTION_DROPPED)
     elif not old.peers and not has_state(find_state_directory(session.client, session.settings)):
         session.reporter.notice(
-            "WARNING: the router has lost its state, and has no peers. If this host was in a network,"
+            "WARNING: the router has lost its state, and has no peers. If this host was in a mesh,"
             " run 'weave connect' with another host's address before you start containers.",
             NoticeCode.NOT_CONNECTED,
         )

@@ -217,7 +217,7 @@ def test_a_lost_list_of_members_never_meets_the_old_secret(machine):
     machine.starts = 0
     check_refused(machine, machine.launch, "has lost its key")
     machine.launch(encrypt=True)
-    assert machine.running["router"][1] not in (b"", secret) and "starts a new network" in machine.notices
+    assert machine.running["router"][1] not in (b"", secret) and "starts a new mesh" in machine.notices
 
 
 def test_the_launch_knows_the_processors_of_the_proxy():

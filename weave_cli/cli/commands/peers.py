@@ -63,5 +63,5 @@ def rejoin_command() -> None:
 def prime() -> None:
     """Wait until addresses can be allocated.
 
-    Returns once the hosts have agreed on how to divide the allocation range. Prints nothing.
+    Returns once the hosts have agreed on how to divide the address range. Prints nothing.
     """

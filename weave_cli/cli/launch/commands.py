@@ -126,7 +126,7 @@ def launch_proxy() -> None:
 def install_service() -> None:
     """Run the router and plugin as systemd services.
 
-    The network is then up before Docker starts its containers. Writes units to /etc/systemd/system, starts
+    Weave is then up before Docker starts its containers. Writes units to /etc/systemd/system, starts
     them, and removes the containers of router and plugin; options, addresses and peer name are kept, and
     attached containers stay connected. 'launch', 'relaunch', 'stop' and 'reset' then act on the services. If
     they are installed already, it updates the units and restarts them.

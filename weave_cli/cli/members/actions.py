@@ -104,7 +104,7 @@ def revoke(*, host: str, force: bool, dry_run: bool) -> None:
         output.notice(f"Cut off until upgraded and invited: {cut_off}.", NoticeCode.CUT_OFF)
     is_reclaimed = _wait_until_reclaimed(settings, plan)
     if sys.stdout.isatty():
-        output.show(f"Revoked {escape_line(plan['host'])}, and replaced the network's secret.")
+        output.show(f"Revoked {escape_line(plan['host'])}, and replaced the mesh's secret.")
     if not is_reclaimed:
         awaited = ", ".join([*plan["awaited"], *plan["cutOff"]]) or "the other hosts"
         output.notice(

@@ -1,4 +1,4 @@
-"""Finds out whether an encrypted network admits the router that a launch has started."""
+"""Finds out whether an encrypted mesh admits the router that a launch has started."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def wait_for_inviter(api: RouterClient, inviter: str, reporter: Reporter) -> Non
         failures = [*map(find_failure, report["Router"]["Connections"])]
         if any(failure.code in _OTHER_RING and not failure.is_merging for failure in failures):
             raise RouterError(
-                "this host has allocated addresses on its own or in another network, so it cannot join",
+                "this host has allocated addresses on its own or in another mesh, so it cannot join",
                 hint="Run 'weave reset' here, then join with a new token from 'weave invite'.",
                 code=Code.JOIN_FAILED,
             )

@@ -58,13 +58,13 @@ _SECRET_SIZE: Final = 32
 #: That many bytes in Base64.
 _GENERATED: Final = re.compile(rb"[A-Za-z0-9+/]{43}=")
 _WAY_BACK: Final = (
-    "To return to the network, run 'weave invite' on another member, and the printed command here.\n"
+    "To return to the mesh, run 'weave invite' on another member, and the printed command here.\n"
     "To leave it, run 'weave reset'."
 )
 
 
 class Enrolment:
-    """Sets up this host's membership of an encrypted network during a launch.
+    """Sets up this host's membership of an encrypted mesh during a launch.
 
     The steps, in order: `prepare`, `redeem`, `store_key` while no router runs, `confirm`, and `finish`.
     """
@@ -123,8 +123,8 @@ class Enrolment:
             password = old.password if keeps_stored else None
             if "router" not in old.daemons and "check" in self._read_members():
                 raise StoreError(
-                    "this host was in an encrypted network, but its secret is not stored",
-                    hint=f"If the network has a password, give it with --password-file.\n{_WAY_BACK}",
+                    "this host was in an encrypted mesh, but its secret is not stored",
+                    hint=f"If the mesh has a password, give it with --password-file.\n{_WAY_BACK}",
                     code=Code.SECRET_LOST,
                 )
         if options.encrypt:
@@ -138,7 +138,7 @@ class Enrolment:
     def _generate_secret(self) -> bytes:
         if self._options.peers:
             raise UsageError(
-                "--encrypt starts a new network, whose secret no peer has",
+                "--encrypt starts a new mesh, whose secret no peer has",
                 hint="Omit the peers, or use the command that 'weave invite' prints on one of them.",
             )
         return base64.b64encode(os.urandom(_SECRET_SIZE))
@@ -151,7 +151,7 @@ class Enrolment:
         if self._settings.join == "":
             raise UsageError(
                 "WEAVE_JOIN is set, but empty",
-                hint="Set it to a token from 'weave invite', or unset it to start an unencrypted network.",
+                hint="Set it to a token from 'weave invite', or unset it to start an unencrypted mesh.",
                 code=Code.BAD_TOKEN,
             )
         if self._settings.password == "":  # Weave Net's scripts use it for no password
@@ -162,7 +162,7 @@ class Enrolment:
         self, old: HostConfig, new: HostConfig, password: bytes | None, *, is_launch: bool
     ) -> HostConfig:
         """Never reuse the stored secret: without the list of members, it would admit revoked hosts again."""
-        loss = "this host is a member of an encrypted network, but has lost its key and its list of members"
+        loss = "this host is a member of an encrypted mesh, but has lost its key and its list of members"
         if not (is_launch and (self._options.encrypt or password)):
             raise StoreError(loss, hint=_WAY_BACK, code=Code.SECRET_LOST)
         self._members = {"key": os.urandom(_SECRET_SIZE).hex()}
@@ -175,7 +175,7 @@ class Enrolment:
         new = replace(new, password=password or self._generate_secret(), peers=self._options.peers)
         self.starts_new_network = True
         self._reporter.notice(
-            f"WARNING: {loss}. It now starts a new network with a secret that its former peers lack.\n"
+            f"WARNING: {loss}. It now starts a new mesh with a secret that its former peers lack.\n"
             "To return to them instead, run 'weave reset' here, and join with a token from one of them.",
             NoticeCode.OPTION_DROPPED,
         )
@@ -186,14 +186,14 @@ class Enrolment:
     ) -> HostConfig:
         if self._token is not None and not self.is_member():
             raise UsageError(
-                "this host already has the secret of another network, or was revoked",
+                "this host already has the secret of another mesh, or was revoked",
                 hint=f"{admission.RESET_FIRST} To stay, run 'weave relaunch'.",
                 code=Code.OTHER_NETWORK,
             )
         if "--password" in self._options.unset:
             raise UsageError(
-                "a member of an encrypted network cannot run without its secret",
-                hint="To leave that network, run 'weave reset'.",
+                "a member of an encrypted mesh cannot run without its secret",
+                hint="To leave that mesh, run 'weave reset'.",
                 code=Code.OTHER_NETWORK,
             )
         if self._token is not None and not new.peers:  # a router without peers would start a mesh
@@ -209,8 +209,8 @@ class Enrolment:
         # A generated secret exists nowhere else, so it is never replaced.
         if not (is_launch and self._options.encrypt) or _GENERATED.fullmatch(old.password or b""):
             raise UsageError(
-                "this host has the secret of an encrypted network, which is not this password",
-                hint="Launch without a password, or leave that network with 'weave reset'.",
+                "this host has the secret of an encrypted mesh, which is not this password",
+                hint="Launch without a password, or leave that mesh with 'weave reset'.",
                 code=Code.OTHER_NETWORK,
             )
         warning = (

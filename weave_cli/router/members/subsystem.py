@@ -135,7 +135,7 @@ class MembersSubsystem:
         """
         self._check_member()
         if self._roster.is_full:
-            raise RouterError("the list of members is full: this network can admit no more hosts")
+            raise RouterError("the list of members is full: this mesh can admit no more hosts")
         options = self._context.options
         now = self._context.unix_time()
         hosts = [*map(split_target, addresses)] or [(ip, None) for ip in _list_own_addresses(options.host)]

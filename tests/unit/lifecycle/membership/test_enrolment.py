@@ -118,14 +118,14 @@ def test_bad_input_is_refused_without_showing_the_token(
 
 
 def test_a_generated_secret_is_kept_and_never_replaced_by_accident(tmp_path: Path) -> None:
-    with pytest.raises(UsageError, match="starts a new network"):
+    with pytest.raises(UsageError, match="starts a new mesh"):
         launch(tmp_path, encrypt=True, peers=("host1",))
     secret, _ = launch(tmp_path, encrypt=True)
     assert secret is not None and len(secret) == 44
     assert launch(tmp_path)[0] == launch(tmp_path, encrypt=True, peers=("host2",))[0] == secret
     with pytest.raises(UsageError, match="is not this password"):
         launch(tmp_path, password="other")
-    with pytest.raises(UsageError, match="another network"):
+    with pytest.raises(UsageError, match="another mesh"):
         launch(tmp_path, token=TOKEN)
 
 
