@@ -220,6 +220,16 @@ def test_a_release_also_frees_the_counterpart_in_a_former_block(addresses: Addre
     assert not addresses.allocated()
 
 
+def test_a_refusal_frees_the_counterpart_in_a_former_block(addresses: Addresses) -> None:
+    addresses.allocate("10.48.8.0/24")
+    addresses.claim("10.32.20.1/12")
+    addresses.networks = [replace(SHOP, allocated_from="10.32.20.0/24")]
+    addresses.service.networks_changed()
+    with pytest.raises(RequestRefusedError, match="already in use"):
+        addresses.claim("10.48.8.1/24")
+    assert addresses.allocated() == {"10.32.20.1/12"}
+
+
 def test_a_release_cancels_the_claim_for_a_counterpart_of_an_unreachable_host(addresses: Addresses) -> None:
     addresses.allocate("10.48.8.0/24")
     addresses.router.allocator.pool.grant(parse_cidr("10.32.20.0/24").network, BIG)
