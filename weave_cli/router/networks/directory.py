@@ -273,8 +273,10 @@ class NetworkDirectory:
         """Give a subnet's addresses their former counterparts, which a host that is away may still use."""
         overlapping = [block for block in self._former if block.subnet.network.overlaps(subnet.network)]
         in_use = [block for block in overlapping if self._former.find_user(block) is not None]
-        # If only one of several can be kept, the largest leaves the fewest addresses uncoordinated.
-        for block in sorted(in_use or overlapping, key=lambda block: block.subnet.prefix_len):
+        # Only one can be kept: the one that covers most of the subnet. Of several that cover all of it, an
+        # absent host most likely has the oldest, because the others were chosen while it was away.
+        candidates = list(reversed(in_use)) or overlapping
+        for block in sorted(candidates, key=lambda block: max(block.subnet.prefix_len, subnet.prefix_len)):
             placement = place_at_offset(whole, subnet, block.offset)
             if placement is None or placement.allocated_from is None:
                 continue

@@ -192,3 +192,11 @@ def test_a_held_definition_does_not_allocate_the_addresses_of_another_network():
     router.channel.held["back"] = Held(Definition(version=1, subnet=SUBNET, allocated_from="10.33.0.0/24"))
     assert "overlaps an outdated network" in router.find_reason("10.60.1.200")
     assert not router.find_reason("10.60.1.7")
+
+
+def test_a_block_from_before_a_host_left_takes_precedence_over_a_later_one():
+    router, offset = remove_while_apart(parse_cidr("10.40.2.0/24"))
+    router.create("shop", "10.60.0.0/23")
+    router.directory.remove("shop")
+    router.create("shop", SUBNET)
+    assert router.find_offset("10.60.1.200") == offset
