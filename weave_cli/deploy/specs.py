@@ -194,6 +194,9 @@ def make_plugin_spec(
     """
     docker, docker_host = docker_access(docker_socket)
     states = f"{data_root}/containers"
+    # Recursive, because a non-recursive mount would keep the plugin from starting after the directory has
+    # moved. Docker propagates unmounts below its own directory. A colon cannot be written in a bind.
+    sees_states = bool(data_root) and ":" not in data_root
     return ContainerSpec(
         name=PLUGIN_CONTAINER,
         component="plugin",
@@ -217,7 +220,11 @@ def make_plugin_spec(
             Mount(source="/run", target=f"{HOST_FILES}/run", is_nonrecursive=True),
             docker,
             *([Mount(source=containers_directory, target=CONTAINERS_MOUNT)] if containers_directory else ()),
-            *([Mount(source=states, target=f"{HOST_FILES}{states}", is_read_only=True)] if data_root else ()),
+            *(
+                [Mount(source=states, target=f"{HOST_FILES}{states}", is_read_only=True)]
+                if sees_states
+                else ()
+            ),
         ),
         restarts=plugin.restarts,
         extra=parse_extra_options("WEAVEPLUGIN_DOCKER_ARGS", settings.plugin_arguments),

@@ -133,6 +133,8 @@ def _router(context: RouterContext, peers: PeersSubsystem, datapath: DataPathSub
             for mac, (peer, last_seen) in sorted(datapath.core.macs.seen().items())
         ],
     }
+    if peers.listen_address.missing:
+        report["MissingAddress"] = peers.listen_address.missing
     if behind_nat := peers.finder.nat.report():
         report["NatPeers"] = behind_nat
     if shortcut := datapath.shortcut.report():

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import os
 import sys
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager, suppress
-from typing import Any
+from typing import Any, Final
 
 import click
 
@@ -40,6 +41,9 @@ from weave_cli.lifecycle.operations.swarm_plugin import get_managed_id
 from weave_cli.lifecycle.session import Session
 from weave_cli.net.addresses import split_target
 from weave_cli.router_api.sync import RouterClient
+
+#: Where the Debian package has its own Python.
+_PACKAGE_PREFIX: Final = "/usr/lib/weave"
 
 
 @contextmanager
@@ -172,10 +176,22 @@ def install_service(*, uninstall: bool, dry_run: bool) -> None:
         if not dry_run:
             change.apply()
             warn_about_outdated(change.session.settings, session.reporter)
+            if not uninstall:
+                _explain_python(session)
         elif uninstall:
             print_dry_run(change.plan.list_actions())
         else:
             _print_units(change)
+
+
+def _explain_python(session: Session) -> None:
+    """Services, unlike containers, have no copy of Python. With a missing one, no command could say so."""
+    if sys.base_prefix != _PACKAGE_PREFIX:
+        session.reporter.notice(
+            f"The systemd services run {os.path.realpath(sys.executable)}. If an upgrade of the operating"
+            " system removes that Python, weave and its containers stay down after the next boot."
+            " Then install weave again, and run 'weave relaunch'."
+        )
 
 
 def _print_units(change: Change) -> None:

@@ -284,6 +284,7 @@ def _router(report: Report) -> dict[str, Any]:
         "encryption": router["Encryption"],
         "peerDiscovery": router["PeerDiscovery"],
         "trustedSubnets": list(router["TrustedSubnets"]),
+        "missingAddress": router.get("MissingAddress"),
         "nameConflicts": [
             {
                 "name": conflict["Name"],

@@ -22,6 +22,7 @@ _RESOLUTION_DELAY_S: Final = 0.5
 PMTUDISC_DONT = 0
 PMTUDISC_DO = 2
 PMTUDISC_PROBE = 3
+_IP_FREEBIND: Final = 15
 _MTU_DISCOVER: Final = {False: (socket.IPPROTO_IP, 10), True: (socket.IPPROTO_IPV6, 23)}
 _MTU: Final = {False: (socket.IPPROTO_IP, 14), True: (socket.IPPROTO_IPV6, 24)}
 
@@ -62,6 +63,24 @@ def make_socket_address(ip: str, port: int) -> tuple[Any, ...]:
     """Build an address for `bind`, `connect` or `sendto`. Raises OSError if its `%device` does not exist."""
     plain, _, device = ip.partition("%")
     return (plain, port, 0, socket.if_nametoindex(device)) if device else (plain, port)
+
+
+def allow_missing_address(sock: socket.socket) -> None:
+    """Let a socket of either family bind an address that this host does not have yet."""
+    sock.setsockopt(socket.IPPROTO_IP, _IP_FREEBIND, 1)
+
+
+def bind_missing_address(ip: str, port: int) -> socket.socket:
+    """Return a TCP socket for a server on an address that this host does not have yet. Raises OSError."""
+    sock = socket.socket(family_of(ip), socket.SOCK_STREAM)
+    try:
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        allow_missing_address(sock)
+        sock.bind(make_socket_address(ip, port))
+    except OSError:
+        sock.close()
+        raise
+    return sock
 
 
 def resolve_host(host: str) -> list[str]:

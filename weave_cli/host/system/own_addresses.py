@@ -136,6 +136,14 @@ def is_own_address(address: str) -> bool:
     return any(cidr.address == int(parsed) for addresses in by_device.values() for cidr in addresses)
 
 
+def is_missing_address(host: str) -> bool:
+    """Whether this is an IP address, not a name, and this host does not have it."""
+    try:
+        return not is_own_address(host)
+    except ValueError:
+        return False
+
+
 def is_behind_weave(address: str) -> bool:
     """Whether this is another machine's address on a weave network on which this host is exposed."""
     plain, _, scope = address.partition("%")

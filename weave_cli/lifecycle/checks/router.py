@@ -48,14 +48,25 @@ def check_ipv6(settings: Settings, *, has_password: bool) -> None:
     check_ipv6_mtu(underlay - overhead, subject, hint)
 
 
-def check_host(address: str | None) -> None:
-    """Raise UsageError if --host names another host, such as a peer."""
-    if address is not None and not is_own_address(address):
+def check_host(address: str | None, stored: str | None, reporter: Reporter) -> None:
+    """Raise UsageError if --host names another host, such as a peer.
+
+    stored: the address of the last launch, which this host had then.
+    """
+    if address is None or is_own_address(address):
+        return
+    # With a link-local address, the router would not become ready.
+    if address != stored or "%" in address:
         raise UsageError(
             f"--host {address} is not an address of this host",
-            hint="Give peers as arguments: 'weave launch PEER'.",
+            hint="Start the interface that has it. Give peers as arguments: 'weave launch PEER'.",
             code=Code.BAD_ADDRESS,
         )
+    reporter.notice(
+        f"WARNING: this host does not have the address of --host {address}."
+        " The router connects to other hosts when it appears.",
+        NoticeCode.NOT_CONNECTED,
+    )
 
 
 def check_dns_clients(options: LaunchOptions, reporter: Reporter) -> None:

@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 
 from weave_cli.router.context import RouterContext
+from weave_cli.router.dns.late_addresses import may_come_later
 from weave_cli.router.dns.records.replication import RecordReplicator
 from weave_cli.router.dns.records.resolver import NameResolver
 from weave_cli.router.dns.records.snapshot import save_record_snapshot, take_record_snapshot
@@ -62,7 +63,7 @@ class DnsSubsystem:
             ttl=options.dns_ttl,
             resolv_conf=Path(options.resolv_conf),
             # The router must keep running if Docker has no bridge.
-            freebind=follows_bridge,
+            freebind=follows_bridge or may_come_later(listen[0], options),
             is_complete=names.is_complete,
             # On Docker's bridge, the firewall blocks other machines.
             may_recurse=(lambda client: True) if follows_bridge else recursion.allows,

@@ -11,6 +11,7 @@ from collections.abc import Iterable
 from weave_cli.router_api.report.address_conflicts import describe_overlap_with_fix
 from weave_cli.router_api.report.exposures import describe_exposure
 from weave_cli.router_api.report.host_states import list_duplicate_problems
+from weave_cli.router_api.report.listen_address import describe_missing_address
 from weave_cli.router_api.report.networks import describe_with_fix
 from weave_cli.router_api.report.report_states import (
     CONNECTION_STATES,
@@ -131,6 +132,7 @@ def _router_block(report: Report) -> str:
         ("Connections", f"{len(router['Connections'])}" + (f" ({by_state})" if by_state else "")),
         ("Peers", f"{len(router['Peers'])}" + (f" (with {links} connections)" if links else "")),
         ("TrustedSubnets", ", ".join(router["TrustedSubnets"]) or "none"),
+        *(("Waiting", message) for message in describe_missing_address(router)),
         *(("NameConflict", describe_conflict(conflict)) for conflict in router.get("NameConflicts", ())),
         *(("Exposed", describe_exposure(exposure)) for exposure in report.get("Exposures", ())),
         *(("NetworkProblem", describe_with_fix(problem)) for problem in report.get("NetworkProblems", ())),

@@ -19,6 +19,7 @@ from weave_cli.router.context import RouterContext
 from weave_cli.router.datapath.subsystem import DataPathSubsystem
 from weave_cli.router.mesh.node import OTHER_ADDRESS_FEATURE
 from weave_cli.router.peers.configured_peers import ConfiguredPeers
+from weave_cli.router.peers.listen_address import ListenAddress
 from weave_cli.router.peers.mesh_runner import MeshRunner
 from weave_cli.router.peers.name_guard import NameGuard
 from weave_cli.router.peers.peer_contacts import PeerContacts
@@ -83,6 +84,7 @@ class PeersSubsystem:
         self.contacts = PeerContacts(
             store, clock, node.is_known, list_owners, node.rejections.current, context.to_unix
         )
+        self.listen_address = ListenAddress(options.host, self._dial_again)
         self.targets = ConfiguredPeers(
             node,
             store,
@@ -116,6 +118,7 @@ class PeersSubsystem:
     async def check_name(self, stopping: asyncio.Event) -> None:
         """Load the targets, and find out whether this host is a copy of another one."""
         options = self._context.options
+        await run_until(stopping, self.listen_address.wait_for_interface())
         if self._context.resumes:
             self.targets.restore(options.peers)
         else:
@@ -130,10 +133,12 @@ class PeersSubsystem:
         """Accept and dial peers. Requires a running data path."""
         await self.runner.transport.listen(self._datapath.core.ipv6_error)
         self._is_listening = True
+        self.listen_address.start()
         if self._context.resumes:
             await run_until(stopping, self.targets.resume())
 
     def stop_timers(self) -> None:
+        self.listen_address.stop()
         self.targets.stop()
         self.finder.stop()
         self.monitor.stop()
@@ -172,6 +177,10 @@ class PeersSubsystem:
                 **self._other_address_feature(remote_ip),
             },
         )
+
+    def _dial_again(self) -> None:
+        self._context.node.retry(self._context.clock())
+        self._context.pump.run()
 
     def _other_address_feature(self, remote_ip: str) -> Mapping[str, str]:
         """Our address in the other IP family, for the neighbour to dial if this family fails."""

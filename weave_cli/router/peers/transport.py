@@ -8,6 +8,7 @@ import os
 import socket
 from collections import Counter
 from collections.abc import Callable
+from functools import partial
 from typing import Final
 
 from weave_cli.base.connection_failures import Failure, FailureCode
@@ -15,15 +16,16 @@ from weave_cli.base.errors import HostError
 from weave_cli.base.host_port import host_of, split_host_port
 from weave_cli.base.names import UNKNOWN_PEER, PeerName
 from weave_cli.daemon.rate_limited_log import RateLimitedLog
-from weave_cli.host.netlink.ip_sockets import family_of, has_ipv6
+from weave_cli.host.netlink.ip_sockets import bind_missing_address, family_of, has_ipv6
 from weave_cli.host.system.listeners import describe_bind_error
-from weave_cli.host.system.own_addresses import lacks_family
+from weave_cli.host.system.own_addresses import is_missing_address, lacks_family
 from weave_cli.net.addresses import is_ipv6
 from weave_cli.router.peers.peer_link import SOCKET_ERROR_CODES, Introduction, LinkListener, PeerLink
 
 log = logging.getLogger(__name__)
 
 _DIAL_TIMEOUT_S: Final = 10.0
+_BACKLOG: Final = 128
 #: Limit on accepted connections with an unfinished handshake, so that clients cannot exhaust memory. Beyond
 #: it, the address with the most such connections loses one.
 _MAX_HANDSHAKES: Final = 200
@@ -56,14 +58,17 @@ class Transport:
         self._ipv6_error = ipv6_error
         local_host = self._introduction.host
         wildcards = ["0.0.0.0"] if ipv6_error or not has_ipv6() else ["0.0.0.0", "::"]
+        loop = asyncio.get_running_loop()
+        accept = partial(self._new_link, None)
         try:
-            self._server = await asyncio.get_running_loop().create_server(
-                lambda: self._new_link(None),
-                wildcards if local_host in (None, "::") else [local_host or ""],
-                self._port,
-                backlog=128,
-                reuse_address=True,
-            )
+            if local_host and local_host not in ("0.0.0.0", "::"):
+                sock = bind_missing_address(local_host, self._port)
+                self._server = await loop.create_server(accept, sock=sock, backlog=_BACKLOG)
+            else:
+                hosts = [local_host] if local_host == "0.0.0.0" else wildcards
+                self._server = await loop.create_server(
+                    accept, hosts, self._port, backlog=_BACKLOG, reuse_address=True
+                )
         except OSError as error:
             reason = describe_bind_error("tcp", self._port, error)
             raise HostError(
@@ -135,6 +140,10 @@ class Transport:
         if reason := self._check_family(host, local_host):
             code = FailureCode.NO_IPV6 if is_ipv6(host) else FailureCode.NO_IPV4
             on_failure(address, Failure(f"dial tcp {address}: {reason}", code))
+            return
+        if local_host and is_missing_address(local_host):
+            reason = f"waiting for {local_host}, the address of --host"
+            on_failure(address, Failure(f"dial tcp {address}: {reason}", FailureCode.DIAL_FAILED))
             return
         loop = asyncio.get_running_loop()
         links: list[PeerLink] = []

@@ -231,6 +231,8 @@ class Router(TypedDict):
     Name: str
     NickName: str
     Port: int
+    MissingAddress: NotRequired[str]
+    """The address of `--host`, while this host does not have it."""
     Peers: list[Peer]
     UnicastRoutes: list[UnicastRoute]
     BroadcastRoutes: list[BroadcastRoute]
