@@ -141,6 +141,7 @@ def check_daemon(
             "proxy", resolve_proxy(client, config.values("proxy"), settings, reporter)
         )
     else:
+        check_host(options.get("--host"), state.config.get("router", "--host"), reporter)
         _check_router(host, options, effective, config.password is not None, reporter)
         ranges = [instance.values.get("--ipalloc-range") for instance in state.list_instances("router")]
         if options.get("--ipalloc-range") not in ranges:
@@ -167,7 +168,6 @@ def _check_router(
         reporter.notice(f"WARNING: {variable} is set, but has no effect.", NoticeCode.IGNORED)
     if options.get("--trusted-subnets") and not is_encrypted:
         reporter.notice("WARNING: --trusted-subnets has no effect without a password.", NoticeCode.IGNORED)
-    check_host(options.get("--host"))
     check_dns_clients(options, reporter)
 
 

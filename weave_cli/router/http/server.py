@@ -12,6 +12,7 @@ import logging
 import os
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from functools import partial
 from typing import Final
 
 from aiohttp import web
@@ -23,7 +24,9 @@ from weave_cli.base.host_port import parse_host_port
 from weave_cli.daemon.descriptors import ACCEPT_BATCH, restore_backlog
 from weave_cli.daemon.tasks import cancel
 from weave_cli.daemon.unix_sockets import keep_socket
+from weave_cli.host.netlink.ip_sockets import bind_missing_address
 from weave_cli.host.system.listeners import describe_bind_error
+from weave_cli.host.system.own_addresses import is_missing_address
 from weave_cli.net.addresses import is_loopback
 from weave_cli.router.http.access import (
     AccessPolicy,
@@ -141,6 +144,7 @@ class ApiServer:
         changes: TcpChanges = TcpChanges.ROOT,
         root_socket: str | None = None,
         clients: ApiClients | None = None,
+        may_wait_for: Callable[[str], bool] = lambda _: False,
     ) -> None:
         """Build the application and the access policy for one address.
 
@@ -148,7 +152,9 @@ class ApiServer:
 
         changes: who may make changes over TCP. root_socket: the path to suggest to other clients.
         clients: shared by all listeners whose clients appear in the report.
+        may_wait_for: whether to listen on an IP address that this host does not have yet.
         """
+        self._may_wait_for = may_wait_for
         self._is_read_only = is_read_only
         self._address = address
         read_only_setting = "--metrics-addr" if has_only_metrics else "WEAVE_STATUS_ADDR"
@@ -199,10 +205,14 @@ class ApiServer:
 
     async def _listen_on_port(self) -> None:
         host, port = parse_host_port(self._address)
+        loop = asyncio.get_running_loop()
+        create_server = partial(loop.create_server, self._make_protocol, backlog=ACCEPT_BATCH)
         try:
-            self._listener = await asyncio.get_running_loop().create_server(
-                self._make_protocol, host, port, backlog=ACCEPT_BATCH, reuse_address=True
-            )
+            if self._may_wait_for(host) and is_missing_address(host):
+                log.warning("listening on %s, which this host does not have yet", host)
+                self._listener = await create_server(sock=bind_missing_address(host, port))
+            else:
+                self._listener = await create_server(host, port, reuse_address=True)
             restore_backlog(self._listener)
         except OSError as error:
             reason = describe_bind_error("tcp", port, error)

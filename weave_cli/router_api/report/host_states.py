@@ -34,6 +34,7 @@ from weave_cli.router_api.report.connections import (
     find_slowdown,
     is_needed,
 )
+from weave_cli.router_api.report.listen_address import describe_missing_address
 from weave_cli.router_api.report.report_states import (
     REVOKED,
     RingState,
@@ -192,6 +193,7 @@ def list_hosts(report: Report) -> list[Host]:
 
 def list_local_problems(report: Report) -> Iterator[str]:
     """Yield problems that are not about connections."""
+    yield from describe_missing_address(report["Router"])
     yield from map(describe_conflict, report["Router"].get("NameConflicts", ()))
     if not report["Router"].get("IsAdmitted", True):
         yield REVOKED

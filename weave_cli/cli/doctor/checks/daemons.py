@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Container, Iterator, Sequence
 
 from weave_cli.base.plurals import format_count
+from weave_cli.cli.doctor.checks.listen_address import check_listen_address
 from weave_cli.cli.doctor.checks.reserves import check_reserves
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.daemon_commands import format_log, format_restart, format_start
@@ -76,6 +77,7 @@ def check_daemons(context: CheckContext) -> Iterator[Finding]:
             members=context.report["Router"].get("Members", ()) if context.report else (),
         )
     if context.report:
+        yield from check_listen_address(context.report)
         yield from check_reserves(context.report)
         yield check_storage(context.report.get("Storage"))
 

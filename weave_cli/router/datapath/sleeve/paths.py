@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from weave_cli.base.errors import HostError
 from weave_cli.base.names import PeerName
-from weave_cli.host.netlink.ip_sockets import family_of, has_ipv6, make_socket_address
+from weave_cli.host.netlink.ip_sockets import allow_missing_address, family_of, has_ipv6, make_socket_address
 from weave_cli.host.system.listeners import describe_bind_error
 from weave_cli.net.addresses import Cidr
 from weave_cli.router.datapath.forwarder.messages import (
@@ -249,6 +249,7 @@ def _bind_udp(host: str, port: int) -> socket.socket:
     try:
         if host == "::":
             udp.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
+        allow_missing_address(udp)  # that of --host may appear later
         udp.bind(make_socket_address(host, port))
     except OSError as error:
         udp.close()
