@@ -24,6 +24,7 @@ log = logging.getLogger(__name__)
 
 #: A claim fails after this many attempts to reach the owner.
 MAX_CLAIM_ATTEMPTS: Final = 6
+_MAX_VAIN_DONATIONS: Final = 8
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,6 +72,8 @@ class PendingAllocation:
     offset: int = 0
     """Container address minus allocated address."""
     find_unsafe: FindUnsafe | None = None
+    vain_donations: int = 0
+    """How often since the last tick this host has gained space, and had only unusable free addresses."""
 
 
 @dataclass(slots=True, eq=False)
@@ -247,12 +250,16 @@ class Operations:
         self._forget_space_requests()
         for claim in self.claims:
             claim.asked = None
+        for pending in self.allocations:
+            pending.vain_donations = 0
         self.retry(now)
 
     def on_gained(self, now: float) -> None:
         """Retry after this peer has gained space."""
         self._forget_space_requests()
         self.retry(now)
+        for pending in self.allocations:
+            pending.vain_donations += self._pool.has_free(self._pool.find_automatic(pending.subnet))
 
     def on_denied(self, part: Range, source: PeerName) -> None:
         """Handle a peer's denial of a space request."""
@@ -313,6 +320,8 @@ class Operations:
             return False
         if self._use_free(pending):
             return True
+        if self._has_asked_in_vain(pending):
+            return self._use_free(pending, is_last_resort=True)
         self._ask_for_space(pending.subnet)
         if pending.subnet in self._awaited:
             return False
@@ -321,6 +330,10 @@ class Operations:
             return True
         self._ask_again(pending.subnet)
         return False
+
+    def _has_asked_in_vain(self, pending: PendingAllocation) -> bool:
+        """Whether donations have brought only unsafe addresses, which two hosts could exchange forever."""
+        return pending.find_unsafe is not None and pending.vain_donations >= _MAX_VAIN_DONATIONS
 
     def _use_free(self, pending: PendingAllocation, *, is_last_resort: bool = False) -> bool:
         cidr = self._pool.use_next_free(

@@ -86,7 +86,13 @@ class AllocatorService:
                 find_unsafe=partial(self._find_unsafe, offset) if offset else None,
             )
         )
-        return shift(outcome.cidr, offset) if isinstance(outcome, Succeeded) and outcome.cidr else None
+        if not isinstance(outcome, Succeeded) or outcome.cidr is None:
+            return None
+        if self._find_offset(ident, subnet.network) != offset:  # the subnet moved while the request waited
+            allocated = outcome.cidr.address
+            self._allocator.drop_claim(owner_name(ident, allocated + offset), allocated)
+            return await self.allocate(ident, subnet, is_container=is_container)
+        return shift(outcome.cidr, offset)
 
     async def claim(
         self,
@@ -100,14 +106,15 @@ class AllocatorService:
         """Claim this address; False if the router cancelled the operation."""
         offset = self._find_offset(ident, _single_address(cidr.address))
         allocated = shift(cidr, -offset)
-        if _is_anonymous(ident) and not no_error_on_unknown:
-            self._check_safe(cidr, offset)
-        self.recovery.before_claim(cidr.address, is_in_use=no_error_on_unknown)
+        owner = format_address(cidr.address) if offset else ident
         try:
+            if _is_anonymous(ident) and not no_error_on_unknown:
+                self._check_safe(allocated, offset)
+            self.recovery.before_claim(cidr.address, is_in_use=no_error_on_unknown)
             outcome = await self._submit(
                 lambda request: self._allocator.claim(
                     request,
-                    format_address(cidr.address) if offset else ident,
+                    owner,
                     allocated,
                     no_error_on_unknown=no_error_on_unknown,
                     is_local_only=is_local_only,
@@ -116,14 +123,23 @@ class AllocatorService:
                 )
             )
         except RequestRefusedError as error:
+            is_in_use = no_error_on_unknown and not is_container
+            if is_anonymous_owner(owner) and error.reason is not Reason.OTHER and not is_in_use:
+                self._drop_records(owner)  # the plugin forgets the address, and never releases it
             if not offset:
                 raise
-            is_taken = error.reason in (Reason.OWNED_BY_PEER, Reason.ADDRESS_IN_USE)
-            if is_taken and not no_error_on_unknown:  # the plugin forgets the address, and never releases it
-                self._drop_former_counterparts(cidr.address, offset)
             text = error.message.replace(str(allocated), str(cidr))
             text += f" (allocated as {format_address(allocated.address)})"
             raise RequestRefusedError(text, error.reason, owner=error.owner) from error
+        has_moved = self._find_offset(ident, _single_address(cidr.address)) != offset
+        if isinstance(outcome, Succeeded) and has_moved:
+            return await self.claim(
+                ident,
+                cidr,
+                no_error_on_unknown=no_error_on_unknown,
+                is_container=is_container,
+                is_local_only=is_local_only,
+            )
         return isinstance(outcome, Succeeded)
 
     async def wait_for_ring(self) -> bool:
@@ -269,12 +285,18 @@ class AllocatorService:
                 self._late_claims.pop(claim.request or 0, None)
                 self._allocator.drop_claim(owner, claim.cidr.address)
 
-    def _check_safe(self, cidr: Cidr, offset: int) -> None:
+    def _drop_records(self, owner: str) -> None:
+        self._cancel_late_claims(owner)
+        for cidr in self._allocator.cidrs_of(owner):
+            self._allocator.drop_claim(owner, cidr.address)
+
+    def _check_safe(self, allocated: Cidr, offset: int) -> None:
         """Refuse an address that another host may use although its counterpart is free."""
-        if self._list_former_counterparts(cidr.address, offset):
+        address = allocated.address + offset
+        if self._list_former_counterparts(address, offset):
             return  # hosts that use the former block know that it is ours
-        if hazard := self._find_hazard(cidr.address, offset):
-            text = f"Unable to claim: address {cidr} {hazard.reason}"
+        if hazard := self._find_hazard(address, offset):
+            text = f"Unable to claim: address {allocated} {hazard.reason}"
             raise RequestRefusedError(text, Reason.OWNED_BY_PEER)
 
     def _find_unsafe(self, offset: int, allocated: int) -> Range | None:

@@ -272,7 +272,7 @@ class NetworkDirectory:
     def _place_as_before(self, subnet: Cidr, whole: Cidr) -> Placement | None:
         """Give a subnet's addresses their former counterparts, which a host that is away may still use."""
         overlapping = [block for block in self._former if block.subnet.network.overlaps(subnet.network)]
-        in_use = [block for block in overlapping if self._former.find_user(block) is not None]
+        in_use = [block for block in overlapping if self._former.find_user(block, self._clock()) is not None]
         # Only one can be kept: the one that covers most of the subnet. Of several that cover all of it, an
         # absent host most likely has the oldest, because the others were chosen while it was away.
         candidates = list(reversed(in_use)) or overlapping
@@ -280,7 +280,10 @@ class NetworkDirectory:
             placement = place_at_offset(whole, subnet, block.offset)
             if placement is None or placement.allocated_from is None:
                 continue
-            if in_use or not overlaps_any(placement.allocated_from, self._reserved()):
+            # A host that seems to follow may have just booted, and be about to start its containers.
+            if self._former.is_unconfirmed(block) or not overlaps_any(
+                placement.allocated_from, self._reserved()
+            ):
                 return placement
         return None
 

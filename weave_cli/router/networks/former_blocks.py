@@ -6,7 +6,7 @@ host and the others would hand out the same addresses.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator, Set
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
@@ -17,6 +17,8 @@ from weave_cli.router.networks.definitions import MAX_NETWORKS, Definition, read
 
 #: Longer than it takes to notice that a host has stopped responding.
 _CONFIRMATION_S: Final = 20.0
+#: Time for a returning host to report the definitions that it uses.
+_RETURN_S: Final = 3.0
 
 
 class Block(NamedTuple):
@@ -37,6 +39,20 @@ class _Confirmations:
 
     confirmed: set[PeerName] = field(default_factory=set)
     following_since: dict[PeerName, float] = field(default_factory=dict)
+    missed: set[PeerName] = field(default_factory=set)
+    """The hosts that were seen not to follow."""
+
+    def note(self, owners: Set[PeerName], following: Set[PeerName], now: float) -> None:
+        self.missed |= owners - following
+        self.following_since = {
+            host: self.following_since.get(host, now) for host in following - self.confirmed
+        }
+
+    def may_use(self, host: PeerName, now: float) -> bool:
+        if host in self.confirmed:
+            return False
+        since = self.following_since.get(host)
+        return since is None or (host in self.missed and now - since < _RETURN_S)
 
 
 class FormerBlocks:
@@ -89,17 +105,23 @@ class FormerBlocks:
         following = set(filter(self._is_following, owners))
         count = len(self._blocks)
         for block, hosts in list(self._blocks.items()):
-            since = {host: hosts.following_since.get(host, now) for host in following - hosts.confirmed}
-            hosts.following_since = since
+            hosts.note(owners, following, now)
+            since = hosts.following_since
             hosts.confirmed.update(host for host in since if now - since[host] >= _CONFIRMATION_S)
             if owners and owners <= hosts.confirmed:
                 del self._blocks[block]
         return len(self._blocks) < count
 
-    def find_user(self, block: Block) -> PeerName | None:
+    def find_user(self, block: Block, now: float) -> PeerName | None:
         """A host that may have containers in a former block; None if there is none."""
-        unconfirmed = set(self._list_owners()) - self._blocks[block].confirmed
-        return min((host for host in unconfirmed if not self._is_following(host)), default=None)
+        hosts = self._blocks[block]
+        owners = set(self._list_owners())
+        hosts.note(owners, set(filter(self._is_following, owners)), now)
+        return min((host for host in owners if hosts.may_use(host, now)), default=None)
+
+    def is_unconfirmed(self, block: Block) -> bool:
+        """Whether any host has not yet followed for long enough to be sure."""
+        return not set(self._list_owners()) <= self._blocks[block].confirmed
 
     def encode(self) -> list[dict[str, str]]:
         return [

@@ -33,6 +33,7 @@ class AddressHazards:
         list_users: Callable[[int], Iterable[PeerName]],
         uses_latest: Callable[[PeerName], bool],
         label: Callable[[PeerName], str],
+        clock: Callable[[], float],
     ) -> None:
         """Combine what this host knows about the others.
 
@@ -44,6 +45,7 @@ class AddressHazards:
         self._list_users = list_users
         self._uses_latest = uses_latest
         self._label = label
+        self._clock = clock
 
     def find(self, address: int, offset: int) -> Hazard | None:
         """Why this address must not be handed out; None if it is safe.
@@ -83,7 +85,7 @@ class AddressHazards:
             is_mapped_differently = address in block.subnet.network and block.offset != offset
             if not is_mapped_differently or self._covers_a_network(block.subnet):
                 continue
-            if (host := self._former.find_user(block)) is not None:
+            if (host := self._former.find_user(block, self._clock())) is not None:
                 reason = f"may be in use on {self._label(host)}, which still has the subnet {block.subnet}"
                 return Hazard(block.subnet.network, reason)
         return None

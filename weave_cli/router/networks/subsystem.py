@@ -102,6 +102,7 @@ class NetworksSubsystem:
             list_users=self._list_users,
             uses_latest=self.monitor.arbiter.uses_latest,
             label=label,
+            clock=context.clock,
         )
         self.duplicates = DuplicateMonitor(
             context.node,

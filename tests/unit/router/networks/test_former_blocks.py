@@ -65,6 +65,7 @@ class Router:
             list_users=lambda address: [A] if address in self.remote_addresses else [],
             uses_latest=lambda peer: not self.is_other_outdated,
             label=lambda peer: "host2",
+            clock=lambda: self.now,
         )
 
     def create(self, name, subnet=""):
@@ -151,6 +152,8 @@ def test_a_larger_subnet_that_cannot_keep_the_block_avoids_its_addresses(change)
     assert not router.find_reason("10.60.0.7")
     if change == "returns":
         router.is_alone = False
+        assert router.find_reason("10.60.1.7"), "it has not reported its containers yet"
+        router.now += 5
     else:
         router.owners.clear()
     assert not router.find_reason("10.60.1.7")
