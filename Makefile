@@ -101,7 +101,7 @@ pythons: venv ## run unit and surface tests on Python 3.11 to 3.14; root; select
 .PHONY: kernel lab
 kernel: venv needs ## run the tests that use network namespaces; root
 	$(PYTEST) tests/kernel
-lab: venv needs ## run the tests that use several Docker hosts; root; ENGINE=20.10, 26.1, 28.5, or a directory
+lab: venv needs ## run the tests that use several Docker hosts; root; ENGINE=20.10, 26.1, 28.5, like-29, or a directory
 	$(PYTEST) tests/lab $(ON_ENGINE)
 
 .PHONY: machines
@@ -124,14 +124,16 @@ test: bytecode ## run quick, the simulations and, as root, the main scenarios on
 	$(MAKE) $(STEP_FLAGS) --jobs 2 check unprivileged TIERS='tests/unit tests/surface tests/sim'
 	@$(MAKE) $(STEP_FLAGS) smoke
 
-.PHONY: test-rest test-typical test-all
+.PHONY: test-like-29 test-rest test-typical test-all
+test-like-29: bytecode needs ## run the main scenarios on Docker 28.5 with containerd's image store and live-restore; root
+	@$(MAKE) $(STEP_FLAGS) smoke ENGINE=like-29
 test-rest: bytecode needs ## run the kernel and lab tests that test leaves out; root
 	$(PYTEST) -n $(WORKERS) --dist loadgroup --reruns $(RETRIES) -m 'not night and not smoke' \
 	    tests/lab tests/kernel $(ON_ENGINE)
 test-typical: venv needs ## run the README and the tutorial on two emulated machines with WireGuard; root
 	$(PYTEST) -m 'not night' tests/machines/test_typical_hosts.py
-test-all: needs ## run test, test-typical and test-rest, as CI does; root
-	$(MAKE) $(STEP_FLAGS) --jobs 1 test test-typical test-rest
+test-all: needs ## run test, test-like-29, test-typical and test-rest, as CI does; root
+	$(MAKE) $(STEP_FLAGS) --jobs 1 test test-like-29 test-typical test-rest
 
 # Steps of `quick` and `test`. Each is one command, to which make passes on a SIGTERM.
 .PHONY: bytecode unprivileged smoke

@@ -82,6 +82,7 @@ def _find_group(item: pytest.Item) -> tuple[str, str]:
     if not isinstance(item, pytest.Function) or not item.path.is_relative_to(Path(__file__).parent):
         return "", ""
     engine = str(item.callspec.params.get("engine", "")) if hasattr(item, "callspec") else ""
+    engine = _choose_engine(item.config, engine)
     shared = next((name for name in _SHARED if name in item.fixturenames), "")
     return "" if engine == item.config.getoption("--engine") else engine, shared
 
@@ -120,9 +121,13 @@ def labs(image_cache: Path, cleanup_on_sigterm: None) -> Iterator[Labs]:
 @pytest.fixture
 def engine(request: pytest.FixtureRequest) -> str:
     """The version of Docker that this test runs on: its parameter, or that of `--engine`."""
-    version = getattr(request, "param", None) or request.config.getoption("--engine")
-    assert isinstance(version, str)
-    return version
+    return _choose_engine(request.config, getattr(request, "param", ""))
+
+
+def _choose_engine(config: pytest.Config, parameter: str) -> str:
+    """The run on `like-29` repeats tests that have passed on their own engines, so it overrides those."""
+    chosen = str(config.getoption("--engine"))
+    return chosen if chosen == engines.LIKE_29 else parameter or chosen
 
 
 @pytest.fixture

@@ -14,7 +14,7 @@ import shutil
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
@@ -29,6 +29,9 @@ _RELEASES: Final[dict[str, tuple[str, ...]]] = {
     "28.5": ("forky", "sid"),
 }
 VERSIONS: Final = tuple(_RELEASES)
+#: Debian has no Docker 29. This is the newest version with the image store of 29, and with live-restore.
+LIKE_29: Final = "like-29"
+_OPTIONS_LIKE_29: Final = ("--feature=containerd-snapshotter=true", "--live-restore")
 #: An apt pattern, because Debian 12 has no separate docker-cli.
 _PACKAGES: Final = ("docker.io", "?exact-name(docker-cli)", "containerd")
 
@@ -43,6 +46,8 @@ class Engine:
 
     version: str
     path: tuple[str, ...]
+    options: tuple[str, ...] = ()
+    """Further arguments of dockerd."""
 
 
 def prepare(version: str) -> Engine:
@@ -50,6 +55,8 @@ def prepare(version: str) -> Engine:
 
     Raises EngineUnavailableError.
     """
+    if version == LIKE_29:
+        return replace(prepare(VERSIONS[-1]), options=_OPTIONS_LIKE_29)
     if os.sep in version:
         return _from_directory(Path(version).resolve())
     if _INSTALLED is not None and version == _INSTALLED.version:
@@ -57,7 +64,7 @@ def prepare(version: str) -> Engine:
     releases = _RELEASES.get(version)
     if releases is None:
         raise EngineUnavailableError(
-            f"unknown engine {version!r}: one of {', '.join(VERSIONS)}, or a directory"
+            f"unknown engine {version!r}: one of {', '.join(VERSIONS)}, {LIKE_29}, or a directory"
         )
     root = CACHE / "engines" / version
     with _locked():

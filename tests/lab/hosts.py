@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import resource
 import socket
 import subprocess
 import sys
@@ -25,6 +26,8 @@ AS_DOCKER_USER: Final = (
     " --inh-caps=+dac_read_search --ambient-caps=+dac_read_search"
 )
 
+#: The limits of containers from Docker 29 on, as far as this machine allows them.
+_OPEN_FILES: Final = f"1024:{min(524288, resource.getrlimit(resource.RLIMIT_NOFILE)[1])}"
 _ENGINE_START_S: Final = 90.0
 _WRAPPERS: Final = Path(__file__).with_name("bin")
 
@@ -154,6 +157,8 @@ class LabHost:
                     "dockerd",
                     f"--cgroup-parent=/{self._box.unique_name}",
                     "--exec-opt=native.cgroupdriver=cgroupfs",
+                    f"--default-ulimit=nofile={_OPEN_FILES}",
+                    *self.engine.options,
                     *options,
                 ],
                 stdin=subprocess.DEVNULL,
@@ -210,7 +215,7 @@ class LabHost:
     def install(self) -> None:
         """Boot an empty disk for the first time and add the image `busybox:latest`."""
         disks.insert(self.disk)
-        if self.image_cache is None:
+        if self.image_cache is None or self.engine.options:  # the cache is for the default image store
             self._build_images()
         elif image_cache.copy_or_build(
             self.image_cache / self.engine.version, self.disk / "docker", self._build_images

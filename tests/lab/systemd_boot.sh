@@ -30,6 +30,9 @@ if [ ! -e "$disk/units" ]; then
         sed -E "s#/usr/s?bin/dockerd#$dockerd#; s#/usr/bin/containerd#$(command -v containerd)#" \
             "$units/$unit" >"$disk/units.new/$unit"
     done
+    # The limits of containers from Docker 29 on, as far as this machine allows them.
+    hard=$(($(ulimit -Hn) < 524288 ? $(ulimit -Hn) : 524288))
+    sed -i -E "s#^ExecStart=[^ ]+#& --default-ulimit=nofile=1024:$hard#" "$disk/units.new/docker.service"
     rm -rf /etc/systemd/system
     mkdir -p /etc/systemd/system
     printf '[Journal]\nStorage=volatile\n' >/etc/systemd/journald.conf
