@@ -15,6 +15,7 @@ from weave_cli.base.connection_failures import Failure, FailureCode
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_port import host_of, split_host_port
 from weave_cli.base.names import UNKNOWN_PEER, PeerName
+from weave_cli.daemon.descriptors import ACCEPT_BATCH, find_capacity, restore_backlog
 from weave_cli.daemon.rate_limited_log import RateLimitedLog
 from weave_cli.host.netlink.ip_sockets import bind_missing_address, family_of, has_ipv6
 from weave_cli.host.system.listeners import describe_bind_error
@@ -25,7 +26,6 @@ from weave_cli.router.peers.peer_link import SOCKET_ERROR_CODES, Introduction, L
 log = logging.getLogger(__name__)
 
 _DIAL_TIMEOUT_S: Final = 10.0
-_BACKLOG: Final = 128
 #: Limit on accepted connections with an unfinished handshake, so that clients cannot exhaust memory. Beyond
 #: it, the address with the most such connections loses one.
 _MAX_HANDSHAKES: Final = 200
@@ -63,12 +63,13 @@ class Transport:
         try:
             if local_host and local_host not in ("0.0.0.0", "::"):
                 sock = bind_missing_address(local_host, self._port)
-                self._server = await loop.create_server(accept, sock=sock, backlog=_BACKLOG)
+                self._server = await loop.create_server(accept, sock=sock, backlog=ACCEPT_BATCH)
             else:
                 hosts = [local_host] if local_host == "0.0.0.0" else wildcards
                 self._server = await loop.create_server(
-                    accept, hosts, self._port, backlog=_BACKLOG, reuse_address=True
+                    accept, hosts, self._port, backlog=ACCEPT_BATCH, reuse_address=True
                 )
+            restore_backlog(self._server)
         except OSError as error:
             reason = describe_bind_error("tcp", self._port, error)
             raise HostError(
@@ -117,7 +118,7 @@ class Transport:
     def _limit_handshakes(self) -> None:
         """Drop the newest connection of the busiest address, so that one client cannot lock out others."""
         handshakes = [link for link in self._links if not (link.introduced or link.outbound)]
-        if len(handshakes) <= _MAX_HANDSHAKES:
+        if len(handshakes) <= find_capacity(_MAX_HANDSHAKES):
             return
         (busiest, count), *_ = Counter(link.remote_ip for link in handshakes).most_common(1)
         self._refusals.log(
