@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Mapping, Sequence
+from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
 from docker.types import IPAMConfig, IPAMPool
@@ -29,6 +30,9 @@ from weave_cli.engine.sdk import send_request
 SUBNET6: Final = "fd77:6561:7665:6777::/64"
 #: The API version of Docker 24, which introduced `default-network-opts`.
 _DEFAULTS_SINCE: Final = "1.43"
+_PROBE_PREFIX: Final = "weave-probe-"
+#: A younger probe may belong to another process that still runs.
+_PROBE_MAX_AGE: Final = timedelta(minutes=1)
 
 
 def inspect_gateway(client: Docker) -> dict[str, Any] | None:
@@ -43,7 +47,8 @@ def read_bridge_defaults(client: Docker) -> dict[str, str]:
     """
     if is_older(client.api_version, _DEFAULTS_SINCE):
         return {}
-    name = f"weave-probe-{secrets.token_hex(4)}"
+    remove_probes(client, older_than=_PROBE_MAX_AGE)
+    name = f"{_PROBE_PREFIX}{secrets.token_hex(4)}"
     body = {"Name": name, "Driver": "bridge", "ConfigOnly": True, "Labels": {LABEL: __version__}}
     try:
         with docker_errors("read Docker's default network options"):
@@ -52,6 +57,14 @@ def read_bridge_defaults(client: Docker) -> dict[str, str]:
     finally:
         networks.remove_network(client, name, name=name)
     return read_options(probe) | ({IPV6_OPTION: "true"} if probe.get("EnableIPv6") else {})
+
+
+def remove_probes(client: Docker, *, older_than: timedelta) -> None:
+    """Remove the networks that `read_bridge_defaults` has left behind because its process ended."""
+    for row in lookup.list_network_rows(client):
+        is_probe = row["Name"].startswith(_PROBE_PREFIX) and row.get("ConfigOnly") and LABEL in row["Labels"]
+        if is_probe and datetime.now(UTC) - datetime.fromisoformat(row["Created"]) >= older_than:
+            networks.remove_network(client, row["Id"], name=row["Name"])
 
 
 def list_pools(bridge: Mapping[str, Any] | None, *, with_ipv6: bool) -> list[IPAMPool]:

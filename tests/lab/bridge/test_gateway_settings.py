@@ -12,9 +12,12 @@ from tests.lab.operations import list_problems
 from tests.lab.other_builds import OTHER, install_release
 from tests.lab.systemd import boot_with_systemd
 
+pytestmark = pytest.mark.timeout(900)
+
 _ON_LOOPBACK = bridge_defaults({BINDING: "127.0.0.1"})
 _NAMED = "-o com.docker.network.bridge.name=docker_gwbridge"
-_LAST_RELEASE = "05063b79"
+#: It creates no gateway bridge, and knows no default multicast route.
+_OLD_RELEASE = "05063b79"
 
 
 @pytest.fixture
@@ -61,6 +64,10 @@ def test_ports_stay_on_loopback_also_after_a_prune(own_host):
     host.run("docker run -d --init --name next --net=kept -p 8005:80 busybox httpd -f -h /etc")
     assert find_listeners(host, 8005) == "loopback"
     assert "probe" not in host.run("docker network ls")
+
+    host.run("docker network create --config-only --label works.weave=0.7.0 weave-probe-abandoned")
+    host.run("docker rm -f web next && weave reset", timeout=120)
+    assert host.run("docker network ls -q --filter type=custom") == ""
 
 
 @pytest.mark.night
@@ -115,7 +122,7 @@ def test_a_boot_without_the_bridge(own_host, supervisor):
 def test_upgrade_with_a_bridge_that_docker_created(own_host, remedy):
     host = own_host
     configure(host, _ON_LOOPBACK)
-    install_release(host, _LAST_RELEASE)
+    install_release(host, _OLD_RELEASE)
     host.run(f"{OTHER} launch", timeout=400)
     serve(host, "web", "--restart=always -p 8002:80")
     assert find_listeners(host, 8002) == "public"

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Iterator
+from datetime import timedelta
 from typing import Final, NamedTuple
 
 from weave_cli import __version__
@@ -29,6 +30,7 @@ from weave_cli.engine.gateway_network import (
     inspect_gateway,
     is_replaceable,
     read_bridge_defaults,
+    remove_probes,
     replace_if_outdated,
 )
 from weave_cli.engine.gateway_settings import REPLACED_LABEL, Creator, HostSettings, find_creator
@@ -166,6 +168,7 @@ def _recreate(client: Docker, old: Facts | None, settings: HostSettings, *, with
 
 def restore_gateway_bridge(session: Session) -> None:
     """Remove weave's bridge, or restore the operator's, unless it is in use. Raises DockerError."""
+    remove_probes(session.client, older_than=timedelta())
     bridge = inspect_gateway(session.client)
     if bridge is None or LABEL not in (bridge.get("Labels") or {}) or bridge.get("Containers"):
         return
