@@ -393,3 +393,18 @@ def test_no_two_containers_have_the_same_address(sim_seed: int, caplog: pytest.L
             f"repeat with: pytest tests/sim/test_whole_router.py --sim-seeds {sim_seed}-{sim_seed}"
         )
         raise
+
+
+#: Seeds that have found a fault. They mean something else once the steps or their weights change.
+_PAST_FAULTS = {
+    "a recreated subnet gets another block": 30,
+    "a refused address stays allocated": 200,
+    "the block that an absent host has is not preferred": 760,
+    "a returning host has not reported its networks yet": 797,
+    "a booting host has not started its containers yet": 835,
+}
+
+
+@pytest.mark.parametrize("seed", _PAST_FAULTS.values(), ids=_PAST_FAULTS.keys())
+def test_seeds_that_have_found_a_fault(seed: int, caplog: pytest.LogCaptureFixture) -> None:
+    test_no_two_containers_have_the_same_address(seed, caplog)
