@@ -109,6 +109,8 @@ def resolve_duplicate(duplicate: Duplicate, hosts: Iterable[LabHost]) -> None:
 def _find_fix(host: LabHost, address: str) -> str:
     """Doctor's fix, which is a comment on the host whose container keeps the address."""
     findings = json.loads(host.sh("weave doctor -o json", timeout=120).stdout)["data"]["findings"]
-    fixes = [row["fix"] for row in findings if row["verdict"] == "failure" and address in row["seen"].split()]
+    fixes = [
+        row["mend"] for row in findings if row["verdict"] == "failure" and address in row["seen"].split()
+    ]
     assert fixes, f"doctor on {host.name} does not mention {address}: {findings}"
     return fixes[0]
