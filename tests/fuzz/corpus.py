@@ -25,6 +25,7 @@ PARSERS: Final = (
     "sleeve",
     "carrier",
     "whereabouts",
+    "mtu",
     "inquiry",
     "rejections",
     "leases",

@@ -1,6 +1,7 @@
 """The recommended setup on two typical hosts. CI runs the tests that are not marked `night`.
 
 Each is a whole machine with Docker in its initial namespace, WireGuard, systemd-resolved, AppArmor and ufw.
+The first has jumbo frames, like a rented server, and the second the MTU of a home's PPPoE link.
 Setting them up takes minutes, so the tests share them.
 """
 
@@ -38,6 +39,7 @@ ufw allow 6783:6784/udp
 iptables -S INPUT | grep -qx -- '-P INPUT DROP'
 docker tag busybox busybox:1.37
 """
+_UPLINK_MTUS = (9001, 1492)
 _RUN = "docker run -d --init --restart=always"
 _SERVER = "busybox sh -c 'echo hello >/index.html; exec httpd -f'"
 #: Sends a frame from the MAC address 0a:00:00:00:00:LAST through the tunnel, as any program could.
@@ -74,6 +76,8 @@ def _type(machines, steps):
 @pytest.fixture(scope="module")
 def machines(module_lab):
     with booted(module_lab, TYPICAL, TYPICAL) as both:
+        for machine, mtu in zip(both, _UPLINK_MTUS, strict=True):
+            machine.run(f"ip link set eth0 mtu {mtu}")
         run_on_all(both, _PREPARE)
         yield both
 
@@ -112,10 +116,12 @@ def _br_netfilter_off(machines):
 def test_the_network_of_the_tutorial_carries_all_traffic(machines, shop):
     webs = _find_webs(machines)
     renew_wireguard_session(machines)
-    check_traffic(*webs)
+    check_traffic(*webs, with_sizes=True)
     with _br_netfilter_off(machines):
         renew_wireguard_session(machines)
-        check_traffic(*webs)
+        check_traffic(*webs, with_sizes=True)
+    # With more, WireGuard would pad full-size packets beyond the narrower uplink.
+    assert run_on_all(machines, "cat /sys/class/net/{weave,weave-wg}/mtu") == 2 * ["1382\n1432"]
 
 
 def test_all_users_of_an_exposed_host_reach_containers_before_and_after_a_relaunch(machines, shop):

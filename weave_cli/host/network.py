@@ -22,7 +22,7 @@ from weave_cli.base.names import (
     format_peer_name,
 )
 from weave_cli.host.devices.bridge import ensure_bridge, ensure_exposed, read_bridge, remove_other_ipv6
-from weave_cli.host.devices.bridge_ports import find_port_mtu
+from weave_cli.host.devices.bridge_ports import find_bridge_mtu, find_port_mtu, find_tunnel_mtu
 from weave_cli.host.devices.port_guard import release_docker_ports
 from weave_cli.host.devices.tap import ensure_tap_port
 from weave_cli.host.devices.veth import is_link_present
@@ -45,7 +45,7 @@ from weave_cli.host.netlink.routes import read_underlay_mtu, uses_custom_tables
 from weave_cli.host.system.identity import choose_peer_name
 from weave_cli.host.system.sysctls import ensure_sysctls, read_sysctl, set_sysctls
 from weave_cli.net.addresses import Cidr, Cidr6, is_ipv6
-from weave_cli.net.ipv6 import MIN_IPV6_MTU, derive_address6, find_ipv4
+from weave_cli.net.ipv6 import derive_address6, find_ipv4
 from weave_cli.net.networks import (
     AUTOMATIC,
     BRIDGE_PREFIX,
@@ -56,7 +56,7 @@ from weave_cli.net.networks import (
     Network,
     find_network,
 )
-from weave_cli.net.overlays import IPV6_OVERHEAD, VXLAN_OVERHEAD, WIREGUARD_OVERHEAD
+from weave_cli.net.overlays import VXLAN_OVERHEAD, WIREGUARD_OVERHEAD
 
 log = logging.getLogger(__name__)
 
@@ -77,7 +77,7 @@ _LINK_LOCAL: Final = Cidr6(0xFE80 << 112, 64)
 _BRIDGE_DISABLE_IPV6: Final = f"ipv6/conf/{BRIDGE}/disable_ipv6"
 
 _MIN_MTU: Final = 576
-_MAX_MTU: Final = 65535
+MAX_MTU: Final = 65535
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -99,8 +99,6 @@ class HostNetworkConfig:
     makes_tunnel: bool = True
     uses_ipv6: bool = False
     """Whether any hosts in the mesh, not necessarily this one, are connected over IPv6."""
-    has_ipv6_networks: bool = False
-    """Containers get IPv6 addresses, so a derived MTU must not fall below IPv6's minimum."""
 
     @property
     def source(self) -> str | None:
@@ -108,15 +106,10 @@ class HostNetworkConfig:
         address = self.firewall.mesh_address
         return None if address is None or address in ("0.0.0.0", "::") or "%" in address else address
 
-    def limit_mtu(self, derived: int) -> int:
-        """Raise a derived MTU to what containers need. If the underlay is too small, sleeve fragments."""
-        return max(derived, MIN_IPV6_MTU) if self.has_ipv6_networks else derived
-
     @property
     def overhead(self) -> int:
-        """The header bytes added to a container's packet on its way to another host."""
-        tunnel = 0 if self.tunnel is None else WIREGUARD_OVERHEAD
-        return VXLAN_OVERHEAD + tunnel + (IPV6_OVERHEAD if self.uses_ipv6 else 0)
+        """The header bytes added to a container's packet on its way to another host by IPv4."""
+        return VXLAN_OVERHEAD + (0 if self.tunnel is None else WIREGUARD_OVERHEAD)
 
     @property
     def wants_vxlan6(self) -> bool:
@@ -157,19 +150,17 @@ def ensure_network(config: HostNetworkConfig) -> HostNetwork:
     """Create or repair the bridge, VXLAN devices, sysctls and firewall rules. Raises HostError."""
     underlay_mtu = read_underlay_mtu()
     mtu = _choose_mtu(config.mtu, underlay_mtu, config.overhead)
-    if config.mtu is None:
-        mtu = config.limit_mtu(mtu)
     old = read_bridge()
-    if old is not None and old.mtu > mtu:
-        log.info("lowering the bridge's MTU from %d to %d", old.mtu, mtu)
-    bridge = ensure_bridge(config.bridge_mac, mtu)
+    device_mtu = find_bridge_mtu(BRIDGE, mtu)
+    if old is not None and old.mtu > device_mtu:
+        log.info("lowering the bridge's MTU from %d to %d", old.mtu, device_mtu)
+    bridge = ensure_bridge(config.bridge_mac, mtu, device_mtu=device_mtu)
     if config.tunnel is None and is_link_present(TUNNEL_DEVICE):
         remove_tunnel()
     # Set up both guards before the VXLAN device, which accepts frames from any sender once it is up.
     rules_changed = ensure_rules(config.firewall)
     ipv6_rules_changed, ipv6_error = _try_ipv6_rules(config.firewall)
-    tunnel_mtu = underlay_mtu - WIREGUARD_OVERHEAD - (IPV6_OVERHEAD if config.uses_ipv6 else 0)
-    tunnel, tunnel_failure = _try_tunnel(config.tunnel if config.makes_tunnel else None, tunnel_mtu)
+    tunnel, tunnel_failure = _try_tunnel(config.tunnel if config.makes_tunnel else None, mtu, underlay_mtu)
     guard_error = _try_guard(config)
     has_vxlan6 = config.wants_vxlan6 and not ipv6_error
     vxlan, tap, refused = ensure_ports(
@@ -294,12 +285,14 @@ def _try_guard(config: HostNetworkConfig) -> str:
     return ""
 
 
-def _try_tunnel(wanted: TunnelSettings | None, mtu: int) -> tuple[Tunnel | None, HostError | None]:
+def _try_tunnel(
+    wanted: TunnelSettings | None, mtu: int, underlay_mtu: int
+) -> tuple[Tunnel | None, HostError | None]:
     """Return the tunnel, or the reason why there is none, in which case frames use another overlay."""
     if wanted is None:
         return None, None
     try:
-        return ensure_tunnel(wanted, mtu), None
+        return ensure_tunnel(wanted, find_tunnel_mtu(mtu, underlay_mtu - WIREGUARD_OVERHEAD)), None
     except HostError as error:
         return None, error
 
@@ -314,11 +307,11 @@ def prepare_bridge(mtu: int | None, firewall: FirewallFacts) -> None:
 
 
 def _choose_mtu(wanted: int | None, underlay_mtu: int, overhead: int) -> int:
-    mtu = wanted if wanted is not None else min(underlay_mtu, _MAX_MTU) - overhead
-    if not _MIN_MTU <= mtu <= _MAX_MTU - VXLAN_OVERHEAD:
+    mtu = wanted if wanted is not None else min(underlay_mtu, MAX_MTU) - overhead
+    if not _MIN_MTU <= mtu <= MAX_MTU - VXLAN_OVERHEAD:
         raise HostError(
             f"an MTU of {mtu} bytes is out of range",
-            hint=f"Set WEAVE_MTU between {_MIN_MTU} and {_MAX_MTU - VXLAN_OVERHEAD}.",
+            hint=f"Set WEAVE_MTU between {_MIN_MTU} and {MAX_MTU - VXLAN_OVERHEAD}.",
             code=Code.BAD_SETTING,
         )
     return mtu

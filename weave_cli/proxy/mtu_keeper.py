@@ -1,39 +1,56 @@
-"""Lowers a container's MTU to that of its bridge as soon as the container is connected.
+"""Gives running containers the MTU of their bridge.
 
-This spares large packets a retransmission. It affects Docker's own containers with `dockerd --bridge=weave`,
-and all running containers when the bridge's MTU is lowered. The proxy does this because, unlike router and
-plugin, it is allowed to enter the containers' network namespaces.
+It affects Docker's own containers with `dockerd --bridge=weave` as soon as they are connected, and all
+containers when the mesh's MTU changes. The proxy does this because, unlike router and plugin, it is allowed
+to enter the containers' network namespaces.
 """
 
 from __future__ import annotations
 
 import asyncio
+import json
 import logging
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from functools import partial
 from typing import Final
 
-from weave_cli.base.errors import WeaveError
+from weave_cli.base.errors import DockerError, RouterError, WeaveError
+from weave_cli.base.settings import Settings
 from weave_cli.daemon.tasks import in_thread
 from weave_cli.host.changes import receive_event, receive_pending
-from weave_cli.host.devices.bridge_ports import open_device_events, read_changed
-from weave_cli.host.devices.guest_mtu import find_larger_mtus, lower_mtu
+from weave_cli.host.devices.bridge_ports import (
+    is_container_port,
+    list_guests,
+    open_device_events,
+    read_changed,
+)
+from weave_cli.host.devices.guest_mtu import LargerMtu, find_larger_mtus, lower_mtu, raise_mtu
+from weave_cli.router_api import endpoints
+from weave_cli.router_api.aio import AsyncRouterClient
 
 log = logging.getLogger(__name__)
 
 #: Minimum time between two checks, however often devices change.
 _MIN_INTERVAL_S: Final = 0.01
+#: The interval of checks while a change has to wait for another host or for Docker.
+_RETRY_S: Final = 15.0
 
 
-async def keep_mtus() -> None:
+async def keep_mtus(settings: Settings, http_address: str) -> None:
     """Check all containers now, and again whenever one is connected or a bridge changes."""
-    logged_errors: set[str] = set()
+    keeper = _MtuKeeper(settings, http_address)
     with open_device_events() as events:
         while True:
-            await in_thread(lambda: _lower_all(logged_errors), "MTU of containers")
+            is_lowered = await keeper.lower_all()
+            is_raised = await in_thread(keeper.raise_all, "MTU of containers")
             await asyncio.sleep(_MIN_INTERVAL_S)
-            is_due = False
-            while not is_due:
-                received = [await receive_event(events), *receive_pending(events)]
-                is_due = b"" in received or any(map(_is_relevant, received))
+            with suppress(TimeoutError):
+                async with asyncio.timeout(None if is_lowered and is_raised else _RETRY_S):
+                    is_due = False
+                    while not is_due:
+                        received = [await receive_event(events), *receive_pending(events)]
+                        is_due = b"" in received or any(map(_is_relevant, received))
 
 
 def _is_relevant(event: bytes) -> bool:
@@ -43,22 +60,74 @@ def _is_relevant(event: bytes) -> bool:
     )
 
 
-def _lower_all(logged_errors: set[str]) -> None:
-    """Lower all MTUs that are too large. Each distinct error is logged once."""
-    for mismatch in find_larger_mtus():
+class _MtuKeeper:
+    """`lower_all` and `raise_all` return False if they must be repeated later."""
+
+    def __init__(self, settings: Settings, http_address: str) -> None:
+        self._settings = settings
+        self._http_address = http_address
+        self._logged_errors: set[str] = set()
+        #: The bridges that had smaller containers at the last check, with their MTUs.
+        self._checked: set[tuple[int | None, int]] = set()
+
+    async def lower_all(self) -> bool:
+        larger = await in_thread(find_larger_mtus, "MTU of containers")
+        has_ours = any(is_container_port(each.port) for each in larger)
+        must_wait = has_ours and await self._do_other_hosts_keep_theirs()
+        if due := [each for each in larger if not (must_wait and is_container_port(each.port))]:
+            await in_thread(partial(self._lower, due), "MTU of containers")
+        return not must_wait
+
+    async def _do_other_hosts_keep_theirs(self) -> bool:
+        """Whether a host without a proxy has larger containers. Ours would drop their packets if lowered."""
         try:
-            lower_mtu(mismatch)
-            log.info(
-                "container on port %s: lowered the MTU of %s from %d to %d",
-                mismatch.port,
-                mismatch.interface,
-                mismatch.mtu,
-                mismatch.bridge_mtu,
-            )
+            async with AsyncRouterClient(self._http_address) as router:
+                report = json.loads(await router.send(endpoints.get_report()))
+        except RouterError:
+            return False
+        return bool(report["Router"].get("Mtu", {}).get("KeptBy"))
+
+    def _lower(self, due: list[LargerMtu]) -> None:
+        for larger in due:
+            with self._logging_errors(larger.port):
+                if (mtu := lower_mtu(larger)) < larger.mtu:
+                    text = "container on port %s: lowered the MTU of %s from %d to %d"
+                    log.info(text, larger.port, larger.interface, larger.mtu, mtu)
+
+    def raise_all(self) -> bool:
+        """Only Docker knows whether a network asks for a smaller MTU, so it is asked once for each change."""
+        bridges = {
+            (port.master, mtu)
+            for port, mtu in list_guests()
+            if is_container_port(port.name) and port.mtu < mtu
+        }
+        if not bridges <= self._checked:
+            try:
+                self._raise()
+            except DockerError:
+                return False
+        self._checked = bridges
+        return True
+
+    def _raise(self) -> None:
+        # Imported late, like the rest of the proxy that needs the Docker SDK.
+        from weave_cli.attach.smaller_mtus import find_smaller_mtus
+        from weave_cli.engine.client import open_docker
+
+        for port, _, wanted in find_smaller_mtus(open_docker(self._settings)):
+            with self._logging_errors(port.name):
+                raise_mtu(port, wanted)
+                log.info("container on port %s: raised the MTU from %d to %d", port.name, port.mtu, wanted)
+
+    @contextmanager
+    def _logging_errors(self, port: str) -> Iterator[None]:
+        """Log each distinct error once."""
+        try:
+            yield
         except ProcessLookupError:  # the container has exited
-            continue
+            pass
         except (WeaveError, OSError) as error:
-            text = f"cannot set the MTU of the container on port {mismatch.port}: {error}"
-            if text not in logged_errors:
+            text = f"cannot set the MTU of the container on port {port}: {error}"
+            if text not in self._logged_errors:
                 log.warning("%s", text)
-                logged_errors.add(text)
+                self._logged_errors.add(text)

@@ -18,7 +18,8 @@ from tests.lab.datapath import traffic_probe
 from tests.lab.operations import at_once
 
 _PROGRAM = Path(traffic_probe.__file__).read_text()
-_ALL = tuple(traffic_probe.KINDS)
+#: Sleeve's MTU can be lower than the containers', and path MTU discovery then costs a datagram.
+_USUAL = tuple(kind for kind in traffic_probe.KINDS if kind != "sizes")
 _TIMEOUT_S = 240
 #: Each round of pings takes two seconds.
 _MAX_ROUNDS = 30
@@ -55,12 +56,13 @@ def find_endpoint(host, container, *, ipv6=False):
     return Endpoint(host, address, pid, port["ifname"], port["master"])
 
 
-def check_traffic(one, two, *, has_shortcut=True):
+def check_traffic(one, two, *, has_shortcut=True, with_sizes=False):
     """Check the path between two containers. Only VXLAN and WireGuard have a shortcut."""
+    kinds = (*_USUAL, "sizes") if with_sizes else _USUAL
     with _serving(one, two):
         with _without_shortcut(one), _without_shortcut(two):
             _wait_for_path(one, two)
-            _exchange(one, two, _ALL, "through the bridge")
+            _exchange(one, two, kinds, "through the bridge")
         if not has_shortcut:
             return
         for _ in range(_MAX_ROUNDS):
@@ -69,14 +71,29 @@ def check_traffic(one, two, *, has_shortcut=True):
                 break
         else:
             raise AssertionError("the shortcut does not start")
-        _exchange(one, two, _ALL, "through the shortcut")
+        _exchange(one, two, kinds, "through the shortcut")
+
+
+def check_sizes(one, two):
+    """Check datagrams of all sizes and a download, in both directions."""
+    with _serving(two), _serving(one):
+        _wait_for_path(one, two)
+        _exchange(one, two, ["sizes", "download"], "with large packets")
+
+
+def check_sizes_from_host(host, container):
+    """Check datagrams of all sizes from an exposed host, and their echoes."""
+    with _serving(container):
+        _wait_for_path(host, container)
+        failures = _send(host, container, ["sizes"])
+    assert not failures, failures
 
 
 def check_exposure(host, container):
     """Check the path from an exposed host, which takes no part in multicast, to a container."""
     with _serving(container):
         _wait_for_path(host, container)
-        failures = _send(host, container, [kind for kind in _ALL if kind != "multicast"])
+        failures = _send(host, container, [kind for kind in _USUAL if kind != "multicast"])
     assert not failures, failures
 
 

@@ -24,6 +24,10 @@ TIMEOUT_S = 15
 #: Its length is prime, so that displaced segments cannot match.
 BLOCK = random.Random(1).randbytes(100_003)
 BLOCKS = 20
+#: A VPN, clouds, PPPoE, Ethernet and jumbo frames.
+UPLINK_MTUS = (1280, 1450, 1460, 1492, 1500, 9001)
+#: The headers of VXLAN, and of VXLAN in WireGuard.
+OVERHEADS = (50, 110)
 
 
 def become(user):
@@ -136,6 +140,19 @@ def fragments(source, target, port):
         assert sock.recv(65535) == datagram, "the response differs"
 
 
+def sizes(source, target, port):
+    """Datagrams around the MTU that each uplink gives to containers, and one of many fragments."""
+    headers = 48 if ":" in target else 28
+    largest = [uplink - overhead - headers for uplink in UPLINK_MTUS for overhead in OVERHEADS]
+    with open_socket(target, socket.SOCK_DGRAM) as sock:
+        for size in (*sorted(fitting + more for fitting in largest for more in (0, 1)), 20_000):
+            sock.sendto(BLOCK[:size], (target, port))
+            try:
+                assert sock.recv(65535) == BLOCK[:size], f"the response of {size} bytes differs"
+            except TimeoutError:
+                raise AssertionError(f"a datagram of {size} bytes is lost") from None
+
+
 def multicast(source, target, port):
     with open_socket(target, socket.SOCK_DGRAM) as sock:
         sock.bind((source, 0))  # in IPv4, this also selects the interface
@@ -146,7 +163,9 @@ def multicast(source, target, port):
             pass
 
 
-KINDS = {probe.__name__: probe for probe in (ping, closed_tcp, closed_udp, download, fragments, multicast)}
+KINDS = {
+    probe.__name__: probe for probe in (ping, closed_tcp, closed_udp, download, fragments, sizes, multicast)
+}
 
 
 def send(source, target, *kinds):

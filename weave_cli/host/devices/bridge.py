@@ -30,14 +30,18 @@ from weave_cli.net.networks import AUTOMATIC, Network
 _GO_DATAPATH = "datapath"
 _GO_PREFIX = "vethwe-"
 
+#: The alias of the bridge `weave` is this, followed by the MTU of new containers on all networks.
+_MTU_ALIAS = "container MTU "
+
 _RESET_HINT = (
     "It conflicts with this weave. Remove it with that installation's `weave reset`, then launch again."
 )
 
 
-def ensure_bridge(mac: str, mtu: int, network: Network = AUTOMATIC) -> Link:
+def ensure_bridge(mac: str, mtu: int, network: Network = AUTOMATIC, *, device_mtu: int | None = None) -> Link:
     """Create the bridge if necessary, with this MAC address and MTU, and bring it up.
 
+    `device_mtu` is for the bridge itself, if it needs more than new containers get; see `read_network_mtu`.
     The alias of an isolated network's bridge holds its key, so that a restarted router recognizes it. Raises
     HostError if another device or network has the bridge's name, or if Weave Net's devices exist.
     """
@@ -61,8 +65,20 @@ def ensure_bridge(mac: str, mtu: int, network: Network = AUTOMATIC) -> Link:
         with kernel_errors(f"create the bridge {name}"):
             create_link(name, "bridge", address=mac, mtu=mtu - 1)
     link = get_link(name)
-    set_link(link, f"set up the bridge {name}", mac=mac, mtu=mtu, alias=key or None, up=True)
+    alias = f"{_MTU_ALIAS}{mtu}" if network.is_automatic else key or None
+    set_link(link, f"set up the bridge {name}", mac=mac, mtu=device_mtu or mtu, alias=alias, up=True)
     return get_link(name)
+
+
+def read_network_mtu(bridge_mtu: int) -> int:
+    """Return the MTU for new containers on a bridge that has this one.
+
+    The two differ while the bridge keeps a former MTU for running containers.
+    """
+    with suppress(HostError, ValueError):  # routers before 0.7.0 set no alias
+        _, number = get_link(BRIDGE).alias.split(_MTU_ALIAS)
+        return min(bridge_mtu, int(number))
+    return bridge_mtu
 
 
 def _conflict(description: str) -> HostError:

@@ -9,15 +9,17 @@ MTU to the sender.
 from __future__ import annotations
 
 import socket
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import AbstractContextManager, suppress
+from functools import partial
 from typing import Final
 
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
-from weave_cli.base.names import BRIDGE
-from weave_cli.host.devices.bridge import get_bridge
+from weave_cli.base.names import BRIDGE, HOST_LINK_PREFIX, TUNNEL_DEVICE
+from weave_cli.host.devices.bridge import get_bridge, read_network_mtu
 from weave_cli.host.devices.port_guard import ISOLATED, guard_port, has_flag
+from weave_cli.host.firewall.iptables import has_br_netfilter
 from weave_cli.host.netlink.endpoint_requests import PortOption, set_port
 from weave_cli.host.netlink.interfaces import read_mtu, set_mtu
 from weave_cli.host.netlink.links import (
@@ -31,6 +33,7 @@ from weave_cli.host.netlink.links import (
 )
 from weave_cli.host.netlink.netlink_socket import NEWLINK, open_events, split_messages
 from weave_cli.net.networks import find_network
+from weave_cli.net.overlays import VXLAN_OVERHEAD
 
 _RTNLGRP_LINK: Final = 1
 _MDB_RTR_TYPE_PERM: Final = 2  # from linux/if_bridge.h
@@ -38,6 +41,8 @@ _MDB_RTR_TYPE_PERM: Final = 2  # from linux/if_bridge.h
 _MAX_MTU: Final = 65_000
 #: A virtual machine on a TAP device sends packets of this size, whatever the device's MTU on the host.
 _ETHERNET_MTU: Final = 1500
+#: The ports of containers that the plugin and `weave attach` have connected.
+_CONTAINER_PORTS: Final = ("vethwl", HOST_LINK_PREFIX)
 
 #: Linux 4.19 has them, as do older kernels of some distributions.
 NO_ISOLATED_PORTS: Final = "this kernel has no isolated bridge ports"
@@ -89,15 +94,41 @@ def find_port_mtu(bridge: str, mtu: int) -> int:
     )
 
 
-def list_larger_guests() -> list[tuple[Link, Link]]:
-    """Return (port, bridge) for each guest port whose MTU exceeds its bridge's. Raises OSError."""
+def is_container_port(name: str) -> bool:
+    """Whether weave created this port for a container, with the MTU that the bridge had then."""
+    return name.startswith(_CONTAINER_PORTS)
+
+
+def find_container_mtu(mtu: int, bridge: Link | None = None) -> int:
+    """Return `mtu`, or more if one of our containers on this or any bridge has more. Raises HostError."""
+    ports = (link for link in list_links() if link.is_guest and is_container_port(link.name))
+    return max((mtu, *(port.mtu for port in ports if bridge is None or port.master == bridge.index)))
+
+
+def find_bridge_mtu(name: str, mtu: int) -> int:
+    """Return the MTU for a bridge whose new containers get `mtu`. Raises HostError.
+
+    br_netfilter drops fragments that exceed the bridge's MTU, so running containers delay a decrease.
+    """
+    bridge = find_link(name)
+    if bridge is None or bridge.mtu == mtu or not has_br_netfilter():
+        return mtu
+    return find_container_mtu(mtu, bridge)
+
+
+def find_tunnel_mtu(mtu: int, limit: int) -> int:
+    """Return the MTU for the WireGuard device: what containers need, up to `limit`. Raises HostError.
+
+    WireGuard pads packets up to this size, so with more, full-size packets would not fit a narrower path.
+    """
+    return min(find_container_mtu(mtu) + VXLAN_OVERHEAD, limit)
+
+
+def list_guests() -> list[tuple[Link, int]]:
+    """Return each guest port of our bridges, with the MTU of its network. Raises OSError."""
     devices = dump_links()
-    bridges = {link.index: link for link in devices if find_network(link.name)}
-    return [
-        (device, bridges[device.master])
-        for device in devices
-        if device.is_guest and device.master in bridges and device.mtu > bridges[device.master].mtu
-    ]
+    mtus = {link.index: read_network_mtu(link.mtu) for link in devices if find_network(link.name)}
+    return [(device, mtus[device.master]) for device in devices if device.is_guest and device.master in mtus]
 
 
 def open_device_events() -> AbstractContextManager[socket.socket]:
@@ -111,12 +142,21 @@ def read_changed(datagram: bytes) -> list[Link]:
 
 
 def adjust_mtus(device: Link, mtu: int) -> None:
-    """Correct MTUs after a device has changed. `mtu` is the network's MTU. Raises OSError."""
+    """Correct MTUs after a device has changed. `mtu` is the network's MTU. Raises HostError or OSError."""
     if device.name == BRIDGE and device.mtu != mtu:
         # Docker 26 and later sets the MTU of the bridge given in --bridge, and new containers would inherit
         # it.
-        set_mtu(BRIDGE, mtu)
+        set_mtu(BRIDGE, find_bridge_mtu(BRIDGE, mtu))
     elif device.is_guest and (network := find_network(socket.if_indextoname(device.master or 0))):
         for port in network.uplinks:
             if find_link(port) and read_mtu(port) < largest_packet(device):
                 set_mtu(port, largest_packet(device))
+        if device.mtu <= mtu:  # it may have been the last larger guest
+            _lower_mtu(network.bridge, mtu, lambda _: find_bridge_mtu(network.bridge, mtu))
+            _lower_mtu(TUNNEL_DEVICE, mtu + VXLAN_OVERHEAD, partial(find_tunnel_mtu, mtu))
+
+
+def _lower_mtu(name: str, usual: int, find_needed: Callable[[int], int]) -> None:
+    """Lower a device that is above its usual MTU. `find_needed` gets its current MTU."""
+    if (link := find_link(name)) and link.mtu > usual and (needed := find_needed(link.mtu)) < link.mtu:
+        set_mtu(name, needed)

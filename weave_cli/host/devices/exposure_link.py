@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
 from weave_cli.host.devices.arp import announce
-from weave_cli.host.devices.bridge import get_bridge
+from weave_cli.host.devices.bridge import get_bridge, read_network_mtu
 from weave_cli.host.devices.exposure_filters import DROP_ALL, OWN_HOP_LIMIT, TO_NETWORK, make_host_filter
 from weave_cli.host.devices.port_guard import guard_port
 from weave_cli.host.devices.tc_bpf import EGRESS, INGRESS, attach_program
@@ -31,7 +31,7 @@ from weave_cli.host.netlink.links import (
     remove_link,
     set_link,
 )
-from weave_cli.host.system.sysctls import ensure_exposure_sysctls
+from weave_cli.host.system.sysctls import ensure_exposure_sysctls, set_sysctls
 from weave_cli.net.addresses import Cidr, Cidr6, format_address
 from weave_cli.net.ipv6 import derive_address6
 from weave_cli.net.networks import EXPOSURE_PREFIX, Network
@@ -72,15 +72,25 @@ def ensure_exposure_link(wanted: ExposureLink) -> None:
     _attach_filters(wanted, link, bridge)
     if refused := ensure_exposure_sysctls(wanted.network, OWN_HOP_LIMIT, ipv6=wanted.cidr6 is not None):
         raise HostError(f"cannot set sysctl {refused[0]}", code=Code.KERNEL)
-    mtu = min(bridge.mtu, wanted.max_mtu or bridge.mtu)
-    set_link(get_link(port_name), f"set up {port_name}", mtu=bridge.mtu, master=bridge.index, up=True)
+    mtu = min(read_network_mtu(bridge.mtu), wanted.max_mtu or bridge.mtu)
+    # Running containers may keep a former MTU. So the pair keeps it too, and only routes limit the host.
+    link_mtu = max(mtu, old.mtu if old else 0)
+    set_link(
+        get_link(port_name),
+        f"set up {port_name}",
+        mtu=max(bridge.mtu, link_mtu),
+        master=bridge.index,
+        up=True,
+    )
     guard_port(get_link(port_name))
-    set_link(link, f"set up {name}", mac=wanted.mac, mtu=mtu, up=True)
+    set_link(link, f"set up {name}", mac=wanted.mac, mtu=link_mtu, up=True)
+    if wanted.cidr6:
+        set_sysctls({f"ipv6/conf/{name}/mtu": str(mtu)})
     added = [cidr.address for cidr in wanted.cidrs if add_address(link, cidr)]
     if wanted.cidr6:  # the source of neighbour probes
         add_address(link, derive_address6(_LINK_LOCAL, wanted.cidr.address))
     with kernel_errors(f"add the route to {wanted.cidr.subnet}"):
-        call_iproute(lambda netlink: _set_hop_limit(netlink, link, wanted.cidr))
+        call_iproute(lambda netlink: _replace_route(netlink, link, wanted.cidr, mtu))
         if added:
             announce(name, wanted.mac, added)
     if added:
@@ -110,8 +120,8 @@ def _attach_filters(wanted: ExposureLink, link: Link, bridge: Link) -> None:
         attach_program(link.index, EGRESS, TO_NETWORK, replaces=True)
 
 
-def _set_hop_limit(netlink: IPRoute, link: Link, cidr: Cidr) -> None:
-    """Replace the kernel's route to the subnet: unlike IPv6, IPv4 has no TTL setting for an interface."""
+def _replace_route(netlink: IPRoute, link: Link, cidr: Cidr, mtu: int) -> None:
+    """Replace the kernel's route to the subnet: unlike IPv6, IPv4 has no such settings for an interface."""
     netlink.route(
         "replace",
         dst=str(cidr.subnet),
@@ -119,5 +129,5 @@ def _set_hop_limit(netlink: IPRoute, link: Link, cidr: Cidr) -> None:
         scope="link",
         proto="kernel",
         prefsrc=format_address(cidr.address),
-        metrics={"hoplimit": OWN_HOP_LIMIT},
+        metrics={"hoplimit": OWN_HOP_LIMIT, "mtu": mtu},
     )

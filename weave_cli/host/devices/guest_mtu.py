@@ -1,4 +1,4 @@
-"""Find and lower container MTUs that exceed the MTU of their bridge.
+"""Find and change container MTUs that differ from the MTU of their bridge.
 
 The kernel silently drops oversized packets between bridge ports. This affects containers started before the
 MTU was lowered, and those that other software attaches to our bridges.
@@ -10,17 +10,22 @@ import os
 import socket
 from contextlib import suppress
 from functools import partial
+from pathlib import Path
 from typing import NamedTuple
 
-from weave_cli.host.devices.bridge_ports import list_larger_guests
-from weave_cli.host.netlink.interfaces import set_mtu
+from weave_cli.host.devices.bridge_ports import list_guests
+from weave_cli.host.netlink.interfaces import read_mtu, set_mtu
+from weave_cli.host.netlink.links import Link
 from weave_cli.host.netlink.netlink_socket import encode_attributes, read_attributes, read_number, request
 from weave_cli.host.netlink.netns import call_in_namespace
+from weave_cli.net.ipv6 import MIN_IPV6_MTU
 
 # From linux/rtnetlink.h and net_namespace.h.
 _GETNSID = 90
 _NETNSA_NSID = 1
 _NETNSA_PID = 2
+#: The scope of an address in /proc/net/if_inet6.
+_GLOBAL_SCOPE = "00"
 
 
 class LargerMtu(NamedTuple):
@@ -45,22 +50,51 @@ def find_larger_mtus() -> list[LargerMtu]:
 
     Raises OSError, or HostError if not root.
     """
-    larger = list_larger_guests()
+    larger = [(port, mtu) for port, mtu in list_guests() if port.mtu > mtu]
     processes = _map_namespaces() if larger else {}
     results = []
-    for port, bridge in larger:
+    for port, mtu in larger:
         process = None if port.namespace is None else processes.get(port.namespace)
         if process is not None:
             with suppress(OSError):  # the container has exited
                 name = call_in_namespace(process, partial(socket.if_indextoname, port.peer))
-                results.append(LargerMtu(process, name, port.name, port.mtu, bridge.mtu))
+                results.append(LargerMtu(process, name, port.name, port.mtu, mtu))
     return results
 
 
-def lower_mtu(larger: LargerMtu) -> None:
-    """Set both ends to the bridge's MTU. Raises HostError, OSError or ProcessLookupError."""
-    call_in_namespace(larger.process, lambda: set_mtu(larger.interface, larger.bridge_mtu))
-    set_mtu(larger.port, larger.bridge_mtu)
+def lower_mtu(larger: LargerMtu) -> int:
+    """Set both ends to the bridge's MTU, and return it. Raises HostError, OSError or ProcessLookupError.
+
+    An interface with an IPv6 address keeps IPv6's minimum, or the kernel would remove the address.
+    """
+    mtu = larger.bridge_mtu
+    if mtu < MIN_IPV6_MTU and _has_ipv6_address(larger):
+        mtu = MIN_IPV6_MTU
+    call_in_namespace(larger.process, lambda: set_mtu(larger.interface, mtu))
+    set_mtu(larger.port, mtu)
+    return mtu
+
+
+def raise_mtu(port: Link, mtu: int) -> None:
+    """Raise both ends, but not an interface that was given an MTU of its own. Raises like `lower_mtu`."""
+
+    def raise_interface() -> None:
+        interface = socket.if_indextoname(port.peer)
+        if read_mtu(interface) == port.mtu:
+            set_mtu(interface, mtu)
+
+    process = None if port.namespace is None else _map_namespaces().get(port.namespace)
+    if process is None:
+        raise ProcessLookupError
+    call_in_namespace(process, raise_interface)
+    set_mtu(port.name, mtu)
+
+
+def _has_ipv6_address(larger: LargerMtu) -> bool:
+    with suppress(FileNotFoundError):  # a kernel without IPv6
+        rows = map(str.split, Path(f"/proc/{larger.process}/net/if_inet6").read_text().splitlines())
+        return any((scope, name) == (_GLOBAL_SCOPE, larger.interface) for *_, scope, _, name in rows)
+    return False
 
 
 def _map_namespaces() -> dict[int, int]:

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
 from weave_cli.base.names import BRIDGE, GUEST_LINK, TAP_DEVICE, make_local_mac
-from weave_cli.host.devices.bridge import bridge_not_found
+from weave_cli.host.devices.bridge import bridge_not_found, read_network_mtu
 from weave_cli.host.devices.port_guard import guard_foreign_port, guard_port
 from weave_cli.host.devices.shortcut import clear_all_ports
 from weave_cli.host.netlink import links
@@ -118,8 +118,8 @@ def is_link_present(name: str) -> bool:
 
 
 def _read_bridge(name: str) -> tuple[int, int]:
-    """Return the bridge's index and MTU. Raises HostError if it does not exist."""
+    """Return the bridge's index and the MTU for its containers. Raises HostError if it does not exist."""
     try:
-        return socket.if_nametoindex(name), read_mtu(name)
+        return socket.if_nametoindex(name), read_network_mtu(read_mtu(name))
     except OSError as error:
         raise bridge_not_found(name) from error

@@ -84,11 +84,14 @@ class DataPath:
     def mtu(self) -> int:
         return self.upkeep.network.mtu
 
-    async def prepare(self) -> HostNetwork:
-        """Set up the bridge, devices, sysctls and firewall rules. Raises HostError."""
+    async def prepare(self, mtu: int | None = None) -> HostNetwork:
+        """Set up the bridge, devices, sysctls and firewall rules. Raises HostError.
+
+        `mtu` replaces the MTU of the settings.
+        """
         await self.connections.sleeve.prepare()
         await asyncio.to_thread(release_ports, make_network_config(self._settings))
-        network = await self.upkeep.prepare()
+        network = await self.upkeep.prepare(mtu)
         self.ipv6_error = network.ipv6_error
         if network.ipv6_error:
             self.connections.sleeve.restrict_to_ipv4()
@@ -117,9 +120,16 @@ class DataPath:
             self._tasks.start(self._traffic.run()),
         )
 
+    async def set_mtu(self, mtu: int) -> None:
+        """Change the MTU of all networks. Raises HostError; the repair tasks then try again."""
+        try:
+            await self.upkeep.set_mtu(mtu)
+            await self.isolated_networks.apply_mtu()
+        finally:
+            self.connections.vxlan.set_mtu(mtu)
+
     def use_ipv6(self) -> None:
         """Prepare the devices for an IPv6 underlay. New connections wait until that is done."""
-        self.connections.vxlan.uses_ipv6 = True
         self.connections.preparation = self._tasks.start(self.upkeep.use_ipv6(self._on_ipv6_ready))
 
     async def _on_ipv6_ready(self, network: HostNetwork) -> None:

@@ -24,9 +24,8 @@ from weave_cli.host.devices.bridge_ports import adjust_mtus, open_device_events,
 from weave_cli.host.firewall.iptables import has_legacy_tables
 from weave_cli.host.firewall.rules import Exposure, FirewallFacts, IsolatedExposure
 from weave_cli.host.netlink.ip_sockets import has_ipv6
-from weave_cli.host.network import HostNetwork, HostNetworkConfig, ensure_network
+from weave_cli.host.network import MAX_MTU, HostNetwork, HostNetworkConfig, ensure_network
 from weave_cli.host.system.sysctls import ensure_sysctls
-from weave_cli.net.overlays import IPV6_OVERHEAD
 
 log = logging.getLogger(__name__)
 
@@ -43,7 +42,7 @@ _DEBOUNCE_S: Final = 0.1
 class HostUpkeep:
     """Keeps the host's network as configured. Kernel calls run in threads."""
 
-    #: Whether containers get IPv6 addresses; used to derive the MTU. Must be set before `prepare`.
+    #: Whether containers get IPv6 addresses; they then need a minimum MTU. Set before the start.
     has_ipv6_networks: Callable[[], bool]
 
     def __init__(self, config: HostNetworkConfig) -> None:
@@ -57,8 +56,15 @@ class HostUpkeep:
         self._full_check_at = 0.0
 
     def find_mtu(self) -> int | None:
-        """The MTU of bridges and containers; None before `prepare`."""
-        return None if self._network is None else self._network.mtu
+        """The MTU that this host allows, however narrow other hosts are; None before `prepare`."""
+        if self._network is None:
+            return None
+        derived = self.subtract_headers(self._network.underlay_mtu) if self._derives_mtu else 0
+        return max(self._network.mtu, derived)
+
+    def subtract_headers(self, underlay_mtu: int) -> int:
+        """The largest MTU of containers whose packets fit this IPv4 underlay."""
+        return min(underlay_mtu, MAX_MTU) - self._config.overhead
 
     @property
     def network(self) -> HostNetwork:
@@ -97,17 +103,19 @@ class HostUpkeep:
             await self._change_firewall(lambda facts: facts)
 
     async def use_ipv6(self, on_recreated: Callable[[HostNetwork], Awaitable[None]]) -> None:
-        """Lower the MTU for IPv6 headers and add the IPv6 VXLAN device. Raises HostError."""
+        """Add the IPv6 VXLAN device. Raises HostError."""
         async with self._changing:
-            self._config = replace(self._config, has_ipv6_networks=self.has_ipv6_networks())
-            mtu = self._config.mtu
-            if mtu is not None and self._derives_mtu and not self._config.uses_ipv6:
-                mtu = self._config.limit_mtu(mtu - IPV6_OVERHEAD)
-                # Otherwise `follow_guest_mtus` would restore the old MTU.
-                self._network = replace(self.network, mtu=mtu)
-            self._config = replace(self._config, uses_ipv6=True, mtu=mtu)
+            self._config = replace(self._config, uses_ipv6=True)
             self._network = await asyncio.to_thread(ensure_network, self._config)
         await on_recreated(self._network)
+
+    async def set_mtu(self, mtu: int) -> None:
+        """Change the MTU of the bridge and its uplinks. Raises HostError; the next check then tries again."""
+        async with self._changing:
+            self._config = replace(self._config, mtu=mtu)
+            # First, or `follow_guest_mtus` would restore the old MTU.
+            self._network = replace(self.network, mtu=mtu)
+            await asyncio.to_thread(ensure_network, self._config)
 
     async def _change_firewall(self, change: Callable[[FirewallFacts], FirewallFacts]) -> None:
         async with self._changing:
@@ -116,10 +124,13 @@ class HostUpkeep:
                 await asyncio.to_thread(ensure_network, config)
             self._config = config
 
-    async def prepare(self) -> HostNetwork:
-        """Set up the bridge, devices, sysctls and firewall rules. Raises HostError."""
+    async def prepare(self, mtu: int | None = None) -> HostNetwork:
+        """Set up the bridge, devices, sysctls and firewall rules. Raises HostError.
+
+        `mtu` replaces the configured MTU.
+        """
         async with self._changing:  # `weave expose` may run concurrently
-            self._config = replace(self._config, has_ipv6_networks=self.has_ipv6_networks())
+            self._config = replace(self._config, mtu=mtu or self._config.mtu)
             self._network = network = await asyncio.to_thread(ensure_network, self._config)
             # Keep the initial MTU and tunnel choice: containers already depend on them.
             self._config = replace(self._config, mtu=network.mtu, makes_tunnel=network.tunnel is not None)
@@ -201,7 +212,7 @@ class HostUpkeep:
                 async with self._changing:
                     after = await asyncio.to_thread(ensure_network, self._config)
         # Update the state last, so that the next check retries whatever failed above.
-        if self._network is before:  # otherwise `use_ipv6` ran in the meantime
+        if self._network is before:  # otherwise `use_ipv6` or `set_mtu` ran in the meantime
             self._network = after
 
 
@@ -229,14 +240,14 @@ async def _wait(
 
 
 async def follow_guest_mtus(mtu: Callable[[], int]) -> None:
-    """Raise port MTUs as soon as a guest with a larger MTU than the bridge's is attached. Runs forever.
+    """Adjust the uplinks as soon as a guest's MTU exceeds the bridge's, or no longer does. Runs forever.
 
     `ensure_network` catches up on lost events. `mtu` returns the bridge's MTU.
     """
     with open_device_events() as events:
         while True:
             for device in read_changed(await receive_event(events)):
-                with suppress(OSError):  # the device was just removed
+                with suppress(HostError, OSError):  # the device was just removed
                     adjust_mtus(device, mtu())
 
 

@@ -17,9 +17,10 @@ from weave_cli.base.errors import HostError
 from weave_cli.base.names import PeerName
 from weave_cli.daemon.tasks import time_to_tick
 from weave_cli.host.devices.bridge import ensure_bridge
+from weave_cli.host.devices.bridge_ports import find_bridge_mtu
 from weave_cli.host.devices.veth import is_link_present
 from weave_cli.host.devices.wireguard import TunnelSettings
-from weave_cli.host.netlink.links import find_link
+from weave_cli.host.netlink.links import find_link, get_link
 from weave_cli.host.network import ensure_ports, list_isolated_networks, remove_network
 from weave_cli.host.system.sysctls import ensure_sysctls
 from weave_cli.net.networks import Network, derive_isolated_network
@@ -121,6 +122,21 @@ class IsolatedNetworkManager:
                 return False  # a container is about to be attached
             return await self._remove(network)
 
+    async def apply_mtu(self) -> None:
+        """Give the devices of all networks the current MTU. Raises HostError."""
+        async with self._changing:
+            for network in self._used_at:
+                await asyncio.to_thread(self._create_devices, network)
+
+    async def _correct_mtus(self) -> None:
+        """Lower bridges whose last larger container is gone, and undo changes by other programs."""
+        for network in self._used_at:
+            actual = get_link(network.bridge).mtu
+            if actual == self._mtu():
+                continue
+            if actual != await asyncio.to_thread(find_bridge_mtu, network.bridge, self._mtu()):
+                await asyncio.to_thread(self._create_devices, network)
+
     async def repair_forever(self) -> None:
         while True:
             await asyncio.sleep(time_to_tick(_INTERVAL_S))
@@ -147,6 +163,7 @@ class IsolatedNetworkManager:
             for network in broken:
                 log.warning("repairing missing or changed devices of isolated network %06x", network.vni)
                 await asyncio.to_thread(self._create_devices, network)
+            await self._correct_mtus()
             if broken:
                 await self._on_change(self.isolated_networks)
 
@@ -164,13 +181,15 @@ class IsolatedNetworkManager:
     def _is_ready(self, network: Network) -> bool:
         ports = network.uplinks if self._has_vxlan6() else (network.vxlan, network.tap)
         bridge = find_link(network.bridge)
-        if network not in self._used_at or bridge is None or not bridge.is_up or bridge.mtu != self._mtu():
+        if network not in self._used_at or bridge is None or not bridge.is_up:
             return False
         return all(port and port.is_up and port.master == bridge.index for port in map(find_link, ports))
 
     def _create_devices(self, network: Network) -> None:
         bridge_mac, vxlan_mac = isolated_device_macs(self._us, network.vni)
-        ensure_bridge(bridge_mac, self._mtu(), network)
+        ensure_bridge(
+            bridge_mac, self._mtu(), network, device_mtu=find_bridge_mtu(network.bridge, self._mtu())
+        )
         _, _, failed_sysctls = ensure_ports(
             network,
             vxlan_mac,

@@ -31,6 +31,7 @@ from weave_cli.router.datapath.overlay.interface import (
     Failed,
     Held,
     IntervalChanged,
+    Neighbour,
     PathMtuChanged,
     VxlanMode,
 )
@@ -39,7 +40,7 @@ from weave_cli.router.datapath.settings import DataPathSettings
 from weave_cli.router.datapath.sleeve.connection import SleeveConnection
 from weave_cli.router.datapath.sleeve.paths import BroadcastRoutes, SleevePaths
 from weave_cli.router.datapath.vxlan.fdb import VxlanFdb
-from weave_cli.router.datapath.vxlan.paths import VxlanPaths
+from weave_cli.router.datapath.vxlan.paths import PeerMtuChanged, VxlanPaths
 from weave_cli.router.datapath.vxlan.reasons import Obstacle
 from weave_cli.router.datapath.vxlan.wireguard import SUB_TAG_KEY
 from weave_cli.router_api.report.reports import FallbackCode, OverlayFallback
@@ -70,7 +71,6 @@ class OverlayConnections:
         self.overlays: tuple[str, ...] = (VXLAN, SLEEVE) if settings.wants_vxlan else (SLEEVE,)
         latency = Latency()
         self.vxlan = VxlanPaths(settings.name, rng=rng, on_event=self._on_kernel_event, latency=latency)
-        self.vxlan.uses_ipv6 = settings.uses_ipv6
         self.sleeve = SleevePaths(
             settings.name,
             udp_port=settings.mesh_port,
@@ -86,6 +86,8 @@ class OverlayConnections:
         )
         #: A change of the host's devices that new connections wait for.
         self.preparation: asyncio.Task[None] | None = None
+        #: Called when there is a new path, or news about the MTU of a path or a neighbour.
+        self.on_mtu_evidence: Callable[[], None] = lambda: None
         self._settings = settings
         self._mtu = mtu
         self._tasks = tasks
@@ -120,7 +122,7 @@ class OverlayConnections:
     async def resume(self, network: HostNetwork) -> None:
         """Restore forwarding entries and sockets after the devices were recreated."""
         self._keys.tunnel = network.tunnel
-        self.vxlan.set_mtu(network.mtu)
+        self.vxlan.set_mtu(self._mtu())
         await self.kernel.resume(
             has_tunnel=network.tunnel is not None, has_vxlan6=network.vxlan6_index is not None
         )
@@ -128,7 +130,7 @@ class OverlayConnections:
         for conn_id, connection in self._connections.items():
             if connection.has_our_key:  # a recreated device has a new key
                 self._keys.offer(conn_id, connection)
-        await self.sleeve.resume(network.mtu, has_tap=network.tap_index is not None)
+        await self.sleeve.resume(self._mtu(), has_tap=network.tap_index is not None)
 
     def clear(self) -> None:
         """Forget all connections, so that their later events are ignored."""
@@ -178,6 +180,7 @@ class OverlayConnections:
         tried = tuple(name for name in common if name in (kernel_overlay, SLEEVE) and name not in obstacles)
         connection.switch = OverlaySwitch(tried, obstacles)
         self._connections[conn_id] = connection
+        self.on_mtu_evidence()
         if tried:
             connection.start = self._tasks.start(self._start(conn_id, connection))
         elif common:
@@ -232,6 +235,11 @@ class OverlayConnections:
         self._next_hops = frozenset(hops[name] for name in indirect)
         self.vxlan.set_relays(self._next_hops)
         self._choose_relays()
+
+    def list_neighbours(self) -> list[Neighbour]:
+        """The neighbours that offer a kernel overlay. Sleeve alone needs no common MTU."""
+        connections = self._connections.values()
+        return [each.neighbour for each in connections if VXLAN in each.common]
 
     def attributes(self, conn_id: int) -> dict[str, str | int | bool]:
         """For status pages: the overlay that carries frames, its MTU, and why no better one does.
@@ -338,6 +346,9 @@ class OverlayConnections:
                 self._send_control(conn_id, tag, payload)
             case PathMtuChanged(text=text, has_lower_mtu=has_lower_mtu):
                 log.log(logging.WARNING if has_lower_mtu else logging.INFO, "%s", text)
+                self.on_mtu_evidence()
+            case PeerMtuChanged():
+                self.on_mtu_evidence()
             case IntervalChanged(factor=factor):
                 self.sleeve.drive(conn_id, lambda sleeve, now: sleeve.slow_down(factor, now))
             case Established() if overlay != SLEEVE:

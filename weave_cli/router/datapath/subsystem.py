@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
 import random
 from typing import Final
 
+from weave_cli.daemon.tasks import cancel, supervise
 from weave_cli.host.system.own_addresses import list_external_addresses
 from weave_cli.net.addresses import is_ipv6
 from weave_cli.net.ipv6 import Ipv6Subnets
@@ -12,11 +14,12 @@ from weave_cli.router.context import RouterContext
 from weave_cli.router.datapath.datapath import DataPath
 from weave_cli.router.datapath.exposures import ExposureManager
 from weave_cli.router.datapath.mac_withdrawal import MacWithdrawal
+from weave_cli.router.datapath.mtu.service import MtuService
 from weave_cli.router.datapath.settings import DataPathSettings
 from weave_cli.router.datapath.shortcut.service import Shortcut
 from weave_cli.router.mesh.ipv6_notice import Ipv6Notice
 
-#: Stored, so that containers start with the right MTU after a reboot.
+#: Stored, so that the IPv6 devices exist from the start after a reboot.
 _USES_IPV6_KEY: Final = "uses_ipv6"
 
 
@@ -41,6 +44,8 @@ class DataPathSubsystem:
             uses_ipv6=self.ipv6.is_in_use,
         )
         self.core = DataPath(settings, rng=random.Random(context.uid + 1))
+        self.mtu = MtuService(context, self.core, expects_ipv6=self.ipv6.is_in_use)
+        self._mtu_task: asyncio.Task[None] | None = None
         self.mac_withdrawal = MacWithdrawal(context.name, self.core.forget_macs, pump.run)
         self.shortcut = Shortcut(is_enabled=options.wants_shortcut)
         self.exposures = ExposureManager(
@@ -48,8 +53,9 @@ class DataPathSubsystem:
         )
 
     async def start(self) -> None:
-        await self.core.prepare()
+        await self.core.prepare(await self.mtu.choose_initial())
         await self.core.open()
+        self._mtu_task = supervise("MTU", self.mtu.run)
         self.mac_withdrawal.start()
         self.shortcut.start()
 
@@ -57,6 +63,8 @@ class DataPathSubsystem:
         self.mac_withdrawal.stop()
 
     async def stop(self) -> None:
+        if self._mtu_task:
+            await cancel(self._mtu_task)
         await self.shortcut.stop()
         await self.core.close()
 

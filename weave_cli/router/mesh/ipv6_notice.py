@@ -1,8 +1,7 @@
 """Gossip channel `ipv6`: informs all hosts that some of them are connected over IPv6.
 
-IPv6 headers are 20 bytes longer, and all hosts need the same MTU because a bridge silently drops frames that
-are too large for a container. See
-docs/internals/data-path.md#one-connection-by-ipv6-lowers-the-mtu-of-all-hosts.
+Only then do hosts add their IPv6 VXLAN devices, and dial IPv6 addresses when IPv4 fails. Releases before
+0.7.0 also lower their MTU by 20.
 """
 
 from __future__ import annotations
@@ -29,7 +28,7 @@ class _InUse(GossipData):
 class Ipv6Notice(Gossiper):
     """The gossip channel that announces that some hosts are connected by IPv6.
 
-    `is_in_use` is never cleared, so that one host's absence cannot change the MTU of all others.
+    `is_in_use` is never cleared, because those releases could not follow.
     """
 
     def __init__(self, *, is_in_use: bool, on_first_use: Callable[[], None]) -> None:

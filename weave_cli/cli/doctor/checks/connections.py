@@ -5,13 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from weave_cli.attach.smaller_mtus import find_smaller_mtus
 from weave_cli.base.durations import describe_duration
 from weave_cli.base.escaping import quote_argument
 from weave_cli.base.host_port import host_of
+from weave_cli.cli.doctor.checks.mtu import check_agreement, explain_smaller
 from weave_cli.cli.doctor.checks.shortcut import check_shortcut
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, failure, note, ok, warning
-from weave_cli.host.devices.bridge import read_bridge
+from weave_cli.host.devices.bridge import read_bridge, read_network_mtu
 from weave_cli.host.netlink.routes import read_underlay_mtu
 from weave_cli.net.overlays import IPV6_OVERHEAD, VXLAN_OVERHEAD, WIREGUARD_OVERHEAD
 from weave_cli.router_api.report.advice import (
@@ -39,12 +41,14 @@ _CUT_OFF: Final = "containers on the two hosts cannot reach each other"
 
 def check_mesh(context: CheckContext) -> Iterator[Finding]:
     if context.report is not None:
-        mtu = bridge.mtu if (bridge := read_bridge()) else None
+        mtu = read_network_mtu(bridge.mtu) if (bridge := read_bridge()) else None
         yield from check_connections(context.report["Router"], mtu=mtu, underlay_mtu=read_underlay_mtu())
         yield from check_absent_hosts(context.report)
         yield from check_relayed_hosts(context.report)
         if shortcut := context.report["Router"].get("Shortcut"):
             yield from check_shortcut(shortcut)
+        if context.client is not None:
+            yield from map(explain_smaller, find_smaller_mtus(context.client))
 
 
 def check_connections(router: Router, *, mtu: int | None, underlay_mtu: int) -> Iterator[Finding]:
@@ -78,6 +82,9 @@ def check_connections(router: Router, *, mtu: int | None, underlay_mtu: int) -> 
         else:
             yield _explain_target(connection, router)
     yield from _check_old_password(router)
+    if agreed := router.get("Mtu"):
+        slowed = {each["Peer"]["Name"] for each in connections if _is_slowed_by_mismatch(each, router)}
+        yield from check_agreement(agreed, slowed)
     if mtu is not None:
         has_wireguard = any(
             (connection["Attrs"] or {}).get("name") == "wireguard" for connection in connections
@@ -115,6 +122,15 @@ def _find_nickname(connection: LocalConnection) -> str:
     return peer["NickName"] if peer else ""
 
 
+def _is_slowed_by_mismatch(connection: LocalConnection, router: Router) -> bool:
+    peer = connection.get("Peer")
+    fallback = connection.get("Fallback")
+    if peer is None or fallback is None or "Mtu" not in router:
+        return False
+    has_other_mtu = any(other["Name"] == peer["Name"] for other in router["Mtu"]["Mismatches"])
+    return has_other_mtu and fallback["Code"] == FallbackCode.BLACK_HOLE
+
+
 def _check_established(connection: LocalConnection, router: Router) -> Iterator[Finding]:
     attributes = connection["Attrs"] or {}
     overlay = attributes.get("name")
@@ -135,6 +151,8 @@ def _check_established(connection: LocalConnection, router: Router) -> Iterator[
     elif slowdown is None:
         reason = f" ({fallback['Reason']})" if fallback else ""
         yield ok("connections.state", f"{peer}: {overlay}, MTU {mtu}{reason}")
+    elif _is_slowed_by_mismatch(connection, router):
+        yield note("connections.state", f"{peer}: {overlay}, because the two hosts have different MTUs")
     elif nat := explain_sleeve(router, connection):
         yield note("connections.nat", f"{peer}: {nat.note}", fix=nat.fix)
     else:
@@ -146,7 +164,10 @@ def _check_established(connection: LocalConnection, router: Router) -> Iterator[
             why="this is several times slower and uses more CPU",
             fix=advise_on_slowdown(slowdown, data_port),
         )
-    if (path_mtu := attributes.get("path_mtu")) is not None:
+    path_mtu = attributes.get("path_mtu")
+    if path_mtu is not None and "Mtu" in router and router["Mtu"]["IsIpv6Minimum"]:
+        yield note("connections.mtu", f"{peer}: large packets are fragmented, as IPv6 needs an MTU of {mtu}")
+    elif path_mtu is not None:
         limit = f"has an MTU of {path_mtu}" if isinstance(path_mtu, int) else "drops large packets"
         yield warning(
             "connections.mtu",

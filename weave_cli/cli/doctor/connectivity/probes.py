@@ -120,18 +120,17 @@ class Prober:
     def full_size(self, address: str, mtu: int) -> ProbeResult:
         """Probe the address with an unfragmented datagram of the MTU's size.
 
-        The datagram is smaller if the kernel reports a lower path MTU.
+        The datagram is smaller if the kernel reports a lower path MTU. That can happen several times: for the
+        path between the hosts, and for the other host's network.
         """
-        result = self._send_datagrams("mtu", address, size=mtu)
-        path_mtu = self._find_path_mtu(address)
-        if result.passed or path_mtu >= mtu:
+        size = mtu
+        result = self._send_datagrams("mtu", address, size=size)
+        while not result.passed and (path_mtu := self._find_path_mtu(address)) < size:
+            size = path_mtu
+            result = self._send_datagrams("mtu", address, size=size)
+        if not result.passed or size == mtu:
             return result
-        smaller = self._send_datagrams("mtu", address, size=path_mtu)
-        if not smaller.passed:
-            return result
-        return replace(
-            smaller, detail=f"{smaller.detail}, {path_mtu} bytes: the path MTU is lower than {mtu}"
-        )
+        return replace(result, detail=f"{result.detail}, {size} bytes: the path MTU is lower than {mtu}")
 
     def _send_datagrams(self, probe: Probe, address: str, *, size: int) -> ProbeResult:
         padding = b"x" * (size - _IP_AND_UDP_HEADERS - (IPV6_OVERHEAD if self._is_ipv6 else 0))

@@ -12,6 +12,7 @@ from contextlib import suppress
 from typing import Final
 
 from weave_cli.base.names import BRIDGE
+from weave_cli.host.devices.bridge import read_network_mtu
 from weave_cli.host.netlink.interfaces import read_mtu
 from weave_cli.router.datapath.forwarder.checksum_offload import (
     NO_OFFLOAD,
@@ -64,11 +65,11 @@ class Tap:
             log.info("cannot set offloads on the TAP device: %s", error.strerror)
 
     def read_mtu(self) -> int:
-        """The bridge's MTU, which may be below the device's own. Raises OSError if the device is gone."""
+        """The network's MTU, which may be below the device's own. Raises OSError if the device is gone."""
         name = fcntl.ioctl(self.fd, _TUNGETIFF, bytes(_IFREQ_LEN))[:_FLAGS_AT].rstrip(b"\0")
         own = read_mtu(name.decode())
         with suppress(OSError):  # the router recreates a missing bridge
-            return min(own, read_mtu(BRIDGE))
+            return min(own, read_network_mtu(read_mtu(BRIDGE)))
         return own
 
     def read(self) -> Captured:

@@ -15,6 +15,7 @@ from contextlib import suppress
 from typing import Final, NamedTuple
 
 from weave_cli.base.names import HOST_LINK_PREFIX
+from weave_cli.host.devices.bridge import read_network_mtu
 from weave_cli.host.devices.port_guard import ISOLATED, has_flag, is_guarded
 from weave_cli.host.devices.shortcut import add_flow, choose_handle, clear_port, prepare_port, remove_flow
 from weave_cli.host.netlink.links import parse_link
@@ -140,13 +141,14 @@ class FlowCache:
         bridge = _read_device(uplink.master)
         if not container.name.startswith(_CONTAINER_PORTS) or container.is_isolated or bridge.is_promiscuous:
             return
-        if not all(device.forwards and device.mtu >= bridge.mtu for device in (container, uplink)):
+        mtu = read_network_mtu(bridge.mtu)
+        if not all(device.forwards and device.mtu >= mtu for device in (container, uplink)):
             return
         if (handle := choose_handle(macs, self._handles[port])) is None:
             return
         try:
             if not self._handles[port]:
-                prepare_port(port, bridge.mtu)
+                prepare_port(port, mtu)
             add_flow(port, handle, macs, target)
         except OSError:
             # Another program may have removed our filters. Start again with the next sample.

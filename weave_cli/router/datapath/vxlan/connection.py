@@ -138,8 +138,24 @@ class VxlanConnection:
         self._wanted_s = seconds
         self._announce_interval(now)
 
-    def set_mtu(self, mtu: int) -> None:
+    def set_mtu(self, mtu: int, now: float) -> None:
+        """Test the path with another MTU."""
+        if mtu == self._mtu_status.mtu:
+            return
         self._mtu_status.mtu = mtu
+        self._monitor.on_new_mtu()
+        self._report_path_mtu()
+        if self.is_working:
+            self._send_large(now)
+
+    @property
+    def peer_mtu(self) -> int | None:
+        return self._mtu_status.peer_mtu
+
+    def on_peer_mtu(self, mtu: int) -> None:
+        """Record the size of the neighbour's large heartbeats."""
+        self._mtu_status.peer_mtu = mtu
+        self._report_path_mtu()
 
     def receive_heartbeat(self, heartbeat: Heartbeat, now: float) -> None:
         """Handle a heartbeat with this connection's UID; ignored if it is between other peers."""

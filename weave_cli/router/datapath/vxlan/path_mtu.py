@@ -19,7 +19,7 @@ from typing import Final
 from weave_cli.net.overlays import VXLAN_OVERHEAD
 from weave_cli.router.datapath.overlay.interface import ControlReady, Neighbour, PathMtuChanged
 from weave_cli.router.datapath.vxlan.heartbeat import SUB_TAG_LOSES_LARGE, HeartbeatKind
-from weave_cli.router.datapath.vxlan.reasons import describe_black_hole, describe_path_mtu
+from weave_cli.router.datapath.vxlan.reasons import describe_black_hole, describe_mismatch, describe_path_mtu
 
 #: More consecutive losses than this are not attributed to chance.
 MAX_LOST: Final = 5
@@ -98,6 +98,12 @@ class PathMtuMonitor:
         if has_lower_mtu and self._carried_at is None:
             self.has_lower_mtu = True
 
+    def on_new_mtu(self) -> None:
+        """Forget what was learned with another size. A black hole still has to pass its probation."""
+        self.on_silence()
+        self.has_lower_mtu = False
+        self._carried_at = None
+
     def on_silence(self) -> None:
         """Reset the count of lost large heartbeats, which proves nothing while small ones are lost too.
 
@@ -129,6 +135,8 @@ class PathMtuStatus:
 
     def __init__(self, neighbour: Neighbour, mtu: int, monitor: PathMtuMonitor) -> None:
         self.mtu = mtu
+        #: The neighbour's MTU; None until one of its large heartbeats has arrived.
+        self.peer_mtu: int | None = None
         #: Whether the neighbour reports that its large frames do not reach us.
         self.peer_loses_large = False
         self._neighbour = neighbour
@@ -164,4 +172,6 @@ class PathMtuStatus:
         """Describe the path's black hole; empty if there is none in either direction."""
         if not self._monitor.loses_large and not self.peer_loses_large:
             return ""
+        if self.peer_mtu is not None and self.peer_mtu != self.mtu:
+            return describe_mismatch(self._neighbour, self.mtu, self.peer_mtu)
         return describe_black_hole(self._neighbour, self.mtu, is_outbound=self._monitor.loses_large)

@@ -44,6 +44,10 @@ _MAX_SENT_TOGETHER: Final = 10
 _RELAY_RATE_FACTOR: Final = 4
 
 
+class PeerMtuChanged:
+    """The size of a neighbour's large heartbeats has changed."""
+
+
 class VxlanPaths(Paths[CheckedConnection]):
     """The VXLAN side of all connections. `on_event(conn_id, event)` gets all events except heartbeats."""
 
@@ -68,8 +72,6 @@ class VxlanPaths(Paths[CheckedConnection]):
         self._interval_s = MIN_INTERVAL_S
         self._relays: Collection[PeerName] = ()
         self._mtu = 0
-        #: Whether some hosts are connected by IPv6, which lowers the MTU.
-        self.uses_ipv6 = False
         #: The source address of VXLAN packets outside the tunnel; empty to let routing choose.
         self.source = ""
 
@@ -105,8 +107,12 @@ class VxlanPaths(Paths[CheckedConnection]):
 
     def set_mtu(self, mtu: int) -> None:
         self._mtu = mtu
-        for overlay in self.overlays.values():
-            overlay.set_mtu(mtu)
+        for conn_id in list(self.overlays):
+            self.drive(conn_id, lambda overlay, now: overlay.set_mtu(mtu, now))
+
+    def list_peer_mtus(self) -> dict[PeerName, int]:
+        """The MTU of each neighbour whose large heartbeats have arrived."""
+        return {each.neighbour.name: each.peer_mtu for each in self.overlays.values() if each.peer_mtu}
 
     def set_relays(self, names: frozenset[PeerName]) -> None:
         """Set the relays, which need faster heartbeats because sleeve is in active use on their paths."""
@@ -177,21 +183,22 @@ class VxlanPaths(Paths[CheckedConnection]):
     def _on_readable(self) -> None:
         assert self._socket is not None
         for frame in self._socket.receive():
-            if not self._has_former_mtu(frame) and (heartbeat := decode_heartbeat(frame)):
-                self._receive_heartbeat(heartbeat)
+            if heartbeat := decode_heartbeat(frame):
+                self._receive_heartbeat(heartbeat, len(frame) - ETHERNET_HEADER_LEN)
         self._send_heartbeats_together()
 
-    def _has_former_mtu(self, frame: bytes) -> bool:
-        """Whether the sender kept its IPv4 MTU, as releases up to commit aa0c403 (0.2.0) do in an IPv6 mesh.
-
-        The bridge drops container frames of that size. Ignoring the heartbeat makes the neighbour switch to
-        `sleeve`, which fragments them.
-        """
-        return self.uses_ipv6 and 0 < len(frame) - ETHERNET_HEADER_LEN - self._mtu <= IPV6_OVERHEAD
-
-    def _receive_heartbeat(self, heartbeat: Heartbeat) -> None:
-        if (conn_id := self._by_uid.get(heartbeat.uid)) is not None:
-            self.drive(conn_id, lambda overlay, now: overlay.receive_heartbeat(heartbeat, now))
+    def _receive_heartbeat(self, heartbeat: Heartbeat, size: int) -> None:
+        if (conn_id := self._by_uid.get(heartbeat.uid)) is None:
+            return
+        if heartbeat.kind is not HeartbeatKind.PLAIN:
+            if size != self.overlays[conn_id].peer_mtu:
+                self.drive(conn_id, lambda overlay, now: overlay.on_peer_mtu(size))
+                self._report(conn_id, PeerMtuChanged())
+            if size > self._mtu:
+                # The bridge drops container frames of that size. Without acknowledgements, the neighbour
+                # switches to `sleeve`, which fragments them.
+                return
+        self.drive(conn_id, lambda overlay, now: overlay.receive_heartbeat(heartbeat, now))
 
     def _close_socket(self) -> None:
         if self._socket is not None:

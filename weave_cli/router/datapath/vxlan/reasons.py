@@ -79,12 +79,17 @@ def describe_black_hole(neighbour: Neighbour, mtu: int, *, is_outbound: bool) ->
     )
 
 
+def describe_mismatch(neighbour: Neighbour, mtu: int, peer_mtu: int) -> str:
+    larger = "this host" if mtu > peer_mtu else neighbour.label
+    return f"our MTU is {mtu}, but that of {neighbour.label} is {peer_mtu}: set WEAVE_MTU lower on {larger}"
+
+
 def describe_path_mtu(neighbour: Neighbour, mtu: int, path_mtu: int | None, *, is_lower: bool) -> str:
     """The log line for a change of the path MTU. `path_mtu` is None if the kernel does not know it."""
     if not is_lower:
         return f"the path to {neighbour.label} carries our MTU {mtu}"
     if path_mtu is not None:
-        advice = f"set WEAVE_MTU={path_mtu} on all hosts to avoid fragments"
+        advice = f"if the hosts do not lower it by themselves, set WEAVE_MTU={path_mtu} on all of them"
     else:
         advice = "set WEAVE_MTU lower on all hosts, or large packets may be lost"
     return f"the path MTU to {neighbour.label} is lower than our MTU {mtu}: {advice}"

@@ -1,0 +1,234 @@
+"""Hosts with different uplinks agree on one MTU. Lab hosts have no WireGuard, so a password means sleeve."""
+
+from __future__ import annotations
+
+from contextlib import contextmanager
+from itertools import product
+
+import pytest
+
+from tests.advice import covers
+from tests.lab.checks import until, wait_for_ping
+from tests.lab.datapath.traffic import Endpoint, check_sizes, check_sizes_from_host, find_endpoint
+from tests.lab.doctor.test_fixes import find_fix
+from tests.lab.operations import at_once, connections, list_problems, networks, report, start, write_password
+from tests.lab.other_builds import OTHER, install_release
+from tests.lab.queries import enter
+
+#: Like Tailscale: a device of 1280 bytes, which only a rule and a table of its own lead to.
+_TUNNEL = """set -e
+ip link add vpn0 mtu 1280 type vxlan id 52 dstport 41641 local {own.ip} remote {other.ip}
+ip address add 100.64.0.{own.number}/32 dev vpn0
+ip link set vpn0 up
+ip route add 100.64.0.{other.number} dev vpn0 table 52
+ip rule add pref 5270 lookup 52
+"""
+_LIMIT_S = 120
+
+
+@contextmanager
+def _tunnel(one, two):
+    try:
+        for own, other in ((one, two), (two, one)):
+            own.run(_TUNNEL.format(own=own, other=other))
+        yield
+    finally:
+        for host in (one, two):
+            host.sh("ip rule del pref 5270; ip link del vpn0")
+
+
+def _launch(host, options="", variables=""):
+    host.run(f"{variables} weave launch {options}", timeout=_LIMIT_S)
+
+
+def _start(host, name, network="shop"):
+    until(lambda: network in networks(host), 60, f"{host.name} has the network")
+    start(host, name, f"--net={network}")
+    return find_endpoint(host, name)
+
+
+def _read_mtu(host, container):
+    return int(host.run(f"{enter(host, container)} sh -c 'cat /sys/class/net/ethwe*/mtu'"))
+
+
+def _wait_for_container(host, container, mtu):
+    until(lambda: _read_mtu(host, container) == mtu, 60, f"{container} has the MTU {mtu}")
+
+
+def _wait_for_mesh(hosts, mtu, overlay="vxlan"):
+    def has_settled(host):
+        assert host.run("cat /sys/class/net/weave/ifalias") == f"container MTU {mtu}"
+        paths = [each["Attrs"] or {} for each in connections(host) if each["State"] == "established"]
+        assert [path.get("name") for path in paths] == (len(hosts) - 1) * [overlay], paths
+        if overlay == "sleeve":  # it measures the path, and has 24 bytes less of headers
+            return all(mtu <= path["mtu"] < mtu + 50 for path in paths)
+        return all(path["mtu"] == mtu and "path_mtu" not in path for path in paths)
+
+    until(lambda: all(map(has_settled, hosts)), _LIMIT_S, f"all hosts use {overlay} with the MTU {mtu}")
+
+
+def _list_cases():
+    in_ci = {(9001, 1500, False, False), (1500, 9001, True, False)}
+    for (*uplinks, has_tunnel), step, has_password in product(
+        ((9001, 1500, False), (1500, 1450, False), (9001, 1500, True)), (1, -1), (False, True)
+    ):
+        case = (*uplinks[::step], has_tunnel, has_password)
+        name = f"{case[0]}-{case[1]}{'-tunnel' * has_tunnel}{'-password' * has_password}"
+        yield pytest.param(*case, id=name, marks=() if case in in_ci else pytest.mark.night)
+
+
+@pytest.mark.parametrize(("first_mtu", "second_mtu", "has_tunnel", "has_password"), [*_list_cases()])
+def test_two_hosts_exchange_datagrams_of_every_size(
+    lab, two_hosts, first_mtu, second_mtu, has_tunnel, has_password
+):
+    first, second = two_hosts
+    lab.set_mtu(first, first_mtu)
+    lab.set_mtu(second, second_mtu)
+    options = [write_password(host, "corr3ct-h0rse") if has_password else "" for host in two_hosts]
+    agreed = (1280 if has_tunnel else min(first_mtu, second_mtu)) - (110 if has_password else 50)
+    with _tunnel(first, second):
+        _launch(first, options[0])
+        first.run("weave network create shop")
+        early = _start(first, "early")
+        _launch(second, f"{options[1]} {'100.64.0.1' if has_tunnel else first.ip}")
+        late = _start(second, "late")
+        _wait_for_mesh(two_hosts, agreed, "sleeve" if has_password else "vxlan")
+        _wait_for_container(first, "early", agreed)
+        _wait_for_container(second, "late", agreed)
+        check_sizes(early, late)
+        for host in two_hosts:
+            assert host.run("sort -u /sys/class/net/weave{,br-*}/mtu") == str(agreed)
+        codes = ("connections.mtu", "connections.own-mtu", "containers")
+        assert not list_problems(first if first_mtu > second_mtu else second, *codes)
+
+
+@pytest.mark.night
+@pytest.mark.timeout(900)
+@covers("containers.small-mtu")
+def test_jumbo_hosts_keep_their_traffic_during_a_visit_and_get_their_mtu_back(lab, three_hosts):
+    with_proxy, without, visitor = three_hosts
+    for host, mtu in zip(three_hosts, (9001, 9001, 1450), strict=True):
+        lab.set_mtu(host, mtu)
+    _launch(with_proxy)
+    _launch(without, "--proxy=false $HOST1")
+    with_proxy.run("weave network create shop")
+    with_proxy.run("weave network create --opt com.docker.network.driver.mtu=1400 narrow")
+    one, two = _start(with_proxy, "one"), _start(without, "two")
+    _start(with_proxy, "capped", "narrow")
+    exposed = Endpoint(with_proxy, with_proxy.run("weave expose --network shop"))
+    _wait_for_mesh((with_proxy, without), 8951)
+
+    _launch(visitor, "$HOST1")
+    guest = _start(visitor, "guest")
+    _wait_for_mesh(three_hosts, 1400)
+    until(lambda: "mtu 1400" in with_proxy.run(f"ip route get {two.address}"), 60, "the host has followed")
+    check_sizes(one, two)
+    check_sizes_from_host(exposed, two)
+    check_sizes(_start(with_proxy, "new"), guest)
+    without.run(find_fix(without, "container two has an MTU of 8951"))
+    _wait_for_container(with_proxy, "one", 1400)
+    check_sizes(one, guest)
+    check_sizes(find_endpoint(without, "two"), guest)
+
+    visitor.run("docker stop weave")
+    at_once(*(lambda host=host: host.run("docker restart weave") for host in (with_proxy, without)))
+    _wait_for_mesh((with_proxy, without), 1400)
+    visitor.run("docker start weave")
+    _wait_for_mesh(three_hosts, 1400)
+    visitor.run("docker rm -f guest && weave reset", timeout=_LIMIT_S)
+    _wait_for_mesh((with_proxy, without), 8951)
+    for container, mtu in (("one", 8951), ("new", 8951), ("capped", 1400)):
+        _wait_for_container(with_proxy, container, mtu)
+    without.run(find_fix(without, "container two has an MTU of 1400"))
+    check_sizes(one, find_endpoint(without, "two"))
+    assert list_problems(with_proxy, "containers") == list_problems(without, "containers") == []
+
+
+@pytest.mark.night
+@covers("connections.mtu-mismatch")
+def test_an_explicit_mtu_wins_and_a_mismatch_is_named(lab, two_hosts):
+    first, second = two_hosts
+    lab.set_mtu(second, 1450)
+    _launch(first, variables="WEAVE_MTU=1420")
+    _launch(second, "$HOST1")
+    fix = find_fix(first, "this host has WEAVE_MTU=1420, but host2 has an MTU of 1400")
+    assert "on host1" in find_fix(second, "this host has an MTU of 1400, but host1 has WEAVE_MTU=1420")
+    first.run(fix, timeout=_LIMIT_S)
+    _wait_for_mesh(two_hosts, 1400)
+    assert not list_problems(first, "connections")
+    first.run("WEAVE_MTU=1300 weave relaunch", timeout=_LIMIT_S)
+    _wait_for_mesh(two_hosts, 1300)
+
+
+@pytest.mark.night
+def test_ipv6_networks_keep_their_minimum_in_a_tunnel(two_hosts):
+    first, second = two_hosts
+    with _tunnel(first, second):
+        _launch(first)
+        _launch(second, "100.64.0.1")
+        _wait_for_mesh(two_hosts, 1230)
+        first.run("weave network create --ipv6 shop")
+        for host in two_hosts:
+            _start(host, "web")
+            assert _read_mtu(host, "web") == 1280
+        check_sizes(*(find_endpoint(host, "web", ipv6=True) for host in two_hosts))
+        assert not list_problems(first, "connections", "containers")
+
+
+@pytest.mark.night
+def test_a_narrow_hop_that_sends_icmp_lowers_the_mtu_for_good(three_hosts):
+    first, second, hop = three_hosts
+    hop.run("sysctl -w net.ipv4.conf.{all,eth0}.send_redirects=0 && iptables -I FORWARD -i eth0 -j ACCEPT")
+    try:
+        for own, other in ((first, second), (second, first)):
+            hop.run(f"ip route add {own.ip} dev eth0 mtu lock 1492")
+            own.run(f"ip route add {other.ip} via {hop.ip}")
+        _launch(first)
+        _launch(second, "$HOST1")
+        _wait_for_mesh((first, second), 1442)
+        check_sizes(_start(first, "one", "weave"), _start(second, "two", "weave"))
+        for host in (first, second):
+            host.run("ip route flush cache")  # as when the kernel's entry expires
+        until(lambda: "mtu 1492" in first.run(f"ip route get {second.ip}"), 60, "the path is probed again")
+        assert first.run("docker logs weave 2>&1").count("changing the MTU") == 1
+    finally:
+        first.sh(f"ip route del {second.ip}")
+        second.sh(f"ip route del {first.ip}")
+        hop.replace()
+
+
+@pytest.mark.night
+def test_the_connectivity_test_passes_between_unequal_hosts_over_sleeve(lab, two_hosts):
+    first, second = two_hosts
+    lab.set_mtu(first, 9001)
+    lab.set_mtu(second, 1492)
+    _launch(first, write_password(first, "corr3ct-h0rse"), "WEAVE_MTU=8891")
+    _launch(second, f"{write_password(second, 'corr3ct-h0rse')} $HOST1")
+
+    def is_measured():
+        return any(1382 < (each["Attrs"] or {}).get("mtu", 0) < 1492 for each in connections(first))
+
+    until(is_measured, _LIMIT_S, "sleeve has measured the path")
+    assert report(second)["Router"]["Mtu"]["Value"] == 1382
+    for host in two_hosts:
+        host.run("weave connectivity test --hosts", timeout=_LIMIT_S)
+
+
+@pytest.mark.night
+@pytest.mark.timeout(900)  # it builds an image
+def test_a_release_without_agreement_is_followed_or_reached_by_sleeve(lab, two_hosts):
+    new, old = two_hosts
+    lab.set_mtu(old, 1450)
+    try:
+        install_release(old, "05063b79")
+        _launch(new)
+        old.run(f"{OTHER} launch $HOST1", timeout=300)
+        _wait_for_mesh(two_hosts, 1400)
+        near, far = _start(new, "near", "weave"), _start(old, "far", "weave")
+        check_sizes(near, far)
+        new.run("WEAVE_MTU=1300 weave relaunch", timeout=_LIMIT_S)
+        assert "on host2" in find_fix(new, "this host has WEAVE_MTU=1300, but host2 has an MTU of 1400")
+        for size in (1272, 1273, 1372, 5000):
+            wait_for_ping(old, "far", f"-s {size} {near.address}", timeout=60)
+    finally:
+        old.replace()  # it has another image now

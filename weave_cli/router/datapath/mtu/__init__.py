@@ -1,0 +1,1 @@
+"""The MTU that all hosts of the mesh agree on."""

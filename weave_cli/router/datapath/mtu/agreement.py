@@ -1,0 +1,135 @@
+"""Chooses this host's MTU, so that all hosts arrive at the same one. No I/O.
+
+Each router announces a limit, and uses the lowest limit in the mesh. A limit covers what only that router
+knows: its paths, and the hosts that are away or announce nothing. It never includes the announcement of a
+host in the mesh, or two hosts would hold each other down forever.
+See docs/internals/data-path.md#all-hosts-agree-on-one-mtu.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass
+from typing import Final, NamedTuple
+
+from weave_cli.base.errors import UsageError
+from weave_cli.base.names import PeerName, format_peer_name, parse_peer_name
+from weave_cli.net.ipv6 import MIN_IPV6_MTU
+from weave_cli.router.datapath.mtu.channel import Announcement
+
+#: A higher limit must last this long. Meanwhile the paths are probed, as the kernel forgets a path's MTU.
+RISE_DELAY_S: Final = 5.0
+#: A host that owns no addresses has left for good after this time. It is usually enough for a restart.
+DEPARTURE_S: Final = 60.0
+#: Other hosts cannot lower the MTU below the size that every IPv4 host accepts.
+_MIN_MTU: Final = 576
+_NO_LIMIT: Final = 65_535
+
+
+class HostLimits(NamedTuple):
+    """The largest MTU that our path to a host allows, and that the host itself allows."""
+
+    path: int = _NO_LIMIT
+    own: int = _NO_LIMIT
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Observation:
+    """What the router knows at one moment. Sizes are container MTUs, so headers are already subtracted."""
+
+    uplink: int
+    """What the default route allows."""
+    has_ipv6: bool
+    hosts: Mapping[PeerName, Announcement | None]
+    """The other hosts in the mesh. Go routers and releases before 0.7.0 announce nothing."""
+    owners: Collection[PeerName]
+    """The hosts that own addresses, and are therefore expected back."""
+    paths: Mapping[PeerName, int]
+    """What the route to each neighbour allows."""
+    heard: Mapping[PeerName, int]
+    """The MTU of each neighbour, from the size of its heartbeats."""
+
+
+class MtuAgreement:
+    """Derives `limit` and `mtu` from observations. Both are valid after the first `update`."""
+
+    def __init__(self, explicit: int | None, stored: Mapping[PeerName, HostLimits]) -> None:
+        """explicit: WEAVE_MTU. stored: the previous run's `list_limiting`."""
+        self.limit = self.mtu = _NO_LIMIT
+        self._explicit = explicit
+        self._uplink = _NO_LIMIT
+        self._hosts = dict(stored)
+        self._absent_since: dict[PeerName, float] = {}
+        #: The higher limit that is waiting for RISE_DELAY_S, and when it appeared.
+        self._higher: int | None = None
+        self._higher_since = 0.0
+
+    @property
+    def is_rising(self) -> bool:
+        """Whether the paths should be probed, and `update` be called again soon."""
+        return self._higher is not None
+
+    def update(self, seen: Observation, now: float) -> None:
+        self._uplink = seen.uplink
+        self._record_hosts(seen)
+        self._forget_departed(seen, now)
+        if self._explicit is not None:
+            self.limit = self.mtu = self._explicit
+            return
+        announcements = list(filter(None, seen.hosts.values()))
+        paths = (host.path for host in self._hosts.values())
+        unannounced = (host.own for name, host in self._hosts.items() if seen.hosts.get(name) is None)
+        self._approach(min((seen.uplink, *paths, *unannounced)), now)
+        lowest = min((self.limit, *(announcement.limit for announcement in announcements)))
+        needs_ipv6 = seen.has_ipv6 or any(announcement.has_ipv6 for announcement in announcements)
+        self.mtu = max(lowest, MIN_IPV6_MTU if needs_ipv6 else min(_MIN_MTU, seen.uplink))
+
+    def list_limiting(self) -> dict[PeerName, HostLimits]:
+        """The hosts that allow less than our default route."""
+        return {name: host for name, host in self._hosts.items() if min(host) < self._uplink}
+
+    def find_cause(self) -> PeerName | None:
+        """The host for which the MTU is lower than our default route allows."""
+        if self._explicit is not None or self.mtu >= self._uplink:
+            return None
+        limiting = self.list_limiting()
+        # Other hosts announce the same limit for their paths to it, so our own path is the better evidence.
+        return min(limiting, key=lambda name: (min(limiting[name]), limiting[name].path), default=None)
+
+    def _record_hosts(self, seen: Observation) -> None:
+        for name, announcement in seen.hosts.items():
+            known = self._hosts.get(name, HostLimits())
+            own = seen.heard.get(name, known.own) if announcement is None else announcement.limit
+            self._hosts[name] = HostLimits(path=seen.paths.get(name, known.path), own=own)
+
+    def _forget_departed(self, seen: Observation, now: float) -> None:
+        absent = (name for name in self._hosts if name not in seen.hosts)
+        self._absent_since = {name: self._absent_since.get(name, now) for name in absent}
+        for name, since in self._absent_since.items():
+            if name not in seen.owners and now - since >= DEPARTURE_S:
+                del self._hosts[name]
+
+    def _approach(self, limit: int, now: float) -> None:
+        """Lower the limit at once, or raise it after a delay."""
+        if limit > self.limit and limit != self._higher:
+            self._higher = limit
+            self._higher_since = now
+        elif limit <= self.limit or now - self._higher_since >= RISE_DELAY_S:
+            self.limit = limit
+            self._higher = None
+
+
+def encode_limits(hosts: Mapping[PeerName, HostLimits]) -> str:
+    return json.dumps({format_peer_name(name): host._asdict() for name, host in sorted(hosts.items())})
+
+
+def decode_limits(text: str) -> dict[PeerName, HostLimits]:
+    """Read what `encode_limits` wrote. Damaged text gives no limits, as the hosts announce them again."""
+    try:
+        return {
+            parse_peer_name(name): HostLimits(path=int(host["path"]), own=int(host["own"]))
+            for name, host in json.loads(text).items()
+        }
+    except (ValueError, TypeError, KeyError, AttributeError, UsageError):
+        return {}

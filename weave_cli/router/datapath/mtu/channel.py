@@ -1,0 +1,143 @@
+"""Gossip channel `mtu` (docs/protocol/overlay.md#mtu-announcements): the MTU that each router allows. No I/O.
+
+Entries are keyed by UID, so they never apply to a later run of a router.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import dataclass
+from typing import Final, NamedTuple, Self
+
+from weave_cli.base.errors import RemoteProtocolError
+from weave_cli.base.names import PeerName
+from weave_cli.router.mesh.gossip import GossipData, Gossiper
+
+CHANNEL: Final = "mtu"
+
+_MAX_HOSTS: Final = 2048
+
+
+class Announcement(NamedTuple):
+    """What a router tells all others.
+
+    limit: the largest MTU that it can agree to. mtu: the one that it uses. is_explicit: that is WEAVE_MTU.
+    has_ipv6: its containers get IPv6 addresses. kept: the MTU that its running containers keep for lack
+    of a proxy; 0 with a proxy.
+    """
+
+    limit: int
+    mtu: int
+    is_explicit: bool = False
+    has_ipv6: bool = False
+    kept: int = 0
+
+
+class _Entry(NamedTuple):
+    version: int
+    announcement: Announcement
+
+
+@dataclass(frozen=True, slots=True)
+class _Update(GossipData):
+    entries: Mapping[int, _Entry]
+
+    def merge(self, other: Self) -> Self:
+        newest = {uid: max(entry, self.entries.get(uid, entry)) for uid, entry in other.entries.items()}
+        return type(self)(dict([*{**self.entries, **newest}.items()][:_MAX_HOSTS]))
+
+    def encode(self, now: float) -> bytes:
+        hosts = [
+            {"uid": uid, "version": entry.version, **entry.announcement._asdict()}
+            for uid, entry in self.entries.items()
+        ]
+        return json.dumps({"hosts": hosts}, separators=(",", ":")).encode()
+
+
+def _decode(data: bytes) -> dict[int, _Entry]:
+    """Raises RemoteProtocolError for a malformed message. Unknown keys are ignored."""
+    try:
+        match json.loads(data):
+            case {"hosts": list(hosts)} if len(hosts) <= _MAX_HOSTS:
+                return dict(map(_decode_host, hosts))
+    except (ValueError, RecursionError):
+        pass
+    raise RemoteProtocolError("malformed message on the channel mtu")
+
+
+def _decode_host(row: object) -> tuple[int, _Entry]:
+    if not isinstance(row, dict):
+        raise ValueError("malformed host")
+    announcement = Announcement(
+        limit=_read_number(row, "limit", 16),
+        mtu=_read_number(row, "mtu", 16),
+        is_explicit=row.get("is_explicit") is True,
+        has_ipv6=row.get("has_ipv6") is True,
+        kept=_read_number(row, "kept", 16),
+    )
+    return _read_number(row, "uid", 64), _Entry(_read_number(row, "version", 64), announcement)
+
+
+def _read_number(row: Mapping[str, object], key: str, bits: int) -> int:
+    value = row.get(key)
+    if type(value) is not int or not 0 <= value < 1 << bits:
+        raise ValueError(f"malformed {key}")
+    return value
+
+
+class MtuChannel(Gossiper):
+    """The latest announcement of each router."""
+
+    def __init__(
+        self, uid: int, list_uids: Callable[[], Collection[int]], on_change: Callable[[], None]
+    ) -> None:
+        """list_uids: returns the UIDs in the topology. on_change: another router has announced something."""
+        self._uid = uid
+        self._list_uids = list_uids
+        self._on_change = on_change
+        self._known = _Update({})
+        self._own: _Entry | None = None
+
+    def find(self, uid: int) -> Announcement | None:
+        entry = self._known.entries.get(uid)
+        return None if entry is None else entry.announcement
+
+    def announce(self, announcement: Announcement) -> bool:
+        """Describe this host. Returns whether that was a change."""
+        if self._own is not None and self._own.announcement == announcement:
+            return False
+        self._own = _Entry(1 if self._own is None else self._own.version + 1, announcement)
+        update = _Update({self._uid: self._own})
+        self.channel.broadcast(update)
+        self.channel.gossip(update)  # a new neighbour may have no broadcast route for us yet
+        return True
+
+    def on_broadcast(self, source: PeerName, data: bytes, now: float) -> _Update:
+        entries = _decode(data)
+        self._learn(entries)
+        return _Update(entries)
+
+    def on_gossip(self, data: bytes, now: float) -> _Update | None:
+        new = self._learn(_decode(data))
+        return _Update(new) if new else None
+
+    def complete_state(self, now: float) -> _Update | None:
+        return None if self._own is None else _Update({self._uid: self._own}).merge(self._known)
+
+    def periodic_state(self, neighbour: PeerName, now: float) -> _Update | None:
+        # Pruned only now, because an entry may arrive before the description of its peer.
+        current = self._known.entries.keys() & self._list_uids()
+        self._known = _Update({uid: self._known.entries[uid] for uid in current})
+        return self.complete_state(now)
+
+    def _learn(self, entries: Mapping[int, _Entry]) -> dict[int, _Entry]:
+        """Apply the entries about other routers, and return those that were new."""
+        before = self._known.entries
+        others = {uid: entry for uid, entry in entries.items() if uid != self._uid}
+        self._known = self._known.merge(_Update(others))
+        after = self._known.entries
+        new = {uid: after[uid] for uid in others if after.get(uid) != before.get(uid)}
+        if new:
+            self._on_change()
+        return new

@@ -1,0 +1,187 @@
+"""Runs the MTU agreement: measures the routes to neighbours, announces the limit, and applies the result."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Collection
+from typing import Final
+
+from weave_cli.base.errors import HostError
+from weave_cli.base.escaping import escape_line
+from weave_cli.base.names import PeerName, format_peer_name
+from weave_cli.daemon.tasks import time_to_tick, wait_for_event
+from weave_cli.host.devices.bridge_ports import find_container_mtu
+from weave_cli.host.netlink.route_mtu import read_route_mtu
+from weave_cli.host.netlink.routes import read_underlay_mtu
+from weave_cli.net.addresses import is_ipv6
+from weave_cli.net.ipv6 import MIN_IPV6_MTU
+from weave_cli.net.overlays import IPV6_OVERHEAD
+from weave_cli.router.context import RouterContext
+from weave_cli.router.datapath.datapath import DataPath
+from weave_cli.router.datapath.mtu.agreement import MtuAgreement, Observation, decode_limits, encode_limits
+from weave_cli.router.datapath.mtu.channel import Announcement, MtuChannel
+from weave_cli.router_api.report.mtu import MtuReport, PeerMtu
+
+log = logging.getLogger(__name__)
+
+#: Stored, so that containers start with the right MTU after a reboot, whichever hosts are up.
+_LIMITS_KEY: Final = "mtu_limits"
+_INTERVAL_S: Final = 20.0
+#: After a change, the topology and ICMP errors may follow within this time.
+_SOON_S: Final = 2.0
+#: The minimum time between two updates, for each host: an update takes longer in a larger mesh.
+_PAUSE_PER_HOST_S: Final = 0.01
+
+
+class MtuService:
+    """Keeps the data path at the MTU that the hosts agree on."""
+
+    # Required before `run`. There are no defaults, so that missing wiring fails.
+    list_owners: Callable[[], Collection[PeerName]]
+    has_proxy: Callable[[], bool]
+
+    def __init__(self, context: RouterContext, datapath: DataPath, *, expects_ipv6: bool) -> None:
+        """expects_ipv6: the first connection will probably be by IPv6, whose headers are longer."""
+        self._context = context
+        self._datapath = datapath
+        self._changed = asyncio.Event()
+        self.channel = MtuChannel(context.uid, lambda: context.node.map_uids().values(), self.update_soon)
+        datapath.connections.on_mtu_evidence = self.update_soon
+        #: None until this host has met another one.
+        self._stored = context.store.find_text(_LIMITS_KEY)
+        self._agreement = MtuAgreement(context.options.mtu, decode_limits(self._stored or "{}"))
+        self._expects_ipv6 = expects_ipv6
+        self._uplink = 0
+        self._seen: Observation | None = None
+        #: The largest MTU of running containers, or more; None if it must be read.
+        self._container_mtu: int | None = None
+
+    async def choose_initial(self) -> int:
+        """Return the MTU to start with. Raises HostError."""
+        self._decide(await asyncio.to_thread(read_underlay_mtu))
+        return self._agreement.mtu
+
+    def update_soon(self) -> None:
+        self._changed.set()
+
+    async def run(self) -> None:
+        """Update the MTU after each change, and regularly because routes change. Runs until cancelled."""
+        has_changed = True
+        while True:
+            self._changed.clear()
+            try:
+                await self._update()
+            except (HostError, OSError) as error:  # the data path's repair loops try again
+                log.error("cannot change the MTU: %s", error)
+            await asyncio.sleep(_PAUSE_PER_HOST_S * len(self._context.node.peers()))
+            is_unsettled = has_changed or self._agreement.is_rising
+            delay_s = _SOON_S if is_unsettled else time_to_tick(_INTERVAL_S)
+            has_changed = await wait_for_event(self._changed, delay_s)
+
+    def report(self) -> MtuReport | None:
+        """Describe the MTU; None while the router starts."""
+        if (seen := self._seen) is None:
+            return None
+        mtu = self._agreement.mtu
+        is_explicit = self._context.options.mtu is not None
+        announced = {name: host for name, host in seen.hosts.items() if host is not None}
+        lowest = min((self._agreement.limit, *(host.limit for host in announced.values())))
+        theirs = {**seen.heard, **{name: host.mtu for name, host in announced.items()}}
+        cause = self._agreement.find_cause()
+        return MtuReport(
+            Value=mtu,
+            IsExplicit=is_explicit,
+            Uplink=seen.uplink,
+            IsIpv6Minimum=not is_explicit and lowest < mtu == MIN_IPV6_MTU,
+            LoweredFor="" if cause is None else self._label(cause),
+            KeptBy=sorted(self._label(name) for name, host in announced.items() if host.kept > mtu),
+            Mismatches=[
+                PeerMtu(
+                    Name=format_peer_name(name),
+                    NickName=self._label(name),
+                    Mtu=other,
+                    IsExplicit=name in announced and announced[name].is_explicit,
+                )
+                for name, other in sorted(theirs.items())
+                if other != mtu
+            ],
+        )
+
+    async def _update(self) -> None:
+        seen = self._decide(self._datapath.upkeep.network.underlay_mtu)
+        self._save(seen)
+        before = self._datapath.mtu
+        mtu = self._agreement.mtu
+        self._announce(seen)
+        if mtu != before:
+            cause = self._agreement.find_cause()
+            reason = "" if cause is None else f", for host {self._label(cause)}"
+            log.info("changing the MTU from %d to %d%s", before, mtu, reason)
+            self._container_mtu = max(before, self._container_mtu or 0)
+            await self._datapath.set_mtu(mtu)
+        if self._container_mtu != mtu:
+            self._container_mtu = await asyncio.to_thread(find_container_mtu, mtu)
+            self._announce(seen)
+
+    def _decide(self, underlay_mtu: int) -> Observation:
+        node = self._context.node
+        upkeep = self._datapath.upkeep
+        # While the default route is gone, the underlay's MTU is that of the narrowest device, even if unused.
+        self._uplink = max(self._uplink, upkeep.subtract_headers(underlay_mtu))
+        is_guessing_ipv6 = self._expects_ipv6 and self._stored is None
+        self._seen = Observation(
+            uplink=self._uplink - (IPV6_OVERHEAD if is_guessing_ipv6 else 0),
+            has_ipv6=upkeep.has_ipv6_networks(),
+            hosts={
+                name: self.channel.find(uid)
+                for name, uid in node.map_uids().items()
+                if name != self._context.name
+            },
+            owners=self.list_owners(),
+            paths=self._measure_paths(),
+            heard=self._datapath.connections.vxlan.list_peer_mtus(),
+        )
+        self._agreement.update(self._seen, asyncio.get_running_loop().time())
+        return self._seen
+
+    def _measure_paths(self) -> dict[PeerName, int]:
+        connections = self._datapath.connections
+        paths = {}
+        for neighbour in connections.list_neighbours():
+            route_mtu = read_route_mtu(
+                neighbour.address,
+                neighbour.udp_port,
+                source=connections.vxlan.source or None,
+                probes=self._agreement.is_rising,
+            )
+            if route_mtu is not None:
+                extra = IPV6_OVERHEAD if is_ipv6(neighbour.address) else 0
+                paths[neighbour.name] = self._datapath.upkeep.subtract_headers(route_mtu) - extra
+        return paths
+
+    def _announce(self, seen: Observation) -> None:
+        announcement = Announcement(
+            limit=max(self._agreement.limit, 0),
+            mtu=self._agreement.mtu,
+            is_explicit=self._context.options.mtu is not None,
+            has_ipv6=seen.has_ipv6,
+            kept=0 if self.has_proxy() else max(self._datapath.mtu, self._container_mtu or 0),
+        )
+        if self.channel.announce(announcement):
+            self._context.pump.run()
+
+    def _save(self, seen: Observation) -> None:
+        if self._stored is None and not seen.hosts:
+            return
+        is_first = self._stored is None
+        text = encode_limits(self._agreement.list_limiting())
+        if text != self._stored:
+            self._stored = text
+            self._context.store.save_text(_LIMITS_KEY, text)
+            self._context.pump.run()
+        if is_first:  # the guess about IPv6 has ended
+            self.update_soon()
+
+    def _label(self, name: PeerName) -> str:
+        return escape_line(self._context.node.nickname_of(name)) or format_peer_name(name)

@@ -1,0 +1,30 @@
+"""The part of the router's report about the MTU. Added in 0.7.0."""
+
+from __future__ import annotations
+
+from typing import TypedDict
+
+
+class PeerMtu(TypedDict):
+    """A host whose MTU differs from ours. `IsExplicit`: it is known to have WEAVE_MTU."""
+
+    Name: str
+    NickName: str
+    Mtu: int
+    IsExplicit: bool
+
+
+class MtuReport(TypedDict):
+    """The MTU of this host's bridges and new containers."""
+
+    Value: int
+    IsExplicit: bool
+    Uplink: int
+    """The MTU that the default route would allow."""
+    IsIpv6Minimum: bool
+    """A lower MTU would fit the paths, but containers need this one for IPv6."""
+    LoweredFor: str
+    """The nickname or peer name of the host that allows no more; empty if there is none."""
+    KeptBy: list[str]
+    """The nicknames of other hosts that have no proxy, and whose running containers have a larger MTU."""
+    Mismatches: list[PeerMtu]
