@@ -162,6 +162,8 @@ PURE = (
     "weave_cli.router.datapath.forwarder.messages",
     "weave_cli.router.datapath.forwarder.sleeve_packets",
     "weave_cli.router.datapath.forwarder.tcp_segments",
+    "weave_cli.router.datapath.mtu.agreement",
+    "weave_cli.router.datapath.mtu.channel",
     "weave_cli.router.datapath.overlay",
     "weave_cli.router.datapath.sleeve.connection",
     "weave_cli.router.datapath.sleeve.path_mtu",

@@ -21,6 +21,7 @@ from weave_cli.daemon.router_options import RouterOptions
 from weave_cli.net.addresses import split_target
 from weave_cli.net.ipv6 import Ipv6Subnets
 from weave_cli.router.context import RouterContext
+from weave_cli.router.datapath.mtu.channel import CHANNEL as MTU_CHANNEL
 from weave_cli.router.datapath.subsystem import DataPathSubsystem
 from weave_cli.router.datapath.withdrawals import CHANNEL as WITHDRAWAL_CHANNEL
 from weave_cli.router.discovery.messages import CHANNEL as DISCOVERY_CHANNEL
@@ -249,6 +250,9 @@ class Router:
             pump.add_timer_source(self._dns.registry)
             pump.add_timer_source(self._dns.records)
         node.open_channel(IPV6_CHANNEL, self._datapath.ipv6)
+        node.open_channel(MTU_CHANNEL, self._datapath.mtu.channel)
+        self._datapath.mtu.list_owners = lambda: self._ipam.list_watched() if self._ipam else ()
+        self._datapath.mtu.has_proxy = self._api.clients.has_proxy
         node.open_channel(NETWORK_HOST_CHANNEL, self._shared_networks.monitor.reports)
         node.open_channel(NETWORK_CHANNEL, self._shared_networks.channel)
         node.open_channel(WITHDRAWAL_CHANNEL, self._datapath.mac_withdrawal.channel)
@@ -340,6 +344,8 @@ class Router:
         if exposures := self.expose.report():
             report["Exposures"] = exposures
         self._shared_networks.add_to(report)
+        if mtu := self._datapath.mtu.report():
+            report["Router"]["Mtu"] = mtu
         if storage := self._context.store.find_warning():
             report["Storage"] = storage
         if self.members:
@@ -435,5 +441,6 @@ class Router:
             asyncio.get_running_loop().call_soon(self._context.pump.run)
 
     def _on_network_defined(self) -> None:
+        self._datapath.mtu.update_soon()  # IPv6 needs a minimum
         if self._ipam:
             self._ipam.service.networks_changed()

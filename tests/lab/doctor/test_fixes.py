@@ -248,15 +248,17 @@ def test_paths_between_hosts(lab: Lab, two_hosts: tuple[LabHost, LabHost]) -> No
     first.run(f"iptables -I {drop}")
     try:
         second.run("docker restart weave")
-        first.run(find_fix(second, "uses more CPU"), timeout=_LIMIT_S)
+        fix = find_fix(first, "uses more CPU")
         follow(second, "uses more CPU", changes="--mtu")
+        first.run(fix, timeout=_LIMIT_S)
     finally:
         first.run(f"iptables -D {drop}")
 
     lab.set_mtu(second, 1300)
     second.run("docker restart weave")
-    first.run(find_fix(second, "but containers use an MTU"), timeout=_LIMIT_S)
-    follow(second, "but containers use an MTU", changes="--mtu")
+    second.run(find_fix(second, "but containers use an MTU"), timeout=_LIMIT_S)
+    follow(first, "traffic between them needs sleeve", changes="--mtu")
+    wait_until_clean(second)
 
     first.run("ip address add 10.40.0.1/32 dev eth0")
     second.run("ip route add 10.40.0.1 dev eth0")

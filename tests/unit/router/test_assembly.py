@@ -116,7 +116,7 @@ async def test_connect_during_a_restart_forgets_no_peer(
     router._context.store.save_targets(["10.9.9.1"])
     router._context.store.commit()
 
-    async def refuse() -> None:
+    async def refuse(mtu: int) -> None:
         await router.connect(["10.9.9.2"], replace=False)
         raise HostError("no bridge")
 

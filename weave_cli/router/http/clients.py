@@ -45,6 +45,9 @@ class ApiClients:
             web.get("/proxyaddrs", self._proxy_addresses, allow_head=False),
         ]
 
+    def has_proxy(self) -> bool:
+        return "proxy" in self._daemons
+
     def add_to(self, report: Report) -> None:
         if (proxy := self._daemons.get("proxy")) is not None:
             report["Proxy"] = Proxy(Addresses=list_values(proxy, "address"))

@@ -12,6 +12,7 @@ from typing import Any, Final, NotRequired, TypedDict
 from weave_cli.router_api.container_records import ContainerData
 from weave_cli.router_api.report.address_conflicts import DuplicateAddress, NetworkOverlap
 from weave_cli.router_api.report.exposures import ExposureStatus
+from weave_cli.router_api.report.mtu import MtuReport
 from weave_cli.router_api.report.networks import NetworkProblem
 from weave_cli.router_api.report.shortcut import ShortcutReport
 
@@ -250,6 +251,7 @@ class Router(TypedDict):
     MACs: list[MacHome] | None
     NameConflicts: NotRequired[list[NameConflict]]
     Shortcut: NotRequired[ShortcutReport]
+    Mtu: NotRequired[MtuReport]
 
 
 class Paxos(TypedDict):
