@@ -127,6 +127,7 @@ PURE = (
     "weave_cli.cli.status.topology_picture",
     "weave_cli.cli.status.topology_text",
     "weave_cli.deploy.extra_options",
+    "weave_cli.deploy.flags",
     "weave_cli.deploy.helper_request",
     "weave_cli.deploy.host_state",
     "weave_cli.deploy.launch_options",

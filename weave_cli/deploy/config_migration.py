@@ -24,6 +24,7 @@ from weave_cli.base.secret_files import (
     read_secret_file,
 )
 from weave_cli.base.settings import RESTARTED, Settings, is_older
+from weave_cli.deploy import flags
 from weave_cli.deploy.config_values import DOCKER_ARGS, NAMES, Section, Values, are_valid, find_type
 from weave_cli.deploy.container_copies import ContainerCopy, copy_container, read_copied_password
 from weave_cli.deploy.extra_options import format_extra_options
@@ -81,7 +82,7 @@ def find_config(client: Docker, settings: Settings) -> HostConfig:
 
 def use_stored_name(settings: Settings, config: HostConfig) -> Settings:
     """Return the settings with the stored name of the router's container, unless one is given."""
-    variable = "WEAVE_CONTAINER_NAME"
+    variable = flags.CONTAINER_NAME
     name = settings.launch_variables.get(variable) or config.get("router", variable)
     return replace(settings, router_container=name or settings.router_container)
 
@@ -145,13 +146,15 @@ def _read_container(client: Docker, component: Component, copy: ContainerCopy) -
     variables = [*(config.get("Env") or ()), f"WEAVE_CONTAINER_NAME={copy['name']}"]
     values, peers = parse_command(component, config["Cmd"] or (), variables)
     if is_older(config["Labels"][LABEL], "0.2"):  # weaveDNS always listened on Docker's bridge
-        values.pop("--dns-listen-address", None)
+        values.pop(flags.DNS_LISTEN_ADDRESS, None)
     if (host_config.get("RestartPolicy") or {}).get("Name") in ("no", ""):
-        values["--no-restart"] = True
+        values[flags.NO_RESTART] = True
     sources = {_find_target(bind): bind.partition(":")[0] for bind in host_config.get("Binds") or ()}
     values |= {flag: sources[path] for flag, path in values.items() if flag.startswith("--tls")}
-    if "--tlscert" not in values and any(address.startswith("tcp:") for address in values.get("-H", ())):
-        values["--no-detect-tls"] = True
+    if flags.TLSCERT not in values and any(
+        address.startswith("tcp:") for address in flags.LISTEN.read(values, ())
+    ):
+        values[flags.NO_DETECT_TLS] = True
     if extra := _find_extra_options(client, component, copy):
         values[DOCKER_ARGS[component]] = extra
     password = read_copied_password(copy)
@@ -206,7 +209,7 @@ def _read_units(stored: HostConfig) -> Iterator[_Launched]:
             continue
         values, peers = parse_command(component, command := read_command(text))
         if "Restart=no" in text.splitlines():
-            values["--no-restart"] = True
+            values[flags.NO_RESTART] = True
         password = read_password_file(str(on_host(SERVICE_PASSWORD))) if has_password(command) else None
         yield _Launched(component, values, peers, password)
 
@@ -242,7 +245,7 @@ def parse_command(
         "DOCKER_BRIDGE": DOCKER_BRIDGE,
     }
     follows_bridge = not {"--dns-follows-bridge", "--dns-address-may-come"}.isdisjoint(arguments)
-    if follows_bridge and split_host_port(values.get("--dns-listen-address", ""))[1] == "53":
-        del values["--dns-listen-address"]
+    if follows_bridge and split_host_port(flags.DNS_LISTEN_ADDRESS.read(values, ""))[1] == "53":
+        del values[flags.DNS_LISTEN_ADDRESS]
     given = {name: value for name, value in values.items() if computed.get(name) != value}
     return given, tuple(argument for argument in arguments if not argument.startswith("-"))

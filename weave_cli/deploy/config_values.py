@@ -17,6 +17,7 @@ from weave_cli.base.names import (
     ROUTER_CONTAINER,
 )
 from weave_cli.base.settings import Settings
+from weave_cli.deploy import flags
 from weave_cli.deploy.extra_options import redact_extra_options, resolve_variables
 from weave_cli.deploy.launch_options import DECLARED_OPTIONS, Component, LaunchOptions
 
@@ -111,14 +112,14 @@ def are_valid(section: Section, values: object) -> bool:
     return (
         isinstance(values, dict)
         and all(name in NAMES[section] and type(value) is find_type(name) for name, value in values.items())
-        and all(isinstance(address, str) for address in values.get("-H", ()))
+        and all(isinstance(address, str) for address in flags.LISTEN.read(values, ()))
     )
 
 
 def find_effective(values: Values, name: str) -> object:
     """Return a value in a form that can be compared, whether it was given or is the default."""
     if name == "--ipv6":
-        return values.get(name, "--ipv6-subnet" in values) or None
+        return values.get(name, flags.IPV6_SUBNET in values) or None
     value = values.get(name, _DEFAULTS.get(name))
     return value.removesuffix(".").lower() if name == "--dns-domain" else value
 

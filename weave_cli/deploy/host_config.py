@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 from weave_cli.base.errors import StoreError
 from weave_cli.base.host_files import on_host
@@ -20,7 +20,11 @@ from weave_cli.base.names import CONFIG_DIRECTORY, MESH_NETWORK
 from weave_cli.base.password_file import split_passwords
 from weave_cli.base.secret_files import DamagedFileError, read_secret_file, write_secret_file
 from weave_cli.base.settings import Settings
+from weave_cli.deploy import flags
 from weave_cli.deploy.config_values import NAMES, Section, Values, expand_values, find_type
+from weave_cli.deploy.flags import Flag
+
+T = TypeVar("T")
 
 _FORMAT: Final = 1
 _FILE: Final = "config.json"
@@ -60,9 +64,9 @@ class HostConfig:
     def values(self, section: Section) -> Values:
         return self.daemons.get(section, {})
 
-    def get(self, section: Section, name: str) -> Any:
-        """Return the value of a daemon's flag or variable; None if it is not set."""
-        return self.values(section).get(name)
+    def get(self, section: Section, flag: Flag[T]) -> T | None:
+        """Return the value of a daemon's option; None if it is not set."""
+        return self.values(section).get(flag)
 
     def with_values(self, section: Section, values: Values) -> HostConfig:
         """Return the configuration in which this daemon runs, with these values."""
@@ -83,7 +87,7 @@ class HostConfig:
     @property
     def network_name(self) -> str:
         """The Docker network that the plugin creates; empty for none."""
-        return str(self.values("plugin").get("--mesh-network-name", MESH_NETWORK))
+        return flags.MESH_NETWORK_NAME.read(self.values("plugin"), MESH_NETWORK)
 
 
 def config_path(name: str = "") -> Path:

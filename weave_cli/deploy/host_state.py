@@ -9,6 +9,7 @@ from typing import Any, Final, NamedTuple
 
 from weave_cli.base.escaping import quote_word
 from weave_cli.base.names import DEFAULT_RANGE
+from weave_cli.deploy import flags
 from weave_cli.deploy.config_values import DOCKER_ARGS, Values, list_changed
 from weave_cli.deploy.host_config import HostConfig
 from weave_cli.deploy.launch_options import COMPONENTS, Component
@@ -55,7 +56,7 @@ def select_applied(component: Component, config: HostConfig, *, is_service: bool
     values = dict(config.values(component))
     if (arguments := values.pop(DOCKER_ARGS[component], None)) and not is_service:
         values[DOCKER_ARGS[component]] = sha256(ascii(arguments).encode()).hexdigest()[:12]
-    if component == "proxy" and (mtu := config.get("router", "--mtu")):
+    if component == "proxy" and (mtu := config.get("router", flags.MTU)):
         values.setdefault("--mtu", mtu)  # the router may have it from its inviter
     return values
 
@@ -114,16 +115,16 @@ class DefaultNetwork(NamedTuple):
 def describe_network(config: HostConfig) -> NetworkSpec | None:
     """Return the default network that a configuration asks for; None if there is none."""
     router = config.values("router")
-    address_range = router.get("--ipalloc-range", DEFAULT_RANGE)
+    address_range = flags.IPALLOC_RANGE.read(router, DEFAULT_RANGE)
     if not (address_range and config.network_name and "router" in config.daemons):
         return None
-    subnet = parse_cidr(router.get("--ipalloc-default-subnet") or address_range)
+    subnet = parse_cidr(flags.IPALLOC_DEFAULT_SUBNET.get(router) or address_range)
     subnet6 = None
-    if "--ipv6-subnet" in router:
-        subnet6 = parse_subnet6(router["--ipv6-subnet"])
-    elif router.get("--ipv6"):
+    if flags.IPV6_SUBNET in router:
+        subnet6 = parse_subnet6(router[flags.IPV6_SUBNET])
+    elif flags.IPV6.get(router):
         subnet6 = derive_subnet6(subnet)
-    return NetworkSpec(str(subnet), str(subnet6 or ""), not config.get("plugin", "--no-multicast-route"))
+    return NetworkSpec(str(subnet), str(subnet6 or ""), not config.get("plugin", flags.NO_MULTICAST_ROUTE))
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Any, Final, Literal
+from typing import Any, Final, Literal, TypeVar
 
 from weave_cli.base.names import MESH_NETWORK, PLUGIN_CONTAINER, PROXY_CONTAINER
 from weave_cli.base.settings import Settings
@@ -12,8 +12,12 @@ from weave_cli.daemon.options import Option, list_launch_options
 from weave_cli.daemon.plugin_options import PluginOptions
 from weave_cli.daemon.proxy_options import ProxyOptions
 from weave_cli.daemon.router_options import RouterOptions
+from weave_cli.deploy import flags
+from weave_cli.deploy.flags import Flag
 from weave_cli.net.ipam_init import choose_ipam_init
 from weave_cli.net.join_token import Token
+
+T = TypeVar("T")
 
 Component = Literal["router", "plugin", "proxy"]
 #: In start order: the plugin needs the router's default subnet.
@@ -65,11 +69,11 @@ class LaunchOptions:
         }
         return {name: is_on for name, is_on in switches.items() if is_on is not None}
 
-    def get(self, flag: str) -> str | None:
+    def get(self, flag: Flag[T]) -> T | None:
         """Return the value of a daemon's option, or None if it was not given."""
-        return str(self.daemon_values[flag]) if self.has(flag) else None
+        return flag.get(self.daemon_values) if self.has(flag) else None
 
-    def has(self, flag: str) -> bool:
+    def has(self, flag: Flag[Any]) -> bool:
         """Return whether a daemon's option was given."""
         assert flag in _FLAGS, f"{flag} is not declared"
         return flag in self.daemon_values
@@ -78,10 +82,10 @@ class LaunchOptions:
         """Return the settings with the options that override variables."""
         return replace(
             settings,
-            port=int(self.get("--port") or settings.port),
-            mtu_bytes=int(self.get("--mtu") or 0) or settings.mtu_bytes,
-            wants_fastdp=settings.wants_fastdp and not self.has("--no-fastdp"),
-            status_address=self.get("--status-addr") or settings.status_address,
+            port=self.get(flags.PORT) or settings.port,
+            mtu_bytes=self.get(flags.MTU) or settings.mtu_bytes,
+            wants_fastdp=settings.wants_fastdp and not self.has(flags.NO_FASTDP),
+            status_address=self.get(flags.STATUS_ADDR) or settings.status_address,
         )
 
 
@@ -91,8 +95,8 @@ _FLAGS: Final = {option.flag for options in DECLARED_OPTIONS.values() for option
 def make_launch_options(**parameters: Any) -> LaunchOptions:
     """Create the options from click's parameters, in which `--conn-limit` is named `conn_limit`."""
     values = {flag: parameters.pop(flag[2:].replace("-", "_"), None) for flag in _FLAGS}
-    if (count := values.pop("--init-peer-count")) is not None:
-        values["--ipalloc-init"] = str(choose_ipam_init(values["--ipalloc-init"], count))
+    if (count := values.pop(flags.INIT_PEER_COUNT)) is not None:
+        values[flags.IPALLOC_INIT] = str(choose_ipam_init(values[flags.IPALLOC_INIT], count))
     given = {flag: value for flag, value in values.items() if _is_set(value)}
     return LaunchOptions(daemon_values=given, **parameters)
 
@@ -146,7 +150,7 @@ def make_daemon(
         component=component,
         arguments=arguments,
         settings=settings,
-        network=str(options.daemon_values.get("--mesh-network-name", MESH_NETWORK)),
+        network=flags.MESH_NETWORK_NAME.read(options.daemon_values, MESH_NETWORK),
         restarts=not options.no_restart,
     )
 
@@ -155,11 +159,11 @@ def make_router(
     options: LaunchOptions, settings: Settings, *, hostname: str, bridge_address: str | None
 ) -> Daemon:
     """Describe the router. bridge_address: Docker's bridge, where weaveDNS listens by default."""
-    dns_address = options.get("--dns-listen-address")
-    follows_bridge = dns_address is None and not options.has("--no-dns")
+    dns_address = options.get(flags.DNS_LISTEN_ADDRESS)
+    follows_bridge = dns_address is None and not options.has(flags.NO_DNS)
     computed = {
         "--port": settings.port,
-        "--nickname": options.get("--nickname") or hostname,
+        "--nickname": options.get(flags.NICKNAME) or hostname,
         "--http-changes": settings.http_changes,
         "--status-addr": settings.status_address,
         "--docker-bridge": settings.docker_bridge,

@@ -20,7 +20,7 @@ from weave_cli.base.names import (
     image_name,
 )
 from weave_cli.base.settings import Settings
-from weave_cli.deploy import own_containers, services
+from weave_cli.deploy import flags, own_containers, services
 from weave_cli.deploy.builds import is_outdated
 from weave_cli.deploy.config_migration import has_password, parse_command, parse_managed
 from weave_cli.deploy.config_values import Values, expand_values
@@ -182,7 +182,7 @@ def _read_unit_values(component: Component, service: OurContainer, text: str, co
 
 def _add_shared_range(router: Instance, settings: Settings, config: HostConfig) -> Instance:
     """Add the range that a router without --ipalloc-range has kept, and that its launch then stored."""
-    stored = config.get("router", "--ipalloc-range")
+    stored = config.get("router", flags.IPALLOC_RANGE)
     if stored and {"--ipalloc-range", "--ipalloc-default-subnet"}.isdisjoint(router.values):
         with suppress(RouterError):
             api = RouterClient(expand_values(router.values, settings)[1].http_address)

@@ -11,6 +11,7 @@ from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import HostError, WeaveError
 from weave_cli.base.interrupts import FINISHED, INCOMPLETE, Interrupted, undoing, uninterruptible
 from weave_cli.base.names import DEFAULT_RANGE
+from weave_cli.deploy import flags
 from weave_cli.deploy.config_migration import find_config, use_stored_name
 from weave_cli.deploy.host_config import list_ignored
 from weave_cli.deploy.launch_options import COMPONENTS, Component, LaunchOptions
@@ -123,8 +124,8 @@ class Change:
         if goal.is_launch:
             notices.report_launch_options(request, replace(goal, config=config))
         if created and "router" in running:
-            subnet = config.get("router", "--ipalloc-default-subnet") or config.get(
-                "router", "--ipalloc-range"
+            subnet = config.get("router", flags.IPALLOC_DEFAULT_SUBNET) or config.get(
+                "router", flags.IPALLOC_RANGE
             )
             session.host.check_firewall(parse_cidr(subnet or DEFAULT_RANGE), session.reporter)
         daemons = {name: find_component(session.client, self.state.names[name]) for name in running}

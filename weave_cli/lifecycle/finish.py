@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator
 
 from weave_cli.base.names import SWARM_DRIVER
 from weave_cli.base.plan import PlannedAction, removal
+from weave_cli.deploy import flags
 from weave_cli.deploy.host_state import STAGED_SUFFIX, HostState, Instance, describe_network
 from weave_cli.deploy.launch_options import COMPONENTS, Component
 from weave_cli.deploy.service_units import UNITS
@@ -99,7 +100,7 @@ def _clean_up(transaction: Transaction, state: HostState) -> Iterator[Step]:
 def _update_networks(goal: Goal, state: HostState) -> Iterator[Step]:
     name = goal.config.network_name
     wanted = describe_network(goal.config)
-    has_no_range = goal.config.get("router", "--ipalloc-range") == ""
+    has_no_range = goal.config.get("router", flags.IPALLOC_RANGE) == ""
     for other, network in state.networks.items():
         if (other != name or has_no_range) and not goal.is_launch:
             yield Step(remove_old_network, other).showing(

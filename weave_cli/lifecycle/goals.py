@@ -11,6 +11,7 @@ from weave_cli.base.escaping import quote_word
 from weave_cli.base.host_port import move_port
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
+from weave_cli.deploy import flags
 from weave_cli.deploy.config_values import (
     DOCKER_ARGS,
     MESH_WIDE,
@@ -68,67 +69,80 @@ def apply_options(
 
 
 def keeps_stored_options(config: HostConfig, options: LaunchOptions, only: Component | None) -> bool:
-    return only in (None, "router") and (options.has("--resume") or config.is_member)
+    return only in (None, "router") and (options.has(flags.RESUME) or config.is_member)
 
 
 def make_launch_goal(request: Request, only: Component | None) -> Goal:
     """Start all enabled daemons, or `only` one. A running plugin or proxy is left unchanged."""
-    options = request.options
-    settings = request.settings
     state = request.state
     enrolment = request.enrolment
-    config = old = state.config
-    keeps_stored = keeps_stored_options(old, options, only)
-    switches = options.list_switched(settings)
-    off = old.disabled if keeps_stored else ()
-    wanted = [only] if only else [name for name in COMPONENTS if switches.get(name, name not in off)]
-    kept = {name for name in wanted if _find_launched(state, name)}
+    config = state.config
+    is_full_launch = only is None
+    keeps_stored = keeps_stored_options(config, request.options, only)
+    wanted = [only] if only else _list_enabled(request, keeps_stored=keeps_stored)
+    launched = {name for name in wanted if _find_launched(state, name)}
 
-    if "router" in kept and old.password and enrolment.is_member():
+    is_encrypted_router_running = "router" in launched and bool(config.password)
+    if is_encrypted_router_running and enrolment.is_member():
         request.reporter.notice("This host is already a member of that mesh.", NoticeCode.NOTHING_TO_DO)
     elif "router" in wanted:
         config = _configure_router(request, keeps_stored=keeps_stored)
     elif only == "proxy":
         _check_not_running(state, "proxy")
     for name in (name for name in wanted if name != "router"):
-        changed = apply_options(config, [name], options, settings, keeps_stored=keeps_stored)
-        if name not in kept:
+        changed = apply_options(config, [name], request.options, request.settings, keeps_stored=keeps_stored)
+        if name not in launched:
             config = changed
-        elif name == "plugin" and list_changed(old.values(name), changed.values(name)):
-            request.reporter.notice(
-                f"{state.list_instances(name)[0].process.name} is already running with other options, which"
-                " were kept.\nTo change them, use 'weave relaunch'.",
-                NoticeCode.OTHER_OPTIONS,
-            )
-    if only is None:
+        elif name == "plugin":
+            _warn_if_plugin_differs(request, changed)
+    if is_full_launch:
         omitted = (name for name in COMPONENTS if name not in wanted and not state.find_running(name))
         config = replace(config, disabled=frozenset(omitted))
-    new = frozenset(wanted) - kept
-    unfinished = kept & request.list_half_launched()
+
+    new = frozenset(wanted) - launched
+    unfinished = launched & request.list_half_launched()
+    chooses_mesh = bool(request.options.peers) or enrolment.is_joining or enrolment.starts_new_network
     return Goal(
         config=config,
         as_services=state.has_units,
         run=new | unfinished,
         recreate=new,
-        kept=frozenset(kept - unfinished),
-        enables_managed=only is None and "plugin" in wanted,
+        kept=frozenset(launched - unfinished),
+        enables_managed=is_full_launch and "plugin" in wanted,
         is_launch=True,
-        resumes=keeps_stored and not (options.peers or enrolment.is_joining or enrolment.starts_new_network),
+        resumes=keeps_stored and not chooses_mesh,
     )
+
+
+def _list_enabled(request: Request, *, keeps_stored: bool) -> list[Component]:
+    """Return the daemons of a full launch. An option or variable overrides the stored choice."""
+    switches = request.options.list_switched(request.settings)
+    disabled = request.state.config.disabled if keeps_stored else ()
+    return [name for name in COMPONENTS if switches.get(name, name not in disabled)]
+
+
+def _warn_if_plugin_differs(request: Request, wanted: HostConfig) -> None:
+    state = request.state
+    if list_changed(state.config.values("plugin"), wanted.values("plugin")):
+        request.reporter.notice(
+            f"{state.list_instances('plugin')[0].process.name} is already running with other options, which"
+            " were kept.\nTo change them, use 'weave relaunch'.",
+            NoticeCode.OTHER_OPTIONS,
+        )
 
 
 def _configure_router(request: Request, *, keeps_stored: bool) -> HostConfig:
     options = request.options
     old = request.state.config
     kept = dict(old.values("router"))
-    if (options.encrypt or options.token) and not options.has("--resume"):
-        kept.pop("--trusted-subnets", None)  # an exemption from encryption must be asked for each time
+    if (options.encrypt or options.token) and not options.has(flags.RESUME):
+        kept.pop(flags.TRUSTED_SUBNETS, None)  # an exemption from encryption must be asked for each time
     config = apply_options(
         old.with_values("router", kept), ["router"], options, request.settings, keeps_stored=keeps_stored
     )
-    if old.is_member and old.peers and "--port" in kept and not options.has("--port"):
+    if old.is_member and old.peers and flags.PORT in kept and not options.has(flags.PORT):
         # The inviter's port takes precedence over WEAVE_PORT.
-        config = config.with_values("router", {**config.values("router"), "--port": kept["--port"]})
+        config = config.with_values("router", {**config.values("router"), "--port": kept[flags.PORT]})
     config = replace(config, peers=options.peers or (old.peers if keeps_stored else ()))
     config = request.enrolment.prepare(old, config, keeps_stored=keeps_stored, is_launch=True)
     is_repeated = request.interrupted is not None and config == old

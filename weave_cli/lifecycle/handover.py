@@ -12,6 +12,7 @@ from typing import Final
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import RouterError, WeaveError
 from weave_cli.base.plan import PlannedAction
+from weave_cli.deploy import flags
 from weave_cli.deploy.host_config import read_config
 from weave_cli.lifecycle.session import Session
 from weave_cli.router_api.report.host_states import list_hosts
@@ -105,5 +106,5 @@ def _read_nickname() -> str:
     nickname = None
     with suppress(WeaveError):  # a reset is also the remedy for a damaged configuration
         config = read_config()
-        nickname = config.get("router", "--nickname") if config else None
+        nickname = config.get("router", flags.NICKNAME) if config else None
     return shlex.quote(nickname or socket.gethostname())

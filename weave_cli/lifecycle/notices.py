@@ -10,6 +10,7 @@ from typing import Final
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import RouterError
 from weave_cli.base.reporter import Reporter
+from weave_cli.deploy import flags
 from weave_cli.deploy.config_values import collect_values, expand_values, format_values, list_changed
 from weave_cli.deploy.host_config import HostConfig
 from weave_cli.deploy.host_state import PASSWORD, HostState, Instance
@@ -79,7 +80,7 @@ def report_launch_options(request: Request, goal: Goal) -> None:
             "WARNING: the password of the last launch was replaced. Hosts that use it need an invitation."
         )
         reporter.notice(warning, NoticeCode.OPTION_DROPPED)
-    if options.has("--resume"):
+    if options.has(flags.RESUME):
         return
     given = {*collect_values(options, request.settings), *options.unset}
     dropped = {}

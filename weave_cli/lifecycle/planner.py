@@ -38,7 +38,11 @@ class Plan(NamedTuple):
 
 
 def plan_change(goal: Goal, state: HostState, unrestored: Snapshot | None = None) -> Plan:
-    """Plan a change. unrestored: what an incomplete rollback still owes; this change takes it over."""
+    """Plan a change.
+
+    unrestored: the state before an earlier change whose rollback did not finish. If this change fails, its
+    rollback returns to that state.
+    """
     return _Planner(goal, state, unrestored).plan()
 
 

@@ -19,7 +19,7 @@ from weave_cli.cli.framework.session import docker_session, exclusive_session
 from weave_cli.cli.launch.command_class import FALSE_FLAGS
 from weave_cli.cli.members.tokens import add_token
 from weave_cli.cli.output.progress import Progress
-from weave_cli.deploy import services
+from weave_cli.deploy import flags, services
 from weave_cli.deploy.builds import warn_about_outdated
 from weave_cli.deploy.config_values import parse_name
 from weave_cli.deploy.host_config import HostConfig, read_config
@@ -89,7 +89,7 @@ def launch_plugin(*, managed: bool, **values: Any) -> None:
     dry_run = values.pop("dry_run")
     options = _read_options(values)
     for option, is_given in (
-        ("--mesh-network-name", options.has("--mesh-network-name")),
+        ("--mesh-network-name", options.has(flags.MESH_NETWORK_NAME)),
         ("--no-restart", options.no_restart),
     ):
         if is_given:
@@ -126,7 +126,9 @@ def _run_launch(values: dict[str, Any], only: Component | None = None) -> None:
         with Progress(get_output().notice) as progress:
             wait_until_joined(api, options.peers, port=settings.port, limit_s=options.wait, reporter=progress)
     if only is None:
-        _show_summary(settings, ids, invites=not (options.peers or options.token or options.has("--resume")))
+        _show_summary(
+            settings, ids, invites=not (options.peers or options.token or options.has(flags.RESUME))
+        )
 
 
 def _read_config() -> HostConfig:
@@ -141,7 +143,7 @@ def _read_options(values: dict[str, Any]) -> LaunchOptions:
     options = make_launch_options(**values, unset=unset)
     if has_router:
         options = add_token(options, text, path)
-    if options.has("--resume") and options.peers:
+    if options.has(flags.RESUME) and options.peers:
         message = f"--resume cannot be used with peers: {' '.join(options.peers)}"
         raise click.UsageError(message, click.get_current_context())
     for peer in options.peers:
@@ -158,7 +160,7 @@ def _show_summary(settings: Settings, daemons: Collection[str], *, invites: bool
         config = _read_config()
         if invites and config.is_member:
             get_output().show("To add a host, run: weave invite")
-        elif invites and (line := make_join_command(report, config.get("router", "--host"))):
+        elif invites and (line := make_join_command(report, config.get("router", flags.HOST))):
             get_output().show(f"On other hosts: {line}")
         get_output().show(summarize(report, sorted(daemons, key=lambda name: (name != "router", name))))
 

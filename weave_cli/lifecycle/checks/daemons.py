@@ -14,7 +14,7 @@ from weave_cli.base.names import GLOBAL_DRIVER, MESH_DRIVER, PLUGIN_CONTAINER, P
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings, is_older
 from weave_cli.daemon.options import Option
-from weave_cli.deploy import own_containers, services
+from weave_cli.deploy import flags, own_containers, services
 from weave_cli.deploy.config_values import DOCKER_ARGS, Values, expand_values
 from weave_cli.deploy.extra_options import parse_extra_options
 from weave_cli.deploy.host_config import CONFIG_FILE, HostConfig
@@ -69,12 +69,12 @@ def describe_daemon(
 def _make_daemon(component: Component, config: HostConfig, settings: Settings, *, resumes: bool) -> Daemon:
     options, settings = expand_values({**config.values(component), "--resume": resumes}, settings)
     if component == "proxy":
-        mtu = settings.mtu_bytes or config.get("router", "--mtu")  # the router may have it from its inviter
+        mtu = settings.mtu_bytes or config.get("router", flags.MTU)  # the router may have it from its inviter
         return make_proxy(options, replace(settings, mtu_bytes=mtu))
     if component == "plugin":
         return make_daemon(component, options, settings)
     bridge_address = find_dns_address(settings.docker_bridge)
-    if bridge_address is None and not (options.has("--no-dns") or options.has("--dns-listen-address")):
+    if bridge_address is None and not (options.has(flags.NO_DNS) or options.has(flags.DNS_LISTEN_ADDRESS)):
         raise UsageError(
             f"the bridge {settings.docker_bridge} has no address for weaveDNS to listen on",
             hint="Set DOCKER_BRIDGE to Docker's bridge, or launch with --no-dns.",
@@ -141,11 +141,11 @@ def check_daemon(
             "proxy", resolve_proxy(client, config.values("proxy"), settings, reporter)
         )
     else:
-        check_host(options.get("--host"), state.config.get("router", "--host"), reporter)
+        check_host(options.get(flags.HOST), state.config.get("router", flags.HOST), reporter)
         _check_router(host, options, effective, config.password is not None, reporter)
-        ranges = [instance.values.get("--ipalloc-range") for instance in state.list_instances("router")]
-        if options.get("--ipalloc-range") not in ranges:
-            host.check_range(options.get("--ipalloc-range"), reporter)
+        ranges = [flags.IPALLOC_RANGE.get(instance.values) for instance in state.list_instances("router")]
+        if options.get(flags.IPALLOC_RANGE) not in ranges:
+            host.check_range(options.get(flags.IPALLOC_RANGE), reporter)
     describe_daemon(component, config, settings)
     own = {
         (port.protocol, port.port) for values in active for port in _list_ports(component, values, settings)
@@ -159,14 +159,15 @@ def check_daemon(
 def _check_router(
     host: Host, options: LaunchOptions, settings: Settings, is_encrypted: bool, reporter: Reporter
 ) -> None:
-    check_subnet(options.get("--ipalloc-range"), options.get("--ipalloc-default-subnet"))
+    check_subnet(options.get(flags.IPALLOC_RANGE), options.get(flags.IPALLOC_DEFAULT_SUBNET))
     host.check_tun()
-    if options.has("--ipv6") or options.get("--ipv6-subnet"):
+    subnet6 = options.get(flags.IPV6_SUBNET)
+    if options.has(flags.IPV6) or subnet6:
         check_ipv6(settings, has_password=is_encrypted)
-    check_ipalloc_init(options.get("--ipalloc-range"), options.get("--ipalloc-init"))
+    check_ipalloc_init(options.get(flags.IPALLOC_RANGE), options.get(flags.IPALLOC_INIT))
     for variable in settings.ignored:
         reporter.notice(f"WARNING: {variable} is set, but has no effect.", NoticeCode.IGNORED)
-    if options.get("--trusted-subnets") and not is_encrypted:
+    if options.get(flags.TRUSTED_SUBNETS) and not is_encrypted:
         reporter.notice("WARNING: --trusted-subnets has no effect without a password.", NoticeCode.IGNORED)
     check_dns_clients(options, reporter)
 
@@ -176,12 +177,12 @@ def _list_ports(component: Component, values: Values, settings: Settings) -> Ite
     if component == "proxy":
         yield from list_proxy_ports(options)
     elif component == "router":
-        dns_address = options.get("--dns-listen-address") or find_dns_address(settings.docker_bridge)
+        dns_address = options.get(flags.DNS_LISTEN_ADDRESS) or find_dns_address(settings.docker_bridge)
         yield from list_needed_ports(
             settings.port,
             settings.http_address,
-            None if options.has("--no-dns") else dns_address,
-            mesh_address=options.get("--host"),
+            None if options.has(flags.NO_DNS) else dns_address,
+            mesh_address=options.get(flags.HOST),
         )
 
 

@@ -13,6 +13,7 @@ from weave_cli.base.host_port import host_of
 from weave_cli.base.names import DEFAULT_RANGE
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
+from weave_cli.deploy import flags
 from weave_cli.deploy.launch_options import LaunchOptions
 from weave_cli.host.netlink.ip_sockets import has_ipv6, make_socket_address
 from weave_cli.host.netlink.routes import read_underlay_mtu
@@ -71,8 +72,8 @@ def check_host(address: str | None, stored: str | None, reporter: Reporter) -> N
 
 def check_dns_clients(options: LaunchOptions, reporter: Reporter) -> None:
     """Report what weaveDNS exposes to other machines. Raises UsageError for IPv6 clients."""
-    address = options.get("--dns-listen-address")
-    allowed = options.get("--dns-allow-recursion")
+    address = options.get(flags.DNS_LISTEN_ADDRESS)
+    allowed = options.get(flags.DNS_ALLOW_RECURSION)
     host = host_of(address or "")
     for subnet in parse_trusted_subnets(allowed or ""):
         if host != "::" and is_ipv6(str(subnet)) != is_ipv6(host):
@@ -83,12 +84,12 @@ def check_dns_clients(options: LaunchOptions, reporter: Reporter) -> None:
                 hint=f"Give {family} subnets, or listen on both families with {_DNS_ON_BOTH}.",
                 code=Code.BAD_ADDRESS,
             )
-    if is_ipv6(host) and host != "::" and not options.has("--no-dns"):
+    if is_ipv6(host) and host != "::" and not options.has(flags.NO_DNS):
         reporter.notice(
             f"WARNING: only containers with an IPv6 route to {host} can use weaveDNS."
             f" To serve all containers, use {_DNS_ON_BOTH}."
         )
-    if options.has("--no-dns") or address is None or is_loopback(host):
+    if options.has(flags.NO_DNS) or address is None or is_loopback(host):
         if allowed:
             reporter.notice(
                 "WARNING: --dns-allow-recursion has no effect without an external --dns-listen-address.",

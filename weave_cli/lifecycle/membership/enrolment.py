@@ -33,7 +33,7 @@ from weave_cli.base.secret_files import (
     write_secret_file,
 )
 from weave_cli.base.settings import Settings
-from weave_cli.deploy import own_containers
+from weave_cli.deploy import flags, own_containers
 from weave_cli.deploy.config_values import (
     INHERITED,
     MESH_WIDE,
@@ -252,7 +252,7 @@ class Enrolment:
         """Refuse the inviter's peer name before the token is used, so that no absent member is listed."""
         if has_state(find_state_directory(self._client, self._settings)):
             return  # only the router knows its stored name
-        given = config.get("router", "--name")
+        given = config.get("router", flags.NAME)
         name = parse_peer_name(given) if given else choose_peer_name(random.Random(), root=on_host("/"))
         if format_peer_name(name) == inviter:
             raise admission.describe_clone("the inviter")
@@ -266,11 +266,11 @@ class Enrolment:
         if not are_valid("router", shared):
             raise UsageError("the inviter sent invalid options", code=Code.PROTOCOL)
         given = collect_values(self._options, self._settings)
-        if self._options.get("--port") is None and "--port" not in list_changed({}, given):
-            given = {flag: value for flag, value in given.items() if flag != "--port"}  # WEAVE_PORT=6783
+        if self._options.get(flags.PORT) is None and flags.PORT not in list_changed({}, given):
+            given = {flag: value for flag, value in given.items() if flag != flags.PORT}  # WEAVE_PORT=6783
         for flag in MESH_WIDE:
             if flag in given and flag in list_changed(given, shared):
-                source = flag if self._options.has(flag) else "WEAVE_PORT"
+                source = flag if flag in self._options.daemon_values else "WEAVE_PORT"
                 theirs = describe_value(shared.get(flag))
                 raise UsageError(
                     f"{source} must be the same on all hosts, but the inviter has {theirs}",
@@ -286,9 +286,9 @@ class Enrolment:
         )
 
     def _make_client(self, token: Token, config: HostConfig) -> JoinClient:
-        nickname = config.get("router", "--nickname") or socket.gethostname()
+        nickname = config.get("router", flags.NICKNAME) or socket.gethostname()
         key_seed = bytes.fromhex(self._read_membership().get("key", ""))
-        return JoinClient(token, nickname, config.get("router", "--host"), key_seed)
+        return JoinClient(token, nickname, config.get("router", flags.HOST), key_seed)
 
     def redeem(self, config: HostConfig) -> HostConfig:
         """Use the token, if this host is joining. Call this after all checks."""

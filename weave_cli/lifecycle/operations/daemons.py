@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from weave_cli.deploy import own_containers
+from weave_cli.deploy import flags, own_containers
 from weave_cli.deploy.config_values import DOCKER_ARGS, Values, expand_values
 from weave_cli.deploy.extra_options import parse_extra_options
 from weave_cli.deploy.host_config import HostConfig
@@ -61,7 +61,7 @@ def set_restart_policy(session: Session, target: str, policy: Values) -> None:
 def find_restart_policy(config: HostConfig, name: Component) -> Values:
     variable = DOCKER_ARGS[name]
     extra = parse_extra_options(variable, config.values(name).get(variable, ""))
-    return own_containers.choose_restart_policy(extra, restarts=not config.get(name, "--no-restart"))
+    return own_containers.choose_restart_policy(extra, restarts=not config.get(name, flags.NO_RESTART))
 
 
 def _choose_supervisor(session: Session, target: str) -> Supervisor:

@@ -210,8 +210,13 @@ class Founding(Gossiper):
         Only peers with a working connection count, so that a failed join does not block this host.
         """
         for name in reached:
-            if name != self._us and (flags := self._flags_of(name)) is not None:
-                (self._voters.discard if flags & _ABSTAINS else self._voters.add)(name)
+            flags = self._flags_of(name)
+            if name == self._us or flags is None:
+                continue
+            if flags & _ABSTAINS:
+                self._voters.discard(name)
+            else:
+                self._voters.add(name)
         self._save()
 
     def _save(self) -> None:

@@ -14,6 +14,7 @@ from weave_cli.base.plurals import format_count
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, as_comment, ok, warning
 from weave_cli.cli.framework.arguments import list_option_values
+from weave_cli.deploy import flags
 from weave_cli.engine.facts import OurContainer
 from weave_cli.host.system.tcp_owner import find_tcp_program
 from weave_cli.net.addresses import is_loopback
@@ -24,7 +25,7 @@ from weave_cli.router_api.report.reports import RefusedProgram
 
 def check_access(context: CheckContext) -> Iterator[Finding]:
     if _is_running(context.proxy):
-        yield _check_proxy(context.proxy.command, context.config.get("proxy", "-H") or ())
+        yield _check_proxy(context.proxy.command, context.config.get("proxy", flags.LISTEN) or ())
     if _is_running(context.router):
         yield _check_api(context.router.command)
     for client in context.report.get("RefusedPrograms", ()) if context.report else ():

@@ -10,7 +10,7 @@ from weave_cli.base.errors import DockerError
 from weave_cli.base.names import BRIDGE, DEFAULT_RANGE, image_name
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, failure, note, ok, warning
-from weave_cli.deploy import address_pools
+from weave_cli.deploy import address_pools, flags
 from weave_cli.deploy.builds import SWARM_PLUGIN, is_outdated
 from weave_cli.deploy.image.builder import find_image
 from weave_cli.engine import lookup, networks
@@ -63,9 +63,9 @@ def _find_subnet(context: CheckContext) -> str:
     """Return the automatic network's subnet, now or after a launch; empty without address allocation."""
     if context.router_runs:
         return context.ipam["DefaultSubnet"] if context.ipam else ""
-    for flag in ("--ipalloc-default-subnet", "--ipalloc-range"):
+    for flag in (flags.IPALLOC_DEFAULT_SUBNET, flags.IPALLOC_RANGE):
         if context.config and (stored := context.config.get("router", flag)) is not None:
-            return str(stored)
+            return stored
     return DEFAULT_RANGE
 
 

@@ -17,6 +17,7 @@ from weave_cli.base.settings import MIN_KERNEL_VERSION, is_older
 from weave_cli.cli.doctor.context import CheckContext, DockerRequiredError
 from weave_cli.cli.doctor.daemon_commands import format_log, format_restart
 from weave_cli.cli.doctor.findings import Finding, as_comment, failure, note, ok, warning
+from weave_cli.deploy import flags
 from weave_cli.host.devices.bridge_ports import ISOLATED_PORTS_ADVICE, NO_ISOLATED_PORTS
 from weave_cli.host.firewall.kernel_modules import MissingModulesError
 from weave_cli.host.netlink.interfaces import find_dns_address
@@ -84,8 +85,9 @@ def check_ports(context: CheckContext) -> Iterator[Finding]:
         raise DockerRequiredError  # the router may outlive Docker, but only Docker can identify its processes
     if context.report is None:
         stored = context.config.values("router")
-        dns_address = stored.get("--dns-listen-address") or find_dns_address(context.settings.docker_bridge)
-        dns_address = None if "--no-dns" in stored else dns_address
+        dns_address = flags.DNS_LISTEN_ADDRESS.get(stored)
+        dns_address = dns_address or find_dns_address(context.settings.docker_bridge)
+        dns_address = None if flags.NO_DNS in stored else dns_address
     else:
         dns_address = context.report["DNS"]["Address"] if "DNS" in context.report else None
     name = context.settings.router_container
@@ -140,7 +142,7 @@ def _is_router_process(pid: int, context: CheckContext) -> bool:
 
 
 def check_ranges(context: CheckContext) -> Iterable[Finding]:
-    stored = context.config.values("router").get("--ipalloc-range", DEFAULT_RANGE)
+    stored = flags.IPALLOC_RANGE.read(context.config.values("router"), DEFAULT_RANGE)
     if context.ipam is None and (context.router_runs or not stored):
         return [
             note("ranges.routes", "address allocation is off; fixed addresses are checked when they are used")
@@ -210,7 +212,7 @@ def _advise_on_range(context: CheckContext, taken: Sequence[Cidr]) -> str:
         option = f"--ipalloc-range={candidate}"
         if not context.was_launched:
             return f"weave launch {option}  # plus your other options, with the same range on all hosts"
-        if context.config.get("router", "--ipalloc-default-subnet"):
+        if context.config.get("router", flags.IPALLOC_DEFAULT_SUBNET):
             option += " --unset ipalloc-default-subnet"
         return (
             f"{START_OVER} --force {option}"

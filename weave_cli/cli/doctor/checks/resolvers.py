@@ -22,6 +22,7 @@ from weave_cli.cli.doctor.checks import docker_dns
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.dns_probes import find_route_problem, resolves
 from weave_cli.cli.doctor.findings import Finding, as_comment, failure, note, ok, warning
+from weave_cli.deploy import flags
 from weave_cli.engine.facts import Facts, read_networks, read_running
 from weave_cli.engine.lookup import inspect_container, list_container_rows, list_network_rows
 from weave_cli.host.netlink.interfaces import find_dns_address
@@ -102,9 +103,9 @@ def _find_listener(context: CheckContext, dns: Dns | None, bridge_address: str) 
     if dns is not None:
         return parse_host_port(dns["Address"])
     stored = context.config.values("router")
-    if "--no-dns" in stored:
+    if flags.NO_DNS in stored:
         return None
-    return parse_host_port(stored.get("--dns-listen-address") or bridge_address, default_port=53)
+    return parse_host_port(flags.DNS_LISTEN_ADDRESS.get(stored) or bridge_address, default_port=53)
 
 
 def check_default(state: DockerDns, address: str | None, *, sees_host: bool) -> Iterator[Finding]:

@@ -1,0 +1,46 @@
+"""The launch options that code reads by name, each with the type of its given or stored value. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any, Final, Generic, TypeVar
+
+T = TypeVar("T")
+
+
+class Flag(str, Generic[T]):
+    """An option's name, as on the command line and in config.json. A switch is True, or absent."""
+
+    def get(self, values: Mapping[str, Any]) -> T | None:
+        return values.get(self)
+
+    def read(self, values: Mapping[str, Any], default: T) -> T:
+        value = self.get(values)
+        return default if value is None else value
+
+
+CONTAINER_NAME: Final = Flag[str]("WEAVE_CONTAINER_NAME")
+DNS_ALLOW_RECURSION: Final = Flag[str]("--dns-allow-recursion")
+DNS_LISTEN_ADDRESS: Final = Flag[str]("--dns-listen-address")
+HOST: Final = Flag[str]("--host")
+INIT_PEER_COUNT: Final = Flag[int]("--init-peer-count")
+IPALLOC_DEFAULT_SUBNET: Final = Flag[str]("--ipalloc-default-subnet")
+IPALLOC_INIT: Final = Flag[str]("--ipalloc-init")
+IPALLOC_RANGE: Final = Flag[str]("--ipalloc-range")
+IPV6: Final = Flag[bool]("--ipv6")
+IPV6_SUBNET: Final = Flag[str]("--ipv6-subnet")
+LISTEN: Final = Flag[Sequence[str]]("-H")
+MESH_NETWORK_NAME: Final = Flag[str]("--mesh-network-name")
+MTU: Final = Flag[int]("--mtu")
+NAME: Final = Flag[str]("--name")
+NICKNAME: Final = Flag[str]("--nickname")
+NO_DETECT_TLS: Final = Flag[bool]("--no-detect-tls")
+NO_DNS: Final = Flag[bool]("--no-dns")
+NO_FASTDP: Final = Flag[bool]("--no-fastdp")
+NO_MULTICAST_ROUTE: Final = Flag[bool]("--no-multicast-route")
+NO_RESTART: Final = Flag[bool]("--no-restart")
+PORT: Final = Flag[int]("--port")
+RESUME: Final = Flag[bool]("--resume")
+STATUS_ADDR: Final = Flag[str]("--status-addr")
+TLSCERT: Final = Flag[str]("--tlscert")
+TRUSTED_SUBNETS: Final = Flag[str]("--trusted-subnets")
