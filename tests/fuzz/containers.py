@@ -8,7 +8,7 @@ from tests.fakes.records import FakeTopology, make_record
 from tests.fuzz.seeds import with_choice
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName
-from weave_cli.router.dns.records.messages import Digest, Request, Stamp, Update, decode_message
+from weave_cli.router.dns.records.messages import Digest, RecordRequest, Stamp, Update, decode_message
 from weave_cli.router.dns.records.replication import RecordReplicator
 from weave_cli.router.dns.registry.registry import NameRegistry
 from weave_cli.router.dns.registry.resolution import Client, Question
@@ -20,7 +20,7 @@ _FIRST = Update(Stamp(2, 1), 0, {"db": make_record("db", "10.32.0.2 fd00::2", "s
 def seeds() -> list[bytes]:
     later = Update(Stamp(2, 3), 1, {"db": None, "api": make_record("api")})
     messages = [message.encode(0) for message in (_FIRST, later, Digest({_THEM: Stamp(2, 5)}))]
-    return with_choice([*messages, Request(Stamp(1, 1)).encode()], 3)
+    return with_choice([*messages, RecordRequest(Stamp(1, 1)).encode()], 3)
 
 
 def check(data: bytes) -> None:

@@ -6,7 +6,7 @@ from tests.fakes.directory import AllPeersKnown, NullChannel
 from tests.fuzz.seeds import recorded, with_choice
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName
-from weave_cli.router.dns.registry.entries import Entry, wire_order
+from weave_cli.router.dns.registry.entries import NameEntry, wire_order
 from weave_cli.router.dns.registry.gossip import KnownStates, decode_message, encode_message
 from weave_cli.router.dns.registry.registry import NameRegistry
 
@@ -17,7 +17,9 @@ _NOW = 1_450_000_000.0
 def seeds() -> list[bytes]:
     recordings = recorded("nameserver-gossip", "nameserver-merge")
     moved = [encode_message(int(_NOW), decode_message(item)[1]) for item in recordings if _is_message(item)]
-    far = Entry(container_id="c2", origin=PeerName(2), address=0xFD << 120 | 1, hostname="db.weave.local.")
+    far = NameEntry(
+        container_id="c2", origin=PeerName(2), address=0xFD << 120 | 1, hostname="db.weave.local."
+    )
     return [*with_choice([*recordings, *moved], 2), b"\x02" + encode_message(int(_NOW), [far])]
 
 

@@ -227,7 +227,7 @@ class Plugin:
         )
 
     async def request(self, **fields):
-        request = messages.Request(deadline=self._loop.time() + _REQUEST_S, **fields)
+        request = messages.GrantRequest(deadline=self._loop.time() + _REQUEST_S, **fields)
         self._replies[request] = reply = self._loop.create_future()
         self._tell("request", request)
         if isinstance(result := await reply, Exception):

@@ -13,76 +13,82 @@ from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import UsageError
 
 
-class Entry(NamedTuple):
+class CommandEntry(NamedTuple):
     """The module that declares a command, and the command's summary in `weave help`."""
 
     module: str
     summary: str = ""
 
 
-GROUPS: Final[Mapping[str, Mapping[str, Entry]]] = {
+GROUPS: Final[Mapping[str, Mapping[str, CommandEntry]]] = {
     "Hosts": {
-        "launch": Entry("launch.commands", "Start weave on this host, or join a mesh"),
-        "invite": Entry("members.commands", "Print the command with which another host joins"),
-        "connect": Entry("commands.peers", "Add peers to connect to"),
-        "relaunch": Entry("launch.commands", "Change options, or upgrade the running daemons"),
-        "stop": Entry("launch.stop_commands", "Stop weave on this host"),
-        "reset": Entry("launch.stop_commands", "Leave the mesh and remove everything weave created"),
-        "revoke": Entry("members.commands", "Lock a host out of an encrypted mesh"),
-        "forget": Entry("commands.peers", "Stop trying to connect to peers"),
-        "rmpeer": Entry("commands.peers", "Take over the addresses of permanently removed hosts"),
-        "rejoin": Entry("commands.peers", "Bring a copied or removed host back into the mesh"),
-        "prime": Entry("commands.peers", "Wait until addresses can be allocated"),
+        "launch": CommandEntry("launch.commands", "Start weave on this host, or join a mesh"),
+        "invite": CommandEntry("members.commands", "Print the command with which another host joins"),
+        "connect": CommandEntry("commands.peers", "Add peers to connect to"),
+        "relaunch": CommandEntry("launch.commands", "Change options, or upgrade the running daemons"),
+        "stop": CommandEntry("launch.stop_commands", "Stop weave on this host"),
+        "reset": CommandEntry("launch.stop_commands", "Leave the mesh and remove everything weave created"),
+        "revoke": CommandEntry("members.commands", "Lock a host out of an encrypted mesh"),
+        "forget": CommandEntry("commands.peers", "Stop trying to connect to peers"),
+        "rmpeer": CommandEntry("commands.peers", "Take over the addresses of permanently removed hosts"),
+        "rejoin": CommandEntry("commands.peers", "Bring a copied or removed host back into the mesh"),
+        "prime": CommandEntry("commands.peers", "Wait until addresses can be allocated"),
     },
     "Networks": {
-        "network": Entry("commands.network", "Create, list or remove networks shared by all hosts"),
-        "discovery": Entry("commands.discovery", "Let Traefik or Prometheus find containers on all hosts"),
-        "expose": Entry("commands.expose", "Let this host reach the containers of a network"),
-        "hide": Entry("commands.expose", "Remove the addresses that 'weave expose' gave this host"),
-        "forward": Entry("forward.command", "Forward a local port to a container on any host"),
+        "network": CommandEntry("commands.network", "Create, list or remove networks shared by all hosts"),
+        "discovery": CommandEntry(
+            "commands.discovery", "Let Traefik or Prometheus find containers on all hosts"
+        ),
+        "expose": CommandEntry("commands.expose", "Let this host reach the containers of a network"),
+        "hide": CommandEntry("commands.expose", "Remove the addresses that 'weave expose' gave this host"),
+        "forward": CommandEntry("forward.command", "Forward a local port to a container on any host"),
     },
     "Names": {
-        "dns-default": Entry("dns_default.command", "Make weaveDNS the default name server of containers"),
-        "dns-args": Entry("commands.dns", "Print the 'docker run' options that enable weaveDNS"),
-        "dns-lookup": Entry("commands.dns", "Look up a name in weaveDNS"),
-        "dns-add": Entry("commands.dns", "Add a name to weaveDNS"),
-        "dns-remove": Entry("commands.dns", "Remove names from weaveDNS"),
+        "dns-default": CommandEntry(
+            "dns_default.command", "Make weaveDNS the default name server of containers"
+        ),
+        "dns-args": CommandEntry("commands.dns", "Print the 'docker run' options that enable weaveDNS"),
+        "dns-lookup": CommandEntry("commands.dns", "Look up a name in weaveDNS"),
+        "dns-add": CommandEntry("commands.dns", "Add a name to weaveDNS"),
+        "dns-remove": CommandEntry("commands.dns", "Remove names from weaveDNS"),
     },
     "State": {
-        "status": Entry("status.command", "Show the state of this host and of the mesh"),
-        "ps": Entry("commands.ps", "List containers with their weave addresses"),
-        "doctor": Entry("doctor.command", "Find problems on this host and between hosts"),
-        "connectivity": Entry("doctor.connectivity.command", "Test connections between containers"),
-        "report": Entry("status.report", "Print the full state of the router as JSON"),
-        "version": Entry("setup", "Show the versions of weave and its daemons"),
+        "status": CommandEntry("status.command", "Show the state of this host and of the mesh"),
+        "ps": CommandEntry("commands.ps", "List containers with their weave addresses"),
+        "doctor": CommandEntry("doctor.command", "Find problems on this host and between hosts"),
+        "connectivity": CommandEntry("doctor.connectivity.command", "Test connections between containers"),
+        "report": CommandEntry("status.report", "Print the full state of the router as JSON"),
+        "version": CommandEntry("setup", "Show the versions of weave and its daemons"),
     },
     "Single daemons": {
-        "launch-router": Entry("launch.commands", "Start the router only"),
-        "launch-plugin": Entry("launch.commands", "Start the network plugin only"),
-        "launch-proxy": Entry("launch.commands", "Start the Docker API proxy only"),
-        "stop-router": Entry("launch.stop_commands", "Stop the router only"),
-        "stop-plugin": Entry("launch.stop_commands", "Stop the network plugin only"),
-        "stop-proxy": Entry("launch.stop_commands", "Stop the Docker API proxy only"),
+        "launch-router": CommandEntry("launch.commands", "Start the router only"),
+        "launch-plugin": CommandEntry("launch.commands", "Start the network plugin only"),
+        "launch-proxy": CommandEntry("launch.commands", "Start the Docker API proxy only"),
+        "stop-router": CommandEntry("launch.stop_commands", "Stop the router only"),
+        "stop-plugin": CommandEntry("launch.stop_commands", "Stop the network plugin only"),
+        "stop-proxy": CommandEntry("launch.stop_commands", "Stop the Docker API proxy only"),
     },
     "Containers without --net": {
-        "env": Entry("launch.proxy_commands", "Print the shell command that points docker at the proxy"),
-        "config": Entry("launch.proxy_commands", "Print the option that points docker at the proxy"),
-        "run": Entry("commands.run", "Run a container in the background on the weave network"),
-        "attach": Entry("commands.attach", "Attach a running container to the weave network"),
-        "detach": Entry("commands.attach", "Remove weave addresses from a running container"),
-        "start": Entry("commands.run", "Start a stopped container and attach it to the network"),
-        "restart": Entry("commands.run", "Restart a container and keep its addresses"),
+        "env": CommandEntry(
+            "launch.proxy_commands", "Print the shell command that points docker at the proxy"
+        ),
+        "config": CommandEntry("launch.proxy_commands", "Print the option that points docker at the proxy"),
+        "run": CommandEntry("commands.run", "Run a container in the background on the weave network"),
+        "attach": CommandEntry("commands.attach", "Attach a running container to the weave network"),
+        "detach": CommandEntry("commands.attach", "Remove weave addresses from a running container"),
+        "start": CommandEntry("commands.run", "Start a stopped container and attach it to the network"),
+        "restart": CommandEntry("commands.run", "Restart a container and keep its addresses"),
     },
     "Installation": {
-        "install-service": Entry("launch.commands", "Run the router and plugin as systemd services"),
-        "setup": Entry("setup", "Build the image for the router, plugin and proxy"),
-        "completion": Entry("setup", "Print the completion script for a shell"),
-        "help": Entry("setup", "Show help for weave or a command"),
+        "install-service": CommandEntry("launch.commands", "Run the router and plugin as systemd services"),
+        "setup": CommandEntry("setup", "Build the image for the router, plugin and proxy"),
+        "completion": CommandEntry("setup", "Print the completion script for a shell"),
+        "help": CommandEntry("setup", "Show help for weave or a command"),
     },
 }
 
 #: Name -> entry, in the order of `weave help --all`.
-COMMANDS: Final[Mapping[str, Entry]] = {
+COMMANDS: Final[Mapping[str, CommandEntry]] = {
     name: entry for group in GROUPS.values() for name, entry in group.items()
 }
 
@@ -97,17 +103,17 @@ EVERYDAY: Final = frozenset({
 })  # fmt: skip
 
 #: Commands that `weave help --all` does not list: steps of other commands, and removed commands.
-HIDDEN: Final[Mapping[str, Entry]] = {
-    "setup-cni": Entry("commands.hidden"),
-    "create-bridge": Entry("commands.hidden"),
-    "attach-bridge": Entry("commands.hidden"),
-    "attach-router": Entry("commands.hidden"),
-    "bridge-type": Entry("commands.hidden"),
-    "docker-bridge-ip": Entry("commands.hidden"),
-    "proxy-env": Entry("launch.proxy_commands"),
-    "proxy-config": Entry("launch.proxy_commands"),
-    "launch-dns": Entry("commands.hidden"),
-    "stop-dns": Entry("commands.hidden"),
+HIDDEN: Final[Mapping[str, CommandEntry]] = {
+    "setup-cni": CommandEntry("commands.hidden"),
+    "create-bridge": CommandEntry("commands.hidden"),
+    "attach-bridge": CommandEntry("commands.hidden"),
+    "attach-router": CommandEntry("commands.hidden"),
+    "bridge-type": CommandEntry("commands.hidden"),
+    "docker-bridge-ip": CommandEntry("commands.hidden"),
+    "proxy-env": CommandEntry("launch.proxy_commands"),
+    "proxy-config": CommandEntry("launch.proxy_commands"),
+    "launch-dns": CommandEntry("commands.hidden"),
+    "stop-dns": CommandEntry("commands.hidden"),
 }
 
 #: Commands of docker, tailscale, cilium, linkerd and Kubernetes -> the weave command that does the same.

@@ -41,7 +41,7 @@ class Change:
         self,
         session: Session,
         options: LaunchOptions,
-        make_goal: Callable[[goals.Request], Goal],
+        make_goal: Callable[[goals.LaunchRequest], Goal],
         *,
         may_rename_router: bool = False,
     ) -> None:
@@ -58,7 +58,9 @@ class Change:
         unrestored = self._recover(interrupted)
         state = self.state
         enrolment = Enrolment(client, session.settings, options, reporter)
-        self._request = goals.Request(options, session.settings, state, enrolment, reporter, interrupted)
+        self._request = goals.LaunchRequest(
+            options, session.settings, state, enrolment, reporter, interrupted
+        )
         goal = self._omit_unsupported_proxy(make_goal(self._request))
         config = goal.config
         checks.check_values(config, goal.run)

@@ -35,7 +35,7 @@ from weave_cli.lifecycle.transaction import Goal, Transaction
 
 
 @dataclass(frozen=True)
-class Request:
+class LaunchRequest:
     """A command's options and variables, and the host to which they apply."""
 
     options: LaunchOptions
@@ -72,7 +72,7 @@ def keeps_stored_options(config: HostConfig, options: LaunchOptions, only: Compo
     return only in (None, "router") and (options.has(flags.RESUME) or config.is_member)
 
 
-def make_launch_goal(request: Request, only: Component | None) -> Goal:
+def make_launch_goal(request: LaunchRequest, only: Component | None) -> Goal:
     """Start all enabled daemons, or `only` one. A running plugin or proxy is left unchanged."""
     state = request.state
     enrolment = request.enrolment
@@ -114,14 +114,14 @@ def make_launch_goal(request: Request, only: Component | None) -> Goal:
     )
 
 
-def _list_enabled(request: Request, *, keeps_stored: bool) -> list[Component]:
+def _list_enabled(request: LaunchRequest, *, keeps_stored: bool) -> list[Component]:
     """Return the daemons of a full launch. An option or variable overrides the stored choice."""
     switches = request.options.list_switched(request.settings)
     disabled = request.state.config.disabled if keeps_stored else ()
     return [name for name in COMPONENTS if switches.get(name, name not in disabled)]
 
 
-def _warn_if_plugin_differs(request: Request, wanted: HostConfig) -> None:
+def _warn_if_plugin_differs(request: LaunchRequest, wanted: HostConfig) -> None:
     state = request.state
     if list_changed(state.config.values("plugin"), wanted.values("plugin")):
         request.reporter.notice(
@@ -131,7 +131,7 @@ def _warn_if_plugin_differs(request: Request, wanted: HostConfig) -> None:
         )
 
 
-def _configure_router(request: Request, *, keeps_stored: bool) -> HostConfig:
+def _configure_router(request: LaunchRequest, *, keeps_stored: bool) -> HostConfig:
     options = request.options
     old = request.state.config
     kept = dict(old.values("router"))
@@ -154,7 +154,7 @@ def _configure_router(request: Request, *, keeps_stored: bool) -> HostConfig:
     return config if options.peers else _move_peers(request, config)
 
 
-def _move_peers(request: Request, new: HostConfig) -> HostConfig:
+def _move_peers(request: LaunchRequest, new: HostConfig) -> HostConfig:
     """Give the stored peers of a member its new port, because all members have the same one."""
     old = request.state.config
     if not old.is_member or "router" not in old.daemons or request.enrolment.is_joining:
@@ -163,7 +163,7 @@ def _move_peers(request: Request, new: HostConfig) -> HostConfig:
     return replace(new, peers=tuple(move_port(peer, before, after) for peer in new.peers))
 
 
-def _list_mesh_conflicts(request: Request, values: Values, new: HostConfig) -> list[str]:
+def _list_mesh_conflicts(request: LaunchRequest, values: Values, new: HostConfig) -> list[str]:
     """Describe the options that a member changes although all hosts must agree on them."""
     old = request.state.config
     enrolment = request.enrolment
@@ -210,7 +210,7 @@ def _check_not_running(state: HostState, component: Component, peers: Sequence[s
         raise AlreadyRunningError(f"{existing.process.name} is already running", hint=hint)
 
 
-def make_managed_goal(request: Request) -> Goal:
+def make_managed_goal(request: LaunchRequest) -> Goal:
     """Install or update the managed plugin."""
     state = request.state
     config = apply_options(
@@ -219,7 +219,7 @@ def make_managed_goal(request: Request) -> Goal:
     return Goal(config=config, as_services=state.has_units, installs_managed=True, is_launch=True)
 
 
-def make_relaunch_goal(request: Request, recreate: Collection[Component], *, force: bool) -> Goal:
+def make_relaunch_goal(request: LaunchRequest, recreate: Collection[Component], *, force: bool) -> Goal:
     """Run the stored configuration, changed by the options, with this build."""
     state = request.state
     enrolment = request.enrolment
@@ -246,14 +246,14 @@ def make_relaunch_goal(request: Request, recreate: Collection[Component], *, for
     )
 
 
-def _must_update_managed(request: Request, config: HostConfig) -> bool:
+def _must_update_managed(request: LaunchRequest, config: HostConfig) -> bool:
     if managed := request.state.managed:
         return managed.is_outdated or bool(list_changed(managed.values, config.values("swarm-plugin")))
     # Docker cannot keep the old one while it creates the new one.
     return request.interrupted is not None and request.interrupted.before.has_managed
 
 
-def _change_config(request: Request, recreate: Collection[Component]) -> HostConfig:
+def _change_config(request: LaunchRequest, recreate: Collection[Component]) -> HostConfig:
     options = request.options
     settings = request.settings
     state = request.state
@@ -293,7 +293,7 @@ def _change_config(request: Request, recreate: Collection[Component]) -> HostCon
     return replace(new, disabled=disabled, stopped=old.stopped - enabled)
 
 
-def _check_stays_in_mesh(request: Request, config: HostConfig, *, force: bool) -> None:
+def _check_stays_in_mesh(request: LaunchRequest, config: HostConfig, *, force: bool) -> None:
     """Compare with the existing router, because the stored configuration may have been edited or restored."""
     state = request.state
     routers = state.list_instances("router")
@@ -314,7 +314,7 @@ def _check_stays_in_mesh(request: Request, config: HostConfig, *, force: bool) -
         )
 
 
-def make_service_goal(request: Request, *, as_services: bool) -> Goal:
+def make_service_goal(request: LaunchRequest, *, as_services: bool) -> Goal:
     """Run router and plugin as services, or as containers again. Installed services are restarted."""
     state = request.state
     config = request.state.config

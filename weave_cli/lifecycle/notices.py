@@ -15,7 +15,7 @@ from weave_cli.deploy.config_values import collect_values, expand_values, format
 from weave_cli.deploy.host_config import HostConfig
 from weave_cli.deploy.host_state import PASSWORD, HostState, Instance
 from weave_cli.deploy.state_files import find_state_directory, has_state
-from weave_cli.lifecycle.goals import Request
+from weave_cli.lifecycle.goals import LaunchRequest
 from weave_cli.lifecycle.planner import Plan
 from weave_cli.lifecycle.session import Session
 from weave_cli.lifecycle.transaction import Goal
@@ -53,7 +53,7 @@ def warn_about_losses(session: Session, old: HostConfig) -> None:
         )
 
 
-def explain_password_change(request: Request, new: HostConfig) -> None:
+def explain_password_change(request: LaunchRequest, new: HostConfig) -> None:
     enrolment = request.enrolment
     is_changed = new.password not in (None, request.state.config.password) and not enrolment.changes_key
     if is_changed and enrolment.has_revocations():
@@ -63,7 +63,7 @@ def explain_password_change(request: Request, new: HostConfig) -> None:
         )
 
 
-def report_launch_options(request: Request, goal: Goal) -> None:
+def report_launch_options(request: LaunchRequest, goal: Goal) -> None:
     """Name the password and options of the last launch that this one has dropped, or kept implicitly."""
     old = request.state.config
     new = goal.config

@@ -13,7 +13,7 @@ from time import monotonic
 from typing import Any, Final
 
 from weave_cli.attach.addresses.grants import AddressInUseError
-from weave_cli.attach.addresses.messages import Request
+from weave_cli.attach.addresses.messages import GrantRequest
 from weave_cli.attach.addresses.runner import AddressRunner
 from weave_cli.attach.addresses.table import Key
 from weave_cli.base.errors import StoreError, UsageError, WeaveError
@@ -148,7 +148,7 @@ class NetworkDriver:
             cidr = parse_cidr(request.cidr)
             deadline = monotonic() + DEADLINE_S
             await self._addresses.request(
-                Request(deadline=deadline, required=cidr, endpoint=request.endpoint_id)
+                GrantRequest(deadline=deadline, required=cidr, endpoint=request.endpoint_id)
             )
         else:
             await self._check_unallocated(request)

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from tests.sim.addresses.attacher import Attacher, Locks
 from weave_cli.attach.addresses import messages
-from weave_cli.attach.addresses.messages import Assignment, Containers, Request, Usage
+from weave_cli.attach.addresses.messages import Assignment, Containers, GrantRequest, Usage
 from weave_cli.attach.addresses.table import Key
 from weave_cli.base.errors import DockerError
 from weave_cli.net.addresses import Cidr
@@ -151,7 +151,7 @@ class Docker:
         clock, plugin, subnet = self._clock, self.plugin, container.subnet
         preferred = None if container.fixed else self._find_last_address(guess, subnet)
         cidr = yield from plugin.ask(
-            Request(
+            GrantRequest(
                 deadline=clock.now + 8.5,
                 subnet=subnet,
                 ip_range=subnet,
@@ -163,7 +163,9 @@ class Docker:
             return
         yield clock.delay("CreateEndpoint")
         endpoint = str(next(self._numbers))
-        if not (yield from plugin.ask(Request(deadline=clock.now + 10, required=cidr, endpoint=endpoint))):
+        if not (
+            yield from plugin.ask(GrantRequest(deadline=clock.now + 10, required=cidr, endpoint=endpoint))
+        ):
             yield from self._notify("ReleaseAddress", "release", cidr)
             return
         container.mac = container.fixed_mac or choose_mac(

@@ -13,7 +13,7 @@ from tests.fakes.router_api import running_router
 from tests.fakes.until import until
 from weave_cli.attach.addresses import observation, runner
 from weave_cli.attach.addresses.controller import Timing
-from weave_cli.attach.addresses.messages import Request
+from weave_cli.attach.addresses.messages import GrantRequest
 from weave_cli.attach.addresses.runner import AddressRunner, Ipam
 from weave_cli.attach.addresses.states import State, Trigger
 from weave_cli.base.errors import StoreError
@@ -150,9 +150,9 @@ async def test_address_that_cannot_be_saved_is_not_granted(running, monkeypatch)
     async with running() as host:
         with monkeypatch.context() as patch, pytest.raises(StoreError, match="full"):
             patch.setattr(host.journal, "save_address", Mock(side_effect=StoreError("the disk is full")))
-            await host.runner.request(Request(deadline=monotonic() + 20))
+            await host.runner.request(GrantRequest(deadline=monotonic() + 20))
         await until(lambda: not host.router.owned)
-        granted = await host.runner.request(Request(deadline=monotonic() + 20))
+        granted = await host.runner.request(GrantRequest(deadline=monotonic() + 20))
         assert host.journal.list_addresses() == [(granted, State.GRANTED)]
 
 

@@ -42,7 +42,7 @@ from weave_cli.router.discovery.storage import Storage
 from weave_cli.router.dns.records.replication import FormerRecords
 from weave_cli.router.dns.records.snapshot import save_record_snapshot, take_record_snapshot
 from weave_cli.router.dns.registry import stored_names
-from weave_cli.router.dns.registry.entries import Entry
+from weave_cli.router.dns.registry.entries import NameEntry
 from weave_cli.router.expose.stored import StoredExposure, decode_stored, encode_stored
 from weave_cli.router.ipam import merge_vote
 from weave_cli.router.ipam.journal import SqliteJournal
@@ -70,7 +70,7 @@ _CONFIG = HostConfig(
     stopped=frozenset({"plugin"}),
 )
 _DISCOVERY = NetworkSettings(network_id="id-shop", prefixes=("traefik.",), has_real_names=True)
-_NAME = Entry(container_id="abc", origin=TWO, address=_CIDR.address, hostname="db.weave.local.")
+_NAME = NameEntry(container_id="abc", origin=TWO, address=_CIDR.address, hostname="db.weave.local.")
 _KEY = HostKey(bytes(range(32)))
 _GUEST = HostKey(bytes(range(32, 64))).public
 

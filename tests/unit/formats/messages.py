@@ -33,7 +33,7 @@ from weave_cli.router.datapath.vxlan import heartbeat, wireguard
 from weave_cli.router.discovery import messages as discovery
 from weave_cli.router.dns.records import messages as records
 from weave_cli.router.dns.registry import gossip as names
-from weave_cli.router.dns.registry.entries import Entry
+from weave_cli.router.dns.registry.entries import NameEntry
 from weave_cli.router.ipam import founding, lease_messages, merge_messages
 from weave_cli.router.members import channel as members
 from weave_cli.router.members.records import parse_record
@@ -201,7 +201,7 @@ MESSAGES = {
     "containers digest": json_message(
         records.Digest(stamps={TWO: _STAMP}), _encode_gossip, records.decode_message
     ),
-    "containers request": json_message(records.Request(have=_STAMP), _encode, records.decode_message),
+    "containers request": json_message(records.RecordRequest(have=_STAMP), _encode, records.decode_message),
     "discovery subscribe": json_message(
         discovery.Subscribe(topic=_TOPIC, have="abc"), _encode, discovery.decode_message
     ),
@@ -249,7 +249,7 @@ MESSAGES = {
     "name-conflicts by IPv6": _conflict("2001:db8::1", "2001:db8::2"),
     "nameserver6": gob_message(
         [
-            Entry(
+            NameEntry(
                 container_id="abc",
                 origin=TWO,
                 address=parse_any_address("fd00::2"),

@@ -11,7 +11,7 @@ from typing import Final
 
 from weave_cli.attach.addresses.messages import Container, Containers, Read, Usage
 from weave_cli.attach.addresses.states import State, Trigger
-from weave_cli.attach.addresses.table import AddressTable, ContainerAddress, Entry, Key
+from weave_cli.attach.addresses.table import AddressEntry, AddressTable, ContainerAddress, Key
 from weave_cli.engine.facts import CONTAINER_ID
 from weave_cli.net.addresses import Cidr, format_address
 from weave_cli.router_api.report.address_use import RECOVERED_OWNER
@@ -114,7 +114,7 @@ class UsageComparison:
             elif includes_docker:
                 self._compare_docker(key, self._table.get(key))
 
-    def _compare_docker(self, key: Key, entry: Entry | None) -> None:
+    def _compare_docker(self, key: Key, entry: AddressEntry | None) -> None:
         table = self._table
         usage = self._usage
         is_recorded = key.address in self._owners
@@ -140,7 +140,7 @@ class UsageComparison:
             if table.retire(entry.cidr).state is State.RELEASING:
                 log.warning("releasing %s, which Docker no longer uses", format_address(key.address))
 
-    def _compare_attached(self, key: Key, entry: Entry | None) -> None:
+    def _compare_attached(self, key: Key, entry: AddressEntry | None) -> None:
         table = self._table
         usage = self._usage
         container = key.container
@@ -169,7 +169,7 @@ class UsageComparison:
                 table.removed_leaks += entry.is_held
                 table.apply(Trigger.EXPIRED, cidr, container)
 
-    def _has_expired(self, entry: Entry, grace_s: float) -> bool:
+    def _has_expired(self, entry: AddressEntry, grace_s: float) -> bool:
         """Note that an address is unused, and return whether it has been for its whole grace period."""
         if entry.unused_since is None:
             entry.unused_since = self._now

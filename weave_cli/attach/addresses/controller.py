@@ -21,6 +21,7 @@ from weave_cli.attach.addresses.messages import (
     Call,
     Calls,
     Claim,
+    GrantRequest,
     Outcome,
     OwnerRestored,
     Probe,
@@ -28,10 +29,9 @@ from weave_cli.attach.addresses.messages import (
     ReadContainers,
     ReadUsage,
     Release,
-    Request,
 )
 from weave_cli.attach.addresses.states import State, Trigger
-from weave_cli.attach.addresses.table import AddressTable, Entry, Key
+from weave_cli.attach.addresses.table import AddressEntry, AddressTable, Key
 from weave_cli.base.errors import WeaveError
 from weave_cli.net.addresses import Cidr, format_address
 from weave_cli.router_api.responses import NoAllocatorError
@@ -80,7 +80,7 @@ class AddressController:
 
     # Docker's calls
 
-    def request(self, request: Request, now: float) -> None:
+    def request(self, request: GrantRequest, now: float) -> None:
         """Handle RequestAddress or CreateEndpoint. Exactly one Reply follows, by the request's deadline."""
         self._grants.add(request, now)
         self.on_wake(now)
@@ -190,7 +190,7 @@ class AddressController:
                 self._calls.start(Probe(entry.cidr.address), partial(self._on_probed, entry), entry.key)
         return min((entry.retry_at for entry in entries if entry.retry_at > now), default=math.inf)
 
-    def _on_probed(self, entry: Entry, outcome: Outcome) -> None:
+    def _on_probed(self, entry: AddressEntry, outcome: Outcome) -> None:
         if self._table.get(entry.key) is not entry:
             return
         if isinstance(outcome.result, WeaveError):
@@ -201,7 +201,7 @@ class AddressController:
         else:
             self._send(entry)
 
-    def _send(self, entry: Entry) -> None:
+    def _send(self, entry: AddressEntry) -> None:
         key = entry.key
         call: Call
         if entry.state is State.RELEASING:
@@ -219,7 +219,7 @@ class AddressController:
             )
         self._calls.start(call, partial(self._on_synced, entry), key)
 
-    def _on_synced(self, entry: Entry, outcome: Outcome) -> None:
+    def _on_synced(self, entry: AddressEntry, outcome: Outcome) -> None:
         if self._table.get(entry.key) is not entry:
             return
         error = outcome.result
@@ -244,7 +244,7 @@ class AddressController:
             entry.is_synced = True  # a refused claim is repeated at the next full observation
 
 
-def _log_failure(entry: Entry, error: WeaveError) -> None:
+def _log_failure(entry: AddressEntry, error: WeaveError) -> None:
     messages = {
         State.IN_USE: "cannot claim %s for the container that uses it: %s",
         State.KEPT: "cannot reserve %s for a stopped container: %s",

@@ -22,13 +22,13 @@ from weave_cli.attach.addresses.messages import (
     Calls,
     CheckExhausted,
     Claim,
+    GrantRequest,
     Outcome,
     Probe,
     Reply,
-    Request,
 )
 from weave_cli.attach.addresses.states import State, Trigger
-from weave_cli.attach.addresses.table import AddressTable, Entry, Key
+from weave_cli.attach.addresses.table import AddressEntry, AddressTable, Key
 from weave_cli.base.errors import UsageError, WeaveError
 from weave_cli.base.names import ANONYMOUS_OWNER
 from weave_cli.net.addresses import Cidr, format_address
@@ -60,11 +60,11 @@ def is_taken(error: object) -> bool:
 
 @dataclass(slots=True, eq=False)
 class _Pending:
-    request: Request
+    request: GrantRequest
     cidr: Cidr | None
     """The address to check; None while the request needs one from the router."""
     not_before: float = -math.inf
-    blocked_by: Entry | None = None
+    blocked_by: AddressEntry | None = None
     """The wait ends early when this entry changes."""
     unread: frozenset[str] = frozenset()
     """The wait ends early when these new containers have been read."""
@@ -87,7 +87,7 @@ class Grants:
         self.unread: set[str] = set()
         """New containers whose configured addresses are not in the table yet."""
 
-    def add(self, request: Request, now: float) -> None:
+    def add(self, request: GrantRequest, now: float) -> None:
         pending = _Pending(request, request.required or request.preferred)
         if pending.cidr is None and self.unread:
             pending.not_before = now + _NEW_CONTAINERS_S
@@ -261,7 +261,7 @@ class Grants:
         self._calls.actions.append(Reply(pending.request, result))
 
 
-def _competes(request: Request, entry: Entry) -> bool:
+def _competes(request: GrantRequest, entry: AddressEntry) -> bool:
     """Whether the request may come from another container than the one that the entry is busy with."""
     if request.endpoint:
         return entry.endpoint not in ("", request.endpoint)

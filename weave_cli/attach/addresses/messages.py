@@ -12,7 +12,7 @@ from weave_cli.net.addresses import Cidr
 
 
 @dataclass(frozen=True, slots=True, eq=False, kw_only=True)
-class Request:
+class GrantRequest:
     """Docker's RequestAddress call, or with `endpoint`, its CreateEndpoint call."""
 
     deadline: float
@@ -144,7 +144,7 @@ Call = Probe | Allocate | Claim | Release | CheckExhausted | ReadContainers | Re
 
 
 class Reply(NamedTuple):
-    request: Request
+    request: GrantRequest
     result: Cidr | Exception
 
 

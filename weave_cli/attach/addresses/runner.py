@@ -19,13 +19,13 @@ from weave_cli.attach.addresses.messages import (
     Call,
     CheckExhausted,
     Claim,
+    GrantRequest,
     OwnerRestored,
     Probe,
     ReadContainers,
     ReadUsage,
     Release,
     Reply,
-    Request,
     Usage,
 )
 from weave_cli.attach.addresses.observation import is_container_running, read_containers, read_usage
@@ -83,13 +83,13 @@ class AddressRunner:
         if ipam:
             self.table.load(ipam.store)
         self._core = AddressController(self.table, timing, serves_docker=ipam is not None, now=monotonic())
-        self._replies: dict[Request, asyncio.Future[Cidr]] = {}
+        self._replies: dict[GrantRequest, asyncio.Future[Cidr]] = {}
         self._tasks: dict[asyncio.Task[None], Call | None] = {}
         self._timer: asyncio.TimerHandle | None = None
         self._is_closed = False
         self._store_error: StoreError | None = None
 
-    async def request(self, request: Request) -> Cidr:
+    async def request(self, request: GrantRequest) -> Cidr:
         """Return the granted address. Raises WeaveError, or TimeoutError at the request's deadline."""
         reply = self._replies[request] = asyncio.Future[Cidr]()
         self._core.request(request, monotonic())

@@ -29,7 +29,7 @@ class Key(NamedTuple):
 
 
 @dataclass(slots=True, eq=False)
-class Entry:
+class AddressEntry:
     """An address in one state. Each transition creates a new entry, so a late result can be recognized."""
 
     cidr: Cidr
@@ -63,7 +63,7 @@ class Entry:
 
 
 class _Details(TypedDict, total=False):
-    """The fields of an Entry that a transition may set."""
+    """The fields of an AddressEntry that a transition may set."""
 
     is_synced: bool
     busy_until: float
@@ -104,7 +104,7 @@ class AddressTable:
     """The entries in the order of their last transitions, and the containers that they are kept for."""
 
     def __init__(self) -> None:
-        self._entries: dict[Key, Entry] = {}
+        self._entries: dict[Key, AddressEntry] = {}
         self.containers: dict[str, frozenset[ContainerAddress]] = {}
         self.names: dict[str, str] = {}
         """Docker's names of `containers`, by ID."""
@@ -119,7 +119,7 @@ class AddressTable:
     def load(self, store: Store) -> None:
         for cidr, state in store.list_addresses():
             # Kept addresses are claimed again once Docker has confirmed that their containers exist.
-            self._entries[Key(cidr.address)] = Entry(cidr, state, is_synced=state is State.KEPT)
+            self._entries[Key(cidr.address)] = AddressEntry(cidr, state, is_synced=state is State.KEPT)
         for last in store.list_container_addresses():
             self.containers[last.container] = self.containers.get(last.container, frozenset()) | {last}
         self.names = {container: name for name, container in store.read_container_ids().items()}
@@ -138,11 +138,11 @@ class AddressTable:
 
     # Queries
 
-    def __iter__(self) -> Iterator[Entry]:
+    def __iter__(self) -> Iterator[AddressEntry]:
         """Iterate over a snapshot of the entries."""
         return iter(list(self._entries.values()))
 
-    def get(self, key: Key) -> Entry | None:
+    def get(self, key: Key) -> AddressEntry | None:
         return self._entries.get(key)
 
     def is_allocated(self, address: int, network: str) -> bool:
@@ -171,7 +171,7 @@ class AddressTable:
     def list_configured(self) -> set[int]:
         return {last.address for last in self.list_container_addresses() if last.is_configured}
 
-    def list_spare(self) -> list[Entry]:
+    def list_spare(self) -> list[AddressEntry]:
         """Return the entries that are kept for Docker's containers without `--ip`, oldest first."""
         configured = self.list_configured()
         return [
@@ -185,11 +185,13 @@ class AddressTable:
 
     # Changes
 
-    def apply(self, trigger: Trigger, cidr: Cidr, container: str = "", **details: Unpack[_Details]) -> Entry:
+    def apply(
+        self, trigger: Trigger, cidr: Cidr, container: str = "", **details: Unpack[_Details]
+    ) -> AddressEntry:
         """Make a transition, and return the new entry."""
         state = self._next_state(trigger, Key(cidr.address, container))
         assert state is not None
-        entry = Entry(cidr, state, container, **details)
+        entry = AddressEntry(cidr, state, container, **details)
         before = self._entries.pop(entry.key, None)
         self._entries[entry.key] = entry
         self.touch(entry.key)
@@ -210,11 +212,11 @@ class AddressTable:
         for changed in self.trackers.values():
             changed.add(key)
 
-    def invalidate(self, entry: Entry) -> None:
+    def invalidate(self, entry: AddressEntry) -> None:
         """Note that the router's record may differ from the entry."""
         self._entries[entry.key] = replace(entry, is_synced=False, retry_at=-math.inf)
 
-    def retire(self, cidr: Cidr) -> Entry:
+    def retire(self, cidr: Cidr) -> AddressEntry:
         """Keep an address that Docker no longer uses if its container exists; otherwise release it."""
         last = next((last for last in self.list_container_addresses() if last.address == cidr.address), None)
         if last is None:

@@ -13,7 +13,7 @@ from time import monotonic
 from typing import Any, Final
 
 from weave_cli.attach.addresses.grants import AddressInUseError
-from weave_cli.attach.addresses.messages import Request
+from weave_cli.attach.addresses.messages import GrantRequest
 from weave_cli.attach.addresses.runner import AddressRunner
 from weave_cli.base.errors import RouterError, UsageError, WeaveError
 from weave_cli.base.names import EXPOSE_OWNER
@@ -98,7 +98,7 @@ class IpamDriver:
         request = protocol.parse_address_request(body)
         pool = request.pool
         if pool is None:
-            cidr = await self._request(Request(deadline=monotonic() + self._limit_s))
+            cidr = await self._request(GrantRequest(deadline=monotonic() + self._limit_s))
             return protocol.address_reply(cidr.address, cidr.prefix_len)
         if pool.is_ipv6:
             ipv4 = self._addresses.table.find_grant(request.container_name)  # Docker requests IPv4 first
@@ -161,7 +161,7 @@ class IpamDriver:
                 f" {pool.subnet}, which no container can have"
             )
         cidr = await self._request(
-            Request(
+            GrantRequest(
                 deadline=deadline,
                 subnet=pool.subnet,
                 ip_range=pool.ip_range,
@@ -173,7 +173,7 @@ class IpamDriver:
         )
         return cidr.address
 
-    async def _request(self, request: Request) -> Cidr:
+    async def _request(self, request: GrantRequest) -> Cidr:
         """Return the granted address, or raise an error that is worded for the user of `docker run`."""
         try:
             return await self._addresses.request(request)
@@ -187,7 +187,7 @@ class IpamDriver:
                 return request.required
             raise _explain_refusal(error, request.required) from None
 
-    async def _explain_timeout(self, request: Request) -> str:
+    async def _explain_timeout(self, request: GrantRequest) -> str:
         where = f" in {request.ip_range}" if request.ip_range else ""
         summary = f"no address{where} within {self._limit_s:.0f} s"
         wanted = Cidr(request.required.address, Cidr.BITS) if request.required else request.ip_range

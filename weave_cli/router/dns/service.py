@@ -10,7 +10,7 @@ from weave_cli.base.names import EXPOSE_OWNER, EXTERN_OWNER
 from weave_cli.host.devices.container_links import map_container_addresses
 from weave_cli.net.addresses import Address, Cidr
 from weave_cli.router.dns.records.replication import RecordReplicator
-from weave_cli.router.dns.registry.entries import Entry, is_in_domain
+from weave_cli.router.dns.registry.entries import NameEntry, is_in_domain
 from weave_cli.router.dns.registry.recovery import RecoveringNames
 from weave_cli.router.dns.registry.registry import NameRegistry
 from weave_cli.router.dns.registry.stored_names import PersistentName, PersistentNames
@@ -98,7 +98,7 @@ class NameRecordService:
         self._persistent.remove(hostname, container, address)
         self._pump()
 
-    def records(self) -> Sequence[Entry]:
+    def records(self) -> Sequence[NameEntry]:
         return self._registry.entries()
 
     def put_container(self, record: ContainerRecord) -> None:

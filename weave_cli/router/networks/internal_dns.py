@@ -52,7 +52,7 @@ class Sender(NamedTuple):
     port: int
 
 
-class Request(NamedTuple):
+class InternalQuery(NamedTuple):
     query: bytes
     client: Client
     sender: Sender
@@ -64,7 +64,7 @@ class Received(NamedTuple):
     """The frames to send at once, and the requests to respond to."""
 
     frames: Sequence[bytes] = ()
-    requests: Sequence[Request] = ()
+    requests: Sequence[InternalQuery] = ()
     is_sender_unknown: bool = False
     """The frame is worth trying again: a container may ask before the plugin has registered it."""
 
@@ -97,7 +97,7 @@ class InternalDnsHost:
         except struct.error:
             return Received()
 
-    def respond(self, request: Request, response: bytes | None) -> list[bytes]:
+    def respond(self, request: InternalQuery, response: bytes | None) -> list[bytes]:
         """Return the frames that carry a response. Pass None for a request that gets none."""
         if request.connection is not None:
             request.connection.respond(response)
@@ -136,7 +136,7 @@ class InternalDnsHost:
         sender = Sender(source, address, port)
         if protocol == _TCP_PROTOCOL:
             return self._receive_tcp(sender, client, _parse_segment(payload))
-        return Received(requests=[Request(payload[_UDP.size :], client, sender, None)])
+        return Received(requests=[InternalQuery(payload[_UDP.size :], client, sender, None)])
 
     def _receive_tcp(self, sender: Sender, client: Client, segment: Segment) -> Received:
         connection = self._connections.get(sender)
@@ -148,7 +148,7 @@ class InternalDnsHost:
             if not segment.data:  # such as the acknowledgement of our FIN
                 return Received()
             return Received(self._wrap_tcp(sender, [Segment(segment.acknowledged, 0, RST)]))
-        requests = [Request(query, client, sender, connection) for query in connection.receive(segment)]
+        requests = [InternalQuery(query, client, sender, connection) for query in connection.receive(segment)]
         return Received(self._flush(sender, connection), requests)
 
     def _accept(self, sender: Sender, syn: Segment) -> TcpConnection:

@@ -24,7 +24,7 @@ from weave_cli.router.dns.server.responses import DnsResponder
 from weave_cli.router.dns.server.upstream import Upstream
 from weave_cli.router.dns.subsystem import DnsSubsystem
 from weave_cli.router.networks.definitions import Definition, network_key, read_subnet
-from weave_cli.router.networks.internal_dns import ETHERTYPE_ARP, InternalDnsHost, Request
+from weave_cli.router.networks.internal_dns import ETHERTYPE_ARP, InternalDnsHost, InternalQuery
 
 log = logging.getLogger(__name__)
 
@@ -82,7 +82,7 @@ class _Listener:
             self._waiting += 1
             self._loop.call_later(_RETRY_S, self._retry, frame, retries - 1)
 
-    def _respond(self, request: Request, response: bytes | None) -> None:
+    def _respond(self, request: InternalQuery, response: bytes | None) -> None:
         self._send(self._host.respond(request, response))
 
     def _send(self, frames: Iterable[bytes]) -> None:

@@ -8,7 +8,7 @@ from typing import Any
 from tests.fakes.directory import FakeDirectory
 from weave_cli.base.names import PeerName, parse_peer_name
 from weave_cli.net.addresses import parse_address
-from weave_cli.router.dns.registry.entries import Entry
+from weave_cli.router.dns.registry.entries import NameEntry
 from weave_cli.router.dns.registry.gossip import NameGossip, decode_message, encode_message
 from weave_cli.router.dns.registry.registry import NameRegistry
 from weave_cli.router.mesh.gossip import GossipData
@@ -21,8 +21,8 @@ NOW = 1_700_000_000.5
 class FakeChannel:
     """Records what was sent."""
 
-    broadcasts: list[list[Entry]] = field(default_factory=list)
-    gossiped: list[list[Entry]] = field(default_factory=list)
+    broadcasts: list[list[NameEntry]] = field(default_factory=list)
+    gossiped: list[list[NameEntry]] = field(default_factory=list)
 
     def unicast(self, destination: PeerName, data: bytes) -> bool:
         raise AssertionError("the nameserver never unicasts")
@@ -43,12 +43,12 @@ class RegistryHarness:
     channel: FakeChannel
     registry: NameRegistry
 
-    def take(self) -> list[list[Entry]]:
+    def take(self) -> list[list[NameEntry]]:
         """Return and clear the recorded broadcasts."""
         taken, self.channel.broadcasts = self.channel.broadcasts, []
         return taken
 
-    def gossip(self, *entries: Entry, now: float = NOW) -> list[Entry] | None:
+    def gossip(self, *entries: NameEntry, now: float = NOW) -> list[NameEntry] | None:
         return entries_of(self.registry.on_gossip(encode_message(int(now), entries), now))
 
 
@@ -61,16 +61,16 @@ def make_harness(name: PeerName = US) -> RegistryHarness:
     return harness
 
 
-def entries_of(data: NameGossip | None) -> list[Entry] | None:
+def entries_of(data: NameGossip | None) -> list[NameEntry] | None:
     return None if data is None else sorted(data.entries.values(), key=lambda entry: entry.identity)
 
 
-def entry(name: str = "web", *, origin: PeerName = US, container: str = "c1", address: int = 1) -> Entry:
-    return Entry(container_id=container, origin=origin, address=address, hostname=f"{name}.weave.local.")
+def entry(name: str = "web", *, origin: PeerName = US, container: str = "c1", address: int = 1) -> NameEntry:
+    return NameEntry(container_id=container, origin=origin, address=address, hostname=f"{name}.weave.local.")
 
 
-def entry_of(fields: dict[str, Any]) -> Entry:
-    return Entry(
+def entry_of(fields: dict[str, Any]) -> NameEntry:
+    return NameEntry(
         container_id=fields["ContainerID"],
         origin=parse_peer_name(fields["Origin"]),
         address=parse_address(fields["Addr"]),

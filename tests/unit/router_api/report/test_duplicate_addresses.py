@@ -10,7 +10,7 @@ from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import EXTERN_OWNER, PeerName
 from weave_cli.net.addresses import parse_address
 from weave_cli.net.networks import list_uncoordinated_subnets
-from weave_cli.router.dns.registry.entries import Entry
+from weave_cli.router.dns.registry.entries import NameEntry
 from weave_cli.router.dns.registry.filters import without_ambiguous
 from weave_cli.router.peers.inquiry_messages import InquiryRequest, decode_message, encode_message
 from weave_cli.router_api.report.duplicate_addresses import read_users
@@ -51,9 +51,9 @@ def test_only_valid_responses_about_requested_addresses_count() -> None:
     assert key == "a" and "\x1b" not in host
 
 
-def entry(name: str, container: str, origin: PeerName) -> Entry:
+def entry(name: str, container: str, origin: PeerName) -> NameEntry:
     address = parse_address("172.18.0.2")
-    return Entry(hostname=name, container_id=container, origin=origin, address=address)
+    return NameEntry(hostname=name, container_id=container, origin=origin, address=address)
 
 
 @pytest.mark.parametrize(
@@ -68,7 +68,7 @@ def entry(name: str, container: str, origin: PeerName) -> Entry:
     ],
 )
 def test_name_does_not_resolve_to_another_container(
-    origin: PeerName, other: Entry, silent: tuple[PeerName, ...], is_answered: bool
+    origin: PeerName, other: NameEntry, silent: tuple[PeerName, ...], is_answered: bool
 ) -> None:
     entries = [entry("db.", "a" * 64, origin), other]
     named = [candidate for candidate in entries if candidate.hostname == "db."]

@@ -86,7 +86,7 @@ class Digest(GossipData):
         return _encode({"digest": [(origin, *_encode_stamp(stamp)) for origin, stamp in self.stamps.items()]})
 
 
-class Request(NamedTuple):
+class RecordRequest(NamedTuple):
     """Asks a host for its records, unless their state is `have`."""
 
     have: Stamp
@@ -105,7 +105,7 @@ def measure(record: ContainerRecord) -> int:
     return len(_encode(format_record(record)))
 
 
-def decode_message(data: bytes) -> Update | Digest | Request | None:
+def decode_message(data: bytes) -> Update | Digest | RecordRequest | None:
     """Decode a message about container records; None for a kind that a later release added.
 
     Raises RemoteProtocolError.
@@ -121,7 +121,7 @@ def decode_message(data: bytes) -> Update | Digest | Request | None:
     if "stamp" in fields:
         return _decode_update(fields)
     if "have" in fields:
-        return Request(_decode_stamp(fields["have"]))
+        return RecordRequest(_decode_stamp(fields["have"]))
     if "digest" in fields:
         rows = [_read_numbers(row, 3) for row in _read_list(fields["digest"], MAX_PEERS)]
         return Digest({PeerName(origin): Stamp(uid=uid, version=version) for origin, uid, version in rows})

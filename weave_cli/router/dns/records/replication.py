@@ -17,7 +17,7 @@ from weave_cli.router.dns.records.messages import (
     MAX_HOST_BYTES,
     MAX_RECORD_BYTES,
     Digest,
-    Request,
+    RecordRequest,
     Stamp,
     Update,
     decode_message,
@@ -159,7 +159,7 @@ class RecordReplicator(Gossiper):
         message = decode_message(data)
         if isinstance(message, Update):
             self._apply(source, message, now)
-        elif isinstance(message, Request):
+        elif isinstance(message, RecordRequest):
             response = self._make_confirmation() if message.have == self._stamp else self._get_snapshot()
             self.channel.unicast(source, response.encode(now))
 
@@ -281,7 +281,7 @@ class RecordReplicator(Gossiper):
         """Send a batch of the due requests; False if there are none."""
         due = list(islice((item for item in self._requests.items() if item[1].at <= now), _REQUESTS_PER_STEP))
         for origin, (_, attempts) in due:
-            self.channel.unicast(origin, Request(self._stamps.get(origin, Stamp(0, 0))).encode())
+            self.channel.unicast(origin, RecordRequest(self._stamps.get(origin, Stamp(0, 0))).encode())
             # Reinserted at the end, so that hosts that never respond do not delay the others.
             del self._requests[origin]
             if attempts < len(_RETRY_DELAYS_S):

@@ -8,7 +8,7 @@ from typing import Final, NamedTuple, TypeVar
 from weave_cli.base.names import PeerName
 from weave_cli.net.roles import Role
 from weave_cli.router.dns.records.table import Member, RecordTable, fold_relative
-from weave_cli.router.dns.registry.entries import Entry
+from weave_cli.router.dns.registry.entries import NameEntry
 from weave_cli.router.dns.registry.recovery import RecoveringNames
 from weave_cli.router.dns.registry.registry import NameRegistry
 from weave_cli.router.dns.registry.resolution import Client, Question, Resolution
@@ -137,7 +137,7 @@ class NameResolver:
 
     # Explicit names
 
-    def _find_wildcard(self, name: str) -> Sequence[Entry]:
+    def _find_wildcard(self, name: str) -> Sequence[NameEntry]:
         """The wildcard of the closest ancestor that has one, unless a closer ancestor exists (RFC 4592)."""
         for _, ancestor in _split(fold_relative(name)):
             if entries := self._names.find(f"*.{ancestor}."):
@@ -146,14 +146,14 @@ class NameResolver:
                 break
         return ()
 
-    def _find_endpoints(self, entry: Entry) -> list[EndpointRecord]:
+    def _find_endpoints(self, entry: NameEntry) -> list[EndpointRecord]:
         record = self._records.find_record(entry.origin, entry.container_id)
         return [e for e in record.endpoints if entry.address in e.addresses] if record else []
 
-    def _is_spoke(self, entry: Entry) -> bool:
+    def _is_spoke(self, entry: NameEntry) -> bool:
         return any(endpoint.role is Role.SPOKE for endpoint in self._find_endpoints(entry))
 
-    def _is_visible(self, entry: Entry, name: str, question: Question, client: _LazyClient) -> bool:
+    def _is_visible(self, entry: NameEntry, name: str, question: Question, client: _LazyClient) -> bool:
         """Whether an explicit name's entry should be returned to this client.
 
         False for another project's `db`: the client cannot reach it, and has or had a `db` of its own.
@@ -174,14 +174,16 @@ class NameResolver:
             return any(entry.address in subnet.network for subnet in networks.client.subnets)
         return any(map(networks.can_reach, targets)) or not any(map(networks.is_on, owners))
 
-    def _choose_entries(self, entries: Sequence[Entry], question: Question, client: _LazyClient) -> list[int]:
+    def _choose_entries(
+        self, entries: Sequence[NameEntry], question: Question, client: _LazyClient
+    ) -> list[int]:
         if len(entries) > 1:
             is_shared = sum(question.wants(entry.address) for entry in entries) > 1
             subnets = client.get().client.subnets if is_shared else ()
             entries = _prefer(self._registry.select(entries, subnets), self._is_serving)
         return [entry.address for entry in entries if question.wants(entry.address)]
 
-    def _is_serving(self, entry: Entry) -> bool:
+    def _is_serving(self, entry: NameEntry) -> bool:
         record = self._records.find_record(entry.origin, entry.container_id)
         return record is None or record.health.is_serving
 
@@ -246,7 +248,7 @@ class NameResolver:
             if not self._is_ambiguous(member.stored.origin, member.endpoint, named)
         ]
 
-    def _without_ambiguous_entries(self, entries: Sequence[Entry]) -> Sequence[Entry]:
+    def _without_ambiguous_entries(self, entries: Sequence[NameEntry]) -> Sequence[NameEntry]:
         """The registry drops these too, but only if the address's other user has an explicit name."""
         named = {entry.container_id for entry in entries}
         return [

@@ -27,7 +27,7 @@ _HOSTNAME_VERSION: Final = 63
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Entry:
+class NameEntry:
     """One address of a name, as announced by its origin. `version` and `tombstone` are its state.
 
     The version also encodes whether the name is the container's own hostname, because Go routers and older
@@ -66,13 +66,13 @@ class Entry:
         """Whether this is the container's own hostname rather than an alias."""
         return self.is_alive and self.version % _VERSIONS_PER_HOSTNAME == _HOSTNAME_VERSION
 
-    def is_superseded_by(self, other: Entry) -> bool:
+    def is_superseded_by(self, other: NameEntry) -> bool:
         """Whether `other`, which has the same identity, is newer. At equal versions a removal wins."""
         if other.version != self.version:
             return other.version > self.version
         return other.tombstone > self.tombstone
 
-    def revived(self, *, is_hostname: bool = False) -> Entry:
+    def revived(self, *, is_hostname: bool = False) -> NameEntry:
         """Return the entry in a live state that supersedes its tombstone; unchanged if it is already live.
 
         `is_hostname` also marks it as the container's own hostname.
@@ -81,11 +81,11 @@ class Entry:
             return self
         return replace(self, tombstone=0, version=_next_version(self.version, is_hostname=is_hostname))
 
-    def tombstoned(self, now: float) -> Entry:
+    def tombstoned(self, now: float) -> NameEntry:
         """Return a tombstone that supersedes this state."""
         return replace(self, tombstone=int(now), version=_next_version(self.version))
 
-    def superseding(self, claimed: Entry) -> Entry:
+    def superseding(self, claimed: NameEntry) -> NameEntry:
         """Return this state with a version that supersedes `claimed`, the state that other peers hold."""
         return replace(self, version=_next_version(claimed.version, is_hostname=self.is_hostname))
 
@@ -100,9 +100,9 @@ def _next_version(version: int, *, is_hostname: bool = False) -> int:
     return min(later, _MAX_VERSION)
 
 
-def merge_entries(*sets: Iterable[Entry]) -> dict[Identity, Entry]:
+def merge_entries(*sets: Iterable[NameEntry]) -> dict[Identity, NameEntry]:
     """The newest state of every identity in any of the collections."""
-    merged: dict[Identity, Entry] = {}
+    merged: dict[Identity, NameEntry] = {}
     for entries in sets:
         for entry in entries:
             known = merged.get(entry.identity)
@@ -111,13 +111,13 @@ def merge_entries(*sets: Iterable[Entry]) -> dict[Identity, Entry]:
     return merged
 
 
-def without_case_duplicates(entries: Iterable[Entry]) -> list[Entry]:
+def without_case_duplicates(entries: Iterable[NameEntry]) -> list[NameEntry]:
     """Of entries that differ only in the hostname's letter case, keep one: a live one, else the first.
 
     Go routers sort the others into the wrong place, later duplicate them, and crash. No name is lost, as
     lookups ignore case.
     """
-    chosen: dict[Identity, Entry] = {}
+    chosen: dict[Identity, NameEntry] = {}
     for entry in entries:
         caseless = (entry.container_id, entry.origin, entry.address, fold_name(entry.hostname))
         duplicate = chosen.get(caseless)
@@ -126,13 +126,13 @@ def without_case_duplicates(entries: Iterable[Entry]) -> list[Entry]:
     return list(chosen.values())
 
 
-def _preference(entry: Entry) -> tuple[bool, str]:
+def _preference(entry: NameEntry) -> tuple[bool, str]:
     return (not entry.is_alive, entry.hostname)
 
 
 def find_matching(
-    entries: Iterable[Entry], hostname: str | None, container: str | None, address: int | None
-) -> list[Entry]:
+    entries: Iterable[NameEntry], hostname: str | None, container: str | None, address: int | None
+) -> list[NameEntry]:
     """Entries that match all filters. None matches everything; IPv4 also matches its derived IPv6."""
     wanted = None if hostname is None else fold_name(hostname.removesuffix(".") + ".")
     return [
@@ -144,7 +144,7 @@ def find_matching(
     ]
 
 
-def find_newer(known: Mapping[Identity, Entry], incoming: Iterable[Entry]) -> list[Entry]:
+def find_newer(known: Mapping[Identity, NameEntry], incoming: Iterable[NameEntry]) -> list[NameEntry]:
     """The incoming entries that `known` lacks or has in an older state."""
     return [
         entry
@@ -153,9 +153,9 @@ def find_newer(known: Mapping[Identity, Entry], incoming: Iterable[Entry]) -> li
     ]
 
 
-def split_families(entries: Iterable[Entry]) -> tuple[list[Entry], list[Entry]]:
+def split_families(entries: Iterable[NameEntry]) -> tuple[list[NameEntry], list[NameEntry]]:
     """Return (IPv4 entries, IPv6 entries)."""
-    families: tuple[list[Entry], list[Entry]] = ([], [])
+    families: tuple[list[NameEntry], list[NameEntry]] = ([], [])
     for entry in entries:
         families[is_address6(entry.address)].append(entry)
     return families
@@ -173,12 +173,12 @@ def is_in_domain(name: str, domain: str) -> bool:
     return folded == suffix or folded.endswith("." + suffix)
 
 
-def storage_order(entry: Entry) -> tuple[str, PeerName, str, int, str]:
+def storage_order(entry: NameEntry) -> tuple[str, PeerName, str, int, str]:
     """Sort key for storage and status pages; letter case only breaks ties."""
     return (fold_name(entry.hostname), entry.origin, entry.container_id, entry.address, entry.hostname)
 
 
-def wire_order(entry: Entry) -> tuple[str, PeerName, str, int]:
+def wire_order(entry: NameEntry) -> tuple[str, PeerName, str, int]:
     """Sort key within a message."""
     return (entry.hostname, entry.origin, entry.container_id, entry.address)
 
@@ -196,29 +196,29 @@ class EntryIndex:
     """
 
     def __init__(self) -> None:
-        self._live: dict[str | int, tuple[Entry, ...]] = {}
+        self._live: dict[str | int, tuple[NameEntry, ...]] = {}
         #: The number of live names below each name.
         self._descendants: dict[str, int] = {}
 
     def has_descendants(self, name: str) -> bool:
         return fold_name(name) in self._descendants
 
-    def find_name(self, name: str) -> tuple[Entry, ...]:
+    def find_name(self, name: str) -> tuple[NameEntry, ...]:
         return self._live.get(fold_name(name), ())
 
-    def find_address(self, address: int) -> tuple[Entry, ...]:
+    def find_address(self, address: int) -> tuple[NameEntry, ...]:
         return self._live.get(address, ())
 
-    def update(self, changed: Iterable[Entry]) -> None:
+    def update(self, changed: Iterable[NameEntry]) -> None:
         """Apply new states: add live entries and drop tombstoned ones."""
         self._replace(changed, lambda entry: entry.is_alive)
 
-    def discard(self, removed: Iterable[Entry]) -> None:
+    def discard(self, removed: Iterable[NameEntry]) -> None:
         """Drop entries, whatever their state."""
         self._replace(removed, lambda entry: False)
 
-    def _replace(self, changed: Iterable[Entry], is_kept: Callable[[Entry], bool]) -> None:
-        by_key: dict[str | int, dict[Identity, Entry]] = {}
+    def _replace(self, changed: Iterable[NameEntry], is_kept: Callable[[NameEntry], bool]) -> None:
+        by_key: dict[str | int, dict[Identity, NameEntry]] = {}
         for entry in changed:
             by_key.setdefault(fold_name(entry.hostname), {})[entry.identity] = entry
             by_key.setdefault(entry.address, {})[entry.identity] = entry

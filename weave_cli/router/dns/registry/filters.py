@@ -8,7 +8,7 @@ from typing import Final
 
 from weave_cli.base.names import EXTERN_OWNER, PeerName
 from weave_cli.net.addresses import Cidr
-from weave_cli.router.dns.registry.entries import Entry
+from weave_cli.router.dns.registry.entries import NameEntry
 
 #: The subnets of a client's interfaces, without host bits; empty for an unknown client.
 Subnets = tuple[Cidr, ...]
@@ -17,18 +17,18 @@ _CONTAINER_ID: Final = re.compile(r"[0-9a-f]{64}")
 
 
 def without_ambiguous(
-    entries: Sequence[Entry],
-    find_address: Callable[[int], Sequence[Entry]],
+    entries: Sequence[NameEntry],
+    find_address: Callable[[int], Sequence[NameEntry]],
     us: PeerName,
     silent: Collection[PeerName],
-) -> Sequence[Entry]:
+) -> Sequence[NameEntry]:
     """Drop remote entries whose address is also used, on another host, by a container without this name.
 
     `entries` are all entries of one name, and `find_address` returns all entries with an address.
     Containers of `silent` peers do not count, as they may have been replaced.
     """
 
-    def is_ambiguous(entry: Entry) -> bool:
+    def is_ambiguous(entry: NameEntry) -> bool:
         return entry.origin != us and any(
             other.origin != entry.origin
             and other.origin not in silent
@@ -42,8 +42,8 @@ def without_ambiguous(
 
 
 def without_unreachable(
-    entries: Sequence[Entry], subnets: Subnets, *, local: Collection[Cidr], isolated: Collection[Cidr]
-) -> Sequence[Entry]:
+    entries: Sequence[NameEntry], subnets: Subnets, *, local: Collection[Cidr], isolated: Collection[Cidr]
+) -> Sequence[NameEntry]:
     """Keep the entries on the client's networks, and external addresses, which are reached by a gateway.
 
     If no entry is on one of the client's networks, keep all: there may be a route that we do not know of.
@@ -53,7 +53,7 @@ def without_unreachable(
     """
     shared = [subnet for subnet in subnets if subnet not in local]
 
-    def is_direct(entry: Entry) -> bool:
+    def is_direct(entry: NameEntry) -> bool:
         if entry.local_subnet is not None:
             return entry.local_subnet in subnets
         containing = [subnet for subnet in (*shared, *isolated) if entry.address in subnet.network]
@@ -65,6 +65,6 @@ def without_unreachable(
     return [entry for entry, direct in classified if direct or entry.container_id == EXTERN_OWNER]
 
 
-def without_silent(entries: Iterable[Entry], silent: Container[PeerName]) -> list[Entry]:
+def without_silent(entries: Iterable[NameEntry], silent: Container[PeerName]) -> list[NameEntry]:
     """Drop the container and host addresses of unresponsive peers, but keep their external addresses."""
     return [entry for entry in entries if entry.container_id == EXTERN_OWNER or entry.origin not in silent]

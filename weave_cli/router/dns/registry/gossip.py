@@ -11,8 +11,8 @@ from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import is_address6
 from weave_cli.router.dns.registry.entries import (
-    Entry,
     Identity,
+    NameEntry,
     merge_entries,
     wire_order,
     without_case_duplicates,
@@ -35,7 +35,7 @@ class NameGossip(GossipData):
     """
 
     def __init__(
-        self, entries: Iterable[Entry], timestamp: int | None = None, *, to_unix: ToUnix = same_time
+        self, entries: Iterable[NameEntry], timestamp: int | None = None, *, to_unix: ToUnix = same_time
     ) -> None:
         self._to_unix = to_unix
         self.entries = merge_entries(entries)
@@ -71,9 +71,9 @@ class NameGossip(GossipData):
         return encode_message(timestamp, without_case_duplicates(self.entries.values()))
 
 
-def _split_entries(entries: Iterable[Entry]) -> Iterator[list[Entry]]:
+def _split_entries(entries: Iterable[NameEntry]) -> Iterator[list[NameEntry]]:
     """Yield lists that each fit in a message. Entries that differ only in case are combined first."""
-    part: list[Entry] = []
+    part: list[NameEntry] = []
     space = _PART_BYTES
     for entry in without_case_duplicates(entries):
         if part and _max_size(entry) > space:
@@ -85,7 +85,7 @@ def _split_entries(entries: Iterable[Entry]) -> Iterator[list[Entry]]:
     yield part
 
 
-def _max_size(entry: Entry) -> int:
+def _max_size(entry: NameEntry) -> int:
     """Upper bound for the size of the entry in a message."""
     texts = entry.container_id + entry.hostname
     return _ENTRY_BYTES + len(texts.encode("utf-8", "surrogateescape"))
@@ -109,7 +109,7 @@ _MESSAGE6: Final = StructOf("GossipData6", (("Timestamp", INT), ("Entries", Slic
 _HALF: Final = 1 << 64
 
 
-def encode_message(timestamp: int, entries: Iterable[Entry]) -> bytes:
+def encode_message(timestamp: int, entries: Iterable[NameEntry]) -> bytes:
     """Encode a message. The entries must have distinct identities and the same address family."""
     fields = [
         {
@@ -127,7 +127,7 @@ def encode_message(timestamp: int, entries: Iterable[Entry]) -> bytes:
     return encode_stream((kind, {"Timestamp": timestamp, "Entries": fields}))
 
 
-def decode_message(data: bytes, *, ipv6: bool = False) -> tuple[int, Sequence[Entry]]:
+def decode_message(data: bytes, *, ipv6: bool = False) -> tuple[int, Sequence[NameEntry]]:
     """Return the sender's Unix time and the entries. Raises RemoteProtocolError if malformed."""
     (message,) = decode_stream(data, _MESSAGE6 if ipv6 else _MESSAGE)
     return message["Timestamp"], [_entry_of(fields) for fields in message["Entries"]]
@@ -166,11 +166,11 @@ def _find_timestamp(data: bytes) -> slice | None:
     return None if field != 1 or number & 1 else slice(at, end)
 
 
-def _entry_of(fields: dict[str, Any]) -> Entry:
+def _entry_of(fields: dict[str, Any]) -> NameEntry:
     address = fields.get("Prefix", 0) * _HALF + fields["Addr"]
     if not (is_address6(address) if "Prefix" in fields else address < 1 << 32):
         raise RemoteProtocolError(f"name record with invalid address {address}")
-    return Entry(
+    return NameEntry(
         container_id=fields["ContainerID"],
         origin=PeerName(fields["Origin"]),
         address=address,
@@ -228,10 +228,10 @@ class PendingEntries:
 
     def __init__(self) -> None:
         self.check_at: float | None = None
-        self._entries: dict[Identity, Entry] = {}
+        self._entries: dict[Identity, NameEntry] = {}
         self._until = 0.0
 
-    def keep(self, entries: Iterable[Entry], now: float, *, for_s: float = PENDING_S) -> None:
+    def keep(self, entries: Iterable[NameEntry], now: float, *, for_s: float = PENDING_S) -> None:
         """Hold entries for at least this long, each in its newest state."""
         for entry in entries:
             known = self._entries.get(entry.identity)
@@ -243,7 +243,7 @@ class PendingEntries:
             if self.check_at is None:
                 self.check_at = now + _PENDING_POLL_S
 
-    def take(self, is_known: Callable[[PeerName], bool], now: float) -> list[Entry]:
+    def take(self, is_known: Callable[[PeerName], bool], now: float) -> list[NameEntry]:
         """Remove and return the entries whose origin is now known; the others stay until they expire."""
         ready = [entry for entry in self._entries.values() if is_known(entry.origin)]
         for entry in ready:

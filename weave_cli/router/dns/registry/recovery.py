@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Final
 
 from weave_cli.net.ipv6 import find_ipv4
-from weave_cli.router.dns.registry.entries import Entry, Identity, fold_name
+from weave_cli.router.dns.registry.entries import Identity, NameEntry, fold_name
 from weave_cli.router.dns.registry.registry import NameRegistry
 
 #: Seconds after which a name that has not returned is considered gone.
@@ -88,13 +88,13 @@ class RecoveringNames:
             and wanted in (None, fold_name(identity[3]))
         }
 
-    def find(self, name: str) -> Sequence[Entry]:
+    def find(self, name: str) -> Sequence[NameEntry]:
         result = self._registry.find(name)
         if result or self.is_complete():
             return result
         former = self._without_known(self._by_name.get(fold_name(name), ()))
         return [
-            Entry(container_id=container, origin=origin, address=address, hostname=hostname)
+            NameEntry(container_id=container, origin=origin, address=address, hostname=hostname)
             for container, origin, address, hostname in former
         ]
 

@@ -13,8 +13,8 @@ from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import Cidr
 from weave_cli.router.dns.registry.entries import (
-    Entry,
     Identity,
+    NameEntry,
     find_newer,
     is_in_domain,
     merge_entries,
@@ -55,8 +55,8 @@ class _Received(NamedTuple):
     """A received message: its entries from known peers, and those among them that were new."""
 
     timestamp: int
-    entries: list[Entry]
-    new_entries: list[Entry]
+    entries: list[NameEntry]
+    new_entries: list[NameEntry]
     has_pending: bool
 
 
@@ -110,7 +110,7 @@ class NameRegistry(NameTable, Gossiper):
             return
         if local_subnet is not None:
             self._make_local(container, address, local_subnet, now)
-        new_entry = Entry(
+        new_entry = NameEntry(
             container_id=container,
             origin=self._us,
             address=address,
@@ -147,7 +147,7 @@ class NameRegistry(NameTable, Gossiper):
             new_entry = replace(entry, version=0, local_subnet=subnet)
             self._local.add(new_entry.revived(is_hostname=entry.is_hostname))
 
-    def _tombstone(self, entries: Iterable[Entry], now: float) -> None:
+    def _tombstone(self, entries: Iterable[NameEntry], now: float) -> None:
         tombstones = [entry.tombstoned(self._to_unix(now)) for entry in entries]
         _log.debug("removing %s", tombstones)
         self._store(tombstones, now)
@@ -222,8 +222,8 @@ class NameRegistry(NameTable, Gossiper):
         timestamp, sent = decode_message(data, ipv6=ipv6)
         _check_clock(timestamp, self._to_unix(now))
         origins = {origin for origin in {e.origin for e in sent} if self._directory.is_known(origin)}
-        received: list[Entry] = []
-        corrected: list[Entry] = []
+        received: list[NameEntry] = []
+        corrected: list[NameEntry] = []
         for entry in merge_entries(e for e in sent if e.origin in origins).values():
             entry_state = self._correct(entry, now) if entry.origin == self._us else entry
             received.append(entry_state)
@@ -235,7 +235,7 @@ class NameRegistry(NameTable, Gossiper):
         self._pending.keep(pending, now)
         return _Received(timestamp, received, new_entries, has_pending=bool(pending))
 
-    def _merge(self, received: Iterable[Entry], now: float) -> list[Entry]:
+    def _merge(self, received: Iterable[NameEntry], now: float) -> list[NameEntry]:
         """Store and return the entries that are new."""
         new_entries = [
             entry for entry in find_newer(self._entries, received) if not self._is_swept(entry, now)
@@ -259,7 +259,7 @@ class NameRegistry(NameTable, Gossiper):
             if entries:
                 gossiper.channel.gossip(NameGossip(entries, to_unix=self._to_unix))
 
-    def _correct(self, claimed: Entry, now: float) -> Entry:
+    def _correct(self, claimed: NameEntry, now: float) -> NameEntry:
         """Return another peer's state of one of our entries, corrected if it is wrong.
 
         A wrong state comes from a previous run. An echo of our own state is returned unchanged.
@@ -271,7 +271,7 @@ class NameRegistry(NameTable, Gossiper):
         is_different = claimed.version == ours.version and claimed.tombstone != ours.tombstone
         return ours.superseding(claimed) if is_newer or is_different else claimed
 
-    def _is_swept(self, entry: Entry, now: float) -> bool:
+    def _is_swept(self, entry: NameEntry, now: float) -> bool:
         """Whether this is a tombstone that we have deleted, or would delete.
 
         Peers sweep at different times. If they accepted each other's old tombstones, none would ever
@@ -279,12 +279,12 @@ class NameRegistry(NameTable, Gossiper):
         """
         return entry.identity not in self._entries and _is_expired(entry, self._to_unix(now))
 
-    def _store(self, entries: Collection[Entry], now: float) -> None:
+    def _store(self, entries: Collection[NameEntry], now: float) -> None:
         self._put(entries)
         if self._sweep_at is None and not all(entry.is_alive for entry in entries):
             self._sweep_at = now + TOMBSTONE_LIFE_S
 
-    def _announce(self, changed: Collection[Entry], now: float) -> None:
+    def _announce(self, changed: Collection[NameEntry], now: float) -> None:
         """Announce changes of our own entries, now and again shortly after."""
         if changed:
             self._broadcast(changed)
@@ -292,7 +292,7 @@ class NameRegistry(NameTable, Gossiper):
             if self._repeat_at is None:
                 self._repeat_at = now + REPEAT_AFTER_S
 
-    def _broadcast(self, entries: Collection[Entry]) -> None:
+    def _broadcast(self, entries: Collection[NameEntry]) -> None:
         for gossiper, family in zip((self, self.ipv6), split_families(entries), strict=True):
             if family:
                 gossiper.channel.broadcast(NameGossip(family, to_unix=self._to_unix))
@@ -319,5 +319,5 @@ def _check_clock(timestamp: int, unix_time: float) -> None:
         raise PeerRejectedError(Failure.clock_skew(skew_s))
 
 
-def _is_expired(entry: Entry, unix_time: float) -> bool:
+def _is_expired(entry: NameEntry, unix_time: float) -> bool:
     return not entry.is_alive and entry.tombstone < unix_time - TOMBSTONE_LIFE_S

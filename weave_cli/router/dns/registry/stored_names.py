@@ -19,7 +19,7 @@ from weave_cli.base.names import EXPOSE_OWNER, EXTERN_OWNER, PeerName
 from weave_cli.host.system.identity import read_boot_id
 from weave_cli.net.addresses import Cidr, parse_any_cidr
 from weave_cli.net.ipv6 import find_ipv4
-from weave_cli.router.dns.registry.entries import Entry, Identity, fold_name
+from weave_cli.router.dns.registry.entries import Identity, NameEntry, fold_name
 from weave_cli.router.store.database import Store
 
 log = logging.getLogger(__name__)
@@ -176,7 +176,7 @@ def take_name_snapshot(store: Store, now: float) -> list[Identity] | None:
 
 
 def save_name_snapshot(
-    store: Store, entries: Iterable[Entry], now: float, missing: Iterable[Identity] = ()
+    store: Store, entries: Iterable[NameEntry], now: float, missing: Iterable[Identity] = ()
 ) -> None:
     """Save a snapshot. `missing` are names from the previous snapshot that have not returned yet.
 

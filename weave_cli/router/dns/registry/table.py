@@ -10,9 +10,9 @@ from collections.abc import Collection, Iterable, Sequence
 from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import Cidr
 from weave_cli.router.dns.registry.entries import (
-    Entry,
     EntryIndex,
     Identity,
+    NameEntry,
     find_matching,
     split_families,
     storage_order,
@@ -34,10 +34,10 @@ class LocalNames:
 
     def __init__(self) -> None:
         self.index = EntryIndex()
-        self._entries: dict[Identity, Entry] = {}
+        self._entries: dict[Identity, NameEntry] = {}
         self._subnets: dict[tuple[str, int], Cidr] = {}
 
-    def entries(self) -> list[Entry]:
+    def entries(self) -> list[NameEntry]:
         return list(self._entries.values())
 
     def has_entry(self, identity: Identity) -> bool:
@@ -51,7 +51,7 @@ class LocalNames:
         """The subnet of an address on a local network; None for other addresses."""
         return self._subnets.get((container, address))
 
-    def add(self, entry: Entry) -> None:
+    def add(self, entry: NameEntry) -> None:
         """Add an entry that has a `local_subnet`. Of names that differ only in case, the first is kept."""
         assert entry.local_subnet is not None
         self._subnets[entry.container_id, entry.address] = entry.local_subnet
@@ -85,7 +85,7 @@ class NameTable:
         #: Change counter. It is incremented after the change, so a reader that checks it before a lookup
         #: never mistakes old data for current.
         self.generation = 0
-        self._entries: dict[Identity, Entry] = {}
+        self._entries: dict[Identity, NameEntry] = {}
         #: The subnets of isolated networks that span all hosts.
         self._isolated_subnets: tuple[Cidr, ...] = ()
         self._index = EntryIndex()
@@ -95,11 +95,11 @@ class NameTable:
         #: The peers that are currently unresponsive.
         self.silent: frozenset[PeerName] = frozenset()
 
-    def entries(self) -> list[Entry]:
+    def entries(self) -> list[NameEntry]:
         """All entries, including tombstones, in storage order."""
         return sorted([*self._entries.values(), *self._local.entries()], key=storage_order)
 
-    def find(self, name: str) -> Sequence[Entry]:
+    def find(self, name: str) -> Sequence[NameEntry]:
         """The live entries of an absolute name, ignoring case."""
         matches = (*self._index.find_name(name), *self._local.index.find_name(name))
         return without_ambiguous(matches, self._find_address_owners, self._us, self.silent)
@@ -108,12 +108,12 @@ class NameTable:
         """Whether there are live entries below an absolute name."""
         return self._index.has_descendants(name) or self._local.index.has_descendants(name)
 
-    def select(self, entries: Sequence[Entry], subnets: Subnets) -> list[Entry]:
+    def select(self, entries: Sequence[NameEntry], subnets: Subnets) -> list[NameEntry]:
         """Omit entries that the client cannot reach or that are on unresponsive peers, if there are others.
 
         `subnets` are those of the client's interfaces; empty if unknown.
         """
-        families: Sequence[Sequence[Entry]] = split_families(entries)
+        families: Sequence[Sequence[NameEntry]] = split_families(entries)
         if subnets:
             # A local network may use the same subnet as the automatic one. It is then impossible to know
             # which of the two the client is on.
@@ -124,7 +124,7 @@ class NameTable:
             ]
         return [entry for family in families for entry in without_silent(family, self.silent) or family]
 
-    def _find_address_owners(self, address: int) -> Sequence[Entry]:
+    def _find_address_owners(self, address: int) -> Sequence[NameEntry]:
         """Return the entries that compete for an address.
 
         A local network may reuse addresses of the automatic network without a conflict.
@@ -166,11 +166,11 @@ class NameTable:
             self._isolated_subnets = wanted
             self.generation += 1
 
-    def _find_ours(self, hostname: str | None, container: str | None, address: int | None) -> list[Entry]:
+    def _find_ours(self, hostname: str | None, container: str | None, address: int | None) -> list[NameEntry]:
         matches = find_matching(self._entries.values(), hostname, container, address)
         return [entry for entry in matches if entry.origin == self._us and entry.is_alive]
 
-    def _find_same(self, new_entry: Entry) -> Entry | None:
+    def _find_same(self, new_entry: NameEntry) -> NameEntry | None:
         """Our entry with the same identity, ignoring the letter case of the hostname.
 
         Two entries that differ only in case crash Go routers, so the first spelling is kept.
@@ -181,7 +181,7 @@ class NameTable:
         identity = self._ours.get(new_entry.caseless)
         return None if identity is None else self._entries[identity]
 
-    def _put(self, changed: Iterable[Entry]) -> None:
+    def _put(self, changed: Iterable[NameEntry]) -> None:
         changed = [entry for entry in changed if self._entries.get(entry.identity) != entry]
         if not changed:
             return
@@ -192,7 +192,7 @@ class NameTable:
         self._index.update(changed)
         self.generation += 1
 
-    def _delete(self, removed: Collection[Entry]) -> None:
+    def _delete(self, removed: Collection[NameEntry]) -> None:
         if not removed:
             return
         for entry in removed:

@@ -11,7 +11,14 @@ from tests.fakes.records import FakeTopology, make_record
 from weave_cli.base.errors import RemoteProtocolError, UsageError
 from weave_cli.base.names import PeerName
 from weave_cli.router.dns.records import replication
-from weave_cli.router.dns.records.messages import Digest, Request, Stamp, Update, decode_message, measure
+from weave_cli.router.dns.records.messages import (
+    Digest,
+    RecordRequest,
+    Stamp,
+    Update,
+    decode_message,
+    measure,
+)
 from weave_cli.router.dns.records.replication import RecordReplicator
 from weave_cli.router.dns.records.snapshot import save_record_snapshot, take_record_snapshot
 from weave_cli.router.dns.registry.recovery import RECOVERY_S
@@ -24,7 +31,7 @@ class Host(NullChannel):
     """A replicator that has its peer's record `db` in version 1, and the unicasts that it sends."""
 
     def __init__(self, *, is_synced: bool = True) -> None:
-        self.sent: list[Update | Digest | Request | None] = []
+        self.sent: list[Update | Digest | RecordRequest | None] = []
         self.records = RecordReplicator(US, FakeTopology({US: 1, THEM: 2}))
         self.records.channel = self
         self.records.on_wake(0)
@@ -52,7 +59,7 @@ def test_missed_change_is_requested_a_limited_number_of_times(by_digest: bool) -
         host.receive(Update(Stamp(2, 3), 2, {"db": None}))
     while (wake := host.records.next_wake()) is not None:
         host.records.on_wake(wake)
-    assert host.sent == [Request(Stamp(2, 1))] * 5 and host.list_ids() == ["db"]
+    assert host.sent == [RecordRequest(Stamp(2, 1))] * 5 and host.list_ids() == ["db"]
 
 
 def test_late_updates_and_those_of_another_run_are_ignored() -> None:

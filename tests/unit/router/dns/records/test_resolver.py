@@ -16,7 +16,7 @@ from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import parse_address, parse_cidr
 from weave_cli.router.dns.records.messages import shared_part
 from weave_cli.router.dns.records.table import MAX_FORMER_NAMES, RecordTable, StoredRecord
-from weave_cli.router.dns.registry.entries import Entry
+from weave_cli.router.dns.registry.entries import NameEntry
 from weave_cli.router.dns.registry.resolution import UNKNOWN_CLIENT, Client
 from weave_cli.router.dns.server.responses import DnsResponder, PreparedResponses, Unanswered
 from weave_cli.router_api.container_records import ContainerRecord, Health
@@ -43,7 +43,7 @@ class Names:
         if explicit:
             address, hostname = record.endpoints[0].addresses[0], f"{explicit}.weave.local."
             self.harness.gossip(
-                Entry(container_id=record.id, origin=origin, address=address, hostname=hostname)
+                NameEntry(container_id=record.id, origin=origin, address=address, hostname=hostname)
             )
 
     def prepare(self, client: Client, name: str, kind: str = "A") -> PreparedResponses | Unanswered:

@@ -8,9 +8,9 @@ from hypothesis import strategies as st
 
 from weave_cli.base.names import PeerName
 from weave_cli.router.dns.registry.entries import (
-    Entry,
     EntryIndex,
     Identity,
+    NameEntry,
     find_newer,
     is_in_domain,
     merge_entries,
@@ -19,7 +19,7 @@ from weave_cli.router.dns.registry.entries import (
 
 #: Few identities and states, so that they often collide.
 _ENTRY = st.builds(
-    Entry,
+    NameEntry,
     container_id=st.sampled_from(["c1", "c2"]),
     origin=st.sampled_from([PeerName(1), PeerName(2)]),
     address=st.just(7),
@@ -33,7 +33,7 @@ _ENTRIES = st.lists(_ENTRY, max_size=8)
 @given(_ENTRIES, _ENTRIES, _ENTRIES)
 @settings(max_examples=200, deadline=None)
 def test_merge_is_commutative_associative_and_idempotent(
-    first: list[Entry], second: list[Entry], third: list[Entry]
+    first: list[NameEntry], second: list[NameEntry], third: list[NameEntry]
 ) -> None:
     both = merge_entries(first, second)
     assert both == merge_entries(second, first)
@@ -43,15 +43,17 @@ def test_merge_is_commutative_associative_and_idempotent(
 
 @given(_ENTRIES, _ENTRIES)
 @settings(max_examples=200, deadline=None)
-def test_find_newer_returns_exactly_what_changes_the_union(known: list[Entry], incoming: list[Entry]) -> None:
-    before: Mapping[Identity, Entry] = merge_entries(known)
+def test_find_newer_returns_exactly_what_changes_the_union(
+    known: list[NameEntry], incoming: list[NameEntry]
+) -> None:
+    before: Mapping[Identity, NameEntry] = merge_entries(known)
     after = merge_entries(known, incoming)
     newer = merge_entries(find_newer(before, incoming))
     assert newer == {identity: entry for identity, entry in after.items() if before.get(identity) != entry}
 
 
 def test_later_states_supersede_earlier_ones() -> None:
-    alive = Entry(container_id="c", origin=PeerName(1), address=1, hostname="a.")
+    alive = NameEntry(container_id="c", origin=PeerName(1), address=1, hostname="a.")
     tombstone = alive.tombstoned(100.7)
     assert (tombstone.tombstone, tombstone.version) == (100, 1)
     revived = tombstone.revived()
@@ -63,7 +65,7 @@ def test_later_states_supersede_earlier_ones() -> None:
 
 def test_maximum_version_is_never_exceeded() -> None:
     highest = (1 << 63) - 1
-    entry = Entry(container_id="c", origin=PeerName(1), address=1, hostname="a.", version=highest)
+    entry = NameEntry(container_id="c", origin=PeerName(1), address=1, hostname="a.", version=highest)
     assert entry.tombstoned(5).version == highest
 
 
@@ -85,9 +87,9 @@ def test_is_in_domain(name: str, is_inside: bool) -> None:
 
 @given(st.lists(_ENTRIES, max_size=5))
 @settings(max_examples=100, deadline=None)
-def test_index_holds_exactly_the_live_entries(batches: list[list[Entry]]) -> None:
+def test_index_holds_exactly_the_live_entries(batches: list[list[NameEntry]]) -> None:
     index = EntryIndex()
-    states: dict[Identity, Entry] = {}
+    states: dict[Identity, NameEntry] = {}
     for batch in batches:
         changed = merge_entries(batch)
         states |= changed

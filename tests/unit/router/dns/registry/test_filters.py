@@ -6,7 +6,7 @@ import pytest
 
 from weave_cli.base.names import EXTERN_OWNER, PeerName
 from weave_cli.net.addresses import Cidr, format_address, parse_address, parse_cidr
-from weave_cli.router.dns.registry.entries import Entry
+from weave_cli.router.dns.registry.entries import NameEntry
 from weave_cli.router.dns.registry.filters import without_unreachable
 
 AUTOMATIC, SHOP, LOCAL, DOCKER = map(
@@ -14,8 +14,8 @@ AUTOMATIC, SHOP, LOCAL, DOCKER = map(
 )
 
 
-def _entry(address: str, *, owner: str = "c1", local: Cidr | None = None) -> Entry:
-    return Entry(
+def _entry(address: str, *, owner: str = "c1", local: Cidr | None = None) -> NameEntry:
+    return NameEntry(
         container_id=owner,
         origin=PeerName(1),
         address=parse_address(address),

@@ -10,7 +10,7 @@ from tests.unit.router.dns.registry_harness import entry_of
 from tests.vectors.load import load
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName
-from weave_cli.router.dns.registry.entries import Entry, merge_entries
+from weave_cli.router.dns.registry.entries import NameEntry, merge_entries
 from weave_cli.router.dns.registry.gossip import (
     NameGossip,
     decode_message,
@@ -26,7 +26,7 @@ from weave_cli.router.wire.messages import Tag, decode_gossip
 
 _NUMBER = st.integers(-(1 << 63), (1 << 63) - 1)
 ENTRIES = st.builds(
-    Entry,
+    NameEntry,
     container_id=st.text(max_size=5),
     origin=st.integers(0, (1 << 48) - 1).map(PeerName),
     address=st.integers(0, (1 << 32) - 1),
@@ -57,7 +57,7 @@ def test_address_of_more_than_32_bits_is_refused() -> None:
 
 @given(st.lists(ENTRIES, max_size=5), _NUMBER)
 @settings(max_examples=60, deadline=None)
-def test_messages_round_trip(entries: list[Entry], timestamp: int) -> None:
+def test_messages_round_trip(entries: list[NameEntry], timestamp: int) -> None:
     unique = merge_entries(entries)
     decoded_timestamp, read = decode_message(encode_message(timestamp, unique.values()))
     assert decoded_timestamp == timestamp and {entry.identity: entry for entry in read} == unique
@@ -86,7 +86,7 @@ def test_corrupt_message_is_rejected_or_decoded(position: int, byte: int) -> Non
 
 
 def test_gossip_is_stamped_at_send_time_but_a_relayed_broadcast_is_not() -> None:
-    entry = Entry(container_id="c", origin=PeerName(1), address=1, hostname="a.")
+    entry = NameEntry(container_id="c", origin=PeerName(1), address=1, hostname="a.")
     ours, relayed = NameGossip([entry]), NameGossip([entry], 500)
     assert decode_message(ours.encode(1000.9))[0] == 1000
     assert decode_message(ours.encode(1001.0))[0] == 1001
@@ -97,7 +97,7 @@ def test_gossip_is_stamped_at_send_time_but_a_relayed_broadcast_is_not() -> None
 
 @given(st.lists(ENTRIES, max_size=5), st.integers(0, 1 << 40), st.integers(0, 1 << 40))
 @example([], 1, 0)
-def test_restamping_changes_only_the_timestamp(entries: list[Entry], timestamp: int, later: int) -> None:
+def test_restamping_changes_only_the_timestamp(entries: list[NameEntry], timestamp: int, later: int) -> None:
     unique = merge_entries(entries).values()
     message = encode_message(timestamp, unique)
     restamped = restamp_message(message, later)
@@ -111,7 +111,7 @@ def test_restamping_changes_only_the_timestamp(entries: list[Entry], timestamp: 
 
 
 def test_merge_does_not_change_its_operands() -> None:
-    old = Entry(container_id="c", origin=PeerName(1), address=1, hostname="a.")
+    old = NameEntry(container_id="c", origin=PeerName(1), address=1, hostname="a.")
     new = old.tombstoned(7)
     first, second = NameGossip([old]), NameGossip([new])
     assert list(first.merge(second).entries.values()) == [new]
@@ -138,7 +138,7 @@ def test_more_names_than_one_message_holds_are_sent_in_several() -> None:
 
 
 @given(st.lists(ENTRIES, max_size=20))
-def test_names_that_fit_are_one_message(entries: list[Entry]) -> None:
+def test_names_that_fit_are_one_message(entries: list[NameEntry]) -> None:
     gossip = NameGossip(entries)
     assert list(gossip.split()) == [gossip]
 
@@ -152,7 +152,7 @@ def test_case_variants_are_not_split_across_messages() -> None:
     assert sum(len(part.entries) for part in parts) == len(lower)
 
 
-def long_entry(number: int, letter: str) -> Entry:
-    return Entry(
+def long_entry(number: int, letter: str) -> NameEntry:
+    return NameEntry(
         container_id="c", origin=PeerName(2), address=number, hostname=f"{letter * 200}{number}.weave.local."
     )

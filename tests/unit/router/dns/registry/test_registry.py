@@ -23,7 +23,7 @@ from tests.unit.router.dns.registry_harness import (
 from tests.vectors.load import load
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import EXTERN_OWNER, parse_peer_name
-from weave_cli.router.dns.registry.entries import Entry
+from weave_cli.router.dns.registry.entries import NameEntry
 from weave_cli.router.dns.registry.gossip import decode_message, encode_message
 from weave_cli.router.dns.registry.registry import REPEAT_AFTER_S, TOMBSTONE_LIFE_S
 
@@ -58,7 +58,7 @@ def test_gossip_is_merged_as_by_a_go_router(vector: dict[str, Any]) -> None:
         if fields["Tombstone"] not in {sent.tombstone for sent in incoming}
     }
 
-    def expected(part: list[dict[str, Any]]) -> list[Entry]:
+    def expected(part: list[dict[str, Any]]) -> list[NameEntry]:
         entries = [entry_of(fields) for fields in part]
         return [
             replace(record, tombstone=int(now)) if record.tombstone in own_tombstones - {0} else record

@@ -6,7 +6,7 @@ from tests.fakes.mesh_nodes import features_of, make_node
 from tests.fakes.names import lookup
 from weave_cli.base.connection_failures import Failure, FailureCode
 from weave_cli.base.names import PeerName
-from weave_cli.router.dns.registry.entries import Entry
+from weave_cli.router.dns.registry.entries import NameEntry
 from weave_cli.router.dns.registry.gossip import decode_message, encode_message
 from weave_cli.router.dns.registry.registry import CHANNEL, NameRegistry
 from weave_cli.router.mesh.dial_schedule import DirectTarget
@@ -16,7 +16,7 @@ from weave_cli.router.wire.messages import Gossip, Tag, decode_gossip, encode_go
 US, THEM = PeerName(1), PeerName(2)
 NOW = 1_700_000_000.0
 ADDRESS = "10.0.0.2:6783"
-THEIRS = Entry(container_id="c2", origin=THEM, address=2, hostname="db.weave.local.")
+THEIRS = NameEntry(container_id="c2", origin=THEM, address=2, hostname="db.weave.local.")
 
 
 class Host:

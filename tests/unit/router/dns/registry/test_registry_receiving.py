@@ -20,7 +20,7 @@ from tests.unit.router.dns.registry_harness import (
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName
 from weave_cli.router.dns.registry import registry as registry_module
-from weave_cli.router.dns.registry.entries import Entry, storage_order
+from weave_cli.router.dns.registry.entries import NameEntry, storage_order
 from weave_cli.router.dns.registry.gossip import (
     PENDING_AFTER_LEAVING_S,
     PENDING_S,
@@ -29,7 +29,7 @@ from weave_cli.router.dns.registry.gossip import (
 )
 
 
-def many(origin: PeerName = OTHER, count: int = 20) -> list[Entry]:
+def many(origin: PeerName = OTHER, count: int = 20) -> list[NameEntry]:
     """Entries of one peer, large enough in total for KnownStates to cache their digest."""
     return [entry(f"service-{n}", origin=origin, container=f"{n:064x}", address=n) for n in range(count)]
 

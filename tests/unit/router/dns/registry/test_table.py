@@ -5,7 +5,7 @@ from __future__ import annotations
 from tests.fakes.names import lookup
 from tests.unit.router.dns.registry_harness import NOW, US, RegistryHarness, entries_of, entry
 from weave_cli.net.addresses import parse_cidr
-from weave_cli.router.dns.registry.entries import Entry
+from weave_cli.router.dns.registry.entries import NameEntry
 from weave_cli.router.dns.registry.gossip import decode_message
 from weave_cli.router.dns.registry.registry import REPEAT_AFTER_S
 
@@ -13,7 +13,7 @@ SUBNET = parse_cidr("172.20.0.0/16")
 LOCAL_ADDRESS = SUBNET.address + 2
 
 
-def _sent(harness: RegistryHarness) -> list[Entry]:
+def _sent(harness: RegistryHarness) -> list[NameEntry]:
     """Everything that peers receive: announcements, their repetition, and periodic gossip."""
     harness.registry.on_wake(NOW + REPEAT_AFTER_S)
     state = harness.registry.complete_state(NOW)
