@@ -65,6 +65,13 @@ def start_resolved(host: LabHost) -> None:
     )
 
 
+def add_resolvectl(host: LabHost) -> None:
+    library = next(_ROOT.rglob("libsystemd-shared-*.so"))
+    script = f'#!/bin/sh\nLD_LIBRARY_PATH={library.parent} exec {_ROOT}/usr/bin/resolvectl "$@"\n'
+    host.run("mkdir -p /run/bin && install /dev/stdin /run/bin/resolvectl", stdin=script)
+    host.run("mount -t overlay overlay -o lowerdir=/run/bin:/usr/bin /usr/bin")
+
+
 def start_sshd(host: LabHost, user: str, public_key: str) -> None:
     """Admit a new member of the group `docker`, who has Docker's programs in the PATH, but not weave."""
     host.run(f"useradd --no-log-init --groups docker --home-dir /tmp --password '*' {user}")

@@ -1,4 +1,4 @@
-"""Every fix in doctor's source is a shell command, and a lab test runs those that are weave commands."""
+"""Every fix in doctor's source is a shell command, and a test runs those that change something."""
 
 from __future__ import annotations
 
@@ -11,11 +11,14 @@ from itertools import product
 from pathlib import Path
 from typing import NamedTuple
 
+from tests.surface.untested_fixes import UNTESTED
+
 ROOT = Path(__file__).parents[2]
 SOURCES = sorted(
     path
     for folder in ("cli/doctor", "router_api/report")
     for path in (ROOT / "weave_cli" / folder).rglob("*.py")
+    if path.name != "findings.py"
 )
 #: Stands for a value that is known only at run time.
 VALUE = "X"
@@ -24,8 +27,11 @@ PROGRAMS = (
     r"|modprobe|resolvectl|sysctl|timedatectl|chronyc|nsenter|kill|ping|getent|df|sed|echo|printf"
     r"|\$\{EDITOR:-vi\}"
 )
-#: Lab hosts share the machine's kernel, so no case can load a module.
-CHANGES_HOST = re.compile(r"^(?!modprobe)(.*; |.*&& )?(\w+=\S+ )?weave (?!doctor|status)")
+STEP_END = re.compile(r"; | && | \|\| ")
+ONLY_READS = re.compile(
+    r"(WEAVE_DEBUG=1 )?weave (doctor|status)|docker (logs|version|system df)|journalctl|df|ping|getent"
+    r"|iptables\S* -S|ebtables -L|nft list"
+)
 
 
 class Site(NamedTuple):
@@ -91,6 +97,15 @@ def expand(
     return {text for choice in choices for text in expand(*choice, parents)} or {VALUE}
 
 
+def find_codes(call: ast.Call, scope: ast.AST, path: Path) -> set[str]:
+    """Fixes that are not part of a finding are named after the command that prints them."""
+    if ast.unparse(call.func) == "Advice":
+        return {"connections.state"}
+    if path.parent.name in ("connectivity", "report"):
+        return {"connectivity" if path.parent.name == "connectivity" else "status"}
+    return expand(call.args[0], scope, parse(path))
+
+
 def list_sites() -> Iterator[Site]:
     for path in SOURCES:
         for scope in parse(path).body:
@@ -99,18 +114,30 @@ def list_sites() -> Iterator[Site]:
                 for fix in fixes or (call.args[1:] if ast.unparse(call.func) == "Advice" else ()):
                     commands = {text.partition("# ")[0].strip() for text in expand(fix, scope, parse(path))}
                     where = f"{path.relative_to(ROOT)}:{call.lineno}"
-                    has_code = call.args and ast.unparse(call.func) != "Advice"
-                    codes = expand(call.args[0], scope, parse(path)) if has_code else {"connections.state"}
+                    codes = find_codes(call, scope, path)
                     yield Site(where, ast.unparse(call), codes, commands - {""})
 
 
+def list_calls(path: Path, *functions: str) -> Iterator[ast.Call]:
+    calls = (node for node in ast.walk(parse(path)) if isinstance(node, ast.Call))
+    return (call for call in calls if ast.unparse(call.func) in functions)
+
+
 def list_declarations() -> Iterator[str]:
-    """Yield the arguments of `covers` in all tests."""
+    """Yield the arguments of `covers` in all tests, and the findings of the lab's table of cases."""
+    for call in list_calls(ROOT / "tests/lab/doctor/test_host_fixes.py", "Case"):
+        yield ast.literal_eval(call.args[0])
     for path in (ROOT / "tests").rglob("test_*.py"):
         if "@covers(" in path.read_text():
-            for call in ast.walk(parse(path)):
-                if isinstance(call, ast.Call) and ast.unparse(call.func) == "covers":
-                    yield from map(ast.literal_eval, call.args)
+            for call in list_calls(path, "covers"):
+                yield from map(ast.literal_eval, call.args)
+
+
+def list_phrases() -> Iterator[str]:
+    """Yield the phrases by which two lab tests select the findings whose fixes they run."""
+    for name in ("doctor/test_fixes.py", "discovery/test_discovery.py"):
+        for call in list_calls(ROOT / "tests/lab" / name, "follow", "find_fix"):
+            yield from (argument.value for argument in call.args if isinstance(argument, ast.Constant))
 
 
 def is_meant(site: Site, declaration: str) -> bool:
@@ -120,9 +147,8 @@ def is_meant(site: Site, declaration: str) -> bool:
 
 
 def is_command(text: str) -> bool:
-    steps = re.split(r"; | && | \|\| ", text)
     return (
-        all(re.match(rf"(\w+=\S+ )?({PROGRAMS}|{VALUE})( |$)", step) for step in steps)
+        all(re.match(rf"(\w+=\S+ )?({PROGRAMS}|{VALUE})( |$)", step) for step in STEP_END.split(text))
         and not re.search(r"\.\.\.|<\w| (or|then|on) ", text)
         and subprocess.run(["sh", "-nc", text], check=False).returncode == 0
     )
@@ -132,27 +158,19 @@ def test_fixes_are_shell_commands() -> None:
     assert not [(site.where, text) for site in list_sites() for text in site.commands if not is_command(text)]
 
 
-def test_each_finding_whose_fix_is_a_weave_command_has_a_lab_case() -> None:
-    """To add a case, decorate a test with `covers` from tests/advice.py."""
-    phrases = {
-        argument.value
-        for name in (
-            "doctor/test_fixes.py",
-            "discovery/test_discovery.py",
-            "networks/test_recreated_networks.py",
-        )
-        for call in ast.walk(parse(ROOT / "tests/lab" / name))
-        if isinstance(call, ast.Call) and ast.unparse(call.func) in ("follow", "find_fix")
-        for argument in call.args
-        if isinstance(argument, ast.Constant)
-    }
-    sites = [
-        site
-        for site in list_sites()
-        if ("/checks/" in site.where or site.source.startswith("Advice"))
-        and any(map(CHANGES_HOST.search, site.commands))
-    ]
-    matches = [[site.where for site in sites if phrase in site.source] for phrase in phrases]
-    matches += [[site.where] for text in list_declarations() for site in sites if is_meant(site, text)]
-    assert sites
-    assert not "\n".join(f"{site.where}: {site.source}" for site in sites if [site.where] not in matches)
+def changes_something(site: Site) -> bool:
+    return not all(ONLY_READS.match(step) for text in site.commands for step in STEP_END.split(text))
+
+
+def test_each_fix_that_changes_something_has_a_test_or_a_reason() -> None:
+    """Decorate the test with `covers` from tests/advice.py, or else add the finding to `UNTESTED`."""
+    sites = list(filter(changes_something, list_sites()))
+    matches = [[site for site in sites if phrase in site.source] for phrase in list_phrases()]
+    matches += [[site for site in sites if is_meant(site, text)] for text in list_declarations()]
+    # A phrase or code that matches different findings covers none. The verdict is no difference.
+    unambiguous = (match for match in matches if len({site.source.partition("(")[2] for site in match}) == 1)
+    tested = [site for match in unambiguous for site in match]
+    untested = [site for site in sites if site not in tested]
+    unexplained = [site for site in untested if not any(is_meant(site, text) for text in UNTESTED)]
+    assert not "\n".join(f"{site.where}: {site.source}" for site in unexplained)
+    assert not [text for text in UNTESTED if not any(is_meant(site, text) for site in untested)]

@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping
 
 import pytest
 
+from tests.advice import covers
 from tests.lab.checks import until, wait_for_ping
 from tests.lab.firewalls import firewalls_on, start_firewalld
 from tests.lab.hosts import AS_DOCKER_USER, LabHost
@@ -56,6 +57,7 @@ def find_fixes(host: LabHost, prefix: str = "") -> Mapping[str, str]:
     }
 
 
+@covers("firewall.bridge")
 @pytest.mark.parametrize(
     ("start", "blocked"),
     [

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.advice import covers
 from tests.lab.checks import until
 from tests.lab.daemons import AVAHI, SYSTEMCTL, install_daemons, start_avahi, start_resolved
 from tests.lab.dns.probes import assert_relaunch_loses_no_query, list_findings
@@ -31,6 +32,7 @@ def look_up(host: LabHost, name: str) -> str:
     return host.sh(f"getent ahostsv4 {name}").stdout.partition(" ")[0]
 
 
+@covers("expose.names: does not resolve")
 def test_host_resolves_names_through_dnsmasq_and_a_relaunch(hosts: tuple[LabHost, LabHost]) -> None:
     one, two = hosts
     start_resolved(one)

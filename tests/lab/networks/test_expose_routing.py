@@ -12,6 +12,7 @@ from functools import partial
 
 import pytest
 
+from tests.advice import covers
 from tests.lab.checks import assert_refused, until
 from tests.lab.doctor.test_fixes import find_fix
 from tests.lab.firewalls import firewalls_on
@@ -171,6 +172,7 @@ def check_routes(site):
     site.compare(site.client, SMALL)
 
 
+@covers("expose.routes")
 def test_an_exposed_network_behaves_like_a_routed_bridge(site):
     host = site.host
     check_traffic_first(site, partial(host.run, EXPOSE))

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from tests.advice import covers
 from tests.lab.browser import open_page
 from tests.lab.checks import assert_refused, until, wait_for_ping
 from tests.lab.doctor.test_fixes import find_fix
@@ -92,6 +93,7 @@ def test_a_local_network_is_reported_and_becomes_shared_as_in_the_guide(launched
     assert not problems(host1)
 
 
+@covers("networks.blocked")
 def test_a_returning_host_keeps_used_networks_but_not_lesser_restrictions(launched_pair: Pair) -> None:
     host1, host2 = launched_pair
     host2.run("weave network create shop")
