@@ -364,6 +364,10 @@ class Operations:
         asked = self._asked.setdefault(subnet, [])
         wanted = self._pool.narrow(subnet.network)
         donors = self._pool.ring.donors_for(wanted, self._us)
+        if subnet in self._repeated:
+            # A release is not broadcast, so an owner may have more than the ring says.
+            owners = {entry.peer for entry, _ in self._pool.ring.split(wanted)} - {self._us}
+            donors = dict.fromkeys(filter(self._messenger.is_reachable, sorted(owners)), 0) | donors
         weights = {peer: free * self._rng.random() for peer, free in donors.items() if peer not in asked}
         # A host that has lost power keeps its route for a while, and would delay the request.
         is_reachable = self._messenger.is_reachable
@@ -374,10 +378,10 @@ class Operations:
                 return
 
     def _ask_again(self, subnet: Cidr) -> None:
-        """Ask all peers a second time, which makes them give up addresses that were used as fixed ones."""
-        if subnet not in self._repeated and self._asked.get(subnet):
+        """Ask all owners a second time, which makes them give up addresses that were used as fixed ones."""
+        if subnet not in self._repeated:
             self._repeated.add(subnet)
-            del self._asked[subnet]
+            self._asked.pop(subnet, None)
             self._ask_for_space(subnet)
 
     def _try_claim(self, pending: PendingClaim, now: float) -> bool:

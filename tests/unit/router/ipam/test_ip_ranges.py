@@ -58,3 +58,16 @@ def test_range_of_a_subnet_outside_the_allocation_range(tmp_path, requested):
 def test_invalid_range_from_an_earlier_release_is_ignored(text):
     options = (("works.weave.ip-range", text),)
     assert Definition(version=5, subnet="10.48.8.0/24", options=options).reserved_range is None
+
+
+def test_address_that_another_host_has_just_released_is_found_before_the_next_gossip():
+    mesh = ReserveMesh("10.32.9.0/24", ip_range="10.32.9.8/30")
+    one, two = mesh.join(), mesh.join()
+    two.allocate("first", mesh.subnet)
+    mesh.wait(1)
+    (cidr,) = two.allocator.cidrs_of("first")
+    assert all(mesh.run(one) for _ in range(3))
+    mesh.gossip()
+    mesh.wait(10)
+    two.delete("first")
+    assert mesh.run(one, within_s=8) == cidr.address - mesh.subnet.address

@@ -30,12 +30,12 @@ def test_denied_request_goes_to_the_next_peer_and_then_waits_for_the_tick() -> N
     assert len(host.messenger.asked) == 3
 
 
-def test_peers_without_free_space_in_the_subnet_are_not_asked() -> None:
+def test_peers_without_free_space_in_the_subnet_are_asked_only_if_no_other_has_any() -> None:
     host = Host(others_own_all(big=0))
-    host.allocate(parse_cidr("10.0.0.0/25"))
-    assert host.messenger.asked == []
     host.allocate(parse_cidr("10.0.0.128/25"))
     assert host.messenger.asked == [(SMALL, parse_cidr("10.0.0.128/25").network)]
+    host.allocate(parse_cidr("10.0.0.0/25"))
+    assert host.messenger.asked[1:] == [(BIG, parse_cidr("10.0.0.0/25").network)]
 
 
 def test_unreachable_peers_are_skipped() -> None:
