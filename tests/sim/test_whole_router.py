@@ -52,7 +52,8 @@ class CheckedMesh(Mesh):
         super().__init__(*arguments, **options)
         self.history = PlacementHistory()
         self.log: list[str] = []
-        self.has_removed_peer = False
+        self.given_up: set[int] = set()
+        """The hosts that `weave rmpeer` has named."""
         self._users: dict[Container, User] = {}
         self._met_at: dict[frozenset[Host], float] = {}
 
@@ -71,7 +72,7 @@ class CheckedMesh(Mesh):
 
     def forget_removals(self) -> None:
         """Removed hosts have rejoined, so their addresses must be unique again."""
-        self.has_removed_peer = False
+        self.given_up.clear()
         for entry in self.lease_hosts.values():
             entry.removed.clear()
 
@@ -99,9 +100,11 @@ class CheckedMesh(Mesh):
             return False
         if len({self.cores[user.host.number].allocator.ring.seeds for user in (new, old)}) > 1:
             return True  # they are in separate meshes
+        removed = self.given_up.union(*(entry.removed for entry in self.lease_hosts.values()))
+        if new.host.number in removed or old.host.number in removed:
+            return True  # the operator or the lease has declared its addresses unused
         if new.counterpart == old.counterpart:
-            # The heir of a running host also gets what that host has since granted to others.
-            return self.has_removed_peer or any(entry.removed for entry in self.lease_hosts.values())
+            return bool(removed)  # an heir also gets what the removed host has since granted to others
         return self.history.is_unavoidable(new.address, new.counterpart, old.counterpart)
 
     def are_connected(self, first: Host, second: Host) -> bool:
@@ -274,7 +277,7 @@ class Scenario:
         other = self.rng.choice(self.mesh.machines[1:])
         if host.number == 1 and not host.router.node.is_known(self.mesh.stations[other.number].name):
             self.note(host, f"removes peer {other.name}")
-            self.mesh.has_removed_peer = True
+            self.mesh.given_up.add(other.number)
             host.remove_peer(other)
 
     # Quiet phase
@@ -402,6 +405,7 @@ _PAST_FAULTS = {
     "the block that an absent host has is not preferred": 760,
     "a returning host has not reported its networks yet": 797,
     "a booting host has not started its containers yet": 835,
+    "a block that is defined again loses its age": 877,
 }
 
 
