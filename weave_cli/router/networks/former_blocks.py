@@ -69,13 +69,13 @@ class FormerBlocks:
         self._list_owners = list_owners
         self._is_following = is_following
         self._blocks: dict[Block, _Confirmations] = {}
-        """Oldest first."""
+        """Oldest first. One that is defined again keeps its place, since an absent host has missed that."""
         self._active: set[Block] = set()
         self._removed: set[Block] = set()
 
     def __iter__(self) -> Iterator[Block]:
         """The former blocks, newest first."""
-        return reversed(self._blocks)
+        return (block for block in reversed(self._blocks) if block not in self._active)
 
     def restore(self, stored: Iterable[Block] | None, definitions: Collection[Definition]) -> None:
         """Resume with the stored blocks. Without any record of them, all removed networks count."""
@@ -88,10 +88,7 @@ class FormerBlocks:
         active = _list_blocks(network for network in definitions if not network.is_removed)
         removed = _list_blocks(network for network in definitions if network.is_removed)
         for block in sorted((self._active | (removed - self._removed)) - active):
-            self._blocks.pop(block, None)
             self._blocks[block] = _Confirmations()
-        for block in active:
-            self._blocks.pop(block, None)
         for block in list(self._blocks)[:-MAX_NETWORKS]:
             del self._blocks[block]
         self._active = active
