@@ -10,6 +10,7 @@ import pytest
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli import root
 from weave_cli.cli.launch import actions as launch
+from weave_cli.deploy import flags
 from weave_cli.deploy.host_config import HostConfig, write_config
 from weave_cli.deploy.launch_options import Component, LaunchOptions, make_daemon, make_launch_options
 from weave_cli.lifecycle.membership.join import summarize
@@ -103,7 +104,7 @@ def test_init_peer_count_equals_ipalloc_init_consensus(
     launched: Launched, arguments: list[str], expected: str | None
 ) -> None:
     assert root.run(["launch", *arguments]) == 0
-    assert launched.options.get("--ipalloc-init") == expected
+    assert launched.options.get(flags.IPALLOC_INIT) == expected
 
 
 def test_password_and_trusted_subnets_reach_the_router_options(launched: Launched) -> None:
