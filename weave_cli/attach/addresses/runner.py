@@ -99,8 +99,8 @@ class AddressRunner:
     def cancel_allocations(self) -> None:
         """Cancel the allocations whose requests have timed out, so that the router stops reporting them.
 
-        Call this only if the router responds. Otherwise it may have allocated an address, which would be
-        lost until the next full observation.
+        Call this only if the router has just said that it cannot allocate. Otherwise it may have allocated
+        an address, which would be lost until the next full observation.
         """
         for task, call in reversed(self._tasks.items()):
             if isinstance(call, Allocate) and not (

@@ -196,7 +196,8 @@ class IpamDriver:
             hosts = await self._router.list_unreachable_owners(wanted)
         except RouterError as error:
             return f"{summary}: {error}"
-        self._addresses.cancel_allocations()
+        if status.state is not AllocatorState.READY:  # otherwise it is only slow, and may allocate any moment
+            self._addresses.cancel_allocations()
         if status.state is AllocatorState.DISABLED:
             return f"{summary}: the router runs without an allocator"
         if hosts and request.required:
