@@ -50,8 +50,9 @@ def test_names_on_an_internal_network(launched_pair: tuple[LabHost, LabHost]) ->
 
 def test_large_answers_and_other_types_arrive_with_a_low_mtu(launched_host: LabHost) -> None:
     host = launched_host
-    host.run("weave network create --subnet 10.48.0.0/24 --opt mtu=576 shop")
+    host.run("weave network create --subnet 10.48.0.0/24 --opt com.docker.network.driver.mtu=576 shop")
     host.run(f"{_RUN} db --net shop {_SLEEP}")
+    assert host.run("docker exec db sh -c 'cat /sys/class/net/*/mtu'").split().count("576") == 1
     addresses = [f"10.48.0.{number}" for number in range(100, 170)]
     put = "curl -sf --unix-socket /run/weave/router.sock -d fqdn=many.weave.local -X"
     names = "'http://weave/name/weave:extern/10.48.0.[100-169]'"
