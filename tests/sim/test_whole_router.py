@@ -406,6 +406,7 @@ _PAST_FAULTS = {
     "a returning host has not reported its networks yet": 797,
     "a booting host has not started its containers yet": 835,
     "a block that is defined again loses its age": 877,
+    "a host leaves just after it has followed a change": 925,
 }
 
 

@@ -41,9 +41,12 @@ class _Confirmations:
     following_since: dict[PeerName, float] = field(default_factory=dict)
     missed: set[PeerName] = field(default_factory=set)
     """The hosts that were seen not to follow."""
+    followed: set[PeerName] = field(default_factory=set)
+    """The hosts that were seen to follow, however briefly."""
 
     def note(self, owners: Set[PeerName], following: Set[PeerName], now: float) -> None:
         self.missed |= owners - following
+        self.followed |= following
         self.following_since = {
             host: self.following_since.get(host, now) for host in following - self.confirmed
         }
@@ -115,6 +118,10 @@ class FormerBlocks:
         owners = set(self._list_owners())
         hosts.note(owners, set(filter(self._is_following, owners)), now)
         return min((host for host in owners if hosts.may_use(host, now)), default=None)
+
+    def is_probably_unused(self, block: Block) -> bool:
+        """Whether every host has been seen to follow the change, even if it left soon after."""
+        return set(self._list_owners()) <= self._blocks[block].followed
 
     def is_unconfirmed(self, block: Block) -> bool:
         """Whether any host has not yet followed for long enough to be sure."""
