@@ -118,6 +118,7 @@ class NetworkDirectory:
             rows[name]["yieldsTo"] = held.yields_to
         self._store.save_text(_HELD_KEY, json.dumps(rows))
         self._former.observe(self._known())
+        self._former.review(self._clock())  # notes the hosts that are here to see the change
         self._save_former()
 
     def review_former(self) -> None:
@@ -274,8 +275,8 @@ class NetworkDirectory:
         overlapping = [block for block in self._former if block.subnet.network.overlaps(subnet.network)]
         in_use = [block for block in overlapping if self._former.find_user(block, self._clock()) is not None]
         # Only one can be kept: the one that covers most of the subnet. Of several that cover all of it, an
-        # absent host most likely has the oldest, because the others were chosen while it was away.
-        candidates = list(reversed(in_use)) or overlapping
+        # absent host most likely has the oldest whose replacement it has missed.
+        candidates = sorted(reversed(in_use), key=self._former.is_probably_unused) or overlapping
         for block in sorted(candidates, key=lambda block: max(block.subnet.prefix_len, subnet.prefix_len)):
             placement = place_at_offset(whole, subnet, block.offset)
             if placement is None or placement.allocated_from is None:
