@@ -67,7 +67,7 @@ def test_ports_stay_on_loopback_also_after_a_prune(own_host):
 
     host.run("docker network create --config-only --label works.weave=0.7.0 weave-probe-abandoned")
     host.run("docker rm -f web next && weave reset", timeout=120)
-    assert host.run("docker network ls -q --filter type=custom") == ""
+    assert host.run("docker network ls --filter type=custom --format '{{.Name}}'") == "docker_gwbridge"
 
 
 @pytest.mark.night

@@ -232,8 +232,11 @@ def _processes_and_connections(hosts: tuple[LabHost, LabHost]) -> list[str]:
 
 
 def _devices(host: LabHost) -> set[str]:
-    """All devices except those of isolated networks, which are removed after a minute without containers."""
-    return set(host.run("ip -o link | cut -d: -f2 | grep -vE 'weave(br|vx|tp)-'").split())
+    """All devices except those of isolated networks, which are removed after a minute without containers.
+
+    The gateway bridge is also left out: the first Join creates it, and it stays.
+    """
+    return set(host.run("ip -o link | cut -d: -f2 | grep -vE 'weave(br|vx|tp)-|docker_gwbridge'").split())
 
 
 def _addresses_in_use(host: LabHost) -> int:

@@ -1,4 +1,4 @@
-"""Gives Docker's gateway bridge the host's settings and IPv6 at launch, and undoes that at reset.
+"""Gives Docker's gateway bridge the host's settings and IPv6 at launch, and removes IPv6 at reset.
 
 Docker creates that bridge with IPv4 only. Its userland proxy then relays IPv6 clients of published ports, so
 they all appear to come from the bridge's own address.
@@ -27,6 +27,7 @@ from weave_cli.engine.gateway_network import (
     SUBNET6,
     copy_gateway,
     create_gateway,
+    has_our_ipv6,
     inspect_gateway,
     is_replaceable,
     read_bridge_defaults,
@@ -167,10 +168,13 @@ def _recreate(client: Docker, old: Facts | None, settings: HostSettings, *, with
 
 
 def restore_gateway_bridge(session: Session) -> None:
-    """Remove weave's bridge, or restore the operator's, unless it is in use. Raises DockerError."""
+    """Undo `ensure_gateway_ipv6`, unless the bridge is in use. Raises DockerError.
+
+    A bridge without weave's IPv6 subnet stays, like one that Docker has created.
+    """
     remove_probes(session.client, older_than=timedelta())
     bridge = inspect_gateway(session.client)
-    if bridge is None or LABEL not in (bridge.get("Labels") or {}) or bridge.get("Containers"):
+    if bridge is None or not _has_added_ipv6(bridge) or bridge.get("Containers"):
         return
     if REPLACED_LABEL not in bridge["Labels"] and not is_replaceable(session.client, bridge):
         return
@@ -183,9 +187,13 @@ def restore_gateway_bridge(session: Session) -> None:
 
 def list_gateway_removal(client: Docker) -> Iterator[PlannedAction]:
     """List the actions of `restore_gateway_bridge`, assuming that weave's containers are disconnected."""
-    labels = (inspect_gateway(client) or {}).get("Labels") or {}
-    if LABEL in labels and not read_engine_facts(client).is_in_swarm:
-        if REPLACED_LABEL in labels:
+    bridge = inspect_gateway(client)
+    if bridge is not None and _has_added_ipv6(bridge) and not read_engine_facts(client).is_in_swarm:
+        if REPLACED_LABEL in bridge["Labels"]:
             yield removal("subnet", SUBNET6, f"from network {DOCKER_GATEWAY_BRIDGE}")
         else:
             yield removal("network", DOCKER_GATEWAY_BRIDGE)
+
+
+def _has_added_ipv6(bridge: Facts) -> bool:
+    return LABEL in (bridge.get("Labels") or {}) and has_our_ipv6(bridge)
