@@ -130,7 +130,7 @@ def test_containers(spare_host: LabHost) -> None:  # noqa: F811
                 "containers.overlap",
                 "docker run -d --init --name both --net=weave busybox sleep 1d"
                 " && docker network create -d weavemesh --ipam-driver weavemesh --subnet 10.33.0.0/24 inner"
-                " && docker stop both && docker network connect inner both",
+                " && ! docker network connect inner both",
                 "docker exec both true",
             ),
             Case(
