@@ -65,8 +65,8 @@ def test_docker_kernel_and_router_agree_after_random_steps(
     )
 
 
-#: Host 2 reserves the address for a container that never runs. After a relaunch, it allocates its lowest
-#: free address, even if that was released recently.
+#: Host 2 reserves the address for a container that never runs. After a relaunch, the address is free
+#: there, but as a former fixed one it goes only to a container that asks for it.
 _RESERVED_ELSEWHERE: Final = """
 host1$ docker run -d --init --name a1 --net weave --ip 10.32.0.1 busybox sleep 1d
 host1$ docker stop -t 1 a1
@@ -75,7 +75,7 @@ host2$ until curl -s localhost:6784/ip | grep -q 10.32.0.1/; do sleep 0.1; done
 host2$ docker rm a2
 host2$ while curl -s localhost:6784/ip | grep -q 10.32.0.1/; do sleep 0.1; done
 host2! relaunch
-host2$ docker run -d --init --name b2 --net weave busybox sleep 1d
+host2$ docker run -d --init --name b2 --net weave --ip 10.32.0.1 busybox sleep 1d
 """
 
 
