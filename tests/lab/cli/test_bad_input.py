@@ -63,7 +63,7 @@ _GARBAGE: Final = f"cd {_REPOSITORY} && exec python -m tests.lab"
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
-        ("", "Start and stop:"),
+        ("", "weave help --all"),
         ("lunch", "unknown command: lunch"),
         ("--no-such-option", "--no-such-option"),
         ("launch --ipalloc-range=10.32.0.0", "--ipalloc-range: "),
