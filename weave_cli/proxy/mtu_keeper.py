@@ -33,20 +33,27 @@ log = logging.getLogger(__name__)
 
 #: Minimum time between two checks, however often devices change.
 _MIN_INTERVAL_S: Final = 0.01
-#: The interval of checks while a change has to wait for another host or for Docker.
-_RETRY_S: Final = 15.0
+#: While a change waits for another host or for Docker, the interval of checks doubles between these. A host
+#: that has just joined needs only a moment to find out that it has no larger containers.
+_MIN_RETRY_S: Final = 0.25
+_MAX_RETRY_S: Final = 15.0
 
 
 async def keep_mtus(settings: Settings, http_address: str) -> None:
     """Check all containers now, and again whenever one is connected or a bridge changes."""
     keeper = _MtuKeeper(settings, http_address)
+    retry_s: float | None = None
     with open_device_events() as events:
         while True:
             is_lowered = await keeper.lower_all()
             is_raised = await in_thread(keeper.raise_all, "MTU of containers")
+            if is_lowered and is_raised:
+                retry_s = None
+            else:
+                retry_s = _MIN_RETRY_S if retry_s is None else min(2 * retry_s, _MAX_RETRY_S)
             await asyncio.sleep(_MIN_INTERVAL_S)
             with suppress(TimeoutError):
-                async with asyncio.timeout(None if is_lowered and is_raised else _RETRY_S):
+                async with asyncio.timeout(retry_s):
                     is_due = False
                     while not is_due:
                         received = [await receive_event(events), *receive_pending(events)]
