@@ -95,7 +95,9 @@ def test_attached_containers_keep_their_mac_addresses(two_hosts: tuple[LabHost, 
     def read_interface(container: str) -> list[str]:
         """The MAC address, then the IPv4 and IPv6 addresses."""
         script = "cat /sys/class/net/ethwe/address; ip -o addr show ethwe scope global"
-        mac, *rows = host1.run(f"docker exec {container} sh -c '{script}'").splitlines()
+        lines = host1.run(f"docker exec {container} sh -c '{script}'").splitlines()
+        assert lines, f"{container} has no weave interface yet"
+        mac, *rows = lines
         return [mac, *(row.split()[3].partition("/")[0] for row in rows)]
 
     before = {container: read_interface(container) for container in ("proxied", "attached")}

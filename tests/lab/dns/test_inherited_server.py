@@ -21,6 +21,7 @@ def hosts(two_hosts):
     two_hosts[0].replace()
 
 
+@pytest.mark.night
 @covers("dns.inherited")
 @on_engines("28.5")
 def test_doctor_reports_the_containers_and_its_fix_makes_their_names_resolve(hosts) -> None:

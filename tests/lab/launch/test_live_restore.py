@@ -19,6 +19,7 @@ def restoring(host):
     host.replace()
 
 
+@pytest.mark.night
 @on_engines("28.5", night=("20.10",))
 def test_a_killed_relaunch_is_undone_after_docker_has_restarted(restoring):
     host = restoring

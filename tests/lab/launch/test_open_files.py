@@ -34,6 +34,7 @@ def test_each_daemon_raises_its_limit(launched_host) -> None:
         assert _read_limits(launched_host, daemon) == (hard, hard), daemon
 
 
+@pytest.mark.night
 def test_containers_start_and_a_peer_joins_while_all_pools_are_full(hosts) -> None:
     one, two = hosts
     for address in _SILENT:

@@ -135,6 +135,7 @@ def diagnose_networks(host):
     return [row for row in diagnose(host) if row["code"].startswith(("networks.", "containers."))]
 
 
+@pytest.mark.night
 @covers("containers.address: which belongs to")
 def test_a_duplicate_after_a_takeover_is_reported_on_both_hosts(two_hosts):
     host1, host2 = two_hosts
