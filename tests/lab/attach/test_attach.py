@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from tests.lab.checks import assert_refused, resolves, until, wait_for_ping
 from tests.lab.hosts import LabHost
-from tests.lab.operations import launch_joined, names, ps_addresses, report, start
+from tests.lab.operations import at_once, launch_joined, names, ps_addresses, report, start
 
 TwoHosts = tuple[LabHost, LabHost]
 
@@ -122,6 +122,23 @@ def test_failed_attach_is_reported_and_rolled_back(launched_host: LabHost) -> No
     check_hosts_file_rewrite(host)
 
 
+def disturb_waiting_attach(host, command):
+    """Run the command once `weave attach aa` waits for an address, and return the result of the attach."""
+
+    def is_waiting():
+        return bool(report(host)["IPAM"]["PendingAllocates"])
+
+    def disturb():
+        until(is_waiting, 60, "the attach waits for an address")
+        host.run(command, timeout=120)
+
+    until(lambda: not is_waiting(), 30, "no earlier request is left")
+    # If the tests run as a shell's background job, SIGINT is ignored.
+    attach = "echo $$ >/tmp/attach.pid; exec env --default-signal=INT weave attach aa"
+    result, _ = at_once(lambda: host.sh(attach, timeout=180), disturb)
+    return result
+
+
 def test_concurrent_attach_and_rollback_on_interrupt_or_reset(host: LabHost) -> None:
     host.run("weave launch-router", timeout=120)
     run_unattached(host, "aa")
@@ -137,14 +154,14 @@ def test_concurrent_attach_and_rollback_on_interrupt_or_reset(host: LabHost) -> 
     host.run("weave stop-router")
     # The router expects two more hosts, so it cannot allocate addresses yet.
     host.run("weave launch-router --init-peer-count=3 --ipalloc-range=10.40.0.0/16 --name=7a:00:00:00:00:99")
-    ended = host.sh("timeout --preserve-status -s INT 2 weave attach aa")
+    ended = disturb_waiting_attach(host, "kill -INT $(cat /tmp/attach.pid)")
     message = "interrupted: changes were rolled back"
     assert (ended.status, ended.stdout, ended.stderr.strip()) == (130, "", message), ended
     assert host.run("weave ps aa") == ""
     for arguments in ("detach aa", "hide", "detach 10.9.1.1/24 c1"):
         host.run(f"weave {arguments}", timeout=10)
-    ended = host.sh("weave attach aa & sleep 1; weave reset --force; wait $!; echo status $?")
-    assert ended.stdout == "status 1\n" and "bug in weave" not in ended.stderr, ended
+    ended = disturb_waiting_attach(host, "weave reset --force")
+    assert (ended.status, ended.stdout) == (1, "") and "bug in weave" not in ended.stderr, ended
     assert "ethwe" not in host.run("docker exec aa ip link")
     assert host.run("ip -o link | grep -E ': (weave|vethw)' || true") == "", "no bridge or veth pair is left"
 
