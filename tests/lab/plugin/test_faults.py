@@ -41,11 +41,11 @@ def test_a_plugin_that_dies_within_a_call_leaves_nothing(host: LabHost) -> None:
     for outcome in kill_at_each(host, ALL_POINTS if tests_all else _POINTS):
         sys.stdout.write(f"{outcome}\n")
         outcomes.append(outcome)
-    # The registrar compares all names again 10 s after a start, and would remove the planted one uncounted.
-    is_quiet_at = time.monotonic() + 13
     assert all(outcome.seconds < LIMIT_S for outcome in outcomes)
     assert tests_all or all(outcome.was_reached for outcome in outcomes)
     until(lambda: state_of(host) == baseline, 60, f"the state is restored: {baseline}")
+    # The registrar compares all names again 10 s after a start, and would remove the planted one uncounted.
+    is_quiet_at = time.monotonic() + 13
     wait_for_ping(host, "one", two)
 
     # Planted leaks are also removed and counted, while running containers keep their resources.
