@@ -132,7 +132,7 @@ class RingPeer(Gossiper):
         self._rng = rng
         self._has_left = False
         self.has_lost_data = False
-        # These three need the allocator, so whoever builds it passes them in afterwards.
+        # These three need the allocator, so the subsystem assigns them after constructing it.
         self.lease: LeaseGuard | None = None
         self.merging: MergeGuard | None = None
         self.reserves: ReserveKeeper | None = None
