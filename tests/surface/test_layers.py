@@ -104,6 +104,7 @@ PURE = (
     "weave_cli.base.durations",
     "weave_cli.base.error_codes",
     "weave_cli.base.host_port",
+    "weave_cli.base.json_values",
     "weave_cli.base.names",
     "weave_cli.cli.dns_default.daemon_json",
     "weave_cli.cli.doctor.connectivity.hosts",
