@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
+from weave_cli.base.clock import read_steady
 from weave_cli.router.dns.records.resolver import NameResolver
 from weave_cli.router.dns.records.table import RecordTable
 from weave_cli.router.dns.registry.filters import Subnets
@@ -33,7 +33,7 @@ class FakeNames:
 
 def make_resolver(registry: NameRegistry, records: RecordTable | None = None) -> NameResolver:
     """The resolver of a router that has no names to recover."""
-    return NameResolver(registry, RecoveringNames(registry, [], time.monotonic), records or RecordTable())
+    return NameResolver(registry, RecoveringNames(registry, [], read_steady), records or RecordTable())
 
 
 def lookup(table: NameTable, name: str, subnets: Subnets = ()) -> list[int]:

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence, Set
 from contextlib import suppress
 from typing import Final
 
+from weave_cli.base.clock import read_steady
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import RouterError, UsageError
 from weave_cli.base.names import BRIDGE, EXPOSE_OWNER, GLOBAL_DRIVER, MESH_DRIVER
@@ -145,10 +146,10 @@ def _advise(api: RouterClient, used: UsedAddress) -> str:
 
 def _read_local_problems(api: RouterClient, network: str) -> list[NetworkProblem]:
     """Wait for the plugin's view of a shared network: this host may only just have learned of a change."""
-    deadline = time.monotonic() + _CLAIM_TIMEOUT_S
+    deadline = read_steady() + _CLAIM_TIMEOUT_S
     with suppress(RouterError):  # not a shared network
         while network and (hosts := api.send(list_host_copies(network, is_local=True))):
-            if hosts[0]["state"] != CopyState.PENDING or time.monotonic() > deadline:
+            if hosts[0]["state"] != CopyState.PENDING or read_steady() > deadline:
                 return [to_problem(network, hosts[0], is_local=True)]
             time.sleep(_POLL_S)
     return []
@@ -156,8 +157,8 @@ def _read_local_problems(api: RouterClient, network: str) -> list[NetworkProblem
 
 def _wait_for_claims(api: RouterClient, addresses: Set[int], reporter: Reporter) -> Set[int]:
     """Return the addresses whose claims are still pending at the timeout."""
-    deadline = time.monotonic() + _CLAIM_TIMEOUT_S
-    while (pending := _list_pending(api) & addresses) and time.monotonic() < deadline:
+    deadline = read_steady() + _CLAIM_TIMEOUT_S
+    while (pending := _list_pending(api) & addresses) and read_steady() < deadline:
         reporter.progress("waiting for other hosts to confirm container addresses")
         time.sleep(_POLL_S)
     return pending

@@ -1,4 +1,4 @@
-"""The clock for the router's timers, and its conversion to Unix time.
+"""The clock for all durations and timers, and its conversion to Unix time.
 
 Durations must not depend on the system time, which is often set after the daemons have started. Unix time is
 only for values that are stored, sent or shown.
@@ -15,11 +15,13 @@ ToUnix = Callable[[float], float]
 
 #: Keeps 0 in the distant past right after a boot, and makes a confusion with Unix time fail at once.
 _START_S: Final = 1e8
+#: A client may run on macOS, which has no CLOCK_BOOTTIME.
+_CLOCK: Final = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 
 
 def read_steady() -> float:
     """Seconds on a clock that is never set, and that keeps running while the host is suspended."""
-    return _START_S + time.clock_gettime(time.CLOCK_BOOTTIME)
+    return _START_S + time.clock_gettime(_CLOCK)
 
 
 def steady_to_unix(steady: float) -> float:

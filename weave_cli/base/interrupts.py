@@ -10,11 +10,12 @@ A second signal within one second is ignored. A later one interrupts even an uni
 from __future__ import annotations
 
 import signal
-import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from types import FrameType
 from typing import Final
+
+from weave_cli.base.clock import read_steady
 
 SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
@@ -121,7 +122,7 @@ def undone_by(undo: Callable[[], object]) -> Iterator[None]:
 
 
 def _on_signal(number: int, _: FrameType | None) -> None:
-    now = time.monotonic()
+    now = read_steady()
     if now - _state.last_signal_at < _DEBOUNCE_S:
         return
     is_first = _state.last_signal_at == float("-inf")

@@ -15,6 +15,7 @@ from contextlib import AbstractContextManager, contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
+from weave_cli.base.clock import read_steady
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_files import on_host
@@ -98,13 +99,13 @@ def _acquire(descriptor: int, offset: int | None, *, blocking: bool) -> None:
 def _acquire_or_wait(path: Path, descriptor: int, offset: int | None, reporter: Reporter) -> bool:
     """Take the lock, and return whether that required waiting. A long wait is reported."""
     started_at = None
-    while started_at is None or time.monotonic() - started_at < _NOTICE_AFTER_S:
+    while started_at is None or read_steady() - started_at < _NOTICE_AFTER_S:
         try:
             _acquire(descriptor, offset, blocking=False)
             return started_at is not None
         except BlockingIOError:
             if started_at is None:
-                started_at = time.monotonic()
+                started_at = read_steady()
                 reporter.progress(f"waiting for {_describe_holder(path, offset)} to finish")
             time.sleep(_POLL_S)
     reporter.notice(f"waiting for {_describe_holder(path, offset)} to finish", NoticeCode.WAITING)

@@ -12,6 +12,7 @@ from typing import Any, TypeVar
 from weave_cli.base.errors import WeaveError
 from weave_cli.base.logs import start_logging
 from weave_cli.daemon.descriptors import raise_file_limit
+from weave_cli.daemon.event_loop import run_event_loop
 from weave_cli.daemon.exit_record import format_exit_record
 from weave_cli.daemon.options import DaemonOptions
 
@@ -37,7 +38,7 @@ def run_daemon(
         options = read_options()
         start_logging(options.log_level)
         gc.freeze()  # shortens the pauses for garbage collection: modules are never freed
-        asyncio.run(run(options))
+        run_event_loop(run(options))
     except WeaveError as error:
         if not logging.getLogger().handlers:  # the options could not be read
             start_logging("info")

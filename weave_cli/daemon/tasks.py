@@ -6,12 +6,12 @@ import asyncio
 import logging
 import math
 import threading
-import time
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
 from functools import partial
 from typing import Any, Final, TypeVar
 
+from weave_cli.base.clock import read_steady
 from weave_cli.base.errors import WeaveError
 
 log = logging.getLogger(__name__)
@@ -21,7 +21,7 @@ T = TypeVar("T")
 _RESTART_DELAY_S: Final = 5.0
 _MIN_ALIGNED_DELAY_S: Final = 8.0
 #: Keeps processes that share a clock from waking at the same time.
-_PHASE_S: Final = time.monotonic()
+_PHASE_S: Final = read_steady()
 
 
 async def run_until(event: asyncio.Event, work: Coroutine[object, object, None]) -> None:
@@ -132,5 +132,5 @@ def time_to_tick(interval_s: float) -> float:
 
     Waking up takes an idle daemon more CPU time than most of these tasks.
     """
-    delay_s = -(time.monotonic() - _PHASE_S) % interval_s
+    delay_s = -(read_steady() - _PHASE_S) % interval_s
     return delay_s if delay_s > interval_s / 100 else delay_s + interval_s  # a timer can fire early

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Final, TypeVar
 
+from weave_cli.base.clock import read_steady
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import START_HINT, DockerError, RouterError, WeaveError
 from weave_cli.base.settings import Settings
@@ -33,12 +34,12 @@ def call_router(call: Callable[[RouterClient], T], settings: Settings) -> T:
 
     Waits for a router that is just starting.
     """
-    deadline = time.monotonic() + _START_TIMEOUT_S
+    deadline = read_steady() + _START_TIMEOUT_S
     while True:
         try:
             return call(RouterClient(settings.http_address))
         except RouterUnreachableError as error:
-            if time.monotonic() > deadline or not _is_starting(error, settings):
+            if read_steady() > deadline or not _is_starting(error, settings):
                 raise explain_unreachable(error, settings) from error
         time.sleep(_POLL_S)
 

@@ -6,6 +6,7 @@ import time
 from collections.abc import Callable
 from typing import Final, TypeVar
 
+from weave_cli.base.clock import read_steady
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import DockerError
 from weave_cli.base.reporter import Reporter
@@ -26,13 +27,13 @@ _WAITING_NOTICE: Final = "Cannot connect to the Docker daemon. Waiting for it to
 
 def wait_for_docker(settings: Settings, reporter: Reporter) -> Docker:
     """Open a client as soon as Docker is reachable; raises DockerError on timeout."""
-    deadline = time.monotonic() + _TIMEOUT_S
+    deadline = read_steady() + _TIMEOUT_S
     is_reported = False
     while True:
         try:
             return open_docker(settings)
         except DockerError as error:
-            if error.code != Code.DOCKER_UNREACHABLE or time.monotonic() > deadline:
+            if error.code != Code.DOCKER_UNREACHABLE or read_steady() > deadline:
                 raise
         if not is_reported:
             reporter.notice(_WAITING_NOTICE, NoticeCode.DOCKER_UNAVAILABLE)
@@ -68,10 +69,10 @@ class DockerRetry:
     def _wait_until_reachable(self) -> bool:
         self._reporter.notice(_WAITING_NOTICE, NoticeCode.DOCKER_UNAVAILABLE)
         while self._remaining_s > 0:
-            started = time.monotonic()
+            started = read_steady()
             if is_reachable(self._client):
                 return True
             time.sleep(_POLL_S)
             # A request to a hanging Docker can take minutes.
-            self._remaining_s -= time.monotonic() - started
+            self._remaining_s -= read_steady() - started
         return False

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import shlex
 import socket
-import time
 from collections.abc import Iterator
 from contextlib import suppress
 from typing import Final
 
+from weave_cli.base.clock import read_steady
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import RouterError, WeaveError
 from weave_cli.base.plan import PlannedAction
@@ -43,12 +43,12 @@ class Handover:
             _warn(session, f"WARNING: addresses were not handed over to other hosts: {error.message}")
             return
         if _is_connected(report):
-            self._gossip_ends_at = time.monotonic() + _GOSSIP_GRACE_S
+            self._gossip_ends_at = read_steady() + _GOSSIP_GRACE_S
         else:
             _warn_if_missed(session, report, "were")
 
     def wait_for_gossip(self, session: Session) -> None:
-        session.host.sleep(max(0.0, self._gossip_ends_at - time.monotonic()))
+        session.host.sleep(max(0.0, self._gossip_ends_at - read_steady()))
 
     def list_actions(self, session: Session) -> Iterator[PlannedAction]:
         try:

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Final
 
+from weave_cli.base.clock import read_steady
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import RouterError
 from weave_cli.base.reporter import Reporter
@@ -128,9 +128,9 @@ def watching_connections(session: Session, state: HostState, goal: Goal) -> Iter
         return
     session.reporter.progress("waiting for the other hosts")
     address = goal.config.router_settings(session.settings).http_address
-    deadline = time.monotonic() + _RECONNECT_S
+    deadline = read_steady() + _RECONNECT_S
     while not any(map(find_peer, connections := _read_connections(address))):
-        if time.monotonic() >= deadline:
+        if read_steady() >= deadline:
             warning = _explain_cut_off(old, changed, connections, state.config, goal.config)
             session.reporter.notice(warning, NoticeCode.NOT_CONNECTED)
             return

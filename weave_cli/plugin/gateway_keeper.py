@@ -11,9 +11,9 @@ import json
 import logging
 from collections.abc import Mapping
 from contextlib import suppress
-from time import monotonic
 from typing import Final, NamedTuple
 
+from weave_cli.base.clock import read_steady
 from weave_cli.base.errors import DockerError, StoreError, WeaveError
 from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE
 from weave_cli.engine import gateway_network
@@ -93,11 +93,11 @@ class GatewayKeeper:
             if is_docker_away:
                 self._defaults = None
             self._update = asyncio.create_task(self._check(may_change=True))
-            self._update_began = monotonic()
+            self._update_began = read_steady()
         limit_s = _STARTUP_LIMIT_S if is_docker_away and self._was_usable() else _LIMIT_S
         has_responded = False
         with suppress(TimeoutError):
-            async with asyncio.timeout(self._update_began + limit_s - monotonic()):
+            async with asyncio.timeout(self._update_began + limit_s - read_steady()):
                 has_responded = await asyncio.shield(self._update)
         if not has_responded and not self._was_usable():
             raise WeaveError(f"{STARTS_LATER}, because it has to set up {DOCKER_GATEWAY_BRIDGE} first")

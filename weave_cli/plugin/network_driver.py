@@ -9,13 +9,13 @@ from __future__ import annotations
 import logging
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
-from time import monotonic
 from typing import Any, Final
 
 from weave_cli.attach.addresses.grants import AddressInUseError
 from weave_cli.attach.addresses.messages import GrantRequest
 from weave_cli.attach.addresses.runner import AddressRunner
 from weave_cli.attach.addresses.table import Key
+from weave_cli.base.clock import read_steady
 from weave_cli.base.errors import StoreError, UsageError, WeaveError
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.net.network_config import default_config, parse_config, unknown_options
@@ -146,7 +146,7 @@ class NetworkDriver:
         if is_ours:
             # This is the first call that identifies the endpoint, so it decides who gets the address.
             cidr = parse_cidr(request.cidr)
-            deadline = monotonic() + DEADLINE_S
+            deadline = read_steady() + DEADLINE_S
             await self._addresses.request(
                 GrantRequest(deadline=deadline, required=cidr, endpoint=request.endpoint_id)
             )

@@ -6,10 +6,10 @@ distinguish that from a `docker stop` of the plugin alone.
 
 from __future__ import annotations
 
-import time
 from typing import Final
 
 from weave_cli.attach.registrar.stop_signals import StopSignals
+from weave_cli.base.clock import read_steady
 from weave_cli.base.names import COMPONENT_LABEL
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.events import Event
@@ -33,13 +33,13 @@ class StoppingContainers:
 
     def on_event(self, event: Event) -> None:
         container_id = event.container_id
-        self._signals.on_event(event, time.monotonic())
+        self._signals.on_event(event, read_steady())
         if event.action == "kill":
             self._signalled.add(container_id)
         elif event.action in ("die", "destroy") and container_id in self._signalled | self._stopping:
             self._signalled.discard(container_id)
             self._stopping.discard(container_id)
-            self._exited_at = time.monotonic()
+            self._exited_at = read_steady()
 
     async def is_stop_in_progress(self) -> bool:
         """Whether a container that is not weave's is stopping, or one has just stopped. Raises DockerError.
@@ -53,9 +53,9 @@ class StoppingContainers:
             container = await self._docker.call(find_running, container_id)
             self._signalled.discard(container_id)
             if container is None:
-                self._exited_at = time.monotonic()
+                self._exited_at = read_steady()
             elif COMPONENT_LABEL not in container.labels and self._signals.time_left(
-                container, time.monotonic()
+                container, read_steady()
             ):
                 self._stopping.add(container_id)
-        return bool(self._stopping) or time.monotonic() < self._exited_at + QUIET_S
+        return bool(self._stopping) or read_steady() < self._exited_at + QUIET_S

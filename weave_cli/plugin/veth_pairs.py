@@ -12,11 +12,11 @@ from collections.abc import Callable, Collection, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
-from time import monotonic
 from typing import Final
 
 from weave_cli.attach.addresses.observation import is_connected
 from weave_cli.attach.registrar.router_monitor import StartupGrace
+from weave_cli.base.clock import read_steady
 from weave_cli.base.errors import HostError, StoreError
 from weave_cli.base.names import (
     BRIDGE,
@@ -64,7 +64,7 @@ class VethPairs:
         self._thread = ThreadPoolExecutor(max_workers=1, thread_name_prefix="links")
         self._pending_deletions: list[str] = []
         self._wake = asyncio.Event()
-        self._boot_ends_at = monotonic() + _BOOT_S
+        self._boot_ends_at = read_steady() + _BOOT_S
         self._is_closed = False
 
     async def create(self, endpoint_id: str, mac: str | None, *addresses: int, is_new: bool = False) -> str:
@@ -105,7 +105,7 @@ class VethPairs:
             # Docker need not wait for this; the container is up a moment later.
             announce = partial(_announce, veth.mac, addresses, bridge, uplinks)
             self._thread.submit(announce)
-            if is_new and monotonic() < self._boot_ends_at:
+            if is_new and read_steady() < self._boot_ends_at:
                 for delay_s in _ANNOUNCE_AGAIN_S:
                     loop.call_later(delay_s, self._announce_again, endpoint_id, announce)
         return veth.mac

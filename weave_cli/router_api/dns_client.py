@@ -11,8 +11,9 @@ from __future__ import annotations
 import os
 import socket
 import struct
-import time
 from typing import BinaryIO, Final
+
+from weave_cli.base.clock import read_steady
 
 _PORT: Final = 53
 _HEADER: Final = struct.Struct("!6H")
@@ -128,12 +129,12 @@ def _query_udp(query: bytes, query_id: int, target: tuple[str, int], timeout_s: 
 
     Ignores responses to other queries: anyone can send to our port.
     """
-    deadline = time.monotonic() + timeout_s
+    deadline = read_steady() + timeout_s
     family, kind, _, _, address = socket.getaddrinfo(*target, type=socket.SOCK_DGRAM)[0]
     with socket.socket(family, kind) as sock:
         sock.connect(address)
         sock.send(query)
-        while (remaining_s := deadline - time.monotonic()) > 0:
+        while (remaining_s := deadline - read_steady()) > 0:
             sock.settimeout(remaining_s)
             response = sock.recv(_MAX_BYTES)
             if response[:2] == _LENGTH.pack(query_id) and _matches_question(response, query):

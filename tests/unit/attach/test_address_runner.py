@@ -2,7 +2,6 @@
 
 import asyncio
 from contextlib import asynccontextmanager, closing
-from time import monotonic
 from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock
 
@@ -16,6 +15,7 @@ from weave_cli.attach.addresses.controller import Timing
 from weave_cli.attach.addresses.messages import GrantRequest
 from weave_cli.attach.addresses.runner import AddressRunner, Ipam
 from weave_cli.attach.addresses.states import State, Trigger
+from weave_cli.base.clock import read_steady
 from weave_cli.base.errors import StoreError
 from weave_cli.base.lock import owner_lock
 from weave_cli.engine.events import ContainerEvent, NetworkEvent
@@ -150,9 +150,9 @@ async def test_address_that_cannot_be_saved_is_not_granted(running, monkeypatch)
     async with running() as host:
         with monkeypatch.context() as patch, pytest.raises(StoreError, match="full"):
             patch.setattr(host.journal, "save_address", Mock(side_effect=StoreError("the disk is full")))
-            await host.runner.request(GrantRequest(deadline=monotonic() + 20))
+            await host.runner.request(GrantRequest(deadline=read_steady() + 20))
         await until(lambda: not host.router.owned)
-        granted = await host.runner.request(GrantRequest(deadline=monotonic() + 20))
+        granted = await host.runner.request(GrantRequest(deadline=read_steady() + 20))
         assert host.journal.list_addresses() == [(granted, State.GRANTED)]
 
 

@@ -17,7 +17,7 @@ from weave_cli.base.interrupts import (
 
 
 class Clock:
-    """Replaces time.monotonic."""
+    """Replaces the steady clock."""
 
     def __init__(self) -> None:
         self.now = 100.0
@@ -29,7 +29,7 @@ class Clock:
 @pytest.fixture(autouse=True)
 def clock(heard_signals: None, monkeypatch: pytest.MonkeyPatch) -> Clock:
     clock = Clock()
-    monkeypatch.setattr("weave_cli.base.interrupts.time.monotonic", clock)
+    monkeypatch.setattr("weave_cli.base.interrupts.read_steady", clock)
     return clock
 
 

@@ -10,7 +10,6 @@ import logging
 from collections.abc import Awaitable, Callable, Collection, Coroutine
 from contextlib import ExitStack, suppress
 from dataclasses import replace
-from time import monotonic
 from typing import Final, NamedTuple
 
 from weave_cli.attach.addresses.controller import AddressController, Timing
@@ -30,6 +29,7 @@ from weave_cli.attach.addresses.messages import (
 )
 from weave_cli.attach.addresses.observation import is_container_running, read_containers, read_usage
 from weave_cli.attach.addresses.table import AddressTable, Key, Store
+from weave_cli.base.clock import read_steady
 from weave_cli.base.errors import DockerError, HostError, RouterError, StoreError, WeaveError, describe_error
 from weave_cli.base.host_files import HOST_FILES
 from weave_cli.base.lock import owner_lock
@@ -82,7 +82,7 @@ class AddressRunner:
         """For reading only."""
         if ipam:
             self.table.load(ipam.store)
-        self._core = AddressController(self.table, timing, serves_docker=ipam is not None, now=monotonic())
+        self._core = AddressController(self.table, timing, serves_docker=ipam is not None, now=read_steady())
         self._replies: dict[GrantRequest, asyncio.Future[Cidr]] = {}
         self._tasks: dict[asyncio.Task[None], Call | None] = {}
         self._timer: asyncio.TimerHandle | None = None
@@ -92,7 +92,7 @@ class AddressRunner:
     async def request(self, request: GrantRequest) -> Cidr:
         """Return the granted address. Raises WeaveError, or TimeoutError at the request's deadline."""
         reply = self._replies[request] = asyncio.Future[Cidr]()
-        self._core.request(request, monotonic())
+        self._core.request(request, read_steady())
         self._pump()
         return await reply
 
@@ -107,7 +107,7 @@ class AddressRunner:
                 self._core.is_needed(call) or task.done() or task.cancelling()
             ):
                 task.cancel()
-                self._core.on_result(call, None, monotonic())
+                self._core.on_result(call, None, read_steady())
         self._pump()
 
     async def find_user(self, address: int) -> str:
@@ -123,11 +123,11 @@ class AddressRunner:
         return ""
 
     def delete_endpoint(self, address: int, endpoint: str) -> None:
-        self._core.delete_endpoint(address, endpoint, monotonic())
+        self._core.delete_endpoint(address, endpoint, read_steady())
         self._pump()
 
     def release(self, cidr: Cidr) -> None:
-        self._core.release(cidr, monotonic())
+        self._core.release(cidr, read_steady())
         self._pump()
 
     def on_event(self, event: Event) -> None:
@@ -137,7 +137,7 @@ class AddressRunner:
             self._report(event)
 
     def resync(self) -> None:
-        self._core.resync(monotonic())
+        self._core.resync(read_steady())
         self._pump()
 
     async def flush(self) -> None:
@@ -161,11 +161,11 @@ class AddressRunner:
 
     def _report(self, event: Event) -> None:
         if event.container_id:
-            self._core.on_event(event.action, event.container_id, monotonic())
+            self._core.on_event(event.action, event.container_id, read_steady())
             self._pump()
 
     def _wake(self) -> None:
-        self._core.on_wake(monotonic())
+        self._core.on_wake(read_steady())
         self._pump()
 
     def _pump(self) -> None:
@@ -182,7 +182,7 @@ class AddressRunner:
         if self._timer:
             self._timer.cancel()
         if (wake_at := self._core.next_wake()) is not None:
-            self._timer = asyncio.get_running_loop().call_later(wake_at - monotonic(), self._wake)
+            self._timer = asyncio.get_running_loop().call_later(wake_at - read_steady(), self._wake)
 
     def _save(self) -> None:
         try:
@@ -200,9 +200,9 @@ class AddressRunner:
         if isinstance(result, Cidr) and (self._store_error or future.cancelled()):
             # Docker does not learn of the grant, so undo it as Docker would.
             if reply.request.endpoint:
-                self._core.delete_endpoint(result.address, reply.request.endpoint, monotonic())
+                self._core.delete_endpoint(result.address, reply.request.endpoint, read_steady())
             else:
-                self._core.release(result, monotonic())
+                self._core.release(result, read_steady())
             result = self._store_error or result
         if future.cancelled():
             return
@@ -224,7 +224,7 @@ class AddressRunner:
         except Exception as error:  # without a result, the core would wait forever
             log.exception("%s failed", call)
             result = WeaveError(describe_error(error))
-        self._core.on_result(call, result, monotonic())
+        self._core.on_result(call, result, read_steady())
         self._pump()
 
     async def _perform(self, call: Call) -> object:

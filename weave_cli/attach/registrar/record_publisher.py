@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Collection
 
 from weave_cli.attach.records import NameScope, list_connected, list_name_scopes, make_details, make_record
 from weave_cli.attach.registrar.stop_signals import StopSignals
+from weave_cli.base.clock import read_steady
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.events import Event
 from weave_cli.engine.facts import RunningContainer
@@ -40,7 +40,7 @@ class RecordPublisher:
         self._inspected: dict[str, RunningContainer] = {}
 
     def on_event(self, event: Event) -> None:
-        self._stop_signals.on_event(event, time.monotonic())
+        self._stop_signals.on_event(event, read_steady())
         if event.action in ("die", "destroy"):
             self._inspected.pop(event.container_id, None)
 
@@ -51,7 +51,7 @@ class RecordPublisher:
     async def report_signal(self, container_id: str) -> None:
         """Mark a container as stopping if it has received its stop signal, without calling Docker."""
         container = self._inspected.get(container_id)
-        if container and self._stop_signals.time_left(container, time.monotonic()):
+        if container and self._stop_signals.time_left(container, read_steady()):
             await self.update(container)
 
     def is_published(self, container_id: str) -> bool:
@@ -67,7 +67,7 @@ class RecordPublisher:
         if any(endpoint.network_id not in self._scopes for endpoint in list_connected(container)):
             self._scopes = await self._docker.call(list_name_scopes)
         if (record := make_record(container, self._scopes)) is not None:
-            if left_s := self._stop_signals.time_left(container, time.monotonic()):
+            if left_s := self._stop_signals.time_left(container, read_steady()):
                 record = record._replace(health=Health.STOPPING)
                 self._refresh_later(container.id, left_s)  # it may survive the signal
             self._published.add(container.id)

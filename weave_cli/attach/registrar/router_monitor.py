@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import time
 from collections.abc import Awaitable, Callable
 from typing import Final, TypeVar
 
+from weave_cli.base.clock import read_steady
 from weave_cli.base.errors import RouterError
 from weave_cli.router_api.aio import AsyncRouterClient
 from weave_cli.router_api.responses import RouterInstance
@@ -44,13 +44,13 @@ class RouterMonitor:
 
     async def run(self) -> None:
         is_down = False
-        starting_until = time.monotonic() + _GRACE_S
+        starting_until = read_steady() + _GRACE_S
         while True:
             try:
                 contact = await self._router.contact()
             except RouterError as error:
                 # The error advises a launch, which is wrong while the host boots.
-                if not is_down and time.monotonic() >= starting_until:
+                if not is_down and read_steady() >= starting_until:
                     log.warning("router unavailable: %s", error)
                     is_down = True
                 self.contact = None
@@ -74,7 +74,7 @@ class StartupGrace:
     """
 
     def __init__(self, *, grace_s: float = _GRACE_S) -> None:
-        self._ends_at = time.monotonic() + grace_s
+        self._ends_at = read_steady() + grace_s
 
     async def retry(self, operation: Callable[[], Awaitable[T]], retry_on: type[Exception]) -> T:
         """Run `operation`, retrying on `retry_on` until the grace period ends."""
@@ -82,6 +82,6 @@ class StartupGrace:
             try:
                 return await operation()
             except retry_on:
-                if time.monotonic() >= self._ends_at:
+                if read_steady() >= self._ends_at:
                     raise
             await asyncio.sleep(_RETRY_INTERVAL_S)

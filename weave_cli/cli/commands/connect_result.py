@@ -10,6 +10,7 @@ import time
 from collections.abc import Sequence
 from typing import Final
 
+from weave_cli.base.clock import read_steady
 from weave_cli.base.connection_failures import Failure, FailureCode
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.host_port import split_host_port
@@ -32,7 +33,7 @@ def wait_for_result(api: RouterClient, texts: Sequence[str], output: Output) -> 
     """Return when each peer is connected or has failed. Raises RouterError."""
     router = api.read_report()["Router"]
     peers = [peer for text in texts if (peer := resolve(text, router["Port"])).ips]
-    started_at = time.monotonic()
+    started_at = read_steady()
     refusals: dict[AwaitedPeer, Failure] = {}
     while True:
         limit_s = 0.0
@@ -48,7 +49,7 @@ def wait_for_result(api: RouterClient, texts: Sequence[str], output: Output) -> 
                 limit_s = max(limit_s, _MERGE_S if refusals[peer].is_merging else _REFUSAL_S)
             elif not (entries and all(map(_has_failed, entries))):
                 limit_s = max(limit_s, _ATTEMPT_S)
-        if time.monotonic() - started_at >= limit_s:
+        if read_steady() - started_at >= limit_s:
             break
         time.sleep(_POLL_S)
         router = api.read_report()["Router"]

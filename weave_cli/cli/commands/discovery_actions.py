@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from weave_cli.attach.records import map_shared_network_ids
+from weave_cli.base.clock import read_steady
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import RouterError, UsageError
 from weave_cli.base.interrupts import FINISHED, uninterruptible
@@ -103,9 +104,9 @@ def _emit(networks: list[DiscoveryStatus], text: str) -> None:
 
 
 def _wait_until_ready(network: str, settings: Settings) -> DiscoveryStatus:
-    deadline = time.monotonic() + _READY_TIMEOUT_S
+    deadline = read_steady() + _READY_TIMEOUT_S
     while status := _read_networks(settings).get(network):
-        if status["ready"] or time.monotonic() > deadline:
+        if status["ready"] or read_steady() > deadline:
             return status
         time.sleep(_POLL_S)
     raise RouterError(f"another command has disabled discovery for network {network}")

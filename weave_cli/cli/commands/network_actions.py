@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final
 
+from weave_cli.base.clock import read_steady
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import DockerError, RouterError, UsageError
 from weave_cli.base.escaping import escape_line
@@ -189,7 +190,7 @@ def _explain_existing(network: DockerNetwork) -> UsageError:
 def remove(*, name: str) -> None:
     with docker_session() as (docker, settings, progress):
         progress.progress(f"removing network {name}")
-        deadline = time.monotonic() + _REMOVE_RETRY_S
+        deadline = read_steady() + _REMOVE_RETRY_S
         is_first = True
         while True:
             try:
@@ -203,7 +204,7 @@ def remove(*, name: str) -> None:
                 if is_first:
                     _refuse_if_exposed(RouterClient(settings.http_address), name)
                 # A container that was just removed still counts for a moment.
-                if time.monotonic() > deadline:
+                if read_steady() > deadline:
                     raise
             is_first = False
             time.sleep(_POLL_S)
@@ -238,9 +239,9 @@ def _read_networks() -> list[MeshWideNetwork]:
 
 
 def _wait_for_docker(docker: Docker, name: str, *, exists: bool) -> None:
-    deadline = time.monotonic() + _DOCKER_TIMEOUT_S
+    deadline = read_steady() + _DOCKER_TIMEOUT_S
     while exists != any(net.labels.get(SHARED_LABEL) == name for net in list_driver_networks(docker)):
-        if time.monotonic() > deadline:
+        if read_steady() > deadline:
             raise DockerError(
                 f"network {name} was created in the mesh, but Docker on this host does not have it yet"
                 if exists

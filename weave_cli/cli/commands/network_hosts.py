@@ -7,6 +7,7 @@ import time
 from contextlib import suppress
 from typing import Final
 
+from weave_cli.base.clock import read_steady
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import DockerError, RouterError, UsageError
 from weave_cli.base.settings import read_settings
@@ -35,10 +36,10 @@ def read_hosts(name: str, *, is_local: bool = False) -> list[HostCopy]:
 
 def wait_for_hosts(name: str) -> None:
     """Wait a limited time for the connected hosts, and warn about each one that did not follow."""
-    began = time.monotonic()
+    began = read_steady()
     try:
         hosts = read_hosts(name)
-        while any(time.monotonic() - began < _LIMITS_S.get(host["state"], 0.0) for host in hosts):
+        while any(read_steady() - began < _LIMITS_S.get(host["state"], 0.0) for host in hosts):
             time.sleep(_POLL_S)
             hosts = read_hosts(name)
     except RouterError as error:  # the change itself has succeeded
@@ -80,11 +81,11 @@ def wait(*, name: str) -> None:
     networks = call_router(lambda api: api.list_networks(), read_settings())
     if all(network.name != name for network in networks):
         raise UsageError(f"no such shared network: {name}", hint="'weave network ls' lists them.")
-    deadline = time.monotonic() + _LOCAL_LIMIT_S
+    deadline = read_steady() + _LOCAL_LIMIT_S
     while hosts := read_hosts(name, is_local=True):
         if hosts[0]["state"] == CopyState.READY:
             return
-        if hosts[0]["state"] not in (*_LIMITS_S, CopyState.FAILED) or time.monotonic() > deadline:
+        if hosts[0]["state"] not in (*_LIMITS_S, CopyState.FAILED) or read_steady() > deadline:
             raise DockerError(describe_with_fix(to_problem(name, hosts[0], is_local=True)))
         time.sleep(_POLL_S)
     raise RouterError(

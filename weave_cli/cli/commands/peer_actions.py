@@ -8,6 +8,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Final
 
+from weave_cli.base.clock import read_steady
 from weave_cli.base.error_codes import ExitStatus, NoticeCode
 from weave_cli.base.errors import RouterError, UsageError
 from weave_cli.base.host_files import on_host
@@ -38,12 +39,12 @@ def connect(*, replace: bool, peers: tuple[str, ...]) -> None:
 
 
 def _add_targets(peers: tuple[str, ...], *, replace: bool) -> None:
-    deadline = time.monotonic() + _HOSTS_FILE_TIMEOUT_S
+    deadline = read_steady() + _HOSTS_FILE_TIMEOUT_S
     while True:
         try:
             return call_router(lambda api: api.connect(peers, replace=replace), read_settings())
         except RequestRefusedError:
-            if time.monotonic() > deadline or not _is_waiting_for_hosts_file(peers):
+            if read_steady() > deadline or not _is_waiting_for_hosts_file(peers):
                 raise
         time.sleep(_POLL_S)
 

@@ -8,6 +8,7 @@ from contextlib import suppress
 from typing import Final
 
 from weave_cli.attach.router_restore import registering_addresses
+from weave_cli.base.clock import read_steady
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import START_HINT, RouterError
 from weave_cli.base.reporter import Reporter
@@ -70,9 +71,9 @@ def _has_joined(api: RouterClient, *, needs_ring: bool) -> bool:
 
 
 def _wait(condition: Callable[[], bool], timeout_s: float, failure: str) -> None:
-    deadline = time.monotonic() + timeout_s
+    deadline = read_steady() + timeout_s
     while not condition():
-        if time.monotonic() > deadline:
+        if read_steady() > deadline:
             raise RouterError(
                 f"after {timeout_s:.0f} s, {failure}",
                 hint="See 'weave status connections'. To add a host, run 'weave connect HOST'.",

@@ -9,6 +9,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import asdict
 from typing import Any, Final
 
+from weave_cli.base.clock import read_steady
 from weave_cli.base.error_codes import ExitStatus
 from weave_cli.cli.doctor.connectivity.results import TargetResult
 from weave_cli.cli.doctor.connectivity.runner import run_test
@@ -33,11 +34,11 @@ _EXIT_STATUSES: Final = {Verdict.WARNING: ExitStatus.WARNINGS, Verdict.FAILURE: 
 def doctor(*, wait: float | None, verbose: bool) -> int:
     with root_session() as (settings, progress):
         progress.progress("running checks")
-        deadline = time.monotonic() + (wait or 0.0)
+        deadline = read_steady() + (wait or 0.0)
         while True:
             results = run_checks(settings)
             worst = find_worst(results)
-            remaining_s = deadline - time.monotonic()
+            remaining_s = deadline - read_steady()
             if worst <= Verdict.NOTE or remaining_s <= 0:
                 break
             progress.progress("waiting for all checks to pass")

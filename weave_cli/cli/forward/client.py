@@ -12,6 +12,7 @@ from contextlib import ExitStack, contextmanager
 from functools import partial
 from typing import Final, NoReturn
 
+from weave_cli.base.clock import read_steady
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError, WeaveError
 from weave_cli.base.escaping import escape_line
@@ -122,7 +123,7 @@ def serve(
 
     accepting = {listener.fileno(): partial(accept, listener) for listener in listeners}
     is_ready = False
-    pinged_at = time.monotonic()
+    pinged_at = read_steady()
     try:
         while True:
             watched = accepting if is_ready and len(tunnel) < MAX_CONNECTIONS else {}
@@ -134,8 +135,8 @@ def serve(
                     raise decode_error(frame.payload)
                 elif frame.kind is Kind.RESET and frame.payload:
                     on_refused(decode_error(frame.payload))
-            if time.monotonic() - pinged_at >= PING_INTERVAL_S:
-                pinged_at = time.monotonic()
+            if read_steady() - pinged_at >= PING_INTERVAL_S:
+                pinged_at = read_steady()
                 tunnel.send(Frame(Kind.PING))
     except LinkClosedError:
         last_line = link.stderr.decode(errors="replace").strip().rpartition("\n")[2]

@@ -14,12 +14,12 @@ import signal
 import socket
 import sys
 import threading
-import time
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from typing import Final
 
+from weave_cli.base.clock import read_steady
 from weave_cli.base.error_codes import Code, ExitStatus
 from weave_cli.base.errors import DockerError, HostError, RouterError, WeaveError
 from weave_cli.base.host_port import join_host_port
@@ -96,10 +96,10 @@ class _Resolver:
         The first call fixes the network. Thread-safe. Raises WeaveError.
         """
         with self._lock:
-            if self._last is None or time.monotonic() > self._expires_at:
+            if self._last is None or read_steady() > self._expires_at:
                 self._last = find_destination(self._name, self._network, self._read_directory())
                 self._network = self._last.network
-                self._expires_at = time.monotonic() + _LOOKUP_CACHE_S
+                self._expires_at = read_steady() + _LOOKUP_CACHE_S
             return self._last
 
     def _read_directory(self) -> Directory:
@@ -140,11 +140,11 @@ class _Relay:
         This continues after a failure, because exiting could cut off the error report.
         """
         self._in_thread(self._set_up, self._fail)
-        heard_at = time.monotonic()
+        heard_at = read_steady()
         try:
-            while time.monotonic() - heard_at < _SILENCE_LIMIT_S:
+            while read_steady() - heard_at < _SILENCE_LIMIT_S:
                 for frame in self._tunnel.step(PING_INTERVAL_S, self._watched):
-                    heard_at = time.monotonic()
+                    heard_at = read_steady()
                     if frame.kind is Kind.OPEN:
                         number = frame.number
                         self._in_thread(partial(self._connect, number), partial(self._refuse, number))

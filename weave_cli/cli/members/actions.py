@@ -9,6 +9,7 @@ from typing import Final
 
 import click
 
+from weave_cli.base.clock import read_steady
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import RouterError, UsageError
 from weave_cli.base.escaping import escape_line
@@ -126,13 +127,13 @@ def _print_plan(plan: RevocationPlan) -> None:
 
 
 def _wait_until_reclaimed(settings: Settings, plan: RevocationPlan) -> bool:
-    deadline = time.monotonic() + _RECLAIM_S
+    deadline = read_steady() + _RECLAIM_S
     while True:
         report = read_report(settings)
         entries = (report["IPAM"]["Entries"] or ()) if "IPAM" in report else ()
         owners = {entry["Peer"] for entry in entries}
         if plan["peer"] not in owners:
             return True
-        if plan["awaited"] or time.monotonic() > deadline:
+        if plan["awaited"] or read_steady() > deadline:
             return False
         time.sleep(_POLL_S)

@@ -11,6 +11,7 @@ from collections.abc import Collection, Sequence
 from contextlib import suppress
 from typing import Final
 
+from weave_cli.base.clock import read_steady
 from weave_cli.base.names import GUEST_LINK, GUEST_LINK_PREFIX, HOST_LINK_PREFIX, READY_SYSCTL
 from weave_cli.host.devices.arp import announce
 from weave_cli.host.devices.port_guard import HAIRPIN
@@ -141,8 +142,8 @@ def _announce(cidrs: Sequence[Cidr]) -> None:
 
 def _wait_for_carrier(name: str) -> None:
     """Wait until the kernel has noticed that both ends are up. It drops frames until then."""
-    deadline = time.monotonic() + _CARRIER_LIMIT_S
-    while (link := find_link(name)) is not None and time.monotonic() < deadline:
+    deadline = read_steady() + _CARRIER_LIMIT_S
+    while (link := find_link(name)) is not None and read_steady() < deadline:
         port_state = link.get_port_option(PortOption.STATE)
         if link.has_carrier and port_state in (None, _FORWARDING):
             return

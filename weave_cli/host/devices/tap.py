@@ -15,6 +15,7 @@ import time
 from pathlib import Path
 from typing import Final
 
+from weave_cli.base.clock import read_steady
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
 from weave_cli.base.names import BRIDGE, TAP_DEVICE, TUN_CONTROL
@@ -85,12 +86,12 @@ def ensure_tap_port(
 
 def _attach(descriptor: int, request: bytes) -> None:
     """Attach to the device, and wait if a dying process still has it open."""
-    deadline = time.monotonic() + _BUSY_TIMEOUT_S
+    deadline = read_steady() + _BUSY_TIMEOUT_S
     while True:
         try:
             fcntl.ioctl(descriptor, _TUNSETIFF, request)
         except OSError as error:
-            if error.errno != errno.EBUSY or time.monotonic() > deadline:
+            if error.errno != errno.EBUSY or read_steady() > deadline:
                 raise
             time.sleep(_POLL_S)
         else:

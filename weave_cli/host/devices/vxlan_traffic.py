@@ -8,9 +8,9 @@ from __future__ import annotations
 import os
 import socket
 import struct
-import time
 from typing import Final
 
+from weave_cli.base.clock import read_steady
 from weave_cli.host.devices.fdb import NDA_CACHEINFO, decode_entry, dump_entries, has_destination
 from weave_cli.host.netlink.netlink_socket import NEIGHBOUR, read_attributes
 from weave_cli.host.netlink.packet_sockets import open_filtered_socket
@@ -40,9 +40,9 @@ def open_frame_alert(device: str, *, except_ethertype: int) -> socket.socket:
 
 
 def read_used_entries(device: str, since: float) -> list[FdbEntry]:
-    """Return the forwarding entries that were used since this `time.monotonic()`. Raises OSError."""
+    """Return the forwarding entries that were used since this `read_steady()`. Raises OSError."""
     bodies = dump_entries(socket.if_nametoindex(device))
-    max_idle = (time.monotonic() - since) * _TICKS_PER_S + 1
+    max_idle = (read_steady() - since) * _TICKS_PER_S + 1
     used = []
     for body in bodies:
         # The times are the last attribute, so thousands of idle entries need not be decoded. If a kernel has

@@ -9,10 +9,10 @@ from __future__ import annotations
 
 import errno
 import socket
-import time
 from contextlib import suppress
 from typing import Final
 
+from weave_cli.base.clock import read_steady
 from weave_cli.base.names import BRIDGE
 from weave_cli.host.netlink.ip_sockets import resolve_host
 from weave_cli.host.system.avahi import is_mdns_name, resolve_with_avahi
@@ -70,9 +70,9 @@ def _query_lan(name: str) -> list[str]:
 
 
 def _receive_addresses(sock: socket.socket, name: str) -> list[str]:
-    deadline = time.monotonic() + _RETRY_S
+    deadline = read_steady() + _RETRY_S
     with suppress(TimeoutError):
-        while (remaining_s := deadline - time.monotonic()) > 0:
+        while (remaining_s := deadline - read_steady()) > 0:
             sock.settimeout(remaining_s)
             if addresses := _without_overlay(parse_addresses(sock.recv(_MAX_MESSAGE), name)):
                 return addresses

@@ -8,6 +8,7 @@ from contextlib import suppress
 from enum import Enum, auto
 from typing import TYPE_CHECKING, Final
 
+from weave_cli.base.clock import read_steady
 from weave_cli.base.connection_failures import FailureCode
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import RouterError, WeaveError
@@ -40,7 +41,7 @@ class _State(Enum):
 def wait_for_inviter(api: RouterClient, inviter: str, reporter: Reporter) -> None:
     """Wait until the router of a host that joins is connected. Raises RouterError."""
     reporter.progress(f"waiting for {inviter}")
-    deadline = time.monotonic() + _JOIN_S
+    deadline = read_steady() + _JOIN_S
     while reason := find_missing(report := api.read_report(), [resolve(inviter, 0)]).get(inviter):
         failures = [*map(find_failure, report["Router"]["Connections"])]
         if any(failure.code in _OTHER_RING and not failure.is_merging for failure in failures):
@@ -49,7 +50,7 @@ def wait_for_inviter(api: RouterClient, inviter: str, reporter: Reporter) -> Non
                 hint="Run 'weave reset' here, then join with a new token from 'weave invite'.",
                 code=Code.JOIN_FAILED,
             )
-        if time.monotonic() >= deadline:
+        if read_steady() >= deadline:
             if any(failure.code is FailureCode.NAME_CONFLICT for failure in failures):
                 raise describe_clone("a member")
             raise RouterError(
@@ -102,13 +103,13 @@ def warn_if_revoked(api: RouterClient, reporter: Reporter) -> None:
 
 def _wait(api: RouterClient, limit_s: float, *, retries: bool) -> _State:
     """Wait for a connection. retries: keep waiting when all attempts have failed."""
-    deadline = time.monotonic() + limit_s
+    deadline = read_steady() + limit_s
     while (router := api.read_report()["Router"]).get("IsAdmitted", True):
         connections = router["Connections"]
         if any(map(find_peer, connections)):
             return _State.CONNECTED
         has_failed = all(entry["State"] == "failed" for entry in connections)
-        if time.monotonic() >= deadline or (has_failed and not retries):
+        if read_steady() >= deadline or (has_failed and not retries):
             is_refused = any(find_failure(entry).code is FailureCode.NOT_ADMITTED for entry in connections)
             return _State.REVOKED if is_refused else _State.ALONE
         time.sleep(_POLL_S)

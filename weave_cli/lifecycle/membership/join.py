@@ -8,6 +8,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import Final, NamedTuple
 
+from weave_cli.base.clock import read_steady
 from weave_cli.base.durations import format_duration
 from weave_cli.base.error_codes import Code, ExitStatus
 from weave_cli.base.errors import RouterError
@@ -70,7 +71,7 @@ def wait_until_joined(
     port: the default port of peers.
     Raises NotJoinedError after `limit_s`, or immediately if a peer can never connect.
     """
-    deadline = time.monotonic() + limit_s
+    deadline = read_steady() + limit_s
     is_primed = False
     while True:
         missing = {"the router": "not responding"}
@@ -85,10 +86,10 @@ def wait_until_joined(
                 threading.Thread(target=_request_ring, args=(api,), daemon=True).start()
         if not missing:
             return
-        if time.monotonic() >= deadline or any(obstacle and obstacle.is_permanent for obstacle in obstacles):
+        if read_steady() >= deadline or any(obstacle and obstacle.is_permanent for obstacle in obstacles):
             raise NotJoinedError(missing, limit_s)
         reporter.progress(f"waiting for {', '.join(missing)}")
-        time.sleep(min(_POLL_S, max(0.0, deadline - time.monotonic())))
+        time.sleep(min(_POLL_S, max(0.0, deadline - read_steady())))
 
 
 def resolve(peer: str, port: int) -> AwaitedPeer:

@@ -10,6 +10,7 @@ from contextlib import ExitStack, suppress
 from hashlib import sha256
 from typing import Any, Final
 
+from weave_cli.base.clock import read_steady
 from weave_cli.base.control_socket import RUN_DIRECTORY
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import WeaveError, describe_error
@@ -144,9 +145,9 @@ class JoinClient:
         )
 
     def _exchange_when_free(self, address: str, request: bytes) -> bytes:
-        deadline = time.monotonic() + _BUSY_S
+        deadline = read_steady() + _BUSY_S
         while (response := self._exchange(address, request)) == BUSY:
-            if time.monotonic() > deadline:
+            if read_steady() > deadline:
                 raise TimeoutError("it is busy, or cannot write to its disk")
             time.sleep(0.5 + os.urandom(1)[0] / 256)
         return response
@@ -158,7 +159,7 @@ class JoinClient:
             connection = socket.create_connection(parse_host_port(address), _CONNECT_TIMEOUT_S, source)
             stack.enter_context(connection)
             connection.sendall(JOIN_HEADER + len(request).to_bytes(4, "big") + request)
-            deadline = time.monotonic() + _RESPONSE_TIMEOUT_S
+            deadline = read_steady() + _RESPONSE_TIMEOUT_S
             # A router sends its protocol header before it has read ours.
             size = int.from_bytes(_receive(connection, len(JOIN_HEADER) + 4, deadline)[-4:], "big")
             if size <= MAX_JOIN_RESPONSE:
@@ -176,7 +177,7 @@ def _is_private(address: str) -> bool:
 def _receive(connection: socket.socket, size: int, deadline: float) -> bytes:
     data = bytearray()
     while len(data) < size:
-        connection.settimeout(max(0.001, deadline - time.monotonic()))
+        connection.settimeout(max(0.001, deadline - read_steady()))
         if not (chunk := connection.recv(size - len(data))):
             raise EOFError
         data += chunk

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import json
-import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
+from weave_cli.base.clock import read_steady
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import DockerError, HostError, WeaveError
 from weave_cli.base.host_files import on_host, real_host_path
@@ -85,11 +85,11 @@ class Supervisor(ABC):
             self._client, self._host, daemon if is_new else replace(daemon, network="")
         )
         self._reporter.progress(f"waiting for {name}")
-        started = time.monotonic()
+        started = read_steady()
         polls = 0
         while not is_ready():
             if polls % _POLLS_PER_CHECK == 0:
-                self._check_starting(name, time.monotonic() - started, is_new=is_new)
+                self._check_starting(name, read_steady() - started, is_new=is_new)
             self._host.sleep(_POLL_S)
             polls += 1
 

@@ -9,12 +9,12 @@ import logging
 import secrets
 from collections import deque
 from collections.abc import Mapping
-from time import monotonic
 from typing import Any, Final
 
 from weave_cli.attach.addresses.grants import AddressInUseError
 from weave_cli.attach.addresses.messages import GrantRequest
 from weave_cli.attach.addresses.runner import AddressRunner
+from weave_cli.base.clock import read_steady
 from weave_cli.base.errors import RouterError, UsageError, WeaveError
 from weave_cli.base.names import EXPOSE_OWNER
 from weave_cli.net.addresses import Cidr, format_address, is_ipv6, parse_address
@@ -98,7 +98,7 @@ class IpamDriver:
         request = protocol.parse_address_request(body)
         pool = request.pool
         if pool is None:
-            cidr = await self._request(GrantRequest(deadline=monotonic() + self._limit_s))
+            cidr = await self._request(GrantRequest(deadline=read_steady() + self._limit_s))
             return protocol.address_reply(cidr.address, cidr.prefix_len)
         if pool.is_ipv6:
             ipv4 = self._addresses.table.find_grant(request.container_name)  # Docker requests IPv4 first
@@ -139,7 +139,7 @@ class IpamDriver:
         if networks != self._networks:
             self._networks = networks
             self._default_pools.clear()
-        now = monotonic()
+        now = read_steady()
         self._default_pools.append(now)
         if len(self._default_pools) == _POOL_REPEATS and now - self._default_pools[0] < _POOL_REPEATS_S:
             self._default_pools.clear()
@@ -149,7 +149,7 @@ class IpamDriver:
             )
 
     async def _choose_ipv4(self, request: AddressRequest, pool: Pool) -> int:
-        deadline = monotonic() + self._limit_s
+        deadline = read_steady() + self._limit_s
         required = preferred = None
         if request.address is None:
             preferred = await self._starts.find_last_address(pool, request.container_name)

@@ -17,13 +17,13 @@ from __future__ import annotations
 import asyncio
 import logging
 import selectors
-import time
 from collections.abc import Collection, Iterator, Mapping, Set
 from contextlib import ExitStack, contextmanager
 from typing import Any, Final
 
 from weave_cli.attach.addresses.observation import is_connected, read_containers
 from weave_cli.attach.addresses.table import AddressTable, ContainerAddress
+from weave_cli.base.clock import read_steady
 from weave_cli.base.errors import DockerError, UsageError, describe_error
 from weave_cli.base.settings import Settings
 from weave_cli.daemon.tasks import in_thread
@@ -248,19 +248,19 @@ def find_locked(settings: Settings, containers: Collection[str], limit_s: float)
     paths = {"": "/_ping"} | {container: f"/containers/{container}/json" for container in containers}
     pending = set(containers)
     has_responded = False
-    started = time.monotonic()
+    started = read_steady()
     deadline = started + limit_s
     with ExitStack() as stack:
         selector = stack.enter_context(selectors.DefaultSelector())
         for container, path in paths.items():
             sock = stack.enter_context(start_request(settings, "GET", path))
             selector.register(sock, selectors.EVENT_READ, container)
-        while pending and (remaining_s := deadline - time.monotonic()) > 0:
+        while pending and (remaining_s := deadline - read_steady()) > 0:
             for key, _ in selector.select(remaining_s):
                 selector.unregister(key.fileobj)
                 pending.discard(key.data)
                 has_responded = True
-                elapsed_s = time.monotonic() - started
+                elapsed_s = read_steady() - started
                 deadline = started + min(limit_s, _DURATION_FACTOR * elapsed_s + _SLACK_FRACTION * limit_s)
     if not has_responded:
         raise DockerError(f"Docker did not respond within {limit_s:g} s")

@@ -20,11 +20,11 @@ import signal
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
-from time import monotonic
 from typing import Final
 
 from weave_cli.attach.addresses.attempt import AttachAttempt
 from weave_cli.attach.container import AttachOptions, attach, roll_back
+from weave_cli.base.clock import read_steady
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import DockerError, HostError, RouterError, WeaveError
 from weave_cli.base.names import WAIT_TIMEOUT_S
@@ -287,7 +287,7 @@ class Attacher:
     ) -> None:
         """Wait for a late router or peer, while container and client are there. Raises WeaveError."""
         job = self._jobs[container.id]
-        began = monotonic()
+        began = read_steady()
         task = asyncio.create_task(obtain_addresses(self._router, self._settings, attempt, attachment.specs))
         task.add_done_callback(lambda _: job.changed.set())
         try:
@@ -297,7 +297,7 @@ class Attacher:
                 if not task.done():
                     await self._check_still_running(container)
                 if is_delayed:
-                    waited_s = monotonic() - began
+                    waited_s = read_steady() - began
                     delay = await explain_delay(self._router, attachment.specs)
                     if not task.done():
                         self._handle_delay(container.id, delay, waited_s)

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from weave_cli.base.clock import read_steady
 from weave_cli.base.host_port import split_host_port
 from weave_cli.base.names import format_peer_name
 from weave_cli.host.devices.wireguard import Tunnel
@@ -95,7 +95,7 @@ class Connection:
         #: Adds the neighbour's first forwarding entry to the kernel.
         self.start: asyncio.Task[None] | None = None
         #: When the connection started, or last changed its overlay.
-        self.changed_at = time.monotonic()
+        self.changed_at = read_steady()
 
     def find_obstacle(self, own_port: int) -> Obstacle | None:
         """Why the neighbour's offer rules out the kernel overlay; None if it does not."""

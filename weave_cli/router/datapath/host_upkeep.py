@@ -5,12 +5,12 @@ from __future__ import annotations
 import asyncio
 import logging
 import socket
-import time
 from collections.abc import Awaitable, Callable
 from contextlib import ExitStack, suppress
 from dataclasses import replace
 from typing import Any, Final
 
+from weave_cli.base.clock import read_steady
 from weave_cli.base.errors import HostError
 from weave_cli.daemon.tasks import cancel, time_to_tick
 from weave_cli.host.changes import (
@@ -177,7 +177,7 @@ class HostUpkeep:
         try:
             # Take the snapshot first, so that a change during the check triggers another one.
             snapshot = (self._config, *take_snapshot())
-            now = time.monotonic()
+            now = read_steady()
             if snapshot == self._checked and now < self._full_check_at:
                 ensure_sysctls()
                 return

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from typing import Final
 
+from weave_cli.base.clock import read_steady
 from weave_cli.base.errors import HostError
 from weave_cli.base.names import PeerName
 from weave_cli.daemon.tasks import time_to_tick
@@ -82,7 +82,7 @@ class IsolatedNetworkManager:
         for network in await asyncio.to_thread(list_isolated_networks):
             try:
                 await asyncio.to_thread(self._create_devices, network)
-                self._used_at[network] = time.monotonic()
+                self._used_at[network] = read_steady()
             except HostError as error:
                 log.error("isolated network %06x: %s", network.vni, error)
         if self._used_at:
@@ -95,7 +95,7 @@ class IsolatedNetworkManager:
         Raises UsageError for an invalid key, and HostError if another network has the same VNI.
         """
         async with self.hold(key) as network:
-            self._reserved_until[network] = time.monotonic() + _ATTACH_GRACE_S
+            self._reserved_until[network] = read_steady() + _ATTACH_GRACE_S
         return network
 
     @asynccontextmanager
@@ -106,10 +106,10 @@ class IsolatedNetworkManager:
         async with self._changing:
             if not self._is_ready(network):
                 await asyncio.to_thread(self._create_devices, network)
-                self._used_at[network] = time.monotonic()
+                self._used_at[network] = read_steady()
                 await self._on_change(self.isolated_networks)
                 log.info("network %s is isolated network %06x", key, network.vni)
-            self._used_at[network] = time.monotonic()
+            self._used_at[network] = read_steady()
             yield network
 
     async def drop(self, key: str) -> bool:
@@ -118,7 +118,7 @@ class IsolatedNetworkManager:
         # Removing devices while `open` adopts them would stop the router.
         await self._is_open.wait()
         async with self._changing:
-            if time.monotonic() < self._reserved_until.get(network, 0.0):
+            if read_steady() < self._reserved_until.get(network, 0.0):
                 return False  # a container is about to be attached
             return await self._remove(network)
 
@@ -150,7 +150,7 @@ class IsolatedNetworkManager:
         if not self._used_at:
             return
         async with self._changing:
-            now = time.monotonic()
+            now = read_steady()
             is_used = await asyncio.to_thread(list_isolated_networks)
             for network, used_at in list(self._used_at.items()):
                 if is_used.get(network):

@@ -10,10 +10,10 @@ from __future__ import annotations
 import asyncio
 import logging
 import random
-import time
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any, Final
 
+from weave_cli.base.clock import read_steady
 from weave_cli.base.errors import HostError
 from weave_cli.base.names import UNKNOWN_PEER, PeerName, format_peer_name
 from weave_cli.daemon.tasks import Tasks
@@ -264,7 +264,7 @@ class OverlayConnections:
     def seconds_unchanged(self, conn_id: int) -> int:
         """Seconds since the connection started or last changed its overlay."""
         connection = self._connections.get(conn_id)
-        return 0 if connection is None else int(time.monotonic() - connection.changed_at)
+        return 0 if connection is None else int(read_steady() - connection.changed_at)
 
     def diagnostics(self) -> dict[str, Any]:
         """What the kernel carries to each neighbour, by overlay. Empty for sleeve, as in Go routers."""
@@ -396,7 +396,7 @@ class OverlayConnections:
             self._fail(conn_id, f"no working forwarders to {connection.label}: {event.reason}")
             return
         self._on_best_changed(conn_id, connection, event)
-        connection.changed_at = time.monotonic()
+        connection.changed_at = read_steady()
         if connection.is_established:
             before = event.before or "none"
             now = event.now or "none"

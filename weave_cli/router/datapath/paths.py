@@ -32,7 +32,7 @@ class Paths(Generic[Overlay]):
         if (overlay := self.overlays.get(conn_id)) is None:
             return
         loop = asyncio.get_running_loop()
-        call(overlay, loop.time())  # monotonic, so that a changed system time does not look like silence
+        call(overlay, loop.time())
         while conn_id in self.overlays and (event := overlay.next_event()) is not None:
             self._on_event(conn_id, event)
         wake = overlay.next_wake() if conn_id in self.overlays else None

@@ -9,11 +9,11 @@ from __future__ import annotations
 import asyncio
 import logging
 import socket
-import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Final, Protocol
 
+from weave_cli.base.clock import read_steady
 from weave_cli.base.errors import HostError, StoreError, UsageError
 from weave_cli.base.escaping import escape_line
 from weave_cli.base.names import BRIDGE, DISCOVERY_DIRECTORY, PeerName, format_peer_name
@@ -74,7 +74,7 @@ class DiscoverySubsystem(Gossiper):
         self._context = context
         self._make_server = make_server
         interfaces = [name for _, name in socket.if_nameindex()]
-        self._publisher = Publisher(interfaces, is_link_present, time.monotonic())
+        self._publisher = Publisher(interfaces, is_link_present, read_steady())
         self._has_booted = BRIDGE not in interfaces
         self._networks: dict[str, _Network] = {}
         self._silent: frozenset[PeerName] = frozenset()
@@ -114,9 +114,9 @@ class DiscoverySubsystem(Gossiper):
         self._step()
         self._context.pump.run()
         if not is_handover_served():
-            deadline = time.monotonic() + _LINGER_S
+            deadline = read_steady() + _LINGER_S
             await asyncio.sleep(_NOTICE_S)
-            while self._publisher.has_stopping and time.monotonic() < deadline:  # noqa: ASYNC110
+            while self._publisher.has_stopping and read_steady() < deadline:  # noqa: ASYNC110
                 await asyncio.sleep(_DEBOUNCE_S)
 
     def use_monitor(self, monitor: ReachabilityMonitor) -> None:
@@ -129,7 +129,7 @@ class DiscoverySubsystem(Gossiper):
     # For the HTTP API
 
     def put_container(self, record: ContainerRecord, details: ContainerDetails | None) -> None:
-        self._publisher.put(record, details, time.monotonic())
+        self._publisher.put(record, details, read_steady())
         self._wake.set()
 
     def remove_container(self, container_id: str) -> None:
@@ -210,7 +210,7 @@ class DiscoverySubsystem(Gossiper):
 
     def _subscribe(self, settings: NetworkSettings, *expected: PeerName) -> Subscription:
         topic = Topic(settings.network_id, settings.prefixes)
-        return Subscription(topic, (self._context.name, *expected), time.monotonic())
+        return Subscription(topic, (self._context.name, *expected), read_steady())
 
     # The mesh
 
@@ -221,10 +221,10 @@ class DiscoverySubsystem(Gossiper):
 
     def _receive(self, source: PeerName, message: Message) -> None:
         if isinstance(message, Subscribe):
-            self._publisher.subscribe(source, message, time.monotonic())
+            self._publisher.subscribe(source, message, read_steady())
         else:
             for network in self._networks.values():
-                network.subscription.receive(source, message, time.monotonic())
+                network.subscription.receive(source, message, read_steady())
 
     def _send(self, peer: PeerName, message: Message) -> None:
         if peer == self._context.name:
@@ -244,7 +244,7 @@ class DiscoverySubsystem(Gossiper):
                 await self._wake.wait()
 
     def _step(self) -> None:
-        now = time.monotonic()
+        now = read_steady()
         uids = {peer: uid for peer, uid in self._context.node.map_uids().items() if peer not in self._silent}
         for network in self._networks.values():
             for peer, request in network.subscription.take_requests(uids, now):

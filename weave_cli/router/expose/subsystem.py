@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import Any, Final
 
+from weave_cli.base.clock import read_steady
 from weave_cli.base.errors import HostError, StoreError, UsageError, WeaveError
 from weave_cli.base.names import BRIDGE, EXPOSE_OWNER, IPV6_OPTION, MTU_OPTION
 from weave_cli.daemon.tasks import cancel, supervise, time_to_tick
@@ -228,11 +228,11 @@ class ExposeSubsystem:
             async with self._changing:
                 is_stale = any(self._plan(name) != link for name, link in self._links.items())
                 is_used = self._stored or self._automatic.wants_dns
-                if is_used and (is_stale or time.monotonic() >= repair_at):
+                if is_used and (is_stale or read_steady() >= repair_at):
                     await self._apply()  # first, because a lost address may be in use elsewhere
                     if await self._renew():
                         await self._apply()
-                    repair_at = time.monotonic() + _REPAIR_INTERVAL_S
+                    repair_at = read_steady() + _REPAIR_INTERVAL_S
             await asyncio.sleep(time_to_tick(_CHECK_INTERVAL_S))
 
     async def _renew(self) -> bool:

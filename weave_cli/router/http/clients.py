@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import time
 from typing import Any, Final
 
 from aiohttp import web
 from multidict import MultiMapping
 
+from weave_cli.base.clock import read_steady
 from weave_cli.base.escaping import escape_line
 from weave_cli.base.host_port import join_host_port
 from weave_cli.host.system.tcp_owner import find_tcp_owner
@@ -124,7 +124,7 @@ class RefusalLog:
         known = self._programs.get((program, user))
         if known is None and len(self._programs) >= _MAX_PROGRAMS:
             return
-        self._last_refused_at[program, user] = time.monotonic()
+        self._last_refused_at[program, user] = read_steady()
         self._programs[program, user] = {
             "Program": program,
             "User": user,
@@ -142,7 +142,7 @@ class RefusalLog:
             )
 
     def list_programs(self) -> list[RefusedProgram]:
-        since = time.monotonic() - _RETENTION_S
+        since = read_steady() - _RETENTION_S
         return [program for key, program in self._programs.items() if self._last_refused_at[key] > since]
 
 

@@ -14,6 +14,7 @@ from aiohttp import web
 from aiohttp.typedefs import Handler
 
 from weave_cli import __version__
+from weave_cli.base.clock import read_steady
 from weave_cli.base.errors import UsageError
 from weave_cli.daemon.tasks import wait_for_event
 from weave_cli.router.discovery.catalog import (
@@ -80,7 +81,7 @@ class DiscoveryApi:
         """Serve this complete list from now on, and send events for what has changed."""
         if self._ready.is_set() or self._streams:
             for event in list_events(self._containers, containers, time.time()):
-                self._recent.append((time.monotonic(), event))
+                self._recent.append((read_steady(), event))
                 for queue in list(self._streams):
                     queue.put_nowait(event)
                     if queue.qsize() > _MAX_QUEUED_EVENTS:
@@ -97,11 +98,11 @@ class DiscoveryApi:
         self._is_draining = True
         self._has_successor = has_successor
         if has_successor:  # a connection that was just accepted has not sent its request yet
-            self._read_at = time.monotonic()
+            self._read_at = read_steady()
         for queue in list(self._streams):
             self._end_stream(queue)
-        deadline = time.monotonic() + _MAX_DRAIN_S
-        while (delay_s := min(self._read_at + _QUIET_S, deadline) - time.monotonic()) > 0:  # noqa: ASYNC110
+        deadline = read_steady() + _MAX_DRAIN_S
+        while (delay_s := min(self._read_at + _QUIET_S, deadline) - read_steady()) > 0:  # noqa: ASYNC110
             await asyncio.sleep(delay_s)
 
     @web.middleware
@@ -121,7 +122,7 @@ class DiscoveryApi:
             raise web.HTTPServiceUnavailable(
                 text="weave discovery is waiting for hosts; see 'weave discovery ls'"
             )
-        self._read_at = time.monotonic()
+        self._read_at = read_steady()
         return self._containers
 
     async def _ping(self, _request: web.Request) -> web.Response:
@@ -196,7 +197,7 @@ class DiscoveryApi:
         matches = parse_filters(request.query.get("filters", ""), EVENT_FILTERS)
         queue: asyncio.Queue[Document | None] = asyncio.Queue()
         for sent_at, recent in self._recent:
-            if sent_at > time.monotonic() - _REPLAY_S:
+            if sent_at > read_steady() - _REPLAY_S:
                 queue.put_nowait(recent)
         response = web.StreamResponse(headers={"Content-Type": "application/json"})
         # Traefik ignores what an event says, and inspects all containers for each. So it gets one event per

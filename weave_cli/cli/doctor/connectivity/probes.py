@@ -13,6 +13,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any, Final
 
+from weave_cli.base.clock import read_steady
 from weave_cli.base.names import TEST_GROUP, TEST_PING_BACK, TEST_PORT
 from weave_cli.cli.doctor.connectivity.results import Probe, ProbeResult
 from weave_cli.host.devices.arp import is_neighbour_known
@@ -78,7 +79,7 @@ class Prober:
         with self._socket(socket.SOCK_DGRAM) as sock:
 
             def receive(duration_s: float) -> None:
-                deadline = time.monotonic() + duration_s
+                deadline = read_steady() + duration_s
                 while replies.total() < _PINGS * len(addresses) and _is_readable(sock, deadline):
                     replies[sock.recvfrom(2048)[1][0]] += 1
 
@@ -151,7 +152,7 @@ class Prober:
 
     def tcp(self, address: str) -> ProbeResult:
         """Connect, send a line, and expect it back."""
-        started = time.monotonic()
+        started = read_steady()
         with self._socket(socket.SOCK_STREAM) as sock:
             sock.settimeout(_ATTEMPTS * _TIMEOUT_S)
             try:
@@ -166,7 +167,7 @@ class Prober:
 
     def multicast(self, expected: Sequence[str]) -> dict[str, ProbeResult]:
         """Send a datagram to the group and collect the responses of the expected hosts."""
-        started = time.monotonic()
+        started = read_steady()
         results = dict[str, ProbeResult]()
         with self._socket(socket.SOCK_DGRAM) as sock:
             group = self._prepare_multicast(sock)
@@ -176,7 +177,7 @@ class Prober:
                     sock.sendto(b"who is there", group)
                 except OSError as error:
                     detail = error.strerror or str(error)
-                deadline = time.monotonic() + _TIMEOUT_S
+                deadline = read_steady() + _TIMEOUT_S
                 while not results.keys() >= set(expected) and _is_readable(sock, deadline):
                     sender = sock.recvfrom(2048)[1][0]
                     results.setdefault(sender, _passed("multicast", started))
@@ -195,15 +196,15 @@ class Prober:
 
     def name(self, fqdn: str, address: str, server: str) -> ProbeResult:
         """Query the server, retrying while names from other hosts propagate. Raises InvalidNameError."""
-        started = time.monotonic()
+        started = read_steady()
         ident = int.from_bytes(os.urandom(2), "big")
         question = encode_query(fqdn, ident, ipv6=self._is_ipv6)
         detail = f"{server} does not respond"
         with self._socket(socket.SOCK_DGRAM, towards=server) as sock:
-            while time.monotonic() < started + _DNS_TIMEOUT_S:
+            while read_steady() < started + _DNS_TIMEOUT_S:
                 try:
                     sock.sendto(question, (server, 53))
-                    if not _is_readable(sock, time.monotonic() + _TIMEOUT_S):
+                    if not _is_readable(sock, read_steady() + _TIMEOUT_S):
                         continue
                     addresses = parse_addresses(sock.recv(2048), ident)
                 except OSError as error:
@@ -233,7 +234,7 @@ def _run_probe(
 ) -> ProbeResult:
     detail = "no response"
     for _ in range(_ATTEMPTS):
-        started = time.monotonic()
+        started = read_steady()
         payload = os.urandom(12)
         try:
             send(payload)
@@ -249,8 +250,8 @@ def _run_probe(
 
 
 def _passed(probe: Probe, started: float) -> ProbeResult:
-    return ProbeResult(probe=probe, passed=True, detail=f"{(time.monotonic() - started) * 1000:.1f} ms")
+    return ProbeResult(probe=probe, passed=True, detail=f"{(read_steady() - started) * 1000:.1f} ms")
 
 
 def _is_readable(sock: socket.socket, deadline: float) -> bool:
-    return bool(select.select([sock], [], [], max(0.0, deadline - time.monotonic()))[0])
+    return bool(select.select([sock], [], [], max(0.0, deadline - read_steady()))[0])

@@ -10,11 +10,11 @@ import select
 import signal
 import socket
 import struct
-import time
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from weave_cli.base.clock import read_steady
 from weave_cli.base.logs import LEVELS, start_logging
 from weave_cli.base.names import PeerName, parse_peer_name
 from weave_cli.host.system.own_addresses import is_own_address
@@ -131,9 +131,9 @@ def _run(forwarder: FrameForwarder, *, control: socket.socket, outbox: Outbox, u
             for fd in watched:
                 poll.register(fd, select.POLLIN)
         wake = forwarder.next_wake()
-        timeout_ms = None if wake is None else max(0.0, wake - time.monotonic()) * 1000
+        timeout_ms = None if wake is None else max(0.0, wake - read_steady()) * 1000
         ready = {fd for fd, _ in poll.poll(timeout_ms)}
-        now = time.monotonic()
+        now = read_steady()
         if control.fileno() in ready and not _handle_messages(forwarder, control, buffer, now):
             return
         if udp in ready:

@@ -8,12 +8,12 @@ from __future__ import annotations
 
 import errno
 import socket
-import time
 from collections import defaultdict
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Final, NamedTuple
 
+from weave_cli.base.clock import read_steady
 from weave_cli.base.names import HOST_LINK_PREFIX
 from weave_cli.host.devices.bridge import read_network_mtu
 from weave_cli.host.devices.port_guard import ISOLATED, has_flag, is_guarded
@@ -97,7 +97,7 @@ class FlowCache:
 
     def expire(self, vxlan: int) -> list[bytes]:
         """Remove the old flows of a VXLAN device, and return its other flows, oldest first."""
-        oldest = time.monotonic() - LIFETIME_S
+        oldest = read_steady() - LIFETIME_S
         self._remove(lambda flow: vxlan in (flow.port, flow.target) and flow.added_at <= oldest)
         return [macs for device, macs in self._flows if device == vxlan]
 
@@ -157,7 +157,7 @@ class FlowCache:
             raise
         self._handles[port].add(handle)
         devices = {vxlan: uplink, local: container, uplink.master: bridge}
-        self._flows[vxlan, macs] = _Flow(macs, port, target, handle, time.monotonic(), devices)
+        self._flows[vxlan, macs] = _Flow(macs, port, target, handle, read_steady(), devices)
 
     def _remove(self, is_stale: Callable[[_Flow], bool]) -> None:
         for key, flow in [item for item in self._flows.items() if is_stale(item[1])]:

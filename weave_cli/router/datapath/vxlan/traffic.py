@@ -14,6 +14,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import suppress
 from typing import Final
 
+from weave_cli.base.clock import read_steady
 from weave_cli.host.devices.vxlan_traffic import open_frame_alert, read_used_entries
 from weave_cli.net.overlays import FLOOD_MAC, FdbEntry
 from weave_cli.router.datapath.overlay.device_macs import heartbeat_mac, overlay_mac
@@ -70,7 +71,7 @@ class TrafficMonitor:
         self._check = check
         self._selector = PathSelector()
         self._woken = asyncio.Event()
-        self._polled_at = time.monotonic()
+        self._polled_at = read_steady()
 
     def on_devices_changed(self) -> None:
         self._woken.set()
@@ -104,12 +105,12 @@ class TrafficMonitor:
     async def _poll(self) -> bool:
         """Check the paths that were used since the last poll, and pause. Returns whether there were any."""
         since = self._polled_at
-        self._polled_at = time.monotonic()
+        self._polled_at = read_steady()
         used, cpu_s = await asyncio.to_thread(_read, self._list_devices(), since)
         selected = self._selector.select(used, self._neighbours, self._polled_at)
         for conn_id in selected:
             self._check(conn_id)
-        await asyncio.sleep(self._polled_at + max(POLL_S, cpu_s / _MAX_CPU_SHARE) - time.monotonic())
+        await asyncio.sleep(self._polled_at + max(POLL_S, cpu_s / _MAX_CPU_SHARE) - read_steady())
         return bool(selected)
 
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import logging
 import threading
-import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, Protocol
 
+from weave_cli.base.clock import read_steady
 from weave_cli.base.errors import UsageError
 from weave_cli.base.names import BRIDGE
 from weave_cli.host.devices import container_links
@@ -60,7 +60,7 @@ class ClientFinder:
     """
 
     def __init__(
-        self, links: ContainerLinks = container_links, clock: Callable[[], float] = time.monotonic
+        self, links: ContainerLinks = container_links, clock: Callable[[], float] = read_steady
     ) -> None:
         self._links = links
         self._clock = clock
@@ -176,7 +176,7 @@ class RecursionPolicy:
     """
 
     def __init__(
-        self, allowed: Sequence[Cidr], docker_bridge: str, clock: Callable[[], float] = time.monotonic
+        self, allowed: Sequence[Cidr], docker_bridge: str, clock: Callable[[], float] = read_steady
     ) -> None:
         self._allowed = allowed
         self._docker_bridge = docker_bridge

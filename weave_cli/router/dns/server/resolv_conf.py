@@ -7,9 +7,10 @@ import logging
 import re
 import socket
 import threading
-import time
 from collections.abc import Callable
 from typing import Final
+
+from weave_cli.base.clock import read_steady
 
 log = logging.getLogger(__name__)
 
@@ -29,7 +30,7 @@ class ResolvConf:
         self,
         read: Callable[[], str | None],
         is_ours: Callable[[str], bool],
-        clock: Callable[[], float] = time.monotonic,
+        clock: Callable[[], float] = read_steady,
     ) -> None:
         """Prepare to read the file on first use.
 

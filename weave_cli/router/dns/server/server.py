@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from weave_cli.base.host_port import WILDCARDS, join_host_port
+from weave_cli.daemon.event_loop import run_event_loop
 from weave_cli.daemon.tasks import Tasks
 from weave_cli.host.system.host_names import read_resolv_conf
 from weave_cli.host.system.own_addresses import is_own_address
@@ -175,7 +176,7 @@ class _RunningServer:
         return not self._udp_thread.is_alive()
 
     def _run_event_loop(self) -> None:
-        asyncio.run(self._serve_async())
+        run_event_loop(self._serve_async())
 
     async def _serve_async(self) -> None:
         self._event_loop = asyncio.get_running_loop()

@@ -11,13 +11,13 @@ import asyncio
 import logging
 import secrets
 import socket
-import time
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from itertools import chain
 from typing import Any, Final
 
+from weave_cli.base.clock import read_steady
 from weave_cli.base.errors import describe_error
 from weave_cli.daemon.descriptors import find_capacity
 from weave_cli.daemon.tasks import Tasks
@@ -117,7 +117,7 @@ class Upstream:
         self._start_probes(servers)
         # Leave time for the last server to respond.
         next_after_s = min(_NEXT_AFTER_S, self._response_timeout_s / (len(rounds) + 0.5))
-        deadline = time.monotonic() + self._response_timeout_s
+        deadline = read_steady() + self._response_timeout_s
         failures: dict[str, bytes] = {}
         while rounds or running:
             if failures and all(
@@ -126,7 +126,7 @@ class Upstream:
                 break  # Every working server has responded.
             for server in rounds.popleft() if rounds else ():
                 running[asyncio.create_task(self._exchange(server, query, over_tcp=over_tcp))] = server
-            remaining_s = deadline - time.monotonic()
+            remaining_s = deadline - read_steady()
             done, _ = await asyncio.wait(
                 running,
                 timeout=min(next_after_s, remaining_s) if rounds else remaining_s,
@@ -134,7 +134,7 @@ class Upstream:
             )
             if not done:
                 for server in running.values():
-                    self._order.was_silent(server, time.monotonic())
+                    self._order.was_silent(server, read_steady())
                 self._start_probes(servers)
                 if not rounds:
                     break
@@ -172,14 +172,14 @@ class Upstream:
                     response = await exchange(address, plain_query)
         except (OSError, EOFError) as error:  # TimeoutError is an OSError
             log.debug("no response from %s: %r", server, error)
-            self._order.was_silent(server, time.monotonic())
+            self._order.was_silent(server, read_steady())
             raise
         self._order.responded(server)
         return response
 
     def _start_probes(self, servers: Sequence[str]) -> None:
         """Probe the unresponsive servers in the background."""
-        for server in self._order.probes_due(servers, time.monotonic()):
+        for server in self._order.probes_due(servers, read_steady()):
             self._probes.start(self._probe(server))
 
     async def _probe(self, server: str) -> None:
@@ -279,9 +279,9 @@ async def respond_deferred(
 async def _wait_for_names(
     prepare: Callable[[], PreparedResponses | Unanswered],
 ) -> PreparedResponses | Unanswered:
-    deadline = time.monotonic() + _NAMES_WAIT_S
+    deadline = read_steady() + _NAMES_WAIT_S
     while (prepared := prepare()) is Unanswered.WAIT:
-        if time.monotonic() >= deadline:
+        if read_steady() >= deadline:
             break
         await asyncio.sleep(_NAMES_POLL_S)
     return prepared
