@@ -8,7 +8,7 @@ Status and body of an error response are Weave Net's, for scripts. Our clients r
 from __future__ import annotations
 
 from enum import StrEnum
-from typing import Final
+from typing import Final, NamedTuple
 from urllib.parse import parse_qsl, urlencode
 
 from weave_cli.base.error_codes import Code
@@ -17,6 +17,7 @@ from weave_cli.base.errors import RouterError
 ERROR_HEADER: Final = "X-Weave-Error"
 #: HTTP clients reject long headers. Container IDs have 64 characters.
 _MAX_OWNER_LENGTH: Final = 256
+_MAX_HINT_LENGTH: Final = 400
 
 
 class Reason(StrEnum):
@@ -41,26 +42,44 @@ class Reason(StrEnum):
 class RequestRefusedError(RouterError):
     """Raised by the router's services, and again by the client that receives the error response."""
 
-    def __init__(self, message: str, reason: Reason, *, owner: str = "", code: Code | None = None) -> None:
+    def __init__(
+        self,
+        message: str,
+        reason: Reason,
+        *,
+        owner: str = "",
+        hint: str | None = None,
+        code: Code | None = None,
+    ) -> None:
         """Create the error for a refused request.
 
         owner: the owner of an address that is in use on this host; empty for an anonymous one within the
         range.
         """
-        super().__init__(message, code=code)
+        super().__init__(message, hint=hint, code=code)
         self.reason = reason
         self.owner = owner
 
 
-def format_error_header(reason: Reason, owner: str = "") -> str:
-    fields = {"reason": reason, "owner": owner[:_MAX_OWNER_LENGTH]} if owner else {"reason": reason}
+class ErrorFields(NamedTuple):
+    reason: Reason
+    owner: str = ""
+    hint: str | None = None
+
+
+def format_error_header(reason: Reason, owner: str = "", hint: str | None = None) -> str:
+    fields: dict[str, str] = {"reason": reason}
+    if owner:
+        fields["owner"] = owner[:_MAX_OWNER_LENGTH]
+    # A longer hint is left out: half of a command could do something else.
+    if hint and len(hint) <= _MAX_HINT_LENGTH:
+        fields["hint"] = hint
     return urlencode(fields, errors="replace")
 
 
-def parse_error_header(value: str) -> tuple[Reason, str]:
-    """Return the reason and the owner."""
+def parse_error_header(value: str) -> ErrorFields:
     fields = dict(parse_qsl(value))
     try:
-        return Reason(fields.get("reason", "")), fields.get("owner", "")
+        return ErrorFields(Reason(fields.get("reason", "")), fields.get("owner", ""), fields.get("hint"))
     except ValueError:
-        return Reason.OTHER, ""
+        return ErrorFields(Reason.OTHER, hint=fields.get("hint"))

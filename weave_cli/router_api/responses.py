@@ -16,7 +16,7 @@ from weave_cli.net.addresses import Cidr, parse_any_address, parse_any_cidr
 from weave_cli.net.ip_ranges import find_ip_range
 from weave_cli.router_api import legacy
 from weave_cli.router_api.container_records import ContainerRecord, parse_record
-from weave_cli.router_api.error_reasons import RequestRefusedError, parse_error_header
+from weave_cli.router_api.error_reasons import ErrorFields, RequestRefusedError, parse_error_header
 
 #: Body of a 200 response if the router cancelled the operation: the container died, or the router stops.
 CANCELLED: Final = "cancelled"
@@ -139,11 +139,11 @@ def check(response: Response, *, refused: Code | None = None) -> None:
     if response.is_success:
         return
     if response.error_header is None:
-        reason, owner = legacy.parse_error_text(response.text)
+        fields = ErrorFields(*legacy.parse_error_text(response.text))
     else:
-        reason, owner = parse_error_header(response.error_header)
+        fields = parse_error_header(response.error_header)
     message = response.text.strip() or f"the router responded with status {response.status}"
-    raise RequestRefusedError(message, reason, owner=owner, code=refused)
+    raise RequestRefusedError(message, fields.reason, owner=fields.owner, hint=fields.hint, code=refused)
 
 
 def read_text(response: Response) -> str:

@@ -72,13 +72,30 @@ def test_header_is_safe_for_any_owner() -> None:
     owner = "a&reason=other\r\né"
     header = format_error_header(Reason.ADDRESS_IN_USE, owner)
     assert header.isascii() and header.isprintable()
-    assert parse_error_header(header) == (Reason.ADDRESS_IN_USE, owner)
+    assert parse_error_header(header) == (Reason.ADDRESS_IN_USE, owner, None)
     assert len(format_error_header(Reason.ADDRESS_IN_USE, "\U0001f600" * 10_000)) < 4096
 
 
 @pytest.mark.parametrize("header", ["", "reason=from-a-later-version&owner=c1", "%"])
 def test_unknown_reason_is_other(header: str) -> None:
-    assert parse_error_header(header) == (Reason.OTHER, "")
+    assert parse_error_header(header) == (Reason.OTHER, "", None)
+
+
+def test_hint_arrives_whole_or_not_at_all() -> None:
+    longest = "\U0001f600" * 400
+    header = format_error_header(Reason.ADDRESS_IN_USE_OUTSIDE_RANGE, longest, longest)
+    assert len(f"X-Weave-Error: {header}") < 8190, "aiohttp's limit"
+    assert parse_error_header(header).hint == longest
+    assert parse_error_header(format_error_header(Reason.OTHER, hint=f"{longest}.")).hint is None
+
+
+async def test_router_sends_the_hint_in_the_header_only(tmp_path: Path) -> None:
+    router = ApiRouter(tmp_path / "weave.db")
+    async with running(router), AsyncRouterClient(f"127.0.0.1:{router.server.port}") as client:
+        with pytest.raises(RequestRefusedError) as caught:
+            await client.send(endpoints.remove_network("missing"))
+    assert caught.value.message == "there is no network missing"
+    assert caught.value.hint == "List networks with 'weave network ls'."
 
 
 @pytest.mark.usefixtures("no_fallback")

@@ -30,13 +30,15 @@ def json_response(value: Any) -> web.Response:
     return web.Response(text=to_json(value) + "\n", content_type="application/json")
 
 
-def error_response(text: str, status: int, reason: Reason, owner: str = "") -> web.Response:
-    """Build an error response with the reason in a header.
+def error_response(
+    text: str, status: int, reason: Reason, owner: str = "", hint: str | None = None
+) -> web.Response:
+    """Build an error response with the reason and the hint in a header.
 
     The text is for users and scripts, the header for our own clients.
     """
     response = text_response(text, status)
-    response.headers[ERROR_HEADER] = format_error_header(reason, owner)
+    response.headers[ERROR_HEADER] = format_error_header(reason, owner, hint)
     return response
 
 

@@ -107,9 +107,9 @@ async def _map_errors(request: web.Request, handler: Handler) -> web.StreamRespo
     except web.HTTPMethodNotAllowed:
         response = web.Response(status=405)
     except RequestRefusedError as error:
-        response = error_response(f"{error.message}\n", 400, error.reason, error.owner)
+        response = error_response(f"{error.message}\n", 400, error.reason, error.owner, error.hint)
     except WeaveError as error:
-        response = text_response(f"{error.message}\n", status=400)
+        response = error_response(f"{error.message}\n", 400, Reason.OTHER, hint=error.hint)
     if response.status >= 400:
         response.headers.setdefault(ERROR_HEADER, format_error_header(Reason.OTHER))
     return response
