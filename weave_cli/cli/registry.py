@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import UsageError
+from weave_cli.base.names import ROUTER_CONTAINER
 
 
 class CommandEntry(NamedTuple):
@@ -139,7 +140,9 @@ def suggest_command(name: str) -> str | None:
     """Return the command line that the user probably meant, such as `weave status`."""
     name = name.lower()
     if name in ("log", "logs"):
-        return "docker logs weave"
+        from weave_cli.deploy.services import format_log_command  # too heavy for help and completion
+
+        return format_log_command(ROUTER_CONTAINER)
     match = ALIASES.get(name)
     if match is None:
         from difflib import get_close_matches  # only typos need it

@@ -48,11 +48,8 @@ def find_service(name: str) -> OurContainer | None:
 
     Raises HostError in a helper container, which cannot reach systemd.
     """
-    if name == PROXY_CONTAINER:
-        return None  # the proxy always runs in a container, because it needs Docker
-    unit = PLUGIN_UNIT if name == PLUGIN_CONTAINER else ROUTER_UNIT
-    text = systemd.read_unit(unit)
-    if text is None:
+    unit = _choose_unit(name)
+    if unit is None or (text := systemd.read_unit(unit)) is None:
         return None
     check_not_in_container()
     properties = systemd.read_properties(unit, "ActiveState", "UnitFileState", "NRestarts")
@@ -68,6 +65,18 @@ def find_service(name: str) -> OurContainer | None:
         command=read_command(text),
         restart_count=int(properties.get("NRestarts") or 0),
     )
+
+
+def format_log_command(name: str) -> str:
+    """Return the command that shows the log of the named container, or of the service that replaces it."""
+    unit = _choose_unit(name)
+    return f"journalctl -u {unit}" if unit in list_units() else f"docker logs {name}"
+
+
+def _choose_unit(name: str) -> str | None:
+    if name == PROXY_CONTAINER:
+        return None  # the proxy always runs in a container, because it needs Docker
+    return PLUGIN_UNIT if name == PLUGIN_CONTAINER else ROUTER_UNIT
 
 
 def stop(unit: str) -> None:

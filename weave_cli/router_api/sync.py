@@ -133,6 +133,6 @@ class RouterClient:
             reason = getattr(error, "strerror", None) or describe_error(error)
             raise RouterUnreachableError(
                 f"cannot connect to the router at {self._address}: {reason}",
-                hint="Start it with 'weave launch --resume', or see 'docker logs weave'.",
+                hint="Start it with 'weave launch --resume', or look for the cause with 'weave doctor'.",
             ) from error
         return call.read(read_response(response.status_code, response.headers, response.content))

@@ -17,6 +17,7 @@ from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli.framework.output_options import get_output, report_no_effect
 from weave_cli.cli.output.progress import Progress
 from weave_cli.deploy.router_call import RouterStoppedError, call_router
+from weave_cli.deploy.services import format_log_command
 from weave_cli.engine import lookup
 from weave_cli.engine.facts import RunningContainer
 from weave_cli.host.netlink.netns import read_guest_addresses
@@ -118,7 +119,7 @@ def look_up_name(name: str, settings: Settings) -> Sequence[str]:
         reason = f": {getattr(error, 'strerror', None) or error}"
         raise RouterError(
             f"weaveDNS does not respond at {server}{'' if isinstance(error, TimeoutError) else reason}",
-            hint="See 'weave status' and 'docker logs weave'.",
+            hint=f"See 'weave status' and '{format_log_command(settings.router_container)}'.",
             code=Code.DNS_UNREACHABLE,
         ) from error
 
