@@ -91,6 +91,8 @@ class StreamService:
                 async with asyncio.timeout(_WRITE_TIMEOUT_S):
                     await writer.drain()
             timeout_s = _IDLE_TIMEOUT_S
+            # Nothing above yields while queries are buffered, and the router's API may share this loop.
+            await asyncio.sleep(0)
 
     async def _respond(self, query: bytes, client: Any) -> bytes | None:
         find_client = partial(self._find_client, client)
