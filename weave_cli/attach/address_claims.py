@@ -11,6 +11,7 @@ from functools import partial
 from typing import TypeVar, cast
 
 from weave_cli.attach.addresses.attempt import AttachCall, Free, ListOwned, Obtain, Procedure
+from weave_cli.attach.allocation_wait import explaining_wait
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import RouterError, UsageError, WeaveError
 from weave_cli.base.lock import host_lock
@@ -77,9 +78,9 @@ def claim_addresses(
                     api.claim(owner, cidr, check_alive=False)
                 return cidr
             case FromSubnet(subnet):
-                reporter.progress("waiting for an address")
                 try:
-                    return api.allocate(subnet, ident=owner, check_alive=check_alive)
+                    with explaining_wait(settings, subnet, reporter):
+                        return api.allocate(subnet, ident=owner, check_alive=check_alive)
                 except NoAllocatorError as error:
                     raise UsageError(
                         "IP address allocation must be enabled to use 'net:'",
