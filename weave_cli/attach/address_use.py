@@ -15,6 +15,7 @@ from weave_cli.base.reporter import Reporter
 from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker
 from weave_cli.engine.facts import RunningContainer, read_networks
+from weave_cli.engine.recovery import prepare_reconnect
 from weave_cli.host.devices.guest import read_guest
 from weave_cli.host.netlink.netns import read_interfaces
 from weave_cli.net.addresses import Cidr, format_address, parse_address, parse_cidr
@@ -58,14 +59,23 @@ def list_assigned_by_docker(client: Docker) -> Iterator[UsedAddress]:
         for entry in read_networks(row).values():
             if entry.get("NetworkID") in names and entry.get("IPAddress"):
                 address = parse_address(entry["IPAddress"])
+                network = names[entry["NetworkID"]]
+                is_fixed = bool((entry.get("IPAMConfig") or {}).get("IPv4Address"))
                 yield UsedAddress(
                     cidr=Cidr(address, entry["IPPrefixLen"]),
                     owner=format_address(address),  # the plugin uses the address as the owner
                     container=row["Names"][0].removeprefix("/"),
                     assigned_by=AddressSource.DOCKER,
-                    network=names[entry["NetworkID"]],
-                    is_fixed=bool((entry.get("IPAMConfig") or {}).get("IPv4Address")),
+                    network=network,
+                    is_fixed=is_fixed,
+                    connect_options=_read_connect_options(client, row["Id"], network) if is_fixed else (),
                 )
+
+
+def _read_connect_options(client: Docker, container_id: str, network: str) -> tuple[str, ...]:
+    """Docker's list of containers omits aliases and driver options."""
+    container = prepare_reconnect(client, container_id, network)
+    return tuple(container.list_options(keeps_ipv4=False)) if container else ()
 
 
 def list_exposed() -> Iterator[UsedAddress]:

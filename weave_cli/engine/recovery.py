@@ -181,11 +181,28 @@ class DisconnectedContainer(NamedTuple):
 
     def connect_command(self, network: str) -> str:
         """Return the docker command that comes closest to `reconnect`."""
+        return " ".join(("docker network connect", *self.list_options(), quote_argument(network), self.name))
+
+    def list_options(self, *, keeps_ipv4: bool = True) -> Iterator[str]:
+        """Yield the endpoint's settings as options of `docker network connect`, quoted for a shell."""
         fixed = self.endpoint.get("IPAMConfig") or {}
-        keys = (("--ip", "IPv4Address"), ("--ip6", "IPv6Address"))
-        options = [f"{option}={fixed[key]} " for option, key in keys if fixed.get(key)]
-        options += (f"--alias={quote_word(alias)} " for alias in self.endpoint.get("Aliases") or ())
-        return f"docker network connect {''.join(options)}{quote_argument(network)} {self.name}"
+        driver_options = self.endpoint.get("DriverOpts") or {}
+        values = {
+            "--ip": [fixed.get("IPv4Address")] if keeps_ipv4 else [],
+            "--ip6": [fixed.get("IPv6Address")],
+            "--link-local-ip": fixed.get("LinkLocalIPs"),
+            "--alias": self.endpoint.get("Aliases"),
+            "--link": self.endpoint.get("Links"),
+            "--gw-priority": [self.endpoint.get("GwPriority")],
+            "--driver-opt": [_quote_csv(f"{key}={value}") for key, value in driver_options.items()],
+        }
+        for option, given in values.items():
+            yield from (f"{option}={quote_word(str(value))}" for value in given or () if value)
+
+
+def _quote_csv(text: str) -> str:
+    """The docker command reads an option's value as a line of CSV."""
+    return '"{}"'.format(text.replace('"', '""')) if "," in text or '"' in text else text
 
 
 def list_disconnected(client: Docker, network: str) -> Iterator[DisconnectedContainer]:

@@ -13,7 +13,9 @@ from tests.lab.checks import until, wait_for_ping
 from tests.lab.copies import copy_disk
 from tests.lab.doctor.test_fixes import diagnose, find_fix
 from tests.lab.hosts import LabHost
+from tests.lab.matrix import on_engines
 from tests.lab.operations import address, report, start, wait_for_connections
+from weave_cli.net.roles import HUB_OPTION
 from weave_cli.router_api.report.host_states import list_hosts
 
 pytestmark = [pytest.mark.lab, pytest.mark.night, pytest.mark.timeout(900)]
@@ -68,6 +70,27 @@ def test_restored_host_with_an_outdated_network(two_hosts: tuple[LabHost, LabHos
     wait_for_ping(second, "web", taken)
     for host in two_hosts:
         until(lambda host=host: all(row["verdict"] == "note" for row in diagnose(host)), 90, "all is well")
+
+
+@on_engines("28.5", night=("20.10",))
+def test_a_fixed_address_is_replaced_without_losing_aliases_or_role(two_hosts) -> None:
+    first, second = two_hosts
+    first.run("weave launch --proxy=false", timeout=_LIMIT_S)
+    second.run("weave launch --proxy=false --wait $HOST1", timeout=_LIMIT_S)
+    first.run("weave network create --isolate-containers --subnet 10.48.0.0/24 shop", timeout=_LIMIT_S)
+    second.run("weave network wait shop")
+    taken = start(second, "hub", f"--net name=shop,ip=10.48.0.7,alias=db,driver-opt={HUB_OPTION}=true")
+    second.run("docker stop weave")
+    until(lambda: first.run("weave rmpeer host2"), 90, "the addresses are taken over")
+    start(first, "spoke", f"--net=shop --ip {taken} $(weave dns-args)")
+    second.run("docker start weave")
+    until(lambda: "host1 has taken over" in second.run("weave status"), 90, "the host has noticed")
+
+    output = second.run("weave rejoin 2>&1", timeout=_LIMIT_S)
+    second.run(re.search("To give container hub another one: (.*)", output)[1], timeout=_LIMIT_S)
+    assert address(second, "hub") != taken
+    wait_for_ping(first, "spoke", "db", timeout=60)  # a spoke reaches only hubs
+    assert all(row["verdict"] != "failure" for row in diagnose(second))
 
 
 @covers("status: no direct connection")

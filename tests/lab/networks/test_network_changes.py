@@ -82,7 +82,11 @@ def test_a_local_network_is_reported_and_becomes_shared_as_in_the_guide(launched
     section = _GUIDE.read_text().partition("## Sharing an existing network")[2].partition("\n## ")[0]
     output = host1.run(f"exec 2>&1; {' && '.join(re.findall('host1[$] (.*)', section))}")
     assert "host2 has a local network of that name" in output
-    fix = find_fix(host2, "has a local network")
+    advice = find_fix(host2, "has a local network")
+    host2.run(advice)
+    assert host2.run("docker network inspect -f '{{.Driver}}' proxy") == "bridge", "it is only a comment"
+    fix = advice.partition("run on host2: ")[2]
+    assert fix.startswith("docker stop app")
     assert fix in output and fix in section and fix in host1.run("weave status")
     host2.run(fix)
     wait_for_ping(host1, "traefik", address(host2, "app"))

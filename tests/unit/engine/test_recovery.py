@@ -133,9 +133,16 @@ def test_endpoint_settings_are_preserved(api: FakeDockerApi, version: str, passe
     }
     assert (f"GET /v1.44{_INSPECT}" in api.requests) == (version != "1.41")
     assert sum(request.endswith(_INSPECT) for request in api.requests) == (2 if version == "1.52" else 1)
+    mac = f" --driver-opt={MAC_OPTION}=02:00:00:00:00:11" if passes_mac else ""
     assert container.connect_command("weave") == (
-        "docker network connect --ip=10.32.0.7 --ip6=fd00::7 --alias=db.x weave db"
+        f"docker network connect --ip=10.32.0.7 --ip6=fd00::7 --alias=db.x --gw-priority=3{mac} weave db"
     )
+
+
+def test_options_for_another_address_keep_all_other_settings() -> None:
+    endpoint = {"IPAMConfig": REMOVED["IPAMConfig"], "Links": ["db:sql"], "DriverOpts": {"list": "a,b c"}}
+    options = DisconnectedContainer("id", "web", endpoint).list_options(keeps_ipv4=False)
+    assert list(options) == ["--ip6=fd00::7", "--link=db:sql", "--driver-opt='\"list=a,b c\"'"]
 
 
 @pytest.mark.parametrize(("oldest", "has_mac"), [("1.40", True), ("1.48", True), ("1.52", False)])

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 from typing import Final, TypedDict
 
 from weave_cli.base.escaping import quote_word
-from weave_cli.router_api.report.networks import NetworkProblem, format_fix
+from weave_cli.router_api.report.networks import NetworkProblem, format_update
 
 #: Only the container's own host knows how the address was assigned, and thus how to replace it.
 ASK_DOCTOR: Final = "weave doctor"
@@ -60,7 +60,7 @@ def find_network_fix(user: AddressUser, problems: Iterable[NetworkProblem]) -> s
     """The command that replaces the user's outdated network, on which a restart would not help."""
     for problem in problems:
         if (problem["Name"], problem["Network"]) == (user["Name"], user["Network"]) and user["Container"]:
-            return format_fix(problem)
+            return format_update(problem)
     return ""
 
 

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from weave_cli.net.addresses import Cidr, parse_cidr
 from weave_cli.router_api.report.address_use import AddressSource, UsedAddress
-from weave_cli.router_api.report.networks import NetworkProblem, format_fix
+from weave_cli.router_api.report.networks import NetworkProblem, format_update
 from weave_cli.router_api.report.reports import Ipam
 
 
@@ -21,9 +21,10 @@ def advise_on_replacement(used: UsedAddress, ipam: Ipam | None, problems: Iterab
     if not used.is_fixed:
         return format_container_restart(used.container, used.network, problems)
     names = f"{used.network} {used.container}"
+    connect = " ".join(("docker network connect", *used.connect_options, names))
     if update := _find_update(used.network, problems):
-        return f"docker network disconnect {names} && {update}; docker network connect {names}"
-    return f"docker network disconnect {names} && docker network connect {names}"
+        return f"docker network disconnect {names} && {update}; {connect}"
+    return f"docker network disconnect {names} && {connect}"
 
 
 def advise_on_registration(used: UsedAddress, problems: Iterable[NetworkProblem]) -> str:
@@ -43,7 +44,7 @@ def format_container_restart(container: str, network: str, problems: Iterable[Ne
 
 def _find_update(network: str, problems: Iterable[NetworkProblem]) -> str:
     local = (problem for problem in problems if problem["IsLocal"] and problem["Network"] == network)
-    return next(map(format_fix, local), "")
+    return next(map(format_update, local), "")
 
 
 def _format_subnet(cidr: Cidr, ipam: Ipam | None) -> str:

@@ -41,6 +41,8 @@ class UsedAddress:
     """The Docker network that assigned the address."""
     is_fixed: bool = False
     """The container was created or connected with `--ip`, so Docker keeps this address."""
+    connect_options: tuple[str, ...] = ()
+    """For a fixed address: the options of `docker network connect` that restore the other settings."""
 
     @property
     def ip(self) -> str:

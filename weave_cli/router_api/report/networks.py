@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final, TypedDict
 
+from weave_cli.base.escaping import escape_line
 from weave_cli.router_api.network_copies import CopyState
 
 
@@ -81,23 +82,42 @@ def describe_problem(problem: NetworkProblem) -> str:
 
 
 def describe_with_fix(problem: NetworkProblem) -> str:
-    command = format_fix(problem)
+    if problem["State"] == CopyState.NAME_TAKEN:
+        return f"{describe_problem(problem)}. {_describe_name_choice(problem)}"
+    command = format_update(problem)
     fix = f". On {problem['NickName']}, run: {command}" if command else ""
     return describe_problem(problem) + fix
 
 
 def format_fix(problem: NetworkProblem) -> str:
-    """The command to run on the affected host; empty if there is none."""
+    """The line to paste on the affected host; empty if there is none."""
+    if problem["State"] == CopyState.NAME_TAKEN:
+        return f"# {_describe_name_choice(problem)}"
+    return format_update(problem)
+
+
+def format_update(problem: NetworkProblem) -> str:
+    """The command that makes the host's copy of the network follow the definition; empty if there is none."""
     network = problem["Network"]
     containers = " ".join(problem["Containers"])
     match problem["State"]:
         case CopyState.CONFLICT | CopyState.BLOCKED:
             return _while_stopped(containers, f"weave network wait {network}")
-        case CopyState.NAME_TAKEN:
-            return _while_stopped(containers, f"docker network rm {network} && weave network wait {network}")
         case CopyState.ORPHANED:
             return f"docker stop {containers}"
     return ""
+
+
+def _describe_name_choice(problem: NetworkProblem) -> str:
+    """The local network is the operator's, and may be meant to stay separate."""
+    network = problem["Network"]
+    host = escape_line(problem["NickName"])  # a line break would end the comment
+    replace = f"docker network rm {network} && weave network wait {network}"
+    return (
+        "To keep both, create the shared network under another name. Replacing the local one deletes its"
+        f" settings, and lets other hosts reach its containers. For that, run on {host}:"
+        f" {_while_stopped(' '.join(problem['Containers']), replace)}"
+    )
 
 
 def _while_stopped(containers: str, command: str) -> str:

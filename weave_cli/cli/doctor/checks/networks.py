@@ -48,6 +48,8 @@ def check_versions(report: Report | None) -> Iterator[Finding]:
 def _advise(problem: NetworkProblem) -> str:
     host = problem["NickName"]
     command = format_fix(problem)
+    if problem["State"] == CopyState.NAME_TAKEN:
+        return as_comment(command.removeprefix("#"))  # it names the host
     if command:
         # Pasted on another host, it could stop containers that have the same names.
         return command if problem["IsLocal"] else as_comment(f"on {host}: {command}")

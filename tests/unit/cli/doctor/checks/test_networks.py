@@ -7,6 +7,7 @@ from weave_cli.cli.doctor.checks.networks import check_networks, check_versions
 from weave_cli.cli.doctor.findings import Verdict
 from weave_cli.cli.status.host_table import draw_hosts
 from weave_cli.router.http.status_page import make_overview
+from weave_cli.router_api.report.address_fixes import format_container_restart
 
 
 def test_mixed_versions_are_a_note() -> None:
@@ -40,3 +41,24 @@ def test_the_fix_for_another_host_does_nothing_when_pasted_here() -> None:
     headline, *lines = draw_hosts(report, width=60)
     assert "PROBLEMS  1 of 2 hosts" in headline and command in lines
     assert make_overview(report, [])["networks"][0]["problems"][0]["fix"] == command
+
+
+def test_no_fix_removes_the_operators_local_network() -> None:
+    report = mesh_report(2)
+    problem = {
+        "Network": "proxy",
+        "Name": report["Router"]["Name"],
+        "NickName": "here",
+        "IsLocal": True,
+        "State": "name-taken",
+        "Details": [],
+        "Containers": ["app"],
+    }
+    report["NetworkProblems"] = [problem]
+    (finding,) = check_networks(report)
+    assert finding.fix.startswith("# To keep both")
+    command = "docker stop app && docker network rm proxy && weave network wait proxy; docker start app"
+    assert finding.fix.endswith(f"run on here: {command}")
+    assert make_overview(report, [])["networks"][0]["problems"][0]["fix"] == finding.fix
+    assert command in draw_hosts(report, width=60)
+    assert format_container_restart("app", "proxy", [problem]) == "docker restart app"
