@@ -25,6 +25,7 @@ from weave_cli.base.escaping import quote_argument
 from weave_cli.base.host_port import host_of
 from weave_cli.base.plurals import format_count
 from weave_cli.base.settings import is_older
+from weave_cli.net.ipv6 import MIN_IPV6_MTU
 from weave_cli.router_api.report.connections import find_refusal
 from weave_cli.router_api.report.reports import FallbackCode, OverlayFallback, Router
 
@@ -199,9 +200,21 @@ def advise_on_ports(port: int) -> str:
     return f"# open UDP ports {port} and {port + 1} on both hosts ({_SEE_DOCTOR})"
 
 
-def advise_on_mtu(path_mtu: object = None) -> str:
+def advise_on_mtu(path_mtu: object = None, router: Router | None = None) -> str:
+    """With the `router`, the advice respects the minimum of IPv6."""
     mtu, remark = (path_mtu, "") if isinstance(path_mtu, int) else (_SAFE_MTU, "or less, ")
+    if router and _has_ipv6(router):
+        mtu, remark = max(mtu, MIN_IPV6_MTU), ""
     return f"WEAVE_MTU={mtu} weave relaunch  # {remark}on all hosts, then restart their containers"
+
+
+def is_at_ipv6_minimum(router: Router) -> bool:
+    """Whether IPv6 rules out a lower MTU."""
+    return _has_ipv6(router) and router["Mtu"]["Value"] == MIN_IPV6_MTU
+
+
+def _has_ipv6(router: Router) -> bool:
+    return "Mtu" in router and router["Mtu"]["HasIpv6"]
 
 
 def advise_on_wireguard(kernel_release: str) -> str:
@@ -210,14 +223,17 @@ def advise_on_wireguard(kernel_release: str) -> str:
     return f"modprobe wireguard && weave relaunch --recreate router  # without that module, use {kernel}"
 
 
-def advise_on_slowdown(fallback: OverlayFallback, data_port: int) -> str:
+def advise_on_slowdown(fallback: OverlayFallback, router: Router) -> str:
+    data_port = router["Port"] + 1
     match fallback["Code"]:
         case FallbackCode.NO_WIREGUARD:
             return advise_on_wireguard(os.uname().release)
         case FallbackCode.PORT_MISMATCH:
-            return f"# on that host: weave relaunch --force --port={data_port - 1}"
+            return f"# on that host: weave relaunch --force --port={router['Port']}"
+        case FallbackCode.BLACK_HOLE if is_at_ipv6_minimum(router):
+            return "# let IP fragments pass between the hosts: IPv6 allows no lower MTU"
         case FallbackCode.BLACK_HOLE:
-            return advise_on_mtu()
+            return advise_on_mtu(router=router)
     return f"# open UDP port {fallback.get('Port', data_port)} on both hosts ({_SEE_DOCTOR})"
 
 

@@ -25,6 +25,7 @@ from weave_cli.router_api.report.advice import (
     advise_on_ports,
     advise_on_slowdown,
     explain_failure,
+    is_at_ipv6_minimum,
 )
 from weave_cli.router_api.report.connections import (
     NO_FAILURE,
@@ -398,9 +399,13 @@ def _assess_connected(host: Host, connection: LocalConnection, router: Router) -
         reason = f"UDP {slowdown['Port']} is blocked" if is_blocked else slowdown["Reason"]
         if slowdown["Code"] == FallbackCode.NO_WIREGUARD:
             reason = f"{router['NickName']} has no WireGuard"
-        return replace(host, state=HostState.SLOW, reason=reason, fix=advise_on_slowdown(slowdown, port + 1))
+        return replace(host, state=HostState.SLOW, reason=reason, fix=advise_on_slowdown(slowdown, router))
+    if "path_mtu" in attributes and is_at_ipv6_minimum(router):
+        return replace(
+            host, note=f"large packets to {host.label} are fragmented, as IPv6 allows no lower MTU"
+        )
     if "path_mtu" in attributes:
-        fix = advise_on_mtu(attributes["path_mtu"])
+        fix = advise_on_mtu(attributes["path_mtu"], router)
         return replace(host, state=HostState.SLOW, reason="the path's MTU is too low", fix=fix)
     return host
 

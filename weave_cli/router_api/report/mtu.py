@@ -21,8 +21,8 @@ class MtuReport(TypedDict):
     IsExplicit: bool
     Uplink: int
     """The MTU that the default route would allow."""
-    IsIpv6Minimum: bool
-    """A lower MTU would fit the paths, but containers need this one for IPv6."""
+    HasIpv6: bool
+    """A network of this or another host has IPv6, which limits how low the MTU can be."""
     LoweredFor: str
     """The nickname or peer name of the host that allows no more; empty if there is none."""
     KeptBy: list[str]

@@ -22,6 +22,7 @@ from weave_cli.router_api.report.advice import (
     advise_on_ports,
     advise_on_slowdown,
     explain_failure,
+    is_at_ipv6_minimum,
 )
 from weave_cli.router_api.report.connections import (
     find_failure,
@@ -97,7 +98,7 @@ def check_connections(router: Router, *, mtu: int | None, underlay_mtu: int) -> 
             overhead += WIREGUARD_OVERHEAD
         if has_ipv6:
             overhead += IPV6_OVERHEAD
-        yield _check_own_mtu(mtu, underlay_mtu, overhead)
+        yield _check_own_mtu(mtu, underlay_mtu, overhead, router)
 
 
 def _check_old_password(router: Router) -> Iterator[Finding]:
@@ -138,7 +139,6 @@ def _check_established(connection: LocalConnection, router: Router) -> Iterator[
     peer = f"{_find_nickname(connection)} ({connection['Address']})"
     fallback = find_fallback(connection)
     slowdown = find_slowdown(connection)
-    data_port = router["Port"] + 1
     if overlay in KERNEL_OVERLAYS:
         yield ok("connections.state", f"{peer}: {overlay}, in the kernel, MTU {mtu}")
     elif overlay is None:
@@ -162,10 +162,10 @@ def _check_established(connection: LocalConnection, router: Router) -> Iterator[
             f"{peer}: using {overlay} because {slowdown['Overlay']} does not work{where}:"
             f" {slowdown['Reason']}",
             why="this is several times slower and uses more CPU",
-            fix=advise_on_slowdown(slowdown, data_port),
+            fix=advise_on_slowdown(slowdown, router),
         )
     path_mtu = attributes.get("path_mtu")
-    if path_mtu is not None and "Mtu" in router and router["Mtu"]["IsIpv6Minimum"]:
+    if path_mtu is not None and is_at_ipv6_minimum(router):
         yield note("connections.mtu", f"{peer}: large packets are fragmented, as IPv6 needs an MTU of {mtu}")
     elif path_mtu is not None:
         limit = f"has an MTU of {path_mtu}" if isinstance(path_mtu, int) else "drops large packets"
@@ -173,7 +173,7 @@ def _check_established(connection: LocalConnection, router: Router) -> Iterator[
             "connections.mtu",
             f"{peer}: the path {limit}, but containers use an MTU of {mtu}",
             why="large packets are fragmented or lost",
-            fix=advise_on_mtu(path_mtu),
+            fix=advise_on_mtu(path_mtu, router),
         )
 
 
@@ -206,16 +206,18 @@ def _explain_target(connection: LocalConnection, router: Router) -> Finding:
     )
 
 
-def _check_own_mtu(mtu: int, underlay_mtu: int, overhead: int) -> Finding:
+def _check_own_mtu(mtu: int, underlay_mtu: int, overhead: int, router: Router) -> Finding:
     needed = mtu + overhead
     if needed <= underlay_mtu:
         return ok("connections.own-mtu", f"container MTU {mtu}, host network MTU {underlay_mtu}")
+    if is_at_ipv6_minimum(router):
+        return note("connections.own-mtu", f"large packets are fragmented, as IPv6 needs an MTU of {mtu}")
     return warning(
         "connections.own-mtu",
         f"an MTU of {mtu} needs packets of {needed} bytes between hosts, but the network device allows"
         f" {underlay_mtu}",
         why="large packets are fragmented or lost",
-        fix=advise_on_mtu(underlay_mtu - overhead),
+        fix=advise_on_mtu(underlay_mtu - overhead, router),
     )
 
 

@@ -15,7 +15,6 @@ from weave_cli.host.devices.bridge_ports import find_container_mtu
 from weave_cli.host.netlink.route_mtu import read_route_mtu
 from weave_cli.host.netlink.routes import read_underlay_mtu
 from weave_cli.net.addresses import is_ipv6
-from weave_cli.net.ipv6 import MIN_IPV6_MTU
 from weave_cli.net.overlays import IPV6_OVERHEAD
 from weave_cli.router.context import RouterContext
 from weave_cli.router.datapath.datapath import DataPath
@@ -86,14 +85,13 @@ class MtuService:
         mtu = self._agreement.mtu
         is_explicit = self._context.options.mtu is not None
         announced = {name: host for name, host in seen.hosts.items() if host is not None}
-        lowest = min((self._agreement.limit, *(host.limit for host in announced.values())))
         theirs = {**seen.heard, **{name: host.mtu for name, host in announced.items()}}
         cause = self._agreement.find_cause()
         return MtuReport(
             Value=mtu,
             IsExplicit=is_explicit,
             Uplink=seen.uplink,
-            IsIpv6Minimum=not is_explicit and lowest < mtu == MIN_IPV6_MTU,
+            HasIpv6=seen.has_ipv6 or any(host.has_ipv6 for host in announced.values()),
             LoweredFor="" if cause is None else self._label(cause),
             KeptBy=sorted(self._label(name) for name, host in announced.items() if host.kept > mtu),
             Mismatches=[

@@ -1,0 +1,42 @@
+"""Status and doctor never advise an MTU that IPv6 cannot have."""
+
+from tests.fakes.mesh_reports import mesh_report
+from tests.unit.cli.doctor.checks.support import list_problems
+from weave_cli.cli.doctor.checks.connections import check_connections
+from weave_cli.router_api.report.advice import advise_on_slowdown
+from weave_cli.router_api.report.host_states import HostState, list_hosts
+from weave_cli.router_api.report.reports import FallbackCode
+
+
+def make_report(mtu, *, has_ipv6):
+    """Two hosts whose path allows an MTU of 1230."""
+    report = mesh_report(2)
+    report["Router"]["Connections"][0]["Attrs"] = {"name": "vxlan", "mtu": mtu, "path_mtu": 1230}
+    report["Router"]["Mtu"] = {"Value": mtu, "HasIpv6": has_ipv6, "LoweredFor": "", "Mismatches": []}
+    return report
+
+
+def test_fragments_at_the_minimum_are_only_a_note():
+    report = make_report(1280, has_ipv6=True)
+    (host,) = list_hosts(report)
+    assert (host.state, host.fix) == (HostState.OK, "")
+    assert "are fragmented" in host.note
+    findings = check_connections(report["Router"], mtu=1280, underlay_mtu=1280)
+    assert list_problems(findings) == ["connections.mtu note", "connections.own-mtu note"]
+
+
+def test_a_higher_mtu_is_lowered_only_to_the_minimum():
+    report = make_report(1400, has_ipv6=True)
+    findings = check_connections(report["Router"], mtu=1400, underlay_mtu=1280)
+    fixes = [each.fix for each in (*list_hosts(report), *findings) if each.fix]
+    assert [fix.split()[0] for fix in fixes] == 3 * ["WEAVE_MTU=1280"]
+
+
+def test_without_ipv6_the_mtu_of_the_path_is_advised():
+    (host,) = list_hosts(make_report(1280, has_ipv6=False))
+    assert (host.state, host.fix.split()[0]) == (HostState.SLOW, "WEAVE_MTU=1230")
+
+
+def test_lost_fragments_at_the_minimum_must_be_let_through():
+    fallback = {"Overlay": "vxlan", "Reason": "", "Code": FallbackCode.BLACK_HOLE}
+    assert "let IP fragments pass" in advise_on_slowdown(fallback, make_report(1280, has_ipv6=True)["Router"])
