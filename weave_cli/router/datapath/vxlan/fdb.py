@@ -35,6 +35,8 @@ _FINAL_RECHECK_DELAYS_S: Final = (*_RECHECK_DELAYS_S, 15.0, 75.0)
 _RECONNECT_GRACE_S: Final = 5.0
 #: For this long after reading the kernel's entries, new ones are added without reading them again.
 _TRUSTED_S: Final = 30.0
+#: Limits the pause after an update that a suspend has interrupted.
+_MAX_PAUSE_S: Final = 10.0
 
 
 class VxlanFdb:
@@ -234,7 +236,7 @@ class VxlanFdb:
             self._next_update = None
             started_at = clock()
             await self._apply_now()
-            self._paused_until = 2 * clock() - started_at
+            self._paused_until = clock() + min(clock() - started_at, _MAX_PAUSE_S)
 
     async def _apply_now(self) -> None:
         now = asyncio.get_running_loop().time()
