@@ -6,9 +6,9 @@ from tests.fakes.directory import AllPeersKnown
 from tests.fuzz.seeds import with_choice
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName
+from weave_cli.net.network_definition import MAX_VERSION, Definition
 from weave_cli.router.mesh.gossip import GossipData
 from weave_cli.router.networks.channel import NetworkChannel
-from weave_cli.router.networks.definitions import MAX_VERSION, Definition
 from weave_cli.router.networks.messages import NetworkUpdate, Presence, decode_update
 
 _US, _THEM = PeerName(0x7A0000000001), PeerName(0x7A0000000002)

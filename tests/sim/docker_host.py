@@ -6,7 +6,7 @@ Calls between Docker, plugin and router are never lost here; tests/sim/addresses
 import asyncio
 import itertools
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from types import SimpleNamespace
 
 from tests.sim.addresses.daemon import MemoryJournal
@@ -16,7 +16,8 @@ from weave_cli.attach.addresses.table import AddressTable, Key
 from weave_cli.base.errors import DockerError, RouterError, WeaveError
 from weave_cli.base.names import ANONYMOUS_OWNER, MESH_DRIVER, MESH_NETWORK, SHARED_KEY_OPTION
 from weave_cli.engine import attachments, networks
-from weave_cli.engine.attachments import Attachment, DockerNetwork
+from weave_cli.engine.attachments import Attachment
+from weave_cli.engine.docker_network import DockerNetwork
 from weave_cli.net.addresses import Cidr, format_address, parse_cidr
 from weave_cli.net.ip_ranges import find_ip_range
 from weave_cli.net.networks import AUTOMATIC, derive_isolated_network
@@ -48,9 +49,7 @@ class Docker:
         self.networks = {}
         self.containers = {}
         self.plugin = None
-        self.create_network(
-            MESH_NETWORK, driver=MESH_DRIVER, subnet=str(default_subnet), options={}, labels={}
-        )
+        self.create_network(DockerNetwork(name=MESH_NETWORK, driver=MESH_DRIVER, subnet=str(default_subnet)))
 
     def list_running(self, network=None):
         return [
@@ -92,9 +91,9 @@ class Docker:
         del self.containers[container.name]
         self.plugin.on_container("destroy", container)
 
-    def create_network(self, name, *, driver, **settings):
-        network = DockerNetwork(str(next(self._ids)), name, driver, driver, **settings)
-        return self.networks.setdefault(name, network) is network
+    def create_network(self, wanted):
+        network = replace(wanted, id=str(next(self._ids)), address_driver=wanted.driver)
+        return self.networks.setdefault(network.name, network) is network
 
     def remove_network(self, network_id, *, name):
         if self.list_running(name):

@@ -15,7 +15,7 @@ from tests.sim.event_loop import SimulatedLoop
 from tests.sim.lease_network import LeaseNetwork
 from weave_cli.base.clock import same_time
 from weave_cli.base.errors import WeaveError
-from weave_cli.net.addresses import parse_address, parse_cidr
+from weave_cli.net.addresses import parse_address
 from weave_cli.net.ipam_init import IpamInit
 from weave_cli.router.dns.records.messages import CHANNEL as RECORDS
 from weave_cli.router.dns.records.replication import RecordReplicator
@@ -28,6 +28,7 @@ from weave_cli.router.peers.inquiries import InquiryService
 from weave_cli.router.peers.inquiry_messages import CHANNEL as INQUIRIES
 from weave_cli.router.peers.inquiry_messages import FACTS
 from weave_cli.router_api.report.duplicate_addresses import IN_USE, make_key
+from weave_cli.router_api.shared_networks import NetworkRequest
 
 #: Small, so that blocks are often reused.
 _RANGE = "10.32.0.0/22"
@@ -161,8 +162,8 @@ class Host:
         self, name: str, subnet: str | None = None, options=None, *, is_internal=False
     ) -> bool:
         directory = self.router.networks.directory
-        cidr = parse_cidr(subnet) if subnet else None
-        return self._command(directory.create(name, cidr, options or {}, is_internal=is_internal))
+        request = NetworkRequest(subnet=subnet or "", options=options or {}, is_internal=is_internal)
+        return self._command(directory.create(name, request))
 
     def remove_network(self, name: str) -> bool:
         async def remove() -> None:

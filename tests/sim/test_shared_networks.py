@@ -11,7 +11,7 @@ import pytest
 from tests.sim.seeds import with_seeds
 from tests.sim.shared_networks import Host, Mesh
 from weave_cli.base.errors import UsageError
-from weave_cli.router.networks.definitions import Definition
+from weave_cli.net.network_definition import Definition
 
 pytestmark = pytest.mark.sim
 
@@ -112,13 +112,13 @@ def _check_settled(mesh: Mesh) -> None:
     for host in mesh.machines:
         assert host.router.networks.channel.latest == latest, "the definitions are equal and at rest"
         assert not host.router.networks.monitor.arbiter.is_waiting
-        for row in first.directory.networks():
-            name = row["name"]
+        for entry in first.directory.networks():
+            name, network = entry.name, entry.definition
             copy = host.docker.networks.get(name)
-            wanted = None if row["removed"] else (row["subnet"], row["internal"])
+            wanted = None if network.is_removed else (network.subnet, network.is_internal)
             if wanted != (copy and (copy.subnet, copy.is_internal)):
-                assert copy and host.docker.list_running(name) and not row["removed"]
-                is_laxer = row["internal"] and not copy.is_internal
+                assert copy and host.docker.list_running(name) and not network.is_removed
+                is_laxer = network.is_internal and not copy.is_internal
                 assert is_laxer == _refuses_starts(host, name)
                 expected.add((host.name, name, "blocked" if is_laxer else "conflict"))
     assert all(host.list_problems() == expected for host in mesh.machines)

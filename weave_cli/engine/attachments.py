@@ -6,27 +6,13 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 from weave_cli.engine.client import Docker
+from weave_cli.engine.docker_network import DockerNetwork, decode_network
 from weave_cli.engine.facts import read_endpoints, read_networks
 from weave_cli.engine.lookup import list_container_rows, list_network_rows
 from weave_cli.engine.networks import inspect_network
-from weave_cli.net.addresses import is_ipv6
 
 #: States of a container that runs, or that Docker is about to restart.
 RUNNING_STATES: Final = frozenset({"running", "paused", "restarting"})
-
-
-class DockerNetwork(NamedTuple):
-    id: str
-    name: str
-    driver: str
-    address_driver: str
-    options: Mapping[str, str]
-    labels: Mapping[str, str]
-    subnet: str
-    """The first IPv4 subnet in CIDR notation; empty if there is none."""
-    subnet6: str = ""
-    scope: str = ""
-    is_internal: bool = False
 
 
 class Attachment(NamedTuple):
@@ -51,32 +37,13 @@ class ResourcesInUse(NamedTuple):
 
 def list_driver_networks(client: Docker) -> Sequence[DockerNetwork]:
     """All networks of the host. Docker does not call the plugin for this."""
-    return tuple(
-        DockerNetwork(
-            id=row["Id"],
-            name=row["Name"],
-            driver=row["Driver"],
-            address_driver=(row.get("IPAM") or {}).get("Driver") or "",
-            options=row.get("Options") or {},
-            labels=row.get("Labels") or {},
-            subnet=next((subnet for subnet in list_subnets(row) if not is_ipv6(subnet)), ""),
-            subnet6=next(filter(is_ipv6, list_subnets(row)), ""),
-            scope=row.get("Scope") or "",
-            is_internal=bool(row.get("Internal")),
-        )
-        for row in list_network_rows(client)
-    )
+    return tuple(map(decode_network, list_network_rows(client)))
 
 
 def list_networks_using(client: Docker, drivers: Collection[str]) -> list[DockerNetwork]:
     """The networks whose network driver or IPAM driver is one of these."""
     networks = list_driver_networks(client)
     return [entry for entry in networks if entry.driver in drivers or entry.address_driver in drivers]
-
-
-def list_subnets(row: Mapping[str, Any]) -> list[str]:
-    """The subnets in a row of the network list."""
-    return [pool["Subnet"] for pool in (row.get("IPAM") or {}).get("Config") or () if pool.get("Subnet")]
 
 
 def list_running_networks(client: Docker) -> dict[str, set[str]]:

@@ -5,25 +5,21 @@ Docker calls the plugin for every change, so the plugin or a substitute must res
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from http import HTTPStatus
-from types import MappingProxyType
 from typing import Any, Final
 
 from docker.errors import APIError, NotFound
-from docker.types import IPAMConfig, IPAMPool
 
-from weave_cli import __version__
-from weave_cli.base.names import GLOBAL_DRIVER, ISOLATED_OPTION, LABEL, MESH_DRIVER, SWARM_DRIVER
+from weave_cli.base.names import GLOBAL_DRIVER, MESH_DRIVER, SWARM_DRIVER
 from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker, docker_errors
+from weave_cli.engine.docker_network import DockerNetwork, encode_network
 from weave_cli.engine.errors import QueryError
 from weave_cli.engine.facts import STOPPED_STATUSES, read_endpoints
 from weave_cli.engine.lookup import list_container_rows, list_network_rows
-from weave_cli.net.container_isolation import ISOLATE_CONTAINERS, isolates_containers
-from weave_cli.net.ip_ranges import find_ip_range
 
 #: Docker has no error codes for these cases, only these texts.
 _AMBIGUOUS: Final = "ambiguous"
@@ -114,36 +110,11 @@ def list_stopped(client: Docker, network_id: str) -> tuple[str, ...]:
     return tuple(sorted(row["Names"][0].removeprefix("/") for row in members))
 
 
-def create_network(
-    client: Docker,
-    name: str,
-    *,
-    driver: str,
-    subnet: str,
-    options: Mapping[str, str],
-    labels: Mapping[str, str] = MappingProxyType({}),
-    is_internal: bool = False,
-    subnet6: str = "",
-) -> bool:
-    """Create a network; False if the name is taken. Docker calls the plugin.
-
-    The subnet is explicit, because newer engines may otherwise ask the plugin for pools forever.
-    """
-    ip_ranges = {cidr: find_ip_range(options, cidr) for cidr in (subnet, subnet6) if cidr}
-    pools = [IPAMPool(subnet=cidr, iprange=str(part) if part else None) for cidr, part in ip_ranges.items()]
-    ipam_options = {ISOLATED_OPTION: ISOLATE_CONTAINERS} if isolates_containers(options) else None
-    with docker_errors(f"create network {name}"):
+def create_network(client: Docker, network: DockerNetwork) -> bool:
+    """Create a network; False if the name is taken. Docker calls the plugin."""
+    with docker_errors(f"create network {network.name}"):
         try:
-            client.api.create_network(
-                name,
-                driver=driver,
-                ipam=IPAMConfig(driver=driver, pool_configs=pools, options=ipam_options),
-                options=dict(options),
-                labels={LABEL: __version__, **labels},
-                internal=is_internal,
-                check_duplicate=True,
-                enable_ipv6=bool(subnet6),  # the SDK omits False, so the engine's default applies
-            )
+            client.api.create_network(network.name, check_duplicate=True, **encode_network(network))
         except APIError as error:
             if error.status_code != HTTPStatus.CONFLICT:
                 raise

@@ -27,6 +27,7 @@ from weave_cli.base.names import (
     SWARM_DRIVER,
 )
 from weave_cli.net.container_isolation import KEY_PREFIX, isolates_containers
+from weave_cli.net.network_definition import MAX_OPTIONS
 from weave_cli.net.networks import FALSE_VALUES, derive_isolated_network
 
 #: Separate from MULTICAST_OPTION, because 0.6.0 ignores unknown options but refuses unknown values.
@@ -46,9 +47,6 @@ _KNOWN_OPTIONS: Final = frozenset(
         IP_RANGE_OPTION,
     }
 )
-
-#: Routers of all releases refuse a definition with more.
-_MAX_OPTIONS: Final = 8
 
 _MIN_MTU: Final = 68  # minimum for IPv4, RFC 791
 _MAX_MTU: Final = 65_535
@@ -106,7 +104,7 @@ def with_default_multicast(options: Sequence[str]) -> tuple[str, ...]:
     It is also left out if a definition has no room for it.
     """
     keys = {option.partition("=")[0] for option in options}
-    if keys.isdisjoint((MULTICAST_OPTION, MULTICAST_FALLBACK_OPTION)) and len(keys) < _MAX_OPTIONS:
+    if keys.isdisjoint((MULTICAST_OPTION, MULTICAST_FALLBACK_OPTION)) and len(keys) < MAX_OPTIONS:
         return (*options, f"{MULTICAST_FALLBACK_OPTION}=true")
     return tuple(options)
 

@@ -14,6 +14,7 @@ from weave_cli.base.errors import DockerError, RouterError
 from weave_cli.base.names import MESH_DRIVER, MULTICAST_OPTION
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.attachments import list_driver_networks
+from weave_cli.engine.docker_network import DockerNetwork
 from weave_cli.engine.networks import create_network, remove_network
 from weave_cli.engine.recovery import list_disconnected, reconnect
 from weave_cli.router_api.aio import AsyncRouterClient
@@ -121,15 +122,14 @@ class DefaultNetwork(NetworkKeeper):
             return
         subnet = await self._router.default_subnet()
         subnet6 = await self._router.find_subnet6()
-        was_created = await self._docker.call(
-            create_network,
-            self._name,
+        wanted = DockerNetwork(
+            name=self._name,
             driver=MESH_DRIVER,
             subnet=str(subnet),
             subnet6=str(subnet6 or ""),
             options=self._options,
         )
-        if was_created:
+        if await self._docker.call(create_network, wanted):
             log.info("created network %s with subnet %s", self._name, subnet)
             await self._reconnect(self._name)
 

@@ -4,31 +4,22 @@ from __future__ import annotations
 
 import hashlib
 import json
-from collections.abc import Mapping
+from dataclasses import replace
 from enum import Enum, auto
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
-from weave_cli.base.names import GLOBAL_DRIVER, IPV6_OPTION, SHARED_KEY_OPTION, SHARED_LABEL
+from weave_cli.base.names import GLOBAL_DRIVER, SHARED_KEY_OPTION, SHARED_LABEL
+from weave_cli.engine.docker_network import DockerNetwork
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.net.container_isolation import list_restrictions
 from weave_cli.router_api.network_copies import CopyState
+from weave_cli.router_api.shared_networks import NetworkEntry
 
 #: A digest of the requested settings. An engine's `default-network-opts` add others, which recreating the
 #: network would not remove.
 _DIGEST_LABEL: Final = "works.weave.definition"
 #: Newer engines list these among the options of every network.
 _ENGINE_OPTIONS: Final = ("com.docker.network.enable_ipv4", "com.docker.network.enable_ipv6")
-
-
-class NetworkSpec(NamedTuple):
-    """The settings of a Docker network."""
-
-    driver: str
-    subnet: str
-    subnet6: str
-    is_internal: bool
-    options: Mapping[str, str]
-    labels: Mapping[str, str]
 
 
 class Action(Enum):
@@ -47,24 +38,25 @@ class Comparison(NamedTuple):
     refuses_starts: bool = False
 
 
-def make_spec(row: Mapping[str, Any], *, has_ipv6: bool) -> NetworkSpec | None:
-    """The Docker network for an entry of the router's list; None if it was removed."""
-    if row["removed"]:
+def to_docker_network(entry: NetworkEntry, *, has_ipv6: bool) -> DockerNetwork | None:
+    """The network that Docker should have for an entry of the router's list; None if it was removed."""
+    definition = entry.definition
+    if definition.is_removed:
         return None
-    spec = NetworkSpec(
+    network = DockerNetwork(
+        name=entry.name,
         driver=GLOBAL_DRIVER,
-        subnet=row["subnet"],
-        subnet6=row["options"].get(IPV6_OPTION, "") if has_ipv6 else "",
-        is_internal=row["internal"],
-        options={**row["options"], SHARED_KEY_OPTION: row["key"]},
-        labels={},
+        subnet=definition.subnet,
+        subnet6=definition.subnet6 if has_ipv6 else "",
+        is_internal=definition.is_internal,
+        options={**dict(definition.options), SHARED_KEY_OPTION: entry.key},
     )
-    digest = hashlib.sha256(json.dumps(_flatten(spec), sort_keys=True).encode()).hexdigest()[:16]
-    return spec._replace(labels={SHARED_LABEL: row["name"], _DIGEST_LABEL: digest})
+    digest = hashlib.sha256(json.dumps(_flatten(network), sort_keys=True).encode()).hexdigest()[:16]
+    return replace(network, labels={SHARED_LABEL: entry.name, _DIGEST_LABEL: digest})
 
 
 def compare(
-    name: str, wanted: NetworkSpec | None, actual: NetworkSpec | None, *, is_in_use: bool
+    name: str, wanted: DockerNetwork | None, actual: DockerNetwork | None, *, is_in_use: bool
 ) -> Comparison:
     """Decide how Docker's network of this name gets to match. is_in_use: it has running containers."""
     if actual is None:
@@ -85,7 +77,7 @@ def compare(
     return Comparison(state=state, differences=differences, refuses_starts=is_unsafe)
 
 
-def _list_differences(wanted: NetworkSpec, actual: NetworkSpec) -> tuple[str, ...]:
+def _list_differences(wanted: DockerNetwork, actual: DockerNetwork) -> tuple[str, ...]:
     if actual.labels.get(_DIGEST_LABEL) == wanted.labels[_DIGEST_LABEL]:
         return ()
     defined = _flatten(wanted)
@@ -94,22 +86,22 @@ def _list_differences(wanted: NetworkSpec, actual: NetworkSpec) -> tuple[str, ..
     return tuple(f"{key}={present.get(key) or 'none'}" for key in keys)
 
 
-def _flatten(spec: NetworkSpec) -> dict[str, str]:
+def _flatten(network: DockerNetwork) -> dict[str, str]:
     return {
-        **{key: value for key, value in spec.options.items() if key not in _ENGINE_OPTIONS},
-        "driver": spec.driver,
-        "subnet": spec.subnet,
-        "subnet6": spec.subnet6,
-        "internal": str(spec.is_internal).lower(),
+        **{key: value for key, value in network.options.items() if key not in _ENGINE_OPTIONS},
+        "driver": network.driver,
+        "subnet": network.subnet,
+        "subnet6": network.subnet6,
+        "internal": str(network.is_internal).lower(),
     }
 
 
-def _is_less_restricted(wanted: NetworkSpec, actual: NetworkSpec) -> bool:
+def _is_less_restricted(wanted: DockerNetwork, actual: DockerNetwork) -> bool:
     required = list_restrictions(wanted.options, is_internal=wanted.is_internal)
     return not required <= list_restrictions(actual.options, is_internal=actual.is_internal)
 
 
-def _may_duplicate_addresses(wanted: NetworkSpec, actual: NetworkSpec) -> bool:
+def _may_duplicate_addresses(wanted: DockerNetwork, actual: DockerNetwork) -> bool:
     """Whether the subnets overlap, although they may be allocated from different parts of the range."""
     if actual.subnet in (wanted.subnet, ""):
         return False

@@ -18,8 +18,8 @@ from weave_cli.attach.registrar.router_monitor import RouterMonitor
 from weave_cli.base.errors import StoreError
 from weave_cli.base.names import HOST_LINK_PREFIX, host_link
 from weave_cli.engine.async_client import AsyncDockerClient
-from weave_cli.engine.attachments import list_subnets
 from weave_cli.engine.client import Docker
+from weave_cli.engine.docker_network import list_subnets
 from weave_cli.engine.events import Event, NetworkEvent
 from weave_cli.engine.facts import NetworkEndpoint, RunningContainer
 from weave_cli.engine.lookup import list_network_rows

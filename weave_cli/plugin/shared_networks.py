@@ -6,14 +6,15 @@ import asyncio
 import json
 import logging
 from collections import defaultdict
-from collections.abc import Callable, Mapping, Sequence
-from typing import Any, Final
+from collections.abc import Callable, Sequence
+from typing import Final
 
 from weave_cli.base.errors import DockerError, RouterError, StoreError, UsageError
 from weave_cli.base.names import SHARED_LABEL
 from weave_cli.daemon.tasks import wait_for_event
 from weave_cli.engine.async_client import AsyncDockerClient
-from weave_cli.engine.attachments import Attachment, DockerNetwork, list_attachments, list_driver_networks
+from weave_cli.engine.attachments import Attachment, list_attachments, list_driver_networks
+from weave_cli.engine.docker_network import DockerNetwork
 from weave_cli.engine.events import Event, NetworkEvent
 from weave_cli.engine.networks import create_network, remove_network
 from weave_cli.engine.recovery import OUTDATED_NETWORK
@@ -22,10 +23,11 @@ from weave_cli.net.container_isolation import isolates_containers
 from weave_cli.net.roles import Role, read_role
 from weave_cli.plugin.docker_networks import NetworkKeeper
 from weave_cli.plugin.journal import Journal
-from weave_cli.plugin.network_comparison import Action, Comparison, NetworkSpec, compare, make_spec
+from weave_cli.plugin.network_comparison import Action, Comparison, compare, to_docker_network
 from weave_cli.router_api.aio import AsyncRouterClient
 from weave_cli.router_api.network_calls import put_copies, watch_networks
 from weave_cli.router_api.network_copies import Copy, CopyState, Member
+from weave_cli.router_api.shared_networks import NetworkEntry
 
 log = logging.getLogger(__name__)
 
@@ -53,7 +55,7 @@ class SharedNetworks(NetworkKeeper):
         self._refusing: dict[str, str] = json.loads(journal.find_fact(_REFUSING_KEY) or "{}")
         """Names by network ID."""
         self._revision = ""
-        self._rows: Sequence[Mapping[str, Any]] | None = None
+        self._entries: Sequence[NetworkEntry] | None = None
         self._watched_ids: set[str] = set()
         """The networks and containers whose events matter."""
         self._wake = asyncio.Event()
@@ -89,18 +91,18 @@ class SharedNetworks(NetworkKeeper):
             self._reconnect_now.clear()
             try:
                 while update := await self._router.send(watch_networks(self._revision)):
-                    self._set_rows(update["revision"], update["networks"])
+                    self._set_entries(update.revision, update.entries)
                 # During an upgrade, the router may still be a release that has to be polled.
-                self._set_rows("", await self._router.list_network_entries())
+                self._set_entries("", await self._router.list_network_entries())
             except RouterError as error:
                 log.debug("cannot read the shared networks yet: %s", error)
-                self._set_rows("", None)
+                self._set_entries("", None)
             await wait_for_event(self._reconnect_now, _RETRY_S)
 
-    def _set_rows(self, revision: str, rows: Sequence[Mapping[str, Any]] | None) -> None:
-        if (revision, rows) != (self._revision, self._rows):
+    def _set_entries(self, revision: str, entries: Sequence[NetworkEntry] | None) -> None:
+        if (revision, entries) != (self._revision, self._entries):
             self._revision = revision
-            self._rows = rows
+            self._entries = entries
             self._wake.set()
 
     async def run(self) -> None:
@@ -119,21 +121,21 @@ class SharedNetworks(NetworkKeeper):
 
     async def _sync_and_report(self) -> bool:
         """Returns False if it has to be retried."""
-        if self._rows is None:
+        if self._entries is None:
             return True
         revision = self._revision
         try:
-            copies = await self.sync(self._rows)
+            copies = await self.sync(self._entries)
             await self._router.send(put_copies(revision, copies))
         except (DockerError, RouterError) as error:
             log.debug("cannot synchronize shared networks yet: %s", error)
             return False
         return all(copy.state is not CopyState.FAILED for copy in copies.values())
 
-    async def sync(self, rows: Sequence[Mapping[str, Any]]) -> dict[str, Copy]:
+    async def sync(self, entries: Sequence[NetworkEntry]) -> dict[str, Copy]:
         """Apply the router's list once, and return the results by name. Raises DockerError."""
         supports_ipv6 = has_ipv6()
-        wanted = {row["name"]: make_spec(row, has_ipv6=supports_ipv6) for row in rows}
+        wanted = {entry.name: to_docker_network(entry, has_ipv6=supports_ipv6) for entry in entries}
         networks = [
             network
             for network in await self._docker.call(list_driver_networks)
@@ -150,15 +152,13 @@ class SharedNetworks(NetworkKeeper):
 
         def compare_with(name: str, network: DockerNetwork | None) -> Comparison:
             is_in_use = any(entry.is_running for entry in members[name])
-            return compare(
-                name, wanted.get(name), _to_spec(network) if network else None, is_in_use=is_in_use
-            )
+            return compare(name, wanted.get(name), network, is_in_use=is_in_use)
 
         self._set_refusing(
             {net.id: net.name for net in networks if compare_with(net.name, net).refuses_starts}
         )
         existing = await self._remove_duplicates(networks)
-        versions = {row["name"]: row["version"] for row in rows}
+        versions = {entry.name: entry.definition.version for entry in entries}
         copies = {}
         for name in sorted(wanted.keys() | existing.keys()):
             network = existing.get(name)
@@ -185,15 +185,15 @@ class SharedNetworks(NetworkKeeper):
         return by_name
 
     async def _apply(
-        self, name: str, action: Action, spec: NetworkSpec | None, network: DockerNetwork | None
+        self, name: str, action: Action, wanted: DockerNetwork | None, network: DockerNetwork | None
     ) -> None:
         if network and action in (Action.REMOVE, Action.REPLACE):
             await self._docker.call(remove_network, network.id, name=name)
             log.info("removed shared network %s", name)
-        if spec and action in (Action.CREATE, Action.REPLACE):
-            if not await self._docker.call(create_network, name, **spec._asdict()):
+        if wanted and action in (Action.CREATE, Action.REPLACE):
+            if not await self._docker.call(create_network, wanted):
                 raise DockerError(f"another network {name} was created at the same time")
-            log.info("created shared network %s with subnet %s", name, spec.subnet)
+            log.info("created shared network %s with subnet %s", name, wanted.subnet)
             await self._reconnect(name)
         if action is Action.REPLACE:
             self._on_replaced()
@@ -205,12 +205,6 @@ class SharedNetworks(NetworkKeeper):
                 self._journal.save_fact(_REFUSING_KEY, json.dumps(refusing))
             except StoreError as error:
                 log.error("%s", error)
-
-
-def _to_spec(network: DockerNetwork) -> NetworkSpec:
-    return NetworkSpec(
-        network.driver, network.subnet, network.subnet6, network.is_internal, network.options, network.labels
-    )
 
 
 def _describe(

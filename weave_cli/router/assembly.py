@@ -161,7 +161,7 @@ class Router:
             label,
             self.ipv6_subnets,
             self.isolated_networks,
-            lambda: [network["key"] for network in self.networks.networks()],
+            lambda: [network.key for network in self.networks.networks()],
         )
         self._inquiries: InquiryService = self._make_inquiries()
         self._api = ApiSubsystem(options, self)

@@ -16,14 +16,8 @@ from weave_cli.net.addresses import Cidr, format_address
 from weave_cli.router_api import responses
 from weave_cli.router_api.container_records import ContainerRecord, format_record
 from weave_cli.router_api.discovery import ContainerDetails, DiscoveryStatus, format_details, read_statuses
-from weave_cli.router_api.responses import (
-    AllocatorStatus,
-    MeshWideNetwork,
-    NameRecord,
-    RejoinResult,
-    Response,
-    RouterInstance,
-)
+from weave_cli.router_api.responses import AllocatorStatus, NameRecord, RejoinResult, Response, RouterInstance
+from weave_cli.router_api.shared_networks import NetworkEntry, NetworkRequest, encode_request
 
 T_co = TypeVar("T_co", covariant=True)
 
@@ -260,26 +254,22 @@ def drop_isolated_network(key: str) -> Call[None]:
     return Call(method="DELETE", path=_path("realm", key), read=responses.check_present)
 
 
-def list_networks() -> Call[list[MeshWideNetwork]]:
+def list_networks() -> Call[list[NetworkEntry]]:
     """The mesh-wide networks, sorted by name."""
     return Call(method="GET", path="/network", accept=_JSON, read=responses.read_networks)
 
 
-def list_network_entries() -> Call[list[dict[str, Any]]]:
-    """The raw entries of the mesh-wide networks, including removed ones."""
-    return Call(method="GET", path="/network", accept=_JSON, read=responses.read_json)
+def list_network_entries() -> Call[list[NetworkEntry]]:
+    """The mesh-wide networks, including removed ones."""
+    return Call(method="GET", path="/network", accept=_JSON, read=responses.read_network_entries)
 
 
-def create_network(name: str, subnet: str | None, options: Iterable[str], *, is_internal: bool) -> Call[str]:
-    """Create a network on all hosts; options are `KEY=VALUE`.
+def create_network(name: str, request: NetworkRequest) -> Call[str]:
+    """Create a network on all hosts.
 
     Returns a note if its subnet overlaps that of the automatic network, otherwise an empty string.
     """
-    form = (
-        *((("subnet", subnet),) if subnet else ()),
-        *(("option", option) for option in options),
-        *_flags(internal=is_internal),
-    )
+    form = encode_request(request)
     return Call(method="PUT", path=_path("network", name), form=form, read=responses.read_text)
 
 

@@ -11,12 +11,13 @@ from weave_cli.router_api import responses
 from weave_cli.router_api.endpoints import Call
 from weave_cli.router_api.network_copies import Copy, encode_copy
 from weave_cli.router_api.report.networks import HostCopy
+from weave_cli.router_api.shared_networks import NetworkList, decode_entries
 
 
-def watch_networks(revision: str) -> Call[dict[str, Any] | None]:
-    """Wait for a revision other than this one, and return `revision` and `networks`; None if unsupported."""
+def watch_networks(revision: str) -> Call[NetworkList | None]:
+    """Wait for a revision other than this one, and return its list; None if unsupported."""
     form = (("revision", revision),)
-    return Call(method="POST", path="/network-watch", form=form, is_blocking=True, read=_find_json)
+    return Call(method="POST", path="/network-watch", form=form, is_blocking=True, read=_find_list)
 
 
 def put_copies(revision: str, copies: Mapping[str, Copy]) -> Call[None]:
@@ -30,6 +31,11 @@ def list_host_copies(name: str, *, is_local: bool = False) -> Call[list[HostCopy
     """The current state of a network on each host, this one first; None if unsupported."""
     form = (("local", "true"),) if is_local else ()
     return Call(method="GET", path=f"/network/{quote(name, safe='')}/hosts", form=form, read=_find_json)
+
+
+def _find_list(response: responses.Response) -> NetworkList | None:
+    document = _find_json(response)
+    return NetworkList(document["revision"], decode_entries(document["networks"])) if document else None
 
 
 def _find_json(response: responses.Response) -> Any:

@@ -20,9 +20,9 @@ from weave_cli.base.names import PeerName
 from weave_cli.base.settings import HOST_ROOT
 from weave_cli.deploy.host_config import config_path
 from weave_cli.net.addresses import parse_any_address, parse_cidr
+from weave_cli.net.network_definition import Definition
 from weave_cli.net.roles import Role
 from weave_cli.router.ipam.ring import Entry, Ring
-from weave_cli.router.networks.definitions import Definition
 from weave_cli.router.store.database import Store
 from weave_cli.router_api.container_records import ContainerRecord, EndpointRecord, Health
 

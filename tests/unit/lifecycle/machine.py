@@ -20,6 +20,7 @@ from weave_cli.deploy.image.recipe import content_id
 from weave_cli.deploy.launch_options import make_launch_options
 from weave_cli.deploy.service_units import RECOVERY_UNIT, SERVICE_STATE, UNITS, read_command
 from weave_cli.deploy.specs import find_option
+from weave_cli.engine.docker_network import DockerNetwork
 from weave_cli.engine.networks import create_network
 from weave_cli.host.system import systemd
 from weave_cli.lifecycle import change, executor, recovery
@@ -237,9 +238,10 @@ class Machine:
         name = find_option(command, "--mesh-network-name", "weave")
         if "weave_cli.plugin" in command and name and "router" in running:
             options = {} if "--no-multicast-route" in command else {"works.weave.multicast": "true"}
-            create_network(
-                self.engine.client, name, driver="weavemesh", subnet=self._find_subnet(), options=options
+            network = DockerNetwork(
+                name=name, driver="weavemesh", subnet=self._find_subnet(), options=options
             )
+            create_network(self.engine.client, network)
         return True
 
     def _control(self, verb, *arguments):

@@ -1,15 +1,19 @@
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 import pytest
 
 from tests.unit.plugin.test_shared_networks import row
-from weave_cli.plugin.network_comparison import Action, Comparison, NetworkSpec, compare, make_spec
+from weave_cli.engine.docker_network import DockerNetwork
+from weave_cli.plugin.network_comparison import Action, Comparison, compare, to_docker_network
+from weave_cli.router_api.shared_networks import decode_entries
 
 
-def spec(**changes: Any) -> NetworkSpec:
-    result = make_spec(row("shop", **changes), has_ipv6=True)
+def spec(**changes: Any) -> DockerNetwork:
+    (entry,) = decode_entries([row("shop", **changes)])
+    result = to_docker_network(entry, has_ipv6=True)
     assert result
     return result
 
@@ -28,7 +32,7 @@ def spec(**changes: Any) -> NetworkSpec:
     ],
 )
 def test_a_different_copy_is_replaced_unless_it_is_in_use(
-    wanted: NetworkSpec, actual: NetworkSpec, state: str
+    wanted: DockerNetwork, actual: DockerNetwork, state: str
 ) -> None:
     assert compare("shop", wanted, actual, is_in_use=False).action is Action.REPLACE
     result = compare("shop", wanted, actual, is_in_use=True)
@@ -38,8 +42,9 @@ def test_a_different_copy_is_replaced_unless_it_is_in_use(
 
 def test_options_that_the_engine_adds_are_no_difference() -> None:
     wanted = spec()
-    with_defaults = wanted._replace(options={**wanted.options, "com.docker.network.driver.mtu": "1300"})
-    of_earlier_release = wanted._replace(
+    with_defaults = replace(wanted, options={**wanted.options, "com.docker.network.driver.mtu": "1300"})
+    of_earlier_release = replace(
+        wanted,
         options={**wanted.options, "com.docker.network.enable_ipv4": "true"},
         labels={"works.weave.network": "shop"},
     )

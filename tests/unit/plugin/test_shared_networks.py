@@ -18,6 +18,7 @@ from weave_cli.daemon.tasks import cancel
 from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.shared_networks import SharedNetworks
 from weave_cli.router_api.aio import AsyncRouterClient
+from weave_cli.router_api.shared_networks import decode_entries
 
 
 def row(name: str, version: int = 1, **changes: Any) -> dict[str, Any]:
@@ -46,7 +47,7 @@ class Host:
 
     async def sync(self, entry: dict[str, Any]) -> None:
         """Synchronize while the router lists this one network."""
-        self.copies = await self.shared.sync([entry])
+        self.copies = await self.shared.sync(decode_entries([entry]))
 
     def names(self) -> set[str]:
         return {network["Name"] for network in self.engine.network_rows}

@@ -15,11 +15,11 @@ from tests.fakes.until import until
 from weave_cli.base.connection_failures import Failure
 from weave_cli.base.errors import HostError, UsageError
 from weave_cli.net.addresses import parse_address, parse_cidr
+from weave_cli.net.network_definition import Definition
 from weave_cli.router.assembly import Router
 from weave_cli.router.dns.registry.gossip import decode_message
 from weave_cli.router.ipam.messages import decode_state
 from weave_cli.router.mesh.dial_schedule import DirectTarget
-from weave_cli.router.networks.definitions import Definition
 from weave_cli.router.options import parse_options
 from weave_cli.router.peers import name_guard
 

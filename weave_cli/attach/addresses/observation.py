@@ -11,13 +11,9 @@ from weave_cli.attach.addresses.messages import Assignment, Container, Container
 from weave_cli.attach.addresses.table import Key
 from weave_cli.base.errors import UsageError
 from weave_cli.base.names import BRIDGE, HOST_LINK_PREFIX, guest_link, host_link
-from weave_cli.engine.attachments import (
-    RUNNING_STATES,
-    DockerNetwork,
-    list_networks_using,
-    read_resources_in_use,
-)
+from weave_cli.engine.attachments import RUNNING_STATES, list_networks_using, read_resources_in_use
 from weave_cli.engine.client import Docker, read_engine_facts
+from weave_cli.engine.docker_network import DockerNetwork
 from weave_cli.engine.facts import CONTAINER_ID, read_networks, read_row_name
 from weave_cli.engine.lookup import list_container_rows, list_running
 from weave_cli.host.devices.bridge_addresses import list_addresses_or_warn

@@ -36,8 +36,10 @@ from weave_cli.cli.framework.output_options import get_output
 from weave_cli.cli.framework.session import docker_session
 from weave_cli.cli.output.console import format_list
 from weave_cli.deploy.router_call import call_router
-from weave_cli.engine.attachments import DockerNetwork, list_driver_networks
+from weave_cli.deploy.services import format_log_command
+from weave_cli.engine.attachments import list_driver_networks
 from weave_cli.engine.client import Docker, read_engine_facts
+from weave_cli.engine.docker_network import DockerNetwork
 from weave_cli.net.addresses import is_ipv6, parse_subnet
 from weave_cli.net.container_isolation import ISOLATE_CONTAINERS
 from weave_cli.net.ip_ranges import format_ip_ranges, parse_ip_ranges
@@ -45,7 +47,7 @@ from weave_cli.net.ipv6 import parse_subnet6
 from weave_cli.net.network_config import parse_config, with_default_multicast
 from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
 from weave_cli.router_api.exposures import EXPOSED
-from weave_cli.router_api.responses import MeshWideNetwork
+from weave_cli.router_api.shared_networks import NetworkEntry, NetworkRequest
 from weave_cli.router_api.sync import RouterClient
 
 _DOCKER_TIMEOUT_S: Final = 20.0
@@ -77,7 +79,8 @@ def create(
         opt = (*opt, f"{IP_RANGE_OPTION}={format_ip_ranges(ranges)}")
     if isolate_containers:
         opt = (*opt, f"{ISOLATED_OPTION}={ISOLATE_CONTAINERS}")
-    _create(name, by_family.get(4), opt, is_internal=internal)
+    options = dict(option.split("=", 1) for option in with_default_multicast(opt))
+    _create(name, NetworkRequest(subnet=by_family.get(4, ""), options=options, is_internal=internal))
 
 
 def list_networks(*, names: tuple[str, ...]) -> None:
@@ -86,12 +89,10 @@ def list_networks(*, names: tuple[str, ...]) -> None:
         get_output().notice(
             f"network {name} does not exist; 'weave network ls' lists all networks.", NoticeCode.NOTHING_TO_DO
         )
-    cells = [
-        (net.name, ",".join(filter(None, (net.subnet, net.subnet6))), " ".join(net.hosts)) for net in rows
-    ]
-    if sys.stdout.isatty() and any(net.ip_ranges for net in rows):
+    cells = [(net.name, ",".join(_list_subnets(net)), " ".join(net.hosts)) for net in rows]
+    if sys.stdout.isatty() and any(net.definition.ip_ranges for net in rows):
         wide = [
-            (name, subnets, ",".join(net.ip_ranges), hosts)
+            (name, subnets, ",".join(net.definition.ip_ranges), hosts)
             for net, (name, subnets, hosts) in zip(rows, cells, strict=True)
         ]
         text = format_list(("NAME", "SUBNET", "IP RANGE", "USED ON"), wide)
@@ -128,7 +129,7 @@ def _check_options(options: Sequence[str], *, isolate_containers: bool, has_ip_r
     parse_config(GLOBAL_DRIVER, network_id="new", options=values)
 
 
-def _create(name: str, subnet: str | None, options: Sequence[str], *, is_internal: bool) -> None:
+def _create(name: str, request: NetworkRequest) -> None:
     """Create the network on all hosts, and wait until the local Docker has it."""
     with docker_session() as (docker, settings, progress):
         if read_engine_facts(docker).has_cluster_store:
@@ -141,32 +142,28 @@ def _create(name: str, subnet: str | None, options: Sequence[str], *, is_interna
                 raise _explain_existing(network)
         progress.progress(f"waiting for network {name}")
         with uninterruptible(FINISHED):  # other hosts may create it immediately
-            reason = call_router(
-                lambda api: api.create_network(
-                    name, subnet, with_default_multicast(options), is_internal=is_internal
-                ),
-                settings,
-            )
+            reason = call_router(lambda api: api.create_network(name, request), settings)
             _wait_for_docker(docker, name, exists=True)
         created = next(net for net in _read_networks() if net.name == name)
         progress.progress("waiting for the other hosts")
         wait_for_hosts(name)
-    if created.ip_ranges:
+    if created.definition.ip_ranges:
         warn_if_ip_range_is_ignored(name)
     default_subnet = call_router(lambda api: api.default_subnet(), settings)
-    if parse_subnet(created.subnet).network.overlaps(default_subnet.network):
+    if parse_subnet(created.definition.subnet).network.overlaps(default_subnet.network):
         # Docker saves the network in the container's settings before it rejects the connection, and then
         # fails to start the container again.
         get_output().notice(
             f"WARNING: a container cannot be on networks {name} and {MESH_NETWORK} at the same time, because"
-            f" their subnets {created.subnet} and {default_subnet} overlap.\n"
+            f" their subnets {created.definition.subnet} and {default_subnet} overlap.\n"
             f"{reason or 'Without --subnet, it gets one that does not overlap.'}"
         )
-    get_output().emit(
-        "Networks",
-        {"networks": [created.as_data()]},
-        text="".join(f"{cidr}\n" for cidr in (created.subnet, created.subnet6) if cidr),
-    )
+    text = "".join(f"{cidr}\n" for cidr in _list_subnets(created))
+    get_output().emit("Networks", {"networks": [created.as_data()]}, text=text)
+
+
+def _list_subnets(entry: NetworkEntry) -> list[str]:
+    return [cidr for cidr in (entry.definition.subnet, entry.definition.subnet6) if cidr]
 
 
 def _explain_existing(network: DockerNetwork) -> UsageError:
@@ -177,7 +174,7 @@ def _explain_existing(network: DockerNetwork) -> UsageError:
         shared = next((net for net in _read_networks() if net.name == name), None)
     if shared:
         return UsageError(
-            f"network {name} already exists in the mesh, with subnet {shared.subnet}",
+            f"network {name} already exists in the mesh, with subnet {shared.definition.subnet}",
             hint=f"Use it, or choose another name. 'weave network inspect {name}' shows its settings.",
         )
     if network.driver == MESH_DRIVER or name in _PREDEFINED_NETWORKS:
@@ -234,7 +231,7 @@ def _refuse_if_exposed(api: RouterClient, name: str) -> None:
         )
 
 
-def _read_networks() -> list[MeshWideNetwork]:
+def _read_networks() -> list[NetworkEntry]:
     return call_router(lambda api: api.list_networks(), read_settings())
 
 
@@ -246,6 +243,6 @@ def _wait_for_docker(docker: Docker, name: str, *, exists: bool) -> None:
                 f"network {name} was created in the mesh, but Docker on this host does not have it yet"
                 if exists
                 else f"network {name} was removed from the mesh, but Docker on this host still has it",
-                hint=explain_local_state(name) or f"See 'docker logs {PLUGIN_CONTAINER}'.",
+                hint=explain_local_state(name) or f"See '{format_log_command(PLUGIN_CONTAINER)}'.",
             )
         time.sleep(_POLL_S)

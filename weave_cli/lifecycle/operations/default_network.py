@@ -11,6 +11,7 @@ from weave_cli.deploy.host_state import NetworkSpec, describe_network, find_pend
 from weave_cli.deploy.observation import read_default_networks
 from weave_cli.engine import networks
 from weave_cli.engine.client import Docker
+from weave_cli.engine.docker_network import DockerNetwork
 from weave_cli.engine.recovery import list_disconnected, reconnect
 from weave_cli.lifecycle.operations.gateway_bridge import ensure_gateway_ipv6, ensure_gateway_settings
 from weave_cli.lifecycle.session import LaunchSession, Session
@@ -46,9 +47,10 @@ def update_network(session: LaunchSession) -> None:
 
 def _create(client: Docker, name: str, spec: NetworkSpec, reporter: Reporter) -> None:
     options = {MULTICAST_OPTION: "true"} if spec.has_multicast_route else {}
-    networks.create_network(
-        client, name, driver=MESH_DRIVER, subnet=spec.subnet, subnet6=spec.subnet6, options=options
+    network = DockerNetwork(
+        name=name, driver=MESH_DRIVER, subnet=spec.subnet, subnet6=spec.subnet6, options=options
     )
+    networks.create_network(client, network)
     for container in list(list_disconnected(client, name)):
         try:
             reconnect(client, container, name)

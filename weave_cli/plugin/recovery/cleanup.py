@@ -20,12 +20,8 @@ from weave_cli.base.errors import DockerError, HostError, RouterError, StoreErro
 from weave_cli.base.names import host_link
 from weave_cli.daemon.tasks import wait_for_event
 from weave_cli.engine.async_client import AsyncDockerClient
-from weave_cli.engine.attachments import (
-    DockerNetwork,
-    list_driver_networks,
-    list_networks_using,
-    read_resources_in_use,
-)
+from weave_cli.engine.attachments import list_driver_networks, list_networks_using, read_resources_in_use
+from weave_cli.engine.docker_network import DockerNetwork
 from weave_cli.engine.facts import read_endpoints
 from weave_cli.engine.lookup import list_container_rows
 from weave_cli.net.addresses import parse_address6, parse_cidr

@@ -10,8 +10,8 @@ from typing import Final
 from weave_cli.base.errors import RouterError
 from weave_cli.base.names import EXPOSE_OWNER
 from weave_cli.net.addresses import Cidr
+from weave_cli.net.network_definition import Definition, read_subnet
 from weave_cli.router.ipam.service import AllocatorService
-from weave_cli.router.networks.definitions import Definition, read_subnet
 from weave_cli.router.networks.placement import shift
 from weave_cli.router_api.error_reasons import RequestRefusedError
 from weave_cli.router_api.unreachable_owners import describe_unreachable_owners

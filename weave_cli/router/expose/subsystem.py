@@ -20,6 +20,7 @@ from weave_cli.host.netlink.route_conflicts import check_connected_subnets, chec
 from weave_cli.net.addresses import Address, Cidr, Cidr6, format_address
 from weave_cli.net.ip_ranges import find_ip_range
 from weave_cli.net.ipv6 import derive_address6, parse_subnet6
+from weave_cli.net.network_definition import Definition
 from weave_cli.net.networks import Network, derive_isolated_network
 from weave_cli.router.context import RouterContext
 from weave_cli.router.datapath.overlay.device_macs import exposure_mac
@@ -30,7 +31,7 @@ from weave_cli.router.expose.dns_listeners import DnsListeners
 from weave_cli.router.expose.stored import StoredExposure, decode_stored, encode_stored
 from weave_cli.router.ipam.service import AllocatorService
 from weave_cli.router.networks.channel import NetworkChannel
-from weave_cli.router.networks.definitions import Definition, network_key
+from weave_cli.router.networks.definitions import network_key
 from weave_cli.router_api.exposures import EXPOSED
 from weave_cli.router_api.report.exposures import ExposureStatus
 

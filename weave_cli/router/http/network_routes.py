@@ -2,18 +2,16 @@
 
 from __future__ import annotations
 
-import json
-
 from aiohttp import web
 
 from weave_cli.base.errors import UsageError, WeaveError
-from weave_cli.net.addresses import Cidr, parse_cidr, parse_subnet
+from weave_cli.base.json_values import Json, JsonError
+from weave_cli.net.addresses import Cidr, parse_cidr
 from weave_cli.router.http.parameters import (
     FALSE_VALUES,
     TRUE_VALUES,
     cidr_text,
     json_response,
-    list_values,
     read_flag,
     read_form,
     text_response,
@@ -21,6 +19,7 @@ from weave_cli.router.http.parameters import (
 from weave_cli.router.http.roles import RouterService
 from weave_cli.router.networks.definitions import is_valid_name
 from weave_cli.router_api.network_copies import decode_copy
+from weave_cli.router_api.shared_networks import decode_request, encode_entries
 
 
 class NetworkRoutes:
@@ -82,18 +81,11 @@ class NetworkRoutes:
     # Mesh-wide networks, for the command line and the plugin
 
     async def list_networks(self, _request: web.Request) -> web.Response:
-        return json_response(self._router.networks.networks())
+        return json_response(encode_entries(self._router.networks.networks()))
 
     async def create(self, request: web.Request) -> web.Response:
-        form = await read_form(request)
-        options = dict(option.partition("=")[::2] for option in list_values(form, "option"))
-        subnet = form.get("subnet")
-        note = await self._router.networks.create(
-            request.match_info["name"],
-            parse_subnet(subnet) if subnet else None,
-            options,
-            is_internal=read_flag(form, "internal"),
-        )
+        wanted = decode_request(await read_form(request))
+        note = await self._router.networks.create(request.match_info["name"], wanted)
         return text_response(note) if note else web.Response(status=204)
 
     async def remove(self, request: web.Request) -> web.Response:
@@ -111,16 +103,15 @@ class NetworkRoutes:
         feed = self._router.network_status.feed
         if not await feed.watch((await read_form(request)).get("revision", "")):
             return text_response("the router is stopping\n", status=503)
-        return json_response({"revision": feed.revision, "networks": self._router.networks.networks()})
+        rows = encode_entries(self._router.networks.networks())
+        return json_response({"revision": feed.revision, "networks": rows})
 
     async def put_copies(self, request: web.Request) -> web.Response:
         form = await read_form(request)
         try:
-            rows = json.loads(form.get("copies", ""))
-        except (ValueError, RecursionError):
-            rows = None
-        if not isinstance(rows, dict):
-            raise UsageError("copies is not a JSON object")
+            rows = Json.parse(form.get("copies", "")).fields()
+        except JsonError as error:
+            raise UsageError("copies is not a JSON object") from error
         copies = {name: decode_copy(row) for name, row in rows.items() if is_valid_name(name)}
         self._router.network_status.feed.report(form.get("revision", ""), copies)
         return web.Response(status=204)

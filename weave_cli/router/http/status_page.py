@@ -14,7 +14,7 @@ from typing import Any
 
 from weave_cli.base.durations import describe_duration, format_milliseconds
 from weave_cli.base.errors import UsageError
-from weave_cli.base.names import IPV6_OPTION, MESH_NETWORK
+from weave_cli.base.names import MESH_NETWORK
 from weave_cli.net.addresses import (
     Address,
     Cidr,
@@ -23,8 +23,8 @@ from weave_cli.net.addresses import (
     parse_any_address,
     parse_any_cidr,
 )
-from weave_cli.net.container_isolation import isolates_containers
 from weave_cli.net.ipv6 import find_ipv4
+from weave_cli.net.network_definition import Definition
 from weave_cli.net.roles import Role
 from weave_cli.router_api.report.host_states import (
     Host,
@@ -41,6 +41,7 @@ from weave_cli.router_api.report.networks import HostExposure, describe_reason, 
 from weave_cli.router_api.report.report_states import describe_joining
 from weave_cli.router_api.report.reports import Member, Report
 from weave_cli.router_api.report.versions import describe_versions
+from weave_cli.router_api.shared_networks import NetworkEntry
 
 
 @cache
@@ -66,13 +67,13 @@ def load_page() -> tuple[bytes, Mapping[str, str]]:
 
 def make_overview(
     report: Report,
-    networks: Sequence[Mapping[str, Any]],
+    networks: Sequence[NetworkEntry],
     subnet6: Cidr | None = None,
     exposures: Mapping[str, Mapping[str, HostExposure]] | None = None,
 ) -> dict[str, Any]:
     """Build the data that the status page shows.
 
-    networks: as `GET /network` lists them. subnet6: the IPv6 subnet of the automatic network.
+    subnet6: the IPv6 subnet of the automatic network.
     exposures: by peer name and network.
     """
     router = report["Router"]
@@ -125,20 +126,22 @@ def make_overview(
 
 def _list_networks(
     report: Report,
-    networks: Sequence[Mapping[str, Any]],
+    networks: Sequence[NetworkEntry],
     exposures: Mapping[str, Mapping[str, HostExposure]],
     labels: Mapping[str, str],
 ) -> list[dict[str, Any]]:
     """The automatic network, the shared ones, and removed ones that still have a problem."""
     facts = {MESH_NETWORK: [report["IPAM"]["DefaultSubnet"], "automatic"]} if "IPAM" in report else {}
-    facts |= {network["name"]: _list_facts(network) for network in networks if not network["removed"]}
+    facts |= {
+        entry.name: _list_facts(entry.definition) for entry in networks if not entry.definition.is_removed
+    }
     problems = defaultdict(list)
     for problem in report.get("NetworkProblems", ()):
         facts.setdefault(problem["Network"], ["removed"])
         problems[problem["Network"]].append(
             {"host": problem["NickName"], "reason": describe_reason(problem), "fix": format_fix(problem)}
         )
-    with_hubs = {network["name"] for network in networks if isolates_containers(network["options"])}
+    with_hubs = {entry.name for entry in networks if entry.definition.isolates_containers}
     return [
         {
             "name": name,
@@ -154,12 +157,12 @@ def _list_networks(
     ]
 
 
-def _list_facts(network: Mapping[str, Any]) -> list[str]:
+def _list_facts(network: Definition) -> list[str]:
     facts = [
-        network["subnet"],
-        network["options"].get(IPV6_OPTION),
-        "internal" if network["internal"] else "",
-        "containers isolated" if isolates_containers(network["options"]) else "",
+        network.subnet,
+        network.subnet6,
+        "internal" if network.is_internal else "",
+        "containers isolated" if network.isolates_containers else "",
     ]
     return list(filter(None, facts))
 
@@ -201,16 +204,15 @@ def _describe(host: Host) -> dict[str, Any]:
 
 
 def _list_subnets(
-    report: Report, networks: Sequence[Mapping[str, Any]], subnet6: Cidr | None
+    report: Report, networks: Sequence[NetworkEntry], subnet6: Cidr | None
 ) -> list[tuple[str, Cidr]]:
     """The subnets of both families, each with the name of its network."""
     subnets = []
-    for network in networks:
-        for text in (
-            () if network["removed"] else (network["subnet"], network["options"].get(IPV6_OPTION, ""))
-        ):
+    for entry in networks:
+        network = entry.definition
+        for text in () if network.is_removed else (network.subnet, network.subnet6):
             with suppress(UsageError):  # no IPv6, or an invalid option from a peer
-                subnets.append((network["name"], parse_any_cidr(text)))
+                subnets.append((entry.name, parse_any_cidr(text)))
     if "IPAM" in report:  # last, as other networks may be inside it
         subnets.append((MESH_NETWORK, parse_any_cidr(report["IPAM"]["Range"])))
     return [*subnets, (MESH_NETWORK, subnet6)] if subnet6 else subnets

@@ -20,11 +20,11 @@ from typing import Final
 from weave_cli.base.errors import RouterError, StoreError
 from weave_cli.base.names import ANONYMOUS_OWNER, PeerName
 from weave_cli.net.addresses import Address, Cidr, Range, format_address, parse_address
+from weave_cli.net.network_definition import Definition
 from weave_cli.router.ipam.address_pool import owner_name
 from weave_cli.router.ipam.address_recovery import AddressRecovery
 from weave_cli.router.ipam.allocator import Allocator
 from weave_cli.router.ipam.operations import Cancelled, Refused, Succeeded, is_anonymous_owner
-from weave_cli.router.networks.definitions import Definition
 from weave_cli.router.networks.hazards import Hazard
 from weave_cli.router.networks.placement import SubnetOffsets, shift
 from weave_cli.router_api.error_reasons import Reason, RequestRefusedError

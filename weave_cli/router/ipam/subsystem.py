@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 
 from weave_cli.base.names import MESH_NETWORK, PeerName
+from weave_cli.net.network_definition import Definition
 from weave_cli.router.context import RouterContext
 from weave_cli.router.datapath.exposures import ExposureManager
 from weave_cli.router.dns.service import NameRecordService
@@ -18,7 +19,6 @@ from weave_cli.router.ipam.leases import Leases
 from weave_cli.router.ipam.merging import Merging
 from weave_cli.router.ipam.reserves import Reserves
 from weave_cli.router.ipam.service import AllocatorService
-from weave_cli.router.networks.definitions import Definition
 from weave_cli.router.networks.hazards import Hazard
 from weave_cli.router.peers.name_history import joins_existing_mesh
 from weave_cli.router.peers.subsystem import PeersSubsystem

@@ -14,9 +14,10 @@ from functools import lru_cache
 from typing import Final, NamedTuple
 
 from weave_cli.base.names import PeerName
+from weave_cli.net.network_definition import MAX_NETWORKS, Definition, fingerprint
 from weave_cli.net.networks import derive_isolated_network
 from weave_cli.router.networks.channel import NetworkChannel
-from weave_cli.router.networks.definitions import MAX_NETWORKS, Definition, Held, fingerprint, network_key
+from weave_cli.router.networks.definitions import Held, network_key
 from weave_cli.router.networks.host_reports import HostReports
 from weave_cli.router_api.network_copies import Copy, CopyState
 from weave_cli.router_api.report.networks import HostExposure

@@ -13,14 +13,9 @@ from typing import Final
 
 from weave_cli.base.clock import ToUnix, same_time
 from weave_cli.base.names import PeerName
+from weave_cli.net.network_definition import MAX_NETWORKS, Definition
 from weave_cli.router.mesh.gossip import Gossiper, PeerDirectory
-from weave_cli.router.networks.definitions import (
-    MAX_NETWORKS,
-    Definition,
-    Held,
-    merge_definitions,
-    next_version,
-)
+from weave_cli.router.networks.definitions import Held, merge_definitions, next_version
 from weave_cli.router.networks.messages import NetworkUpdate, Presence, decode_update
 
 log = logging.getLogger(__name__)

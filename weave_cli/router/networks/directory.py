@@ -7,20 +7,27 @@ from __future__ import annotations
 
 import json
 import logging
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import replace
 from functools import partial
-from typing import Any, Final
+from typing import Final
 
 from weave_cli.base.errors import UsageError
+from weave_cli.base.json_values import Json
 from weave_cli.base.names import IPV6_OPTION, MTU_OPTION, PeerName, format_peer_name
-from weave_cli.net.addresses import Cidr, Fixed, Range, check_assignable, parse_any_cidr
+from weave_cli.net.addresses import Cidr, Fixed, Range, check_assignable, parse_any_cidr, parse_subnet
 from weave_cli.net.ipv6 import MIN_IPV6_MTU, check_ipv6_mtu, derive_subnet6, parse_subnet6
-from weave_cli.net.networks import derive_isolated_network
-from weave_cli.router.networks.channel import NetworkChannel
-from weave_cli.router.networks.definitions import (
+from weave_cli.net.network_definition import (
     MAX_NETWORKS,
     TOMBSTONE_S,
     Definition,
+    decode_definition,
+    encode_definition,
+    read_subnet,
+)
+from weave_cli.net.networks import derive_isolated_network
+from weave_cli.router.networks.channel import NetworkChannel
+from weave_cli.router.networks.definitions import (
     Held,
     check_name,
     decode_definitions,
@@ -28,7 +35,6 @@ from weave_cli.router.networks.definitions import (
     encode_definitions,
     encode_tables,
     network_key,
-    read_subnet,
 )
 from weave_cli.router.networks.former_blocks import FormerBlocks, decode_blocks
 from weave_cli.router.networks.options import prepare_options
@@ -43,6 +49,7 @@ from weave_cli.router.networks.placement import (
 )
 from weave_cli.router.store.database import Store
 from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
+from weave_cli.router_api.shared_networks import NetworkEntry, NetworkRequest
 
 log = logging.getLogger(__name__)
 
@@ -99,12 +106,12 @@ class NetworkDirectory:
         texts = {key: self._store.find_text(key) for key in _KEYS}
         try:
             tables = {key: json.loads(text) for key, text in texts.items() if text is not None}
-            self._channel.restore(decode_tables(tables))
-            rows = json.loads(self._store.find_text(_HELD_KEY) or "{}")
+            self._channel.restore(decode_tables(Json(tables)))
+            rows = Json.parse(self._store.find_text(_HELD_KEY) or "{}")
             for name, definition in decode_definitions(rows).items():
-                self._channel.held[name] = Held(definition, rows[name].get("yieldsTo", ""))
+                self._channel.held[name] = Held(definition, rows[name].get("yieldsTo", "").text())
             text = self._store.find_text(_FORMER_KEY)
-            self._former.restore(decode_blocks(json.loads(text)) if text else None, self._known())
+            self._former.restore(decode_blocks(Json.parse(text)) if text else None, self._known())
         except (ValueError, UsageError) as error:
             log.error("cannot load the stored networks: %s", error)
 
@@ -129,12 +136,11 @@ class NetworkDirectory:
     def _save_former(self) -> None:
         self._store.save_text(_FORMER_KEY, json.dumps(self._former.encode()))
 
-    def networks(self) -> Sequence[Mapping[str, Any]]:
-        """All networks by name, with their options for Docker and the hosts that have containers on them."""
-        rows = encode_definitions({name: self._accepted(name) for name in self._channel.latest})
+    def networks(self) -> list[NetworkEntry]:
+        """All networks, also removed ones, sorted by name."""
         return [
-            {"name": name, "key": self._key(name), **row, "hosts": self._hosts(name)}
-            for name, row in rows.items()
+            NetworkEntry(name, self._key(name), self._accepted(name), tuple(self._hosts(name)))
+            for name in sorted(self._channel.latest)
         ]
 
     def subnets(self) -> Sequence[Cidr]:
@@ -144,15 +150,14 @@ class NetworkDirectory:
         """Whether any network gives IPv6 addresses to containers."""
         return any(IPV6_OPTION in dict(network.options) for network in self._active())
 
-    async def create(
-        self, name: str, subnet: Cidr | None, options: Mapping[str, str], *, is_internal: bool
-    ) -> str:
+    async def create(self, name: str, request: NetworkRequest) -> str:
         """Create a network on all hosts. Raises UsageError if that is not possible.
 
         Returns advice if the subnet had to overlap the automatic network's; otherwise an empty string.
         """
+        subnet = parse_subnet(request.subnet) if request.subnet else None
         whole = self._check_new(name)
-        options = prepare_options(options, subnet)
+        options = prepare_options(request.options, subnet)
         if IPV6_OPTION in options:
             self._check_ipv6_mtu(options.get(MTU_OPTION, ""))
         survey = SubnetSurvey() if subnet and contains(whole, subnet) else await self._get_survey()
@@ -163,14 +168,10 @@ class NetworkDirectory:
             placement = self._place(subnet, whole, survey)
         if IPV6_OPTION in options:
             options = {**options, IPV6_OPTION: str(self._place6(options[IPV6_OPTION], placement.subnet))}
-        definition = Definition(
-            version=0,
-            subnet=str(placement.subnet),
-            options=tuple(sorted(options.items())),
-            is_internal=is_internal,
-            allocated_from=str(placement.allocated_from) if placement.allocated_from else None,
+        definition = replace(request, options=options).to_definition(
+            placement.subnet, placement.allocated_from
         )
-        decode_definitions(encode_definitions({name: definition}))
+        decode_definition(Json(encode_definition(definition)))  # peers would close the connection
         self._channel.define(name, definition, self._clock())
         self._pump()
         if subnet or self._default is None or not placement.subnet.network.overlaps(self._default.network):
@@ -292,7 +293,7 @@ class NetworkDirectory:
         """Return the given IPv6 subnet, or derive one from `subnet`. Raises UsageError if it is in use."""
         subnet6 = parse_subnet6(given) if given else derive_subnet6(subnet)
         for other in self._active():
-            text = dict(other.options).get(IPV6_OPTION)
+            text = other.subnet6
             if text and subnet6.network.overlaps(parse_any_cidr(text).network):
                 raise UsageError(f"subnet {subnet6} overlaps with {text} of another network")
         return subnet6

@@ -15,9 +15,9 @@ from weave_cli.base.errors import UsageError
 from weave_cli.base.names import BRIDGE, MESH_NETWORK, PeerName
 from weave_cli.net.addresses import Cidr, parse_any_cidr
 from weave_cli.net.container_isolation import KEY_PREFIX
+from weave_cli.net.network_definition import Definition, read_subnet
 from weave_cli.net.networks import derive_isolated_network
 from weave_cli.router.dns.records.table import Member, RecordTable
-from weave_cli.router.networks.definitions import Definition, read_subnet
 from weave_cli.router_api.report.address_conflicts import NetworkOverlap
 from weave_cli.router_api.report.networks import HostExposure
 

@@ -8,12 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Set
 from dataclasses import dataclass, field
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from weave_cli.base.errors import UsageError
+from weave_cli.base.json_values import Json, JsonError
 from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import Cidr
-from weave_cli.router.networks.definitions import MAX_NETWORKS, Definition, read_subnet
+from weave_cli.net.network_definition import MAX_NETWORKS, Definition, read_subnet
 
 #: Longer than it takes to notice that a host has stopped responding.
 _CONFIRMATION_S: Final = 20.0
@@ -134,18 +135,19 @@ class FormerBlocks:
         ]
 
 
-def decode_blocks(rows: Any) -> list[Block]:
+def decode_blocks(rows: Json) -> list[Block]:
     """Decode the result of `FormerBlocks.encode`. Raises UsageError for malformed data."""
-    if not isinstance(rows, list):
-        raise UsageError("the former blocks are not a list")
-    return list(map(_decode_block, rows))
+    try:
+        return list(map(_decode_block, rows.elements()))
+    except JsonError as error:
+        raise UsageError("the former blocks are not a list") from error
 
 
-def _decode_block(row: Any) -> Block:
-    match row:
-        case {"subnet": str(subnet), "allocatedFrom": str(allocated_from)}:
-            return Block(read_subnet(subnet), read_subnet(allocated_from))
-    raise UsageError(f"malformed block: {row!r:.80}")
+def _decode_block(row: Json) -> Block:
+    try:
+        return Block(read_subnet(row["subnet"].text()), read_subnet(row["allocatedFrom"].text()))
+    except JsonError as error:
+        raise UsageError(f"malformed block: {row!r:.80}") from error
 
 
 def _list_blocks(definitions: Iterable[Definition]) -> set[Block]:

@@ -11,8 +11,8 @@ from typing import NamedTuple
 
 from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import Cidr, Range
+from weave_cli.net.network_definition import read_subnet
 from weave_cli.router.networks.channel import NetworkChannel
-from weave_cli.router.networks.definitions import read_subnet
 from weave_cli.router.networks.former_blocks import FormerBlocks
 from weave_cli.router.networks.placement import SubnetOffsets, contains
 

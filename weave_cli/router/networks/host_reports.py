@@ -15,8 +15,9 @@ from typing import Any, Final, Self
 from weave_cli.base.clock import ToUnix, same_time
 from weave_cli.base.errors import RemoteProtocolError, UsageError
 from weave_cli.base.names import PeerName, format_peer_name, parse_peer_name
+from weave_cli.net.network_definition import MAX_VERSION
 from weave_cli.router.mesh.gossip import GossipData, Gossiper
-from weave_cli.router.networks.definitions import MAX_VERSION, check_name, next_version
+from weave_cli.router.networks.definitions import check_name, next_version
 from weave_cli.router_api.network_copies import Copy, decode_copy, decode_text, encode_copy
 from weave_cli.router_api.report.networks import HostExposure
 

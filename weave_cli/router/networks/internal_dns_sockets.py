@@ -17,13 +17,14 @@ from weave_cli.host.netlink.packet_sockets import open_filtered_socket
 from weave_cli.host.system.socket_handover import collect_socket, leave_socket
 from weave_cli.net.addresses import Cidr
 from weave_cli.net.ipv6 import parse_subnet6
+from weave_cli.net.network_definition import Definition, read_subnet
 from weave_cli.net.networks import derive_isolated_network
 from weave_cli.router.dns.server.dispatch import QueryDispatcher
 from weave_cli.router.dns.server.network_names import AuthoritativeResponder, NetworkNames
 from weave_cli.router.dns.server.responses import DnsResponder
 from weave_cli.router.dns.server.upstream import Upstream
 from weave_cli.router.dns.subsystem import DnsSubsystem
-from weave_cli.router.networks.definitions import Definition, network_key, read_subnet
+from weave_cli.router.networks.definitions import network_key
 from weave_cli.router.networks.internal_dns import ETHERTYPE_ARP, InternalDnsHost, InternalQuery
 
 log = logging.getLogger(__name__)

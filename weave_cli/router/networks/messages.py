@@ -1,6 +1,6 @@
 """Messages of the gossip channel `networks`.
 
-    {"peers": {"7a4200000001": [VERSION, ["b198f4", ...]], ...}, "networks": {as in definitions.py},
+    {"peers": {"7a4200000001": [VERSION, ["b198f4", ...]], ...}, "networks": {definitions by name},
      "networksOutside": {the same}}
 
 A peer's entry lists the VNIs of its isolated networks; of two entries, the higher version wins. Unknown keys
@@ -17,16 +17,11 @@ from itertools import zip_longest
 from typing import Any, Final, Self
 
 from weave_cli.base.errors import RemoteProtocolError, UsageError
+from weave_cli.base.json_values import Json, JsonError, JsonSyntaxError
 from weave_cli.base.names import UNKNOWN_PEER, PeerName
+from weave_cli.net.network_definition import MAX_NETWORKS, MAX_VERSION, Definition
 from weave_cli.router.mesh.gossip import GossipData
-from weave_cli.router.networks.definitions import (
-    MAX_NETWORKS,
-    MAX_VERSION,
-    Definition,
-    decode_tables,
-    encode_tables,
-    merge_definitions,
-)
+from weave_cli.router.networks.definitions import decode_tables, encode_tables, merge_definitions
 
 #: A mesh of 1,000 hosts with 100 networks each needs a tenth of this.
 _MAX_MESSAGE_BYTES: Final = 16 << 20
@@ -92,12 +87,12 @@ def decode_update(data: bytes) -> NetworkUpdate:
     if len(data) > _MAX_MESSAGE_BYTES:
         raise RemoteProtocolError(f"network update is too large: {len(data)} bytes")
     try:
-        message = json.loads(data)
-    except (ValueError, RecursionError) as error:
+        message = Json.parse(data)
+        rows = message.get("peers", {}).table(max_items=_MAX_PEERS)
+    except JsonSyntaxError as error:
         raise RemoteProtocolError(f"network update is not valid JSON: {error}") from error
-    rows = message.get("peers", {}) if isinstance(message, dict) else None
-    if not isinstance(rows, dict) or len(rows) > _MAX_PEERS:
-        raise RemoteProtocolError("network update has no valid table of peers")
+    except JsonError as error:
+        raise RemoteProtocolError("network update has no valid table of peers") from error
     try:
         networks = decode_tables(message)
     except UsageError as error:
@@ -111,11 +106,10 @@ def _read_peer(text: str) -> PeerName:
     return PeerName(int(text, 16))
 
 
-def _read_presence(row: Any) -> Presence:
-    match row:
-        case [int(version), list(vnis)] if (
-            type(version) is int and 0 <= version <= MAX_VERSION and len(vnis) <= _MAX_VNIS
-        ):
-            if all(isinstance(vni, str) and _VNI.fullmatch(vni) for vni in vnis):
-                return Presence(version, frozenset(int(vni, 16) for vni in vnis))
-    raise RemoteProtocolError(f"network update has a malformed peer entry: {row!r:.80}")
+def _read_presence(row: Json) -> Presence:
+    try:
+        version, vnis = row.row(2)
+        texts = [vni.text(pattern=_VNI) for vni in vnis.elements(max_items=_MAX_VNIS)]
+        return Presence(version.integer(range(MAX_VERSION + 1)), frozenset(int(text, 16) for text in texts))
+    except JsonError as error:
+        raise RemoteProtocolError(f"network update has a malformed peer entry: {row!r:.80}") from error

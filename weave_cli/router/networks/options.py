@@ -11,7 +11,7 @@ from weave_cli.net.container_isolation import KEY_PREFIX
 from weave_cli.net.ip_ranges import format_ip_ranges, parse_ip_ranges
 from weave_cli.net.ipv6 import parse_subnet6
 from weave_cli.net.network_config import parse_config
-from weave_cli.router.networks.definitions import MAX_OPTION_LENGTH, MAX_OPTIONS
+from weave_cli.net.network_definition import MAX_OPTION_LENGTH, MAX_OPTIONS
 
 
 def prepare_options(given: Mapping[str, str], subnet: Cidr | None) -> dict[str, str]:

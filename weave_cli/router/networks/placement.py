@@ -15,7 +15,7 @@ from itertools import chain, islice
 from typing import Final, Self
 
 from weave_cli.net.addresses import Cidr, Range, parse_cidr
-from weave_cli.router.networks.definitions import Definition, read_subnet
+from weave_cli.net.network_definition import Definition, read_subnet
 
 #: The largest private range. Docker takes its own subnets from the other private ranges.
 _PRIVATE: Final = parse_cidr("10.0.0.0/8")

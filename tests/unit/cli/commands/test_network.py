@@ -16,11 +16,13 @@ from weave_cli.base.names import SHARED_LABEL
 from weave_cli.base.settings import read_settings
 from weave_cli.cli import root
 from weave_cli.cli.commands import network_actions
+from weave_cli.router_api.shared_networks import NetworkRequest
 
 Output = pytest.CaptureFixture[str]
 
 _SHOP = {"name": "shop", "subnet": "10.48.0.0/24", "options": {}, "internal": False, "hosts": ["a", "b"]}
-_LISTED = (200, json.dumps([{**_SHOP, "removed": False}]))
+_ROW = {**_SHOP, "key": "name:shop", "version": 1, "removed": False}
+_LISTED = (200, json.dumps([_ROW]))
 
 
 def test_list_has_a_header_on_a_terminal(
@@ -131,7 +133,7 @@ def test_isolate_containers_excludes_the_isolation_option(capsys: Output) -> Non
 
 
 def test_list_shows_ip_ranges_only_on_a_terminal(api, monkeypatch, capsys):
-    row = {**_SHOP, "options": {"works.weave.ip-range": "10.48.0.128/25"}, "removed": False}
+    row = {**_ROW, "options": {"works.weave.ip-range": "10.48.0.128/25"}}
     api.answers["GET /network"] = (200, json.dumps([row]))
     assert root.run(["network", "ls"]) == 0
     assert capsys.readouterr().out == "shop 10.48.0.0/24 a b\n"
@@ -192,4 +194,6 @@ def test_help_accepts_a_subcommand(capsys: Output) -> None:
 def test_options_may_precede_the_subcommand(mocker, line):
     create = mocker.patch("weave_cli.cli.commands.network_actions._create")
     assert root.run(["--local", "network", *line.split()]) == 0
-    create.assert_called_once_with("ls", "10.1.0.0/24", (), is_internal=True)
+    options = {"works.weave.multicast-fallback": "true"}
+    request = NetworkRequest(subnet="10.1.0.0/24", options=options, is_internal=True)
+    create.assert_called_once_with("ls", request)

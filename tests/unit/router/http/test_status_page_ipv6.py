@@ -5,7 +5,9 @@ from __future__ import annotations
 from tests.fakes.mesh_reports import mesh_report, name_of
 from weave_cli.base.names import IPV6_OPTION
 from weave_cli.net.addresses import parse_any_cidr
+from weave_cli.net.network_definition import Definition
 from weave_cli.router.http.status_page import make_overview
+from weave_cli.router_api.shared_networks import NetworkEntry
 
 
 def test_addresses_of_both_families_are_listed_with_their_network() -> None:
@@ -30,13 +32,7 @@ def test_addresses_of_both_families_are_listed_with_their_network() -> None:
         for address in expected
     ]
     networks = [
-        {
-            "name": name,
-            "subnet": subnet,
-            "internal": False,
-            "removed": False,
-            "options": {IPV6_OPTION: subnet6},
-        }
+        NetworkEntry(name, "", Definition(version=1, subnet=subnet, options=((IPV6_OPTION, subnet6),)))
         for name, subnet, subnet6 in (("shop", "10.48.0.0/24", "fd00:2::/64"), ("bad", "10.48.1.0/24", "?"))
     ]
     (host,) = make_overview(report, networks, parse_any_cidr("fd00:1::/64"))["hosts"]

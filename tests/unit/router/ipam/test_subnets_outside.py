@@ -15,10 +15,10 @@ from tests.unit.router.ipam.builders import BIG, US, WHOLE, Host
 from weave_cli.base.errors import RouterError
 from weave_cli.net.addresses import Cidr, Range, parse_address, parse_cidr
 from weave_cli.net.ipam_init import IpamInit
+from weave_cli.net.network_definition import Definition
 from weave_cli.router.ipam.operations import Succeeded
 from weave_cli.router.ipam.ring import Entry, Ring
 from weave_cli.router.ipam.service import AllocatorService
-from weave_cli.router.networks.definitions import Definition
 from weave_cli.router.networks.hazards import Hazard
 from weave_cli.router.networks.placement import SubnetOffsets, list_blocks
 from weave_cli.router_api.error_reasons import Reason, RequestRefusedError

@@ -8,10 +8,10 @@ import pytest
 
 from tests.fakes.directory import AllPeersKnown, NullChannel
 from tests.unit.router.networks.updates import US, A
+from weave_cli.net.network_definition import Definition, fingerprint
 from weave_cli.net.networks import derive_isolated_network
 from weave_cli.router.networks.arbiter import NetworkArbiter
 from weave_cli.router.networks.channel import NetworkChannel
-from weave_cli.router.networks.definitions import Definition, fingerprint
 from weave_cli.router.networks.host_reports import HostReport, HostReports, ReportUpdate
 from weave_cli.router.networks.messages import NetworkUpdate
 from weave_cli.router_api.network_copies import Copy, CopyState, Member

@@ -11,8 +11,8 @@ from tests.fakes.directory import FakeDirectory
 from tests.unit.router.networks.updates import NOW, US, A, B, RecordingChannel, encode_update
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName
+from weave_cli.net.network_definition import MAX_NETWORKS, MAX_VERSION, TOMBSTONE_S, Definition
 from weave_cli.router.networks.channel import NetworkChannel
-from weave_cli.router.networks.definitions import MAX_NETWORKS, MAX_VERSION, TOMBSTONE_S, Definition
 from weave_cli.router.networks.messages import NetworkUpdate, Presence, decode_update
 
 

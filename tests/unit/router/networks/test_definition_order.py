@@ -2,7 +2,7 @@
 
 import itertools
 
-from weave_cli.router.networks.definitions import Definition
+from weave_cli.net.network_definition import Definition
 
 CHOICES = {
     "version": [9, 10],

@@ -13,13 +13,15 @@ from tests.fakes.router_disk import MemoryStore
 from tests.unit.router.networks.updates import US, A, RecordingChannel, encode_update
 from weave_cli.base.errors import UsageError
 from weave_cli.net.addresses import Cidr, parse_cidr
+from weave_cli.net.network_definition import MAX_NETWORKS, Definition
 from weave_cli.net.networks import derive_isolated_network
 from weave_cli.router.networks.channel import NetworkChannel
-from weave_cli.router.networks.definitions import MAX_NETWORKS, Definition, network_key
+from weave_cli.router.networks.definitions import network_key
 from weave_cli.router.networks.directory import NetworkDirectory
 from weave_cli.router.networks.former_blocks import FormerBlocks
 from weave_cli.router.networks.placement import SubnetSurvey
 from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
+from weave_cli.router_api.shared_networks import NetworkRequest
 
 RANGE = parse_cidr("10.32.0.0/12")
 
@@ -62,11 +64,15 @@ class Router:
         self.directory.restore()
 
     def create(self, name: str, subnet: str = "") -> str:
-        creation = self.directory.create(name, parse_cidr(subnet) if subnet else None, {}, is_internal=False)
+        creation = self.directory.create(name, NetworkRequest(subnet=subnet or ""))
         return asyncio.run(creation)
 
     def active(self) -> Sequence[tuple[str, str]]:
-        return [(row["name"], row["subnet"]) for row in self.directory.networks() if not row["removed"]]
+        return [
+            (entry.name, entry.definition.subnet)
+            for entry in self.directory.networks()
+            if not entry.definition.is_removed
+        ]
 
 
 @pytest.fixture
@@ -169,7 +175,7 @@ def test_a_container_can_be_on_the_automatic_network_too() -> None:
     subnets = {parse_cidr(subnet) for _, subnet in router.active()}
     assert len(subnets) == 30
     assert all(subnet.address in parse_cidr("10.64.0.0/12").network for subnet in subnets)
-    inside = {parse_cidr(row["allocatedFrom"]) for row in router.directory.networks()}
+    inside = {parse_cidr(entry.definition.allocated_from) for entry in router.directory.networks()}
     assert len(inside) == 30 and all(subnet.address in RANGE.network for subnet in inside)
 
 
@@ -200,7 +206,7 @@ def test_subnet_is_inside_the_range_if_no_block_outside_is_free() -> None:
 def test_a_chosen_subnet_may_be_outside_the_range() -> None:
     router = Router(free=())
     router.create("shop", "192.168.64.0/20")
-    reserved = parse_cidr(router.directory.networks()[0]["allocatedFrom"])
+    reserved = parse_cidr(router.directory.networks()[0].definition.allocated_from)
     assert reserved.prefix_len == 20 and reserved.address in RANGE.network
     for subnet, message in (
         ("192.168.70.0/24", "overlaps with 192.168.64.0/20 of another network"),

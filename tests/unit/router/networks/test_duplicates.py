@@ -11,9 +11,9 @@ from tests.unit.router.networks.updates import US, A
 from weave_cli.base.names import format_peer_name
 from weave_cli.cli.doctor.checks.duplicates import explain_duplicate
 from weave_cli.net.addresses import parse_address, parse_any_address, parse_cidr
+from weave_cli.net.network_definition import Definition
 from weave_cli.router.dns.records.table import RecordTable, StoredRecord
 from weave_cli.router.networks import duplicate_monitor
-from weave_cli.router.networks.definitions import Definition
 from weave_cli.router.networks.duplicates import list_overlaps, list_suspects
 from weave_cli.router_api.container_records import ContainerRecord, EndpointRecord
 from weave_cli.router_api.report.host_states import list_affected, list_duplicate_problems, summarize

@@ -12,12 +12,14 @@ from tests.fakes.directory import FakeDirectory
 from tests.fakes.router_disk import MemoryStore
 from tests.unit.router.networks.updates import US, A, RecordingChannel
 from weave_cli.net.addresses import parse_address, parse_cidr
+from weave_cli.net.network_definition import Definition
 from weave_cli.router.networks.channel import NetworkChannel
-from weave_cli.router.networks.definitions import Definition, Held
+from weave_cli.router.networks.definitions import Held
 from weave_cli.router.networks.directory import NetworkDirectory
 from weave_cli.router.networks.former_blocks import FormerBlocks
 from weave_cli.router.networks.hazards import AddressHazards
 from weave_cli.router.networks.placement import SubnetOffsets, SubnetSurvey
+from weave_cli.router_api.shared_networks import NetworkRequest
 
 RANGE = parse_cidr("10.32.0.0/12")
 OURS = parse_cidr("10.32.0.0/16")
@@ -69,9 +71,7 @@ class Router:
         )
 
     def create(self, name, subnet=""):
-        asyncio.run(
-            self.directory.create(name, parse_cidr(subnet) if subnet else None, {}, is_internal=False)
-        )
+        asyncio.run(self.directory.create(name, NetworkRequest(subnet=subnet or "")))
         return self.channel.latest[name]
 
     def wait(self, seconds):

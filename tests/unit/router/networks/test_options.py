@@ -6,14 +6,14 @@ import pytest
 
 from tests.unit.router.networks.test_directory import Router
 from weave_cli.base.errors import UsageError
-from weave_cli.net.addresses import parse_cidr
+from weave_cli.router_api.shared_networks import NetworkRequest
 
 RANGE = "works.weave.ip-range"
 SUBNET6 = "works.weave.ipv6-subnet"
 
 
 def create(router, options, subnet="10.33.1.0/24"):
-    asyncio.run(router.directory.create("shop", subnet and parse_cidr(subnet), options, is_internal=False))
+    asyncio.run(router.directory.create("shop", NetworkRequest(subnet=subnet or "", options=options)))
     return dict(router.channel.latest["shop"].options)
 
 

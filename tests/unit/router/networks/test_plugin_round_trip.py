@@ -17,6 +17,7 @@ from weave_cli.router.options import parse_options
 from weave_cli.router_api.aio import AsyncRouterClient
 from weave_cli.router_api.endpoints import create_network, remove_network
 from weave_cli.router_api.network_calls import list_host_copies
+from weave_cli.router_api.shared_networks import NetworkRequest
 
 
 @asynccontextmanager
@@ -63,10 +64,10 @@ async def test_networks_reach_docker_and_their_states_come_back(tmp_path: Path) 
     engine = FakeEngine()
     engine.add_network_row("blog", "bridge")
     async with running_router(tmp_path) as client:
-        await client.send(create_network("blog", "10.40.1.0/24", [], is_internal=False))
+        await client.send(create_network("blog", NetworkRequest(subnet="10.40.1.0/24")))
         assert await read_state(client, "blog") == "no-plugin"
         async with running_plugin(engine, client):
-            await client.send(create_network("shop", "10.40.2.0/24", [], is_internal=False))
+            await client.send(create_network("shop", NetworkRequest(subnet="10.40.2.0/24")))
             await until(lambda: "shop" in list_names(engine))
             assert await read_state(client, "shop") == "ready"
             assert await read_state(client, "blog") == "name-taken"

@@ -15,10 +15,12 @@ from weave_cli.attach import address_use
 from weave_cli.cli.doctor.checks.containers import check_addresses
 from weave_cli.cli.doctor.findings import Verdict
 from weave_cli.net.addresses import parse_cidr
+from weave_cli.net.network_definition import Definition
 from weave_cli.router_api.allocation_pause import is_allocation_paused, pause_allocation
 from weave_cli.router_api.report.address_fixes import advise_on_replacement
 from weave_cli.router_api.report.address_use import AddressSource, UsedAddress, find_shared, find_unrecorded
 from weave_cli.router_api.report.reports import Ipam
+from weave_cli.router_api.shared_networks import NetworkEntry, encode_entries
 from weave_cli.router_api.sync import RouterClient
 
 _US, _OTHER = "00:00:00:00:00:01", "00:00:00:00:00:02"
@@ -181,8 +183,11 @@ def test_launch_warns_of_addresses_outside_the_range(
     if divided["PendingClaims"]:
         divided["PendingClaims"][0]["Ident"] = "10.48.0.3"
     api.answers["GET /report"] = (200, json.dumps({"Router": {"Name": _US}, "IPAM": divided}))
-    row = {"subnet": "10.48.0.0/28", "allocatedFrom": "10.32.0.128/28", "removed": False}
-    api.answers["GET /network"] = (200, json.dumps([{"subnet": "10.32.0.0/28", "removed": False}, row]))
+    inside = NetworkEntry("inside", "", Definition(version=1, subnet="10.32.0.0/28"))
+    outside = NetworkEntry(
+        "outside", "", Definition(version=1, subnet="10.48.0.0/28", allocated_from="10.32.0.128/28")
+    )
+    api.answers["GET /network"] = (200, json.dumps(encode_entries([inside, outside])))
     reporter = FakeReporter()
     in_use = [use for use in address_use.list_used(engine.client) if use.container == "db"]
     address_use.warn_about_conflicts(engine.client, RouterClient(api.address), in_use, reporter)

@@ -182,7 +182,7 @@ def _find_overlaps(context: CheckContext, ip_range: Cidr) -> Iterator[Finding]:
     # Networks with a subnet outside the range, which overlapped with no route when they were created.
     for shared in RouterClient(context.settings.http_address).list_networks() if context.ipam else ():
         name = shared.name
-        subnet = parse_cidr(shared.subnet)
+        subnet = parse_cidr(shared.definition.subnet)
         for host, route, device in routes:
             if route.network.overlaps(subnet.network) and not subnet.network.overlaps(ip_range.network):
                 yield warning(

@@ -97,7 +97,7 @@ def test_ranges(
 def test_route_that_overlaps_with_a_shared_network_is_found(
     api: CannedRouterApi, mocker: MockerFixture
 ) -> None:
-    row = {"options": {}, "internal": False, "hosts": [], "removed": False}
+    row = {"key": "", "version": 1, "options": {}, "internal": False, "hosts": [], "removed": False}
     rows = [{**row, "name": "a", "subnet": "10.33.1.0/24"}, {**row, "name": "b", "subnet": "10.49.1.0/24"}]
     api.answers["GET /network"] = (200, json.dumps(rows))
     mocker.patch.object(host, "list_routes", return_value=[])
