@@ -133,6 +133,7 @@ PURE = (
     "weave_cli.deploy.host_state",
     "weave_cli.deploy.launch_options",
     "weave_cli.deploy.specs",
+    "weave_cli.engine.docker_network",
     "weave_cli.engine.facts",
     "weave_cli.engine.managed_spec",
     "weave_cli.host.firewall.rules",
@@ -143,6 +144,7 @@ PURE = (
     "weave_cli.net.ipv6",
     "weave_cli.net.join_messages",
     "weave_cli.net.join_token",
+    "weave_cli.net.network_definition",
     "weave_cli.net.networks",
     "weave_cli.net.overlays",
     "weave_cli.net.packets",
@@ -241,6 +243,7 @@ PURE = (
     "weave_cli.router_api.report.report_states",
     "weave_cli.router_api.report.reports",
     "weave_cli.router_api.responses",
+    "weave_cli.router_api.shared_networks",
 )
 _IMPURE = ("asyncio", "socket", "select", "selectors", "threading", "time", "os", "subprocess", "http", "ssl")
 

@@ -189,9 +189,9 @@ def _read_claimed(owner: str, allocated: str) -> int:
 
 def _list_outside(api: RouterClient) -> dict[Cidr, Cidr]:
     """Map each network subnet outside the allocation range to the part of the range that backs it."""
-    rows = sorted(api.send(list_network_entries()), key=lambda row: bool(row["removed"]))
+    networks = [entry.definition for entry in api.send(list_network_entries())]
     outside: dict[Cidr, Cidr] = {}
-    for row in rows:
-        if "allocatedFrom" in row:
-            outside.setdefault(parse_cidr(row["subnet"]), parse_cidr(row["allocatedFrom"]))
+    for network in sorted(networks, key=lambda network: network.is_removed):
+        if network.allocated_from:
+            outside.setdefault(parse_cidr(network.subnet), network.reserved)
     return outside

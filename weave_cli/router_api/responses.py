@@ -11,12 +11,12 @@ from typing import Any, Final, NamedTuple
 
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import RouterError, UsageError
-from weave_cli.base.names import IPV6_OPTION, PeerName, parse_peer_name
+from weave_cli.base.names import PeerName, parse_peer_name
 from weave_cli.net.addresses import Cidr, parse_any_address, parse_any_cidr
-from weave_cli.net.ip_ranges import find_ip_range
 from weave_cli.router_api import legacy
 from weave_cli.router_api.container_records import ContainerRecord, parse_record
 from weave_cli.router_api.error_reasons import ErrorFields, RequestRefusedError, parse_error_header
+from weave_cli.router_api.shared_networks import NetworkEntry, decode_entries
 
 #: Body of a 200 response if the router cancelled the operation: the container died, or the router stops.
 CANCELLED: Final = "cancelled"
@@ -99,39 +99,6 @@ class NameRecord(NamedTuple):
     fqdn: str
     local_subnet: str = ""
     """The address's subnet if its network is local to this host; other hosts do not know such a name."""
-
-
-class MeshWideNetwork(NamedTuple):
-    """A network that exists on all hosts; `hosts`: the nicknames of those with containers on it."""
-
-    name: str
-    subnet: str
-    options: tuple[tuple[str, str], ...]
-    is_internal: bool
-    hosts: tuple[str, ...]
-
-    @property
-    def subnet6(self) -> str:
-        """The network's IPv6 subnet; empty without IPv6."""
-        return dict(self.options).get(IPV6_OPTION, "")
-
-    @property
-    def ip_ranges(self) -> list[str]:
-        """The parts of its subnets from which automatic addresses come; empty for the whole subnets."""
-        ranges = (find_ip_range(dict(self.options), subnet) for subnet in (self.subnet, self.subnet6))
-        return [str(ip_range) for ip_range in ranges if ip_range]
-
-    def as_data(self) -> dict[str, object]:
-        """The representation in JSON output."""
-        return {
-            "name": self.name,
-            "subnet": self.subnet,
-            "ipRanges": self.ip_ranges,
-            "options": dict(self.options),
-            "internal": self.is_internal,
-            "hosts": list(self.hosts),
-            "hostStates": None,  # only `weave network inspect` asks the hosts
-        }
 
 
 def check(response: Response, *, refused: Code | None = None) -> None:
@@ -255,18 +222,12 @@ def read_containers(response: Response) -> list[ContainerRecord]:
         raise RouterError(f"the router returned an {error}") from error
 
 
-def read_networks(response: Response) -> list[MeshWideNetwork]:
-    return [
-        MeshWideNetwork(
-            name=row["name"],
-            subnet=row["subnet"],
-            options=tuple(row["options"].items()),
-            is_internal=row["internal"],
-            hosts=tuple(row["hosts"]),
-        )
-        for row in read_json(response)
-        if not row["removed"]
-    ]
+def read_network_entries(response: Response) -> list[NetworkEntry]:
+    return decode_entries(read_json(response))
+
+
+def read_networks(response: Response) -> list[NetworkEntry]:
+    return [entry for entry in read_network_entries(response) if not entry.definition.is_removed]
 
 
 def read_inquiry(response: Response) -> list[dict[str, Any]]:
