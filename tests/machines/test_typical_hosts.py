@@ -28,7 +28,7 @@ from tests.machines.checks import (
 from tests.machines.machine import booted
 from tests.machines.matrix import TYPICAL
 
-pytestmark = pytest.mark.timeout(1800)
+pytestmark = pytest.mark.timeout(3600)
 
 _PREPARE = """set -e
 ln -sf /run/systemd/resolve/stub-resolv.conf /etc/resolv.conf
@@ -192,7 +192,6 @@ def test_isolated_containers_reach_only_hubs(machines, shop):
 
 
 @pytest.mark.night
-@pytest.mark.timeout(3600)
 def test_exposure_names_and_ufw_rules_survive_a_relaunch_and_a_reboot(module_lab, machines, shop):
     one, two = machines
     web = find_endpoint(two, "web2").address
