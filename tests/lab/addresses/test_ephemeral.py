@@ -126,6 +126,7 @@ def test_an_ephemeral_host_is_removed_by_the_majority_and_rejoins(
     wait_for_ping(host3, "kept", first)
 
 
+@pytest.mark.night
 @pytest.mark.timeout(600)
 def test_a_lost_interface_is_restored_after_a_relaunch(lab: Lab, two_hosts: tuple[LabHost, LabHost]) -> None:
     """The launch gets the address back before the plugin runs, so the router's records show nothing wrong."""

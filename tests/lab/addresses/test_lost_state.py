@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.lab.checks import until
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.operations import address, launch_joined, list_problems, start, wait_for_connections
@@ -46,6 +48,7 @@ def test_addresses_in_use_are_not_allocated_again(two_hosts: tuple[LabHost, LabH
     assert f"{len(in_use) - 1} addresses in use, all recorded" in host1.sh("weave doctor").stdout
 
 
+@pytest.mark.night
 def test_a_router_that_waits_for_a_peer_says_so(lab: Lab, two_hosts: tuple[LabHost, LabHost]) -> None:
     """The plugin must not mistake the wait for a full range, and release stopped containers' addresses."""
     host1, _ = two_hosts

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from functools import partial
 
+import pytest
+
 from tests.lab.checks import until, wait_for_ping
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.operations import connections, names
@@ -55,6 +57,7 @@ def test_partitioned_hosts_allocate_apart_and_join_again(lab: Lab) -> None:
             )
 
 
+@pytest.mark.night
 def test_blocked_vxlan_port_falls_back_to_sleeve(lab: Lab) -> None:
     host1, host2 = lab.hosts(2)
     lab.block_udp(6784)
@@ -92,6 +95,7 @@ def test_blocked_vxlan_port_falls_back_to_sleeve(lab: Lab) -> None:
         assert host.run("weave report -f '{{.Router.TerminationCount}}'") == "0"
 
 
+@pytest.mark.night
 def test_both_data_ports_blocked_is_reported(lab: Lab) -> None:
     host1, host2 = lab.hosts(2)
     for port in (6783, 6784):

@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 from typing import Final
 
+import pytest
+
 from tests.lab.checks import until, wait_for_ping
 from tests.lab.hosts import LabHost
 from tests.lab.operations import address, report, wait_for_connections
@@ -22,6 +24,7 @@ def _list_problems(host: LabHost) -> list[dict[str, str]]:
     return [row for row in rows if row["verdict"] not in ("ok", "note")]
 
 
+@pytest.mark.night
 def test_hosts_connect_in_any_order(three_hosts: tuple[LabHost, LabHost, LabHost]) -> None:
     one, two, three = three_hosts
     for host in three_hosts:

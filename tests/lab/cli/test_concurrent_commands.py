@@ -5,6 +5,8 @@ from __future__ import annotations
 import os
 from typing import Final
 
+import pytest
+
 from tests.lab.checks import until
 from tests.lab.hosts import LabHost
 from tests.lab.operations import at_once, ps_addresses, report
@@ -63,6 +65,7 @@ def test_concurrent_attach_gives_each_container_one_address(launched_host: LabHo
     host.run("weave hide 10.2.1.9/24")
 
 
+@pytest.mark.night
 def test_launch_stop_and_reset_wait_for_each_other(host: LabHost) -> None:
     host.run("weave setup", timeout=120)
     results = at_once(*[lambda: host.sh("weave launch", timeout=120)] * 2)

@@ -62,6 +62,7 @@ def inspected(host: LabHost) -> Iterator[list[str]]:
         seen.append(host.run("cat /run/inspected"))
 
 
+@pytest.mark.night
 def test_every_command_acts_on_the_remote_host(behind_tls: tuple[LabHost, LabHost, str]) -> None:
     host1, host2, remote_env = behind_tls
     host1.run("docker run -d --init --name box -h box.weave.local busybox sleep 1000")
@@ -187,6 +188,7 @@ def _check_remote_diagnostics(host1: LabHost, host2: LabHost, remote_env: str) -
     assert unknown.stderr == "unknown host: nobody\nHosts in the mesh: this host only.\n"
 
 
+@pytest.mark.night
 def test_interrupted_or_killed_command_leaves_nothing_on_the_remote_host(
     two_hosts: tuple[LabHost, LabHost],
 ) -> None:

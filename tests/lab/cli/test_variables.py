@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.lab.checks import until, wait_for_ping
 from tests.lab.hosts import LabHost
 from tests.lab.operations import start, wait_for_connections
@@ -43,6 +45,7 @@ def test_variables_set_names_addresses_and_limits(host: LabHost) -> None:
     assert host.run("docker ps -aq") == ""
 
 
+@pytest.mark.night
 def test_without_fast_datapath_all_frames_go_by_sleeve(two_hosts: tuple[LabHost, LabHost]) -> None:
     host1, host2 = two_hosts
     host1.run("WEAVE_NO_FASTDP=1 WEAVE_NO_BRIDGED_FASTDP= weave launch", timeout=120)

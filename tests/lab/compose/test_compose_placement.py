@@ -43,7 +43,8 @@ def wait_for_service(host: LabHost, client: str, service: str) -> None:
     until(lambda: host.run(fetch), 30, f"{client} reaches {service}")
 
 
-@on_engines("28.5", night=("26.1",))
+@pytest.mark.night
+@on_engines("28.5", "26.1")
 def test_profiles_keep_services_on_their_hosts(hosts: tuple[LabHost, LabHost]) -> None:
     one, two = hosts
     section = (_DOCS / "guides/compose.md").read_text().partition("\n## Placement\n")[2].partition("\n## ")[0]

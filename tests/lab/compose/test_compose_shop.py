@@ -50,14 +50,10 @@ def hosts(three_hosts: Hosts) -> Iterator[Hosts]:
         host.replace()
 
 
+@pytest.mark.night
 @pytest.mark.parametrize(
     ("engine", "compose"),
-    [
-        ("28.5", "5"),
-        pytest.param("26.1", "5", marks=pytest.mark.night),
-        pytest.param("20.10", "5", marks=pytest.mark.night),
-        pytest.param("20.10", "1.29", marks=pytest.mark.night),
-    ],
+    [("28.5", "5"), ("26.1", "5"), ("20.10", "5"), ("20.10", "1.29")],
     indirect=["engine"],
 )
 def test_the_shop_runs_on_three_hosts(lab: Lab, hosts: Hosts, compose: str) -> None:

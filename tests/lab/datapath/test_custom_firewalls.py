@@ -62,7 +62,7 @@ def find_fixes(host: LabHost, prefix: str = "") -> Mapping[str, str]:
     ("start", "blocked"),
     [
         (start_ufw, {"firewall.policy"}),
-        (start_firewalld_first, {"firewall.policy"}),
+        pytest.param(start_firewalld_first, {"firewall.policy"}, marks=pytest.mark.night),
         (start_nftables, {"firewall.policy", "firewall.bridge", "firewall.dns"}),
     ],
 )

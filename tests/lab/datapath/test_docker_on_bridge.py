@@ -41,6 +41,7 @@ def pings_all_sizes(host: LabHost, address: str) -> bool:
     )
 
 
+@pytest.mark.night
 def test_large_packets_travel_between_hosts(bridged: TwoHosts) -> None:
     host1, host2 = bridged
     launch = "weave launch"

@@ -82,6 +82,7 @@ def test_without_the_option_only_manual_records_have_ipv6(launched_pair: TwoHost
     host1.run("weave dns-remove 10.9.9.9 -h far.weave.local")
 
 
+@pytest.mark.night
 def test_attach_proxy_and_expose_give_and_take_ipv6_with_ipv4(two_hosts: TwoHosts) -> None:
     host1, host2 = two_hosts
     host1.run("weave launch --ipv6-subnet fd00:1::/64 --rewrite-inspect", timeout=120)
@@ -113,6 +114,7 @@ def test_attach_proxy_and_expose_give_and_take_ipv6_with_ipv4(two_hosts: TwoHost
     until(lambda: host1.run("ip -6 address show weave") == "", 10, "the bridge has no IPv6 address")
 
 
+@pytest.mark.night
 @every_engine
 def test_networks_with_ipv6_are_isolated(launched_pair: TwoHosts) -> None:
     host1, host2 = launched_pair
@@ -167,6 +169,7 @@ def test_a_fixed_address_goes_to_one_container(two_hosts: TwoHosts) -> None:
     assert ping(host2, "client", "-6 fd00:1::5"), "neighbors learn the new MAC address"
 
 
+@pytest.mark.night
 @every_engine
 def test_existing_network_gets_ipv6_once_its_containers_stop(host: LabHost) -> None:
     host.run("weave launch", timeout=120)
@@ -181,6 +184,7 @@ def test_existing_network_gets_ipv6_once_its_containers_stop(host: LabHost) -> N
     assert "224.0.0.0/4" in host.run("docker exec db ip route")
 
 
+@pytest.mark.night
 def test_multicast_reaches_all_hosts_also_when_a_querier_is_heard(
     lab: Lab, three_hosts: tuple[LabHost, ...]
 ) -> None:

@@ -29,6 +29,7 @@ def dual_stack(lab: Lab, two_hosts: TwoHosts) -> Iterator[TwoHosts]:
     two_hosts[0].replace()
 
 
+@pytest.mark.night
 def test_doctor_and_web_page_work_on_an_exposed_host(lab: Lab, host: LabHost) -> None:
     lab.set_families(host, 4, 6)
     host.run("weave launch --ipv6; weave expose -h first.weave.local", timeout=120)
@@ -105,6 +106,7 @@ def test_the_gateway_bridge_gets_ipv6_when_that_is_safe(lab: Lab, dual_stack: Tw
     assert (host.run(_HAS_IPV6), host.run(_SUBNETS)) == ("false", "172.30.0.0/24")
 
 
+@pytest.mark.night
 @pytest.mark.parametrize("engine", ["20.10"], indirect=True)
 def test_engine_without_ip6tables_is_reported_with_a_fix(lab: Lab, dual_stack: TwoHosts) -> None:
     host, client = dual_stack

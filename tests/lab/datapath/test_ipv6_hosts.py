@@ -59,6 +59,7 @@ def test_a_host_without_ipv4_runs_the_example_with_one_that_has_both(
     assert host2.run("cat /sys/class/net/weave/mtu") == str(before - 20)
 
 
+@pytest.mark.night
 def test_hosts_without_a_common_family_reach_each_other_through_a_third(
     lab: Lab, three_hosts: ThreeHosts
 ) -> None:
@@ -101,6 +102,7 @@ def test_hosts_without_a_common_family_reach_each_other_through_a_third(
     assert new.run("weave status targets") == ""
 
 
+@pytest.mark.night
 def test_traffic_survives_blocking_each_family_in_turn(lab: Lab, two_hosts: TwoHosts) -> None:
     host1, host2 = two_hosts
     for host in two_hosts:
@@ -128,6 +130,7 @@ def test_traffic_survives_blocking_each_family_in_turn(lab: Lab, two_hosts: TwoH
     check_packet_sizes(host2, "bar", address)
 
 
+@pytest.mark.night
 def test_a_name_with_both_records_takes_ipv6_only_if_ipv4_fails(lab: Lab, two_hosts: TwoHosts) -> None:
     host1, host2 = two_hosts
     for host in two_hosts:
@@ -149,6 +152,7 @@ def test_a_name_with_both_records_takes_ipv6_only_if_ipv4_fails(lab: Lab, two_ho
         host2.run("cat /run/hosts >/etc/hosts")
 
 
+@pytest.mark.night
 def test_a_link_local_address_needs_its_interface(lab: Lab, two_hosts: TwoHosts) -> None:
     host1, host2 = two_hosts
     near = host1.run("ip -6 -o address show eth0 scope link").split()[3].partition("/")[0]
@@ -198,6 +202,7 @@ def test_port_guards_also_apply_to_ipv6(lab: Lab, two_hosts: TwoHosts) -> None:
         host2.run(f"ip address del {untrusted}/128 dev eth0")
 
 
+@pytest.mark.night
 def test_doctor_names_the_rule_that_blocks_ipv6(lab: Lab, host: LabHost) -> None:
     lab.set_families(host, 6)
     with host.terminal("weave launch") as terminal:
@@ -212,6 +217,7 @@ def test_doctor_names_the_rule_that_blocks_ipv6(lab: Lab, host: LabHost) -> None
         host.run("ip6tables -P INPUT ACCEPT; ip6tables -D INPUT -p icmpv6 -j ACCEPT")
 
 
+@pytest.mark.night
 def test_containers_reconnect_after_an_address_change_and_a_power_cut(lab: Lab, two_hosts: TwoHosts) -> None:
     host1, host2 = two_hosts
     for host in two_hosts:

@@ -27,6 +27,7 @@ def list_codes(host: LabHost) -> set[str]:
     return {problem.partition(":")[0] for problem in list_problems(host, "discovery")}
 
 
+@pytest.mark.night
 def test_discovery_through_a_router_of_an_older_release(
     three_hosts: tuple[LabHost, LabHost, LabHost],
 ) -> None:

@@ -66,10 +66,8 @@ def time_removal(front: LabHost, host: LabHost, event: str, action: Callable[[],
     at_once(action, wait)
 
 
-@pytest.mark.parametrize(
-    "mode",
-    ["containers", *(pytest.param(mode, marks=pytest.mark.night) for mode in ("services", "encrypted"))],
-)
+@pytest.mark.night
+@pytest.mark.parametrize("mode", ["containers", "services", "encrypted"])
 def test_rebooting_each_backend_loses_no_request(hosts: Hosts, mode: str) -> None:
     front, *backends = hosts
     if mode == "services":

@@ -47,6 +47,7 @@ def wait_for_equal_routes(host: LabHost, *routers: str) -> None:
     until(are_equal, 60, "both Traefiks have the same routes")
 
 
+@pytest.mark.night
 @pytest.mark.parametrize("engine", ["28.5"], indirect=True)
 def test_two_traefiks_get_the_same_routes(front: LabHost) -> None:
     front.run(

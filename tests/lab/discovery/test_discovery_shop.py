@@ -77,6 +77,7 @@ def losing_no_request(host: LabHost, event: str) -> Iterator[None]:
     assert [sample for sample in samples if not (sample.is_ok and "replica=" in sample.output)] == []
 
 
+@pytest.mark.night
 @pytest.mark.parametrize("engine", ["28.5"], indirect=True)
 def test_one_traefik_serves_the_replicas_of_three_hosts(lab: Lab, hosts: Hosts) -> None:
     front = hosts[0]

@@ -39,6 +39,7 @@ def _diagnose(host: LabHost) -> list[str]:
     return sorted(f"{row['code']} {row['verdict']}" for row in rows if row["category"] == "dns")
 
 
+@pytest.mark.night
 @every_engine
 def test_names_of_the_lan_and_of_replicas(lan_hosts: tuple[LabHost, LabHost]) -> None:
     one, two = lan_hosts

@@ -32,6 +32,7 @@ def look_up(host: LabHost, name: str) -> str:
     return host.sh(f"getent ahostsv4 {name}").stdout.partition(" ")[0]
 
 
+@pytest.mark.night
 @covers("expose.names: does not resolve")
 def test_host_resolves_names_through_dnsmasq_and_a_relaunch(hosts: tuple[LabHost, LabHost]) -> None:
     one, two = hosts
@@ -89,6 +90,7 @@ def test_wildcard_listener_takes_over_from_an_exposed_address(host: LabHost) -> 
         assert ask(host, a("gate.weave.local"), server=address) == [("NOERROR", [address])]
 
 
+@pytest.mark.night
 def test_peer_is_found_on_the_lan_if_avahi_has_its_overlay_address(hosts: tuple[LabHost, LabHost]) -> None:
     one, two = hosts
     for host in hosts:

@@ -38,6 +38,7 @@ def configured(host: LabHost) -> Iterator[LabHost]:
     host.run("rm /etc/resolv.conf; mv /etc/resolv.before /etc/resolv.conf")
 
 
+@pytest.mark.night
 def test_dead_or_refusing_first_server_adds_little_delay(configured: LabHost) -> None:
     host = configured
     with ExitStack() as stack:

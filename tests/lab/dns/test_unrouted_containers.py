@@ -79,7 +79,8 @@ def check_large_responses() -> None:
         assert set(map(str, response.answer[0])) == _LARGE
 
 
-@on_engines("20.10", night=("28.5",))
+@pytest.mark.night
+@on_engines("20.10", "28.5")
 def test_doctor_names_each_case_and_its_fix_works(hosts: tuple[LabHost, LabHost]) -> None:
     one, two = hosts
     one.run("weave launch && weave network create --subnet 10.48.0.0/24 shop", timeout=180)

@@ -129,6 +129,7 @@ def test_stopped_daemons(host: LabHost) -> None:
     follow(host, "have not started yet")
 
 
+@pytest.mark.night
 def test_wrong_options(lab: Lab, host: LabHost) -> None:
     options = "-H tcp://0.0.0.0:12000 -H unix:///run/weave/own.sock --ipalloc-default-subnet=10.33.0.0/16"
     host.run(f"weave launch --encrypt {_OPTIONS} {options}", timeout=_LIMIT_S)
@@ -154,6 +155,7 @@ def test_wrong_options(lab: Lab, host: LabHost) -> None:
         host.run("ip route del 10.40.0.0/16")
 
 
+@pytest.mark.night
 def test_addresses_of_containers(members: tuple[LabHost, LabHost]) -> None:
     first, second = members
     start(first, "both", "--net=corp")
@@ -177,6 +179,7 @@ def test_addresses_of_containers(members: tuple[LabHost, LabHost]) -> None:
     follow(first, "have the same address ")
 
 
+@pytest.mark.night
 def test_hosts_that_refuse_each_other(two_hosts: tuple[LabHost, LabHost]) -> None:
     first, second = two_hosts
     launch(first)

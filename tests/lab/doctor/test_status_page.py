@@ -9,6 +9,7 @@ from contextlib import closing
 from pathlib import Path
 from typing import Final
 
+import pytest
 from pytest_mock import MockerFixture
 
 from tests.fakes.api_router import ApiRouter
@@ -163,6 +164,7 @@ def _check_hundred_hosts(page: Page, directory: Path) -> None:
     assert page.evaluate("document.documentElement.scrollWidth") <= 380
 
 
+@pytest.mark.night
 def test_page_with_a_hundred_hosts(tmp_path: Path, mocker: MockerFixture) -> None:
     mocker.patch.object(ApiRouter, "report", return_value=_hundred_hosts())
     _browse(tmp_path, _check_hundred_hosts)
@@ -204,6 +206,7 @@ def _check_layout(page: Page, directory: Path) -> None:
     page.shows("Joined 3 days ago Invited by host1")
 
 
+@pytest.mark.night
 def test_columns_are_aligned_and_names_stay_whole(tmp_path: Path, mocker: MockerFixture) -> None:
     mocker.patch.object(ApiRouter, "report", return_value=_hosts_with_long_names())
     _browse(tmp_path, _check_layout)

@@ -87,6 +87,7 @@ def test_relaunch_changes_only_what_is_named_and_rolls_back(host):
     wait_for_ping(host, "second", target)
 
 
+@pytest.mark.night
 def test_relaunch_changes_services_and_rolls_them_back(host):
     boot_with_systemd(host)
     try:
@@ -170,6 +171,7 @@ def test_a_killed_join_is_repeated_with_the_address_of_the_token(lab, two_hosts)
         one.run("; ".join(f"iptables {rule.format('-D')}" for rule in rules))
 
 
+@pytest.mark.night
 def test_a_host_that_ran_alone_is_told_to_reset(two_hosts):
     one, two = two_hosts
     one.run("weave launch-router && weave expose && weave relaunch --encrypt", timeout=120)

@@ -6,6 +6,8 @@ import json
 import re
 from dataclasses import dataclass
 
+import pytest
+
 from tests.lab.checks import until
 from tests.lab.hosts import LabHost
 
@@ -90,6 +92,7 @@ def _listed(host: LabHost, command: str, *kinds: str) -> set[str]:
     return {f"{kind} {name}" for act, kind, name in removals if act == "remove" and kind in kinds}
 
 
+@pytest.mark.night
 def test_dry_run_lists_what_the_command_removes(two_hosts: TwoHosts) -> None:
     host1, host2 = two_hosts
     host1.run("weave launch", timeout=120)

@@ -27,7 +27,8 @@ def mapping(host: LabHost) -> Iterator[LabHost]:
     host.replace()
 
 
-@on_engines("20.10", night=("28.5",))
+@pytest.mark.night
+@on_engines("20.10", "28.5")
 def test_containers_with_mapped_users_get_their_network(mapping: LabHost) -> None:
     mapping.run("WEAVE_PASSWORD=corr3ct-h0rse weave launch", timeout=200)
     assert "enabled" in mapping.run("weave status | grep Encryption")
@@ -49,6 +50,7 @@ def test_containers_with_mapped_users_get_their_network(mapping: LabHost) -> Non
     mapping.run("weave reset --force", timeout=60)
 
 
+@pytest.mark.night
 def test_daemons_start_on_an_engine_with_selinux_enabled(host: LabHost) -> None:
     """This kernel has no SELinux, so the engine warns and continues."""
     host.stop_engine()
@@ -61,6 +63,7 @@ def test_daemons_start_on_an_engine_with_selinux_enabled(host: LabHost) -> None:
     host.restart_engine()
 
 
+@pytest.mark.night
 def test_daemons_reach_a_docker_socket_that_a_user_owns(host: LabHost) -> None:
     """`chown $USER` is common advice for "permission denied" from the docker command."""
     boot_with_systemd(host)

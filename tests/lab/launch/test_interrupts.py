@@ -78,6 +78,7 @@ def launched(launched_host: LabHost) -> LabHost:
     return launched_host
 
 
+@pytest.mark.night
 @pytest.mark.parametrize(
     ("command", "undo", "count"),
     [
@@ -93,6 +94,7 @@ def test_attach_expose_and_run_do_all_or_nothing(
     _check_atomic(launched, command, undo, count)
 
 
+@pytest.mark.night
 def test_detach_and_hide_do_all_or_nothing(launched: LabHost) -> None:
     host = launched
     host.run("weave attach 10.2.1.1/24 net:default web && weave expose 10.2.1.9/24")

@@ -109,6 +109,7 @@ def test_a_host_that_an_earlier_release_left_half_changed(host, request, supervi
     check_recovers(host)
 
 
+@pytest.mark.night
 def test_a_clone_joins_and_the_password_changes_after_a_revocation(three_hosts):
     one, two, three = three_hosts
     run(one, "weave launch-router --encrypt")

@@ -123,6 +123,7 @@ def run_four_ways(host: LabHost) -> None:
     )
 
 
+@pytest.mark.night
 def test_merging_meshes_reports_duplicate_addresses_with_working_fixes(two_hosts: TwoHosts) -> None:
     """One of them gives up its database, and keeps its containers."""
     _, host2 = two_hosts

@@ -85,6 +85,7 @@ def test_attached_containers_are_listed_and_disconnected(host: LabHost) -> None:
     host.run("docker rm -f ended", timeout=10)
 
 
+@pytest.mark.night
 @pytest.mark.parametrize("trouble", ["router dead", "plugin dead", "Docker restarts"])
 def test_reset_with_many_containers_finishes_in_time(host: LabHost, trouble: str) -> None:
     host.run("weave launch", timeout=120)

@@ -88,6 +88,7 @@ def _check_router_sandbox(host: LabHost) -> None:
     assert "cannot set sysctls" not in host.run("journalctl -u weave-router")
 
 
+@pytest.mark.night
 def test_commands_act_on_services(booting: LabHost) -> None:
     host = booting
     listed = json.loads(host.run("weave install-service --dry-run -o json"))["data"]["deeds"]

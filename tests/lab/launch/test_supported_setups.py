@@ -56,6 +56,7 @@ def test_rootless_docker_and_podman_are_refused_in_one_line(changed_host: LabHos
         assert host.run(f"{variable} docker images -q") == ""
 
 
+@pytest.mark.night
 @covers("docker.pools")
 def test_a_pool_in_the_range_is_refused_and_the_fix_works(changed_host: LabHost) -> None:
     host = changed_host

@@ -172,6 +172,7 @@ def check_routes(site):
     site.compare(site.client, SMALL)
 
 
+@pytest.mark.night
 @covers("expose.routes")
 def test_an_exposed_network_behaves_like_a_routed_bridge(site):
     host = site.host

@@ -30,13 +30,10 @@ _FLUSH: Final = (
 )
 
 
+@pytest.mark.night
 @pytest.mark.parametrize(
     ("engine", "restarts"),
-    [
-        ("28.5", False),
-        pytest.param("28.5", True, marks=pytest.mark.night),
-        pytest.param("20.10", True, marks=pytest.mark.night),
-    ],
+    [("28.5", False), ("28.5", True), ("20.10", True)],
     indirect=["engine"],
 )
 def test_projects_behind_one_traefik_cannot_reach_each_other(hosts: Hosts, restarts: bool) -> None:

@@ -10,7 +10,7 @@ from tests.lab.hosts import Lab
 from tests.lab.matrix import on_engines
 from tests.lab.operations import launch_joined, networks, start, wait_for_connections
 
-pytestmark = on_engines(DEFAULT, "28.5", night=("26.1",))
+pytestmark = on_engines(DEFAULT, night=("26.1", "28.5"))
 
 
 def test_a_network_is_the_same_on_all_hosts_and_isolated(lab: Lab) -> None:

@@ -32,6 +32,7 @@ def copied(lab: Lab) -> Iterator[tuple[LabHost, LabHost, LabHost]]:
         copy.replace()  # it has the source's machine ID
 
 
+@pytest.mark.night
 def test_cloned_host_is_refused_until_it_rejoins(
     copied: tuple[LabHost, LabHost, LabHost],
 ) -> None:

@@ -29,6 +29,7 @@ def named(three_hosts: tuple[LabHost, LabHost, LabHost]) -> Iterator[tuple[LabHo
         host.run("mv /etc/hosts.before /etc/hosts")
 
 
+@pytest.mark.night
 def test_all_hosts_can_use_the_same_peer_list(named: tuple[LabHost, LabHost, LabHost]) -> None:
     host1, host2, host3 = named
     host1.run("weave launch --wait=20s host1", timeout=120)
@@ -45,6 +46,7 @@ def test_all_hosts_can_use_the_same_peer_list(named: tuple[LabHost, LabHost, Lab
         assert verdicts == ["ok"] * 3, findings
 
 
+@pytest.mark.night
 def test_peer_name_can_resolve_to_a_new_address(named: tuple[LabHost, LabHost, LabHost]) -> None:
     host1, host2, _ = named
     host2.run("weave launch-router --no-discovery", timeout=120)

@@ -24,6 +24,7 @@ def _wait_for_port(hosts: tuple[LabHost, ...], port: int) -> None:
     until(is_connected, 90, f"all hosts are connected on port {port}")
 
 
+@pytest.mark.night
 def test_members_find_each_other_on_a_new_port(three_hosts: tuple[LabHost, LabHost, LabHost]) -> None:
     one, two, three = three_hosts
     one.run("weave launch-router --encrypt", timeout=_LIMIT_S)

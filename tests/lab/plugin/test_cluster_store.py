@@ -86,6 +86,7 @@ def _wait_for_names(host: LabHost, name: str, expected: str) -> None:
     until(lambda: host.run(f"weave dns-lookup {name}") == expected, 10, f"weaveDNS knows {name}")
 
 
+@pytest.mark.night
 def test_options_are_honoured(cluster: TwoHosts) -> None:
     host1, host2 = cluster
     host1.run("docker network create -d weave --subnet 10.50.2.0/24 -o works.weave.multicast=true opts")
@@ -117,6 +118,7 @@ def test_options_are_honoured(cluster: TwoHosts) -> None:
     remove((host1, host2), "opts", "inner")
 
 
+@pytest.mark.night
 def test_network_can_opt_out_of_isolation(cluster: TwoHosts) -> None:
     host1, host2 = cluster
     host1.run("docker network create -d weave --subnet 10.50.4.0/24 -o works.weave.isolated=false open")
@@ -131,6 +133,7 @@ def test_network_can_opt_out_of_isolation(cluster: TwoHosts) -> None:
     remove((host1, host2), "open")
 
 
+@pytest.mark.night
 def test_containers_survive_restarts_of_engine_router_and_plugin(cluster: TwoHosts) -> None:
     host1, host2 = cluster
     host1.run("docker network create -d weave --subnet 10.50.5.0/24 long")

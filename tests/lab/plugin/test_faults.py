@@ -87,6 +87,7 @@ def test_a_container_is_reconnected_although_the_plugin_dies_meanwhile(host: Lab
     assert list_problems(host, "containers") == []
 
 
+@pytest.mark.night
 @pytest.mark.parametrize("reason", ["allocator status", "the router cancelled"])
 def test_a_container_restarts_after_its_address_request_failed(
     lab: Lab, two_hosts: tuple[LabHost, LabHost], reason: str

@@ -84,6 +84,7 @@ def test_plugin_and_proxy_outlive_an_upgrade_of_the_engine(disposable: LabHost, 
 
 
 # Debian has no Docker 29, but 28.5 can be configured to behave like it.
+@pytest.mark.night
 def test_engine_configured_like_docker_29_works(disposable: LabHost) -> None:
     host = disposable
     host.stop_engine()

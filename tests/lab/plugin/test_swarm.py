@@ -17,6 +17,7 @@ SERVICE = (
 )
 
 
+@pytest.mark.night
 @pytest.mark.timeout(900)
 @every_engine
 def test_networks_of_a_swarm(lab: Lab, two_hosts: tuple[LabHost, LabHost], engine: str) -> None:

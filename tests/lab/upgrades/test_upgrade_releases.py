@@ -170,7 +170,8 @@ def test_another_build_of_this_version_is_recognized(upgraded: LabHost) -> None:
     assert _read_versions(host, OTHER)["outdated"] == []
 
 
-@pytest.mark.parametrize("reboots", [False, pytest.param(True, marks=pytest.mark.night)])
+@pytest.mark.night
+@pytest.mark.parametrize("reboots", [False, True])
 def test_services_are_upgraded_in_place(upgraded: LabHost, reboots: bool) -> None:
     """The files are replaced under the running services, as pipx and the Debian package do it."""
     host, weave = upgraded, f"{DIRECTORY}/bin/python -m weave_cli"
