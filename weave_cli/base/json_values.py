@@ -99,11 +99,11 @@ class Json:
             raise JsonError(f"{self.key} has the wrong format")
         return text
 
-    def elements(self, *, max_items: int | None = None) -> list[Json]:
-        """Return the elements of a list."""
+    def elements(self, *, max_items: int | None = None, first: int | None = None) -> list[Json]:
+        """Return the elements of a list. first: ignore all others."""
         items = self._require(list)
         self._check_size(len(items), max_items)
-        return [Json(item, self.key) for item in items]
+        return [Json(item, self.key) for item in items[:first]]
 
     def row(self, length: int) -> list[Json]:
         """Return the elements of a list that has exactly this length."""
@@ -114,7 +114,10 @@ class Json:
 
     def texts(self) -> tuple[str, ...]:
         """Return a list of strings."""
-        return tuple(item.text() for item in self.elements())
+        items = self._require(list)
+        if not all(isinstance(item, str) for item in items):
+            raise self._wrong_type()
+        return tuple(items)
 
     def table(self, *, max_items: int | None = None) -> dict[str, Json]:
         """Return the entries of an object whose keys are data, such as names."""
@@ -127,6 +130,10 @@ class Json:
         if not isinstance(self.raw, dict):
             raise JsonError("expected a JSON object")
         return self.raw
+
+    def text_fields(self) -> dict[str, str]:
+        """Return the fields of an object that are strings, and ignore the others."""
+        return {key: value for key, value in self.fields().items() if isinstance(value, str)}
 
     def read_or(self, read: Callable[[Json], T], default: D) -> T | D:
         """Return `read(self)`, or the default if the value does not fit: `mtu.read_or(Json.integer, 0)`."""

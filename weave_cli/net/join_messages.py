@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any, Final
 
+from weave_cli.base.json_values import Json, JsonError
 from weave_cli.net.host_keys import KEY_PATTERN, SIGNATURE_SIZE, HostKey, is_signed_by, seal
 
 #: Responses without authentication: to too many requests, and to a request that is sealed to another key.
@@ -18,6 +19,7 @@ UNREADABLE: Final = b"unreadable"
 MAX_JOIN_RESPONSE: Final = 10 << 20
 
 _CONTEXT: Final = b"weave join response"
+_KEY: Final = re.compile(KEY_PATTERN)
 
 
 class Refusal(StrEnum):
@@ -61,20 +63,19 @@ def seal_request(request: JoinRequest, inviter: str) -> bytes:
 
 def open_request(sealed: bytes, inviter: HostKey) -> JoinRequest | None:
     """Decrypt and parse a join request; None if it is malformed or meant for another host."""
-    with suppress(ValueError, RecursionError):
-        match json.loads(inviter.unseal(sealed) or b""):
-            case {
-                "secret": str(secret),
-                "key": str(key),
-                "nickname": str(nickname),
-                "clock": int(clock),
-                "expires": int(expires),
-                "redeem": bool(redeem),
-            } if re.fullmatch(KEY_PATTERN, key) and secret.isascii() and 0 <= clock < 1 << 40:
-                return JoinRequest(
-                    secret=secret, key=key, nickname=nickname, clock=clock, expires=expires, redeem=redeem
-                )
-    return None
+    try:
+        message = Json.parse(inviter.unseal(sealed) or b"")
+        request = JoinRequest(
+            secret=message["secret"].text(),
+            key=message["key"].text(pattern=_KEY),
+            nickname=message["nickname"].text(),
+            clock=message["clock"].integer_or_boolean(range(1 << 40)),
+            expires=message["expires"].integer_or_boolean(),
+            redeem=message["redeem"].boolean(),
+        )
+    except ValueError:
+        return None
+    return request if request.secret.isascii() else None
 
 
 def seal_response(response: Mapping[str, Any], sealed_request: bytes, inviter: HostKey, key: str) -> bytes:
@@ -93,7 +94,6 @@ def open_response(sealed: bytes, sealed_request: bytes, inviter: str, key: HostK
     body = message[SIGNATURE_SIZE:]
     if not is_signed_by(inviter, _CONTEXT + sealed_request + body, signature):
         return None
-    with suppress(ValueError, RecursionError):
-        if isinstance(response := json.loads(body), dict):
-            return response
+    with suppress(JsonError):
+        return Json.parse(body).fields()
     return None

@@ -7,13 +7,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from enum import StrEnum
-from typing import Final, NamedTuple, NotRequired, TypedDict, TypeVar
+from typing import Final, NamedTuple, NotRequired, TypedDict
 
 from weave_cli.base.errors import UsageError
+from weave_cli.base.json_values import Json, JsonError
 from weave_cli.net.addresses import format_address, parse_any_address
 from weave_cli.net.roles import Role
-
-T = TypeVar("T")
 
 MAX_TEXT_LENGTH: Final = 255
 MAX_ENDPOINTS: Final = 64
@@ -144,70 +143,55 @@ def _format_endpoint(endpoint: EndpointRecord) -> EndpointData:
 
 def parse_record(data: object) -> ContainerRecord:
     """Validate decoded JSON; unknown keys are ignored. Raises UsageError."""
-    health = _read_text(data, "Health", Health.NONE.value)
+    try:
+        return _parse_record(Json(data))
+    except JsonError as error:
+        raise UsageError(f"invalid container record: {error}") from None
+
+
+def _parse_record(row: Json) -> ContainerRecord:
+    health = _read_text(row, "Health", Health.NONE.value)
     if health not in Health.__members__.values():
-        raise _invalid(f"Health must be one of {', '.join(Health)}")
+        raise JsonError(f"Health must be one of {', '.join(Health)}")
     return ContainerRecord(
-        id=_read_required(data, "ContainerID"),
-        name=_read_text(data, "Name"),
-        service=_read_text(data, "Service"),
-        health=Health.STOPPING if _read(data, "Stopping", False) else Health(health),
-        endpoints=tuple(map(_parse_endpoint, _read_list(data, "Endpoints", MAX_ENDPOINTS))),
+        id=_read_required(row, "ContainerID"),
+        name=_read_text(row, "Name"),
+        service=_read_text(row, "Service"),
+        health=Health.STOPPING if row.get("Stopping", False).boolean() else Health(health),
+        endpoints=tuple(map(_parse_endpoint, row.get("Endpoints", []).elements(max_items=MAX_ENDPOINTS))),
     )
 
 
-def _parse_endpoint(data: object) -> EndpointRecord:
-    addresses = _read_list(data, "Addresses", MAX_ADDRESSES)
-    links = _read(data, "Links", dict[object, object]())
-    if len(links) > MAX_NAMES:
-        raise _invalid(f"Links has more than {MAX_NAMES} items")
-    role = _read_text(data, "Role")
+def _parse_endpoint(row: Json) -> EndpointRecord:
+    addresses = row.get("Addresses", []).elements(max_items=MAX_ADDRESSES)
+    links = row.get("Links", {}).table(max_items=MAX_NAMES)
+    role = _read_text(row, "Role")
     return EndpointRecord(
-        network_id=_read_required(data, "NetworkID"),
-        network_name=_read_text(data, "Network"),
-        addresses=tuple(parse_any_address(_check_text(text, "Addresses")) for text in addresses),
-        names=tuple(_check_text(name, "Names") for name in _read_list(data, "Names", MAX_NAMES)),
-        is_local=_read(data, "Local", False),
-        interface=_read_text(data, "Interface"),
-        is_isolated=_read(data, "Isolated", False),
-        links=tuple((_check_text(key, "Links"), _check_text(links[key], "Links")) for key in links),
+        network_id=_read_required(row, "NetworkID"),
+        network_name=_read_text(row, "Network"),
+        addresses=tuple(parse_any_address(_read_item(address)) for address in addresses),
+        names=tuple(map(_read_item, row.get("Names", []).elements(max_items=MAX_NAMES))),
+        is_local=row.get("Local", False).boolean(),
+        interface=_read_text(row, "Interface"),
+        is_isolated=row.get("Isolated", False).boolean(),
+        links=tuple((_read_item(Json(alias, "Links")), _read_item(name)) for alias, name in links.items()),
         role=Role(role) if role in Role.__members__.values() else Role.NONE,  # a later release may add roles
-        is_fixed=_read(data, "Fixed", False),
+        is_fixed=row.get("Fixed", False).boolean(),
     )
 
 
-def _read(data: object, key: str, default: T) -> T:
-    """Return a field of a JSON object, which must have the default's type."""
-    if not isinstance(data, dict):
-        raise _invalid("expected a JSON object")
-    value = data.get(key, default)
-    if not isinstance(value, type(default)):
-        raise _invalid(f"{key} has the wrong type")
-    return value
+def _read_text(row: Json, key: str, default: str = "") -> str:
+    return row.get(key, default).text(max_length=MAX_TEXT_LENGTH)
 
 
-def _read_text(data: object, key: str, default: str = "") -> str:
-    return _check_text(_read(data, key, default), key)
-
-
-def _read_required(data: object, key: str) -> str:
-    if not (text := _read_text(data, key)):
-        raise _invalid(f"{key} is missing")
+def _read_required(row: Json, key: str) -> str:
+    if not (text := _read_text(row, key)):
+        raise JsonError(f"{key} is missing")
     return text
 
 
-def _read_list(data: object, key: str, limit: int) -> list[object]:
-    items = _read(data, key, list[object]())
-    if len(items) > limit:
-        raise _invalid(f"{key} has more than {limit} items")
-    return items
-
-
-def _check_text(value: object, key: str) -> str:
-    if not isinstance(value, str) or len(value) > MAX_TEXT_LENGTH:
-        raise _invalid(f"{key} must be text of at most {MAX_TEXT_LENGTH} characters")
-    return value
-
-
-def _invalid(reason: str) -> UsageError:
-    return UsageError(f"invalid container record: {reason}")
+def _read_item(item: Json) -> str:
+    try:
+        return item.text(max_length=MAX_TEXT_LENGTH)
+    except JsonError:  # "wrong type" would seem to mean the list
+        raise JsonError(f"{item.key} must be text of at most {MAX_TEXT_LENGTH} characters") from None

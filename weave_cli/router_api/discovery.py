@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, Final, TypedDict, cast
 
 from weave_cli.base.errors import UsageError
+from weave_cli.base.json_values import Json, JsonError
 
 DEFAULT_PREFIXES: Final = ("traefik.", "caddy", "prometheus")
 PROJECT_LABEL: Final = "com.docker.compose.project"
@@ -81,22 +83,17 @@ def format_details(details: ContainerDetails) -> dict[str, Any]:
 
 def parse_details(data: object) -> ContainerDetails:
     """Validate decoded JSON. Raises UsageError, whose message never quotes the data."""
-    match data:
-        case {
-            "Image": str(image),
-            "Created": int(created),
-            "Ports": list(ports),
-            "Labels": dict(labels),
-            **rest,
-        } if (
-            0 <= created < 1 << 36
-            and all(isinstance(text, str) for text in (*ports, *labels.values()))
-            and all(map(is_port, ports))
-            and isinstance(owner := rest.get("NetworkOf", ""), str)
-        ):
-            return ContainerDetails(
-                image=image, created=int(created), ports=tuple(ports), labels=labels, network_of=owner
-            )
+    with suppress(JsonError):
+        row = Json(data)
+        details = ContainerDetails(
+            image=row["Image"].text(),
+            created=int(row["Created"].integer_or_boolean(range(1 << 36))),
+            ports=row["Ports"].texts(),
+            labels={name: value.text() for name, value in row["Labels"].table().items()},
+            network_of=row.get("NetworkOf", "").text(),
+        )
+        if all(map(is_port, details.ports)):
+            return details
     raise UsageError("invalid container details")
 
 
@@ -105,14 +102,18 @@ def is_port(text: str) -> bool:
     return bool(_PORT.fullmatch(text)) and 0 < int(text.partition("/")[0]) < 1 << 16
 
 
-def parse_prefixes(prefixes: Sequence[Any]) -> tuple[str, ...]:
+def parse_prefixes(prefixes: Sequence[object]) -> tuple[str, ...]:
     """Validate label prefixes, and drop duplicates. Raises UsageError."""
     if len(prefixes) > _MAX_PREFIXES:
         raise UsageError(f"more than {_MAX_PREFIXES} label prefixes", hint="Use shorter prefixes.")
-    for prefix in prefixes:
-        if not isinstance(prefix, str) or not _PREFIX.fullmatch(prefix):
-            raise UsageError(
-                f"invalid label prefix {prefix!r:.80}",
-                hint="Give the start of a label's name, without wildcards, such as 'traefik.'.",
-            )
-    return tuple(dict.fromkeys(prefixes))
+    return tuple(dict.fromkeys(map(_parse_prefix, prefixes)))
+
+
+def _parse_prefix(prefix: object) -> str:
+    try:
+        return Json(prefix).text(pattern=_PREFIX)
+    except JsonError:
+        raise UsageError(
+            f"invalid label prefix {prefix!r:.80}",
+            hint="Give the start of a label's name, without wildcards, such as 'traefik.'.",
+        ) from None

@@ -10,11 +10,12 @@ import json
 import re
 import sqlite3
 from collections.abc import Mapping
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from weave_cli.base.errors import StoreError, UsageError
+from weave_cli.base.json_values import Json, JsonError
 from weave_cli.base.secret_files import DamagedFileError, read_secret_file, write_secret_file
 from weave_cli.router_api.container_records import MAX_TEXT_LENGTH
 from weave_cli.router_api.discovery import parse_prefixes
@@ -23,6 +24,7 @@ from weave_cli.router_api.discovery import parse_prefixes
 DATABASE_KEY: Final = "discovery"
 _FILE: Final = "networks.json"
 _FORMAT: Final = 1
+_NAME: Final = re.compile(r"\w[\w.-]*")
 
 
 class NetworkSettings(NamedTuple):
@@ -36,20 +38,21 @@ class NetworkSettings(NamedTuple):
 
 def parse_settings(rows: object) -> dict[str, NetworkSettings]:
     """Validate decoded JSON, which has the settings by network name. Raises UsageError."""
-    if not isinstance(rows, dict):
-        raise UsageError("the networks are not a JSON object")
-    networks = {}
-    for name, row in rows.items():
-        match row:
-            case {"id": str(network_id), "prefixes": list(prefixes)} if (
-                re.fullmatch(r"\w[\w.-]*", name)
-                and len(network_id) <= MAX_TEXT_LENGTH
-                and isinstance(has_real_names := row.get("realNames", False), bool)
-            ):
-                networks[name] = NetworkSettings(network_id, parse_prefixes(prefixes), has_real_names)
-            case _:
-                raise UsageError(f"invalid settings for network {name!r:.80}")
-    return networks
+    try:
+        table = Json(rows).table()
+    except JsonError:
+        raise UsageError("the networks are not a JSON object") from None
+    return {name: _parse_network(name, row) for name, row in table.items()}
+
+
+def _parse_network(name: str, row: Json) -> NetworkSettings:
+    with suppress(JsonError):
+        network_id = row["id"].text(max_length=MAX_TEXT_LENGTH)
+        prefixes = [prefix.raw for prefix in row["prefixes"].elements()]
+        has_real_names = row.get("realNames", False).boolean()
+        if _NAME.fullmatch(name):
+            return NetworkSettings(network_id, parse_prefixes(prefixes), has_real_names)
+    raise UsageError(f"invalid settings for network {name!r:.80}")
 
 
 def read_settings_file(directory: Path) -> dict[str, NetworkSettings] | None:

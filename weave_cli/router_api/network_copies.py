@@ -11,6 +11,7 @@ from typing import Any, Final, NamedTuple
 
 from weave_cli.base.errors import UsageError
 from weave_cli.base.escaping import escape_line
+from weave_cli.base.json_values import Json, JsonError
 
 _MAX_TEXT_LENGTH: Final = 300
 #: Docker's rule. These names become arguments of suggested commands.
@@ -70,35 +71,38 @@ def encode_copy(copy: Copy) -> dict[str, Any]:
     }
 
 
-def decode_copy(row: Any) -> Copy:
+def decode_copy(data: object) -> Copy:
     """Decode a copy. Raises UsageError for malformed data. A state of a later release counts as a failure."""
-    match row:
-        case {
-            "state": str(state),
-            "version": int(version),
-            "details": list(details),
-            "running": list(running),
-            "hasStopped": bool(has_stopped),
-        }:
-            return Copy(
-                state=CopyState(state) if state in list(CopyState) else CopyState.FAILED,
-                version=version,
-                details=tuple(map(decode_text, details)),
-                running=tuple(map(_decode_member, running)),
-                has_stopped=has_stopped,
-            )
-    raise UsageError(f"malformed network state: {row!r:.80}")
+    row = Json(data)
+    try:
+        state = row["state"].text()
+        version = row["version"].integer_or_boolean()
+        details = row["details"].elements()
+        running = row["running"].elements()
+        has_stopped = row["hasStopped"].boolean()
+    except JsonError:
+        raise UsageError(f"malformed network state: {row!r:.80}") from None
+    return Copy(
+        state=CopyState(state) if state in list(CopyState) else CopyState.FAILED,
+        version=version,
+        details=tuple(decode_text(detail.raw) for detail in details),
+        running=tuple(map(_decode_member, running)),
+        has_stopped=has_stopped,
+    )
 
 
-def decode_text(text: Any) -> str:
+def decode_text(text: object) -> str:
     """Return text from another program as one short line. Raises UsageError for other types."""
-    if not isinstance(text, str):
-        raise UsageError(f"not a string: {text!r:.80}")
-    return escape_line(text)[:_MAX_TEXT_LENGTH]
+    try:
+        return escape_line(Json(text).text())[:_MAX_TEXT_LENGTH]
+    except JsonError:
+        raise UsageError(f"not a string: {text!r:.80}") from None
 
 
-def _decode_member(row: Any) -> Member:
-    match row:
-        case {"name": str(name), "address": address, "hub": bool(is_hub)} if _CONTAINER_NAME.fullmatch(name):
-            return Member(name, decode_text(address), is_hub)
-    raise UsageError(f"malformed container: {row!r:.80}")
+def _decode_member(row: Json) -> Member:
+    try:
+        name = row["name"].text(pattern=_CONTAINER_NAME)
+        is_hub = row["hub"].boolean()
+        return Member(name, decode_text(row["address"].raw), is_hub)
+    except JsonError:
+        raise UsageError(f"malformed container: {row!r:.80}") from None

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from weave_cli.base.errors import RouterError
+from weave_cli.base.json_values import Json, JsonError
 from weave_cli.net.addresses import Cidr
 from weave_cli.router_api.endpoints import Call
 from weave_cli.router_api.responses import Response, read_json
@@ -43,7 +44,8 @@ def describe_remedy(host: str) -> str:
 def _read_hosts(response: Response) -> list[str]:
     if response.status == 404:  # a router before 0.6.0
         return []
-    hosts = read_json(response)
-    if not isinstance(hosts, list):
-        raise RouterError(f"the router returned an invalid list of hosts: {hosts!r:.80}")
-    return [str(host) for host in hosts]
+    hosts = Json(read_json(response))
+    try:
+        return [str(host.raw) for host in hosts.elements()]
+    except JsonError:
+        raise RouterError(f"the router returned an invalid list of hosts: {hosts!r:.80}") from None

@@ -48,6 +48,14 @@ def test_a_default_replaces_a_missing_field_but_not_null():
     assert not Json(0).is_null
 
 
+def test_surplus_elements_can_be_ignored():
+    assert [item.integer() for item in Json([1, 2, "x"]).elements(first=2)] == [1, 2]
+
+
+def test_fields_that_are_not_strings_can_be_ignored():
+    assert Json({"a": "x", "b": 1, "c": None}).text_fields() == {"a": "x"}
+
+
 def test_only_true_is_true():
     assert [Json(value).is_true for value in (True, 1, "true", None)] == [True, False, False, False]
 

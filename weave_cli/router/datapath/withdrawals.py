@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from typing import Final, Self
 
 from weave_cli.base.errors import RemoteProtocolError
+from weave_cli.base.json_values import Json, JsonError, JsonSyntaxError
 from weave_cli.base.names import PeerName
 from weave_cli.router.mesh.gossip import Gossiper
 
@@ -63,12 +64,11 @@ def decode_withdrawal(data: bytes) -> Withdrawal:
     if len(data) > _MAX_BYTES:
         raise RemoteProtocolError(f"MAC withdrawal is too large: {len(data)} bytes")
     try:
-        message = json.loads(data)
-    except (ValueError, RecursionError) as error:
+        rows = Json.parse(data).get("macs", {}).table()
+    except JsonSyntaxError as error:
         raise RemoteProtocolError(f"MAC withdrawal is not valid JSON: {error}") from error
-    rows = message.get("macs", {}) if isinstance(message, dict) else None
-    if not isinstance(rows, dict):
-        raise RemoteProtocolError("MAC withdrawal without a table")
+    except JsonError as error:
+        raise RemoteProtocolError("MAC withdrawal without a table") from error
     return Withdrawal({_read_vni(key): _read_macs(row) for key, row in rows.items()})
 
 
@@ -97,9 +97,12 @@ def _read_vni(text: str) -> int:
     return int(text, 16)
 
 
-def _read_macs(row: object) -> frozenset[bytes]:
-    if not isinstance(row, list) or len(row) > _MAX_MACS:
-        raise RemoteProtocolError(f"MAC withdrawal with a malformed row: {row!r:.80}")
-    if not all(isinstance(mac, str) and _MAC.fullmatch(mac) for mac in row):
-        raise RemoteProtocolError(f"MAC withdrawal with a malformed MAC address: {row!r:.80}")
-    return frozenset(map(bytes.fromhex, row))
+def _read_macs(row: Json) -> frozenset[bytes]:
+    try:
+        macs = row.elements(max_items=_MAX_MACS)
+    except JsonError as error:
+        raise RemoteProtocolError(f"MAC withdrawal with a malformed row: {row!r:.80}") from error
+    try:
+        return frozenset(bytes.fromhex(mac.text(pattern=_MAC)) for mac in macs)
+    except JsonError as error:
+        raise RemoteProtocolError(f"MAC withdrawal with a malformed MAC address: {row!r:.80}") from error

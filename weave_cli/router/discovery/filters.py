@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-import json
 import re
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from typing import Final
 
 from weave_cli.base.errors import UsageError
+from weave_cli.base.json_values import Json, JsonError
 from weave_cli.router.discovery.catalog import Document
 
 #: By filter name: whether a document matches one value.
@@ -51,16 +52,14 @@ def parse_filters(text: str, matchers: Matchers) -> Callable[[Document], bool]:
     Raises UsageError for a filter that is not supported, because ignoring it would select too much.
     """
     try:
-        filters = json.loads(text or "{}")
-    except (ValueError, RecursionError):
-        filters = None
-    if not isinstance(filters, dict):
-        raise UsageError("invalid filters: expected a JSON object")
-    for name, values in filters.items():
+        table = Json.parse(text or "{}").table()
+    except JsonError:
+        raise UsageError("invalid filters: expected a JSON object") from None
+    filters = {}
+    for name, entry in table.items():
         if name not in matchers:
             raise UsageError(f"invalid filter {name!r:.40}: weave discovery supports {', '.join(matchers)}")
-        if not isinstance(values, list | dict) or not all(isinstance(value, str) for value in values):
-            raise UsageError(f"invalid filter {name!r}: expected a list of strings")
+        values = filters[name] = _read_values(name, entry)
         # A client's regular expression could block the router.
         if name == "name" and not all(re.fullmatch(r"\^?[\w./-]*\$?", value) for value in values):
             raise UsageError("invalid filter 'name': weave discovery supports only plain text, ^ and $")
@@ -69,3 +68,12 @@ def parse_filters(text: str, matchers: Matchers) -> Callable[[Document], bool]:
         for name, values in filters.items()
         if values
     )
+
+
+def _read_values(name: str, entry: Json) -> tuple[str, ...]:
+    """Docker's clients send a filter's values as the keys of an object, or as a list."""
+    with suppress(JsonError):
+        return tuple(entry.fields())
+    with suppress(JsonError):
+        return entry.texts()
+    raise UsageError(f"invalid filter {name!r}: expected a list of strings")

@@ -9,6 +9,7 @@ from functools import cached_property
 from typing import Any, Final, NamedTuple
 
 from weave_cli.base.errors import RemoteProtocolError, UsageError
+from weave_cli.base.json_values import Json
 from weave_cli.router_api.container_records import (
     MAX_TEXT_LENGTH,
     ContainerRecord,
@@ -126,9 +127,7 @@ def _read_containers(rows: Any) -> tuple[ListedContainer, ...]:
 
 
 def _read_text(value: object) -> str:
-    if not isinstance(value, str) or len(value) > MAX_TEXT_LENGTH:
-        raise ValueError("not a short text")
-    return value
+    return Json(value).text(max_length=MAX_TEXT_LENGTH)
 
 
 def _encode(topic: Topic, **fields: object) -> bytes:

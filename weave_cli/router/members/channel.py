@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import Final, Self
 
 from weave_cli.base.errors import RemoteProtocolError
+from weave_cli.base.json_values import Json, JsonError
 from weave_cli.base.names import PeerName
 from weave_cli.router.members.roster import Roster
 from weave_cli.router.mesh.gossip import Gossiper
@@ -48,19 +49,20 @@ def decode_update(data: bytes) -> Update:
     Raises RemoteProtocolError for a malformed message. Unknown keys are ignored.
     """
     try:
-        message = json.loads(data)
-    except (ValueError, RecursionError):
-        message = None
-    match message:
-        case {"records": list(records), "reply": bool(wants_reply), "accepted": bool(accepted)} if all(
-            isinstance(record, str) for record in records
-        ):
-            summary = None
-            match message.get("summary"):
-                case [int(name), str(digest)]:
-                    summary = PeerName(name), digest
-            return Update(records=tuple(records), summary=summary, wants_reply=wants_reply, accepted=accepted)
-    raise RemoteProtocolError("malformed list of member records")
+        message = Json.parse(data)
+        return Update(
+            records=message["records"].texts(),
+            summary=message.get("summary").read_or(_read_summary, None),
+            wants_reply=message["reply"].boolean(),
+            accepted=message["accepted"].boolean(),
+        )
+    except JsonError:
+        raise RemoteProtocolError("malformed list of member records") from None
+
+
+def _read_summary(summary: Json) -> tuple[PeerName, str]:
+    name, digest = summary.row(2)
+    return PeerName(name.integer_or_boolean()), digest.text()
 
 
 class MemberChannel(Gossiper):

@@ -5,11 +5,13 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from ipaddress import ip_address
-from typing import Any, Final
+from typing import Final
 
 from weave_cli.base.errors import RemoteProtocolError
+from weave_cli.base.json_values import Json
 from weave_cli.base.names import PeerName
 from weave_cli.net.host_keys import KEY_PATTERN, HostKey, is_signed_by
 
@@ -20,7 +22,7 @@ _RECORD: Final = re.compile(f"({KEY_PATTERN}) ([0-9a-f]{{128}}) (\\{{[ -~]*)")
 _KEY: Final = re.compile(KEY_PATTERN)
 _BOX: Final = re.compile("(?:[0-9a-f]{2}){0,80}")
 #: Unix times must stay within the years that can be formatted.
-_MAX_TIME: Final = 1 << 36
+_TIMES: Final = range(1 << 36)
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,11 +94,9 @@ def sign_record(key: HostKey, kind: str, /, **fields: object) -> str:
 
 def parse_record(text: str) -> Record:
     """Decode a record of any kind without checking its signature. Raises RemoteProtocolError."""
-    try:
+    with suppress(ValueError):
         if match := _RECORD.fullmatch(text):
-            return _decode(text, match[1], json.loads(match[3]))
-    except (ValueError, RecursionError):
-        pass
+            return _decode(text, match[1], Json.parse(match[3]))
     raise RemoteProtocolError("malformed member record")
 
 
@@ -107,57 +107,59 @@ def check_signature(record: Record) -> None:
         raise RemoteProtocolError("member record with an invalid signature")
 
 
-def _decode(text: str, signer: str, body: dict[str, Any]) -> Record:
-    match body:
-        case {
-            "kind": "profile",
-            "serial": int(serial),
-            "name": name,
-            "nickname": str(nickname),
-            "addresses": list(addresses),
-            "since": since,
-            "left": bool(has_left),
-        }:
-            ips = tuple(str(ip_address(str(address))) for address in addresses[:MAX_ADDRESSES])
-            since = _check_range(since, _MAX_TIME)
-            renewed = None if body.get("renewed") is None else _check_range(body["renewed"], _MAX_TIME)
-            state = has_left, body.get("ephemeral") is True, renewed
-            return Profile(text, signer, serial, _name(name), nickname[:MAX_NICKNAME], ips, since, *state)
-        case {"kind": "admission", "key": key, "nickname": str(nickname), "time": time}:
-            time = _check_range(time, _MAX_TIME)
-            return Admission(text, signer, _match(_KEY, key), nickname[:MAX_NICKNAME], time)
-        case {"kind": "revocation", "keys": list(keys), "names": list(names), "known": list(known)}:
-            horizon = _check_range(body.get("horizon", 0), _MAX_TIME)
-            return Revocation(text, signer, _keys(keys), frozenset(map(_name, names)), _keys(known), horizon)
-        case {
-            "kind": "secret",
-            "covers": covers,
-            "number": int(number),
-            "check": check,
-            "boxes": dict(boxes),
-        }:
-            boxes = {key: _match(_BOX, box) for key, box in boxes.items()}
-            return Generation(text, signer, _match(_KEY, covers), number, _match(_KEY, check), boxes)
-        case {"kind": str(kind)} if kind not in ("profile", "admission", "revocation", "secret"):
-            return Record(text, signer)  # from a later version
-    raise ValueError("missing field")
+def _decode(text: str, signer: str, body: Json) -> Record:
+    match body["kind"].text():
+        case "profile":
+            addresses = body["addresses"].elements(first=MAX_ADDRESSES)
+            renewed = body.get("renewed")
+            return Profile(
+                text,
+                signer,
+                serial=body["serial"].integer_or_boolean(),
+                name=_read_name(body["name"]),
+                nickname=body["nickname"].text()[:MAX_NICKNAME],
+                addresses=tuple(str(ip_address(address.text())) for address in addresses),
+                since=_read_time(body["since"]),
+                has_left=body["left"].boolean(),
+                is_ephemeral=body.get("ephemeral").is_true,
+                renewed=None if renewed.is_null else _read_time(renewed),
+            )
+        case "admission":
+            return Admission(
+                text,
+                signer,
+                key=body["key"].text(pattern=_KEY),
+                nickname=body["nickname"].text()[:MAX_NICKNAME],
+                time=_read_time(body["time"]),
+            )
+        case "revocation":
+            return Revocation(
+                text,
+                signer,
+                keys=_read_keys(body["keys"]),
+                names=frozenset(map(_read_name, body["names"].elements())),
+                known=_read_keys(body["known"]),
+                horizon=_read_time(body.get("horizon", 0)),
+            )
+        case "secret":
+            return Generation(
+                text,
+                signer,
+                covers=body["covers"].text(pattern=_KEY),
+                number=body["number"].integer_or_boolean(),
+                check=body["check"].text(pattern=_KEY),
+                boxes={key: box.text(pattern=_BOX) for key, box in body["boxes"].table().items()},
+            )
+    return Record(text, signer)  # from a later version
 
 
-def _match(pattern: re.Pattern[str], value: object) -> str:
-    if isinstance(value, str) and pattern.fullmatch(value):
-        return value
-    raise ValueError("invalid text")
+def _read_time(time: Json) -> int:
+    return int(time.integer_or_boolean(_TIMES))
 
 
-def _check_range(value: object, limit: int) -> int:
-    if isinstance(value, int) and 0 <= value < limit:
-        return int(value)
-    raise ValueError("invalid number")
+def _read_name(name: Json) -> PeerName:
+    return PeerName(int(name.integer_or_boolean(range(1 << 48))))
 
 
-def _name(value: object) -> PeerName:
-    return PeerName(_check_range(value, 1 << 48))
-
-
-def _keys(values: list[object]) -> frozenset[str]:
-    return frozenset(_match(_KEY, value) for value in values)
+def _read_keys(keys: Json) -> frozenset[str]:
+    return frozenset(key.text(pattern=_KEY) for key in keys.elements())

@@ -11,10 +11,11 @@ import json
 import math
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Any, Final, Self
+from typing import Final, Self
 
 from weave_cli.base.errors import RemoteProtocolError, UsageError
 from weave_cli.base.escaping import escape_line
+from weave_cli.base.json_values import Json, JsonError, JsonSyntaxError
 from weave_cli.base.names import PeerName, format_peer_name, parse_peer_name
 from weave_cli.net.addresses import is_ipv6
 from weave_cli.router.mesh.failure_detector import is_silent
@@ -34,8 +35,8 @@ _MAX_CONFLICTS: Final = 32
 #: Nicknames are truncated to this many characters, so that all conflicts together fit in _MAX_BYTES.
 _MAX_NICKNAME_LENGTH: Final = 64
 _MAX_BYTES: Final = 16_384
-#: Exclusive upper limit of every number in a message.
-_NUMBER_LIMIT: Final = 1 << 64
+#: The range of every number in a message.
+_NUMBERS: Final = range(1 << 64)
 
 #: After a router restarts, its host's kernel resets the old connection within a second of idle time. If
 #: packets still arrive on it after this many seconds, the old router is still running.
@@ -222,9 +223,9 @@ def _encode_address(key: str, ip: str) -> dict[str, str]:
     return {key: "0.0.0.0", f"{key}6": ip} if is_ipv6(ip) else {key: ip}
 
 
-def _decode_address(ipv4: str, ipv6: object) -> str:
+def _decode_address(ipv4: str, ipv6: str | None) -> str:
     """Decode an IP address from its message fields. Raises ValueError."""
-    address = ipaddress.IPv6Address(ipv6) if isinstance(ipv6, str) else ipaddress.IPv4Address(ipv4)
+    address = ipaddress.IPv4Address(ipv4) if ipv6 is None else ipaddress.IPv6Address(ipv6)
     return escape_line(str(address))
 
 
@@ -233,35 +234,33 @@ def decode_conflicts(data: bytes, now: float) -> dict[NameConflict, float]:
     if len(data) > _MAX_BYTES:
         raise RemoteProtocolError(f"message about name conflicts is too long: {len(data)} bytes")
     try:
-        rows = json.loads(data)
-    except (ValueError, RecursionError):
+        rows = Json.parse(data).elements()
+    except JsonSyntaxError:
         raise RemoteProtocolError("message about name conflicts is not valid JSON") from None
-    if not isinstance(rows, list):
-        raise RemoteProtocolError("message about name conflicts is not a list")
+    except JsonError:
+        raise RemoteProtocolError("message about name conflicts is not a list") from None
     return dict(_decode_row(row, now) for row in rows)
 
 
-def _decode_row(row: Any, now: float) -> tuple[NameConflict, float]:
-    match row:
-        case {
-            "name": str(name),
-            "nickname": str(nickname),
-            "original": str(original),
-            "copy": str(copy),
-            "since": int() | None as since,
-            "copyUid": int(copy_uid),
-            "age": int(age),
-        } if all(0 <= number < _NUMBER_LIMIT for number in (age, copy_uid, since or 0)):
-            try:
-                conflict = NameConflict(
-                    name=parse_peer_name(name),
-                    nickname=escape_line(nickname),
-                    original=_decode_address(original, row.get("original6")),
-                    copy=_decode_address(copy, row.get("copy6")),
-                    since=since,
-                    copy_uid=copy_uid,
-                )
-            except (UsageError, ValueError) as error:
-                raise RemoteProtocolError(f"malformed name conflict: {error}") from None
-            return conflict, now - age
-    raise RemoteProtocolError(f"malformed name conflict: {row!r:.80}")
+def _decode_row(row: Json, now: float) -> tuple[NameConflict, float]:
+    try:
+        name = row["name"].text()
+        nickname = row["nickname"].text()
+        original = row["original"].text()
+        copy = row["copy"].text()
+        since = None if row["since"].is_null else row["since"].integer_or_boolean(_NUMBERS)
+        copy_uid = row["copyUid"].integer_or_boolean(_NUMBERS)
+        age = row["age"].integer_or_boolean(_NUMBERS)
+        conflict = NameConflict(
+            name=parse_peer_name(name),
+            nickname=escape_line(nickname),
+            original=_decode_address(original, row.get("original6").read_or(Json.text, None)),
+            copy=_decode_address(copy, row.get("copy6").read_or(Json.text, None)),
+            since=since,
+            copy_uid=copy_uid,
+        )
+    except JsonError:
+        raise RemoteProtocolError(f"malformed name conflict: {row!r:.80}") from None
+    except (UsageError, ValueError) as error:
+        raise RemoteProtocolError(f"malformed name conflict: {error}") from None
+    return conflict, now - age

@@ -13,6 +13,7 @@ from typing import Final, Self
 
 from weave_cli.base.connection_failures import Failure, FailureCode, MergeObstacle, MeshSide, MeshSides
 from weave_cli.base.errors import RemoteProtocolError, UsageError
+from weave_cli.base.json_values import Json
 from weave_cli.base.names import PeerName, format_peer_name, parse_peer_name
 from weave_cli.router.mesh.gossip import GossipData, Gossiper
 from weave_cli.router.wire.messages import Gossip, encode_gossip
@@ -25,6 +26,7 @@ _LIFETIME_S: Final = 180.0
 PROBATION_S: Final = 5.0
 _MAX_PEERS: Final = 200
 _MAX_MESSAGE_LENGTH: Final = 300
+_NUMBERS: Final = range(1 - (1 << 64), 1 << 64)
 
 
 @dataclass(slots=True)
@@ -66,37 +68,31 @@ def _decode(data: bytes) -> _Update:
     Raises RemoteProtocolError for a malformed message. Unknown keys are ignored.
     """
     try:
-        match json.loads(data):
-            case {"peers": dict(peers)} if len(peers) <= _MAX_PEERS:
-                return _Update({parse_peer_name(name): _decode_failure(row) for name, row in peers.items()})
-    except (ValueError, RecursionError, UsageError):
-        pass
-    raise RemoteProtocolError("malformed list of rejected peers")
+        peers = Json.parse(data)["peers"].table(max_items=_MAX_PEERS)
+        return _Update({parse_peer_name(name): _decode_failure(row) for name, row in peers.items()})
+    except (ValueError, UsageError):
+        raise RemoteProtocolError("malformed list of rejected peers") from None
 
 
-def _decode_failure(row: object) -> Failure:
-    match row:
-        case {"code": str(code), "message": str(message), "skew": int() | None as skew_s, **rest}:
-            if abs(skew_s or 0) < 1 << 64:
-                sides = _decode_sides(rest.get("meshes"))
-                return Failure(message[:_MAX_MESSAGE_LENGTH], FailureCode(code), skew_s, sides)
-    raise ValueError("malformed failure")
+def _decode_failure(row: Json) -> Failure:
+    skew = row["skew"]
+    meshes = row.get("meshes")
+    return Failure(
+        row["message"].text()[:_MAX_MESSAGE_LENGTH],
+        FailureCode(row["code"].text()),
+        skew_s=None if skew.is_null else skew.integer_or_boolean(_NUMBERS),
+        sides=None if meshes.is_null else _decode_sides(meshes),
+    )
 
 
-def _decode_sides(row: object) -> MeshSides | None:
-    match row:
-        case None:
-            return None
-        case [ours, theirs, bool(is_ours_smaller)]:
-            return MeshSides(_decode_side(ours), _decode_side(theirs), is_ours_smaller)
-    raise ValueError("malformed meshes")
+def _decode_sides(meshes: Json) -> MeshSides:
+    ours, theirs, is_ours_smaller = meshes.row(3)
+    return MeshSides(_decode_side(ours), _decode_side(theirs), is_ours_smaller.boolean())
 
 
-def _decode_side(row: object) -> MeshSide:
-    match row:
-        case [int(addresses), str(obstacle)] if abs(addresses) < 1 << 64:
-            return MeshSide(addresses, MergeObstacle(obstacle))
-    raise ValueError("malformed mesh")
+def _decode_side(side: Json) -> MeshSide:
+    addresses, obstacle = side.row(2)
+    return MeshSide(addresses.integer_or_boolean(_NUMBERS), MergeObstacle(obstacle.text()))
 
 
 def explain_address_conflict(us: PeerName, now: float) -> bytes:

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple, Self
 
 from weave_cli.base.errors import RemoteProtocolError
+from weave_cli.base.json_values import Json, JsonError
 from weave_cli.base.names import PeerName
 from weave_cli.router.mesh.gossip import GossipData, Gossiper
 
@@ -21,6 +22,7 @@ CHANNEL: Final = "whereabouts"
 MAX_ADDRESSES: Final = 4
 _MAX_HOSTS: Final = 2048
 _MAX_DEPARTURES: Final = 64
+_UIDS: Final = range(1, 1 << 64)
 
 
 class NatHost(NamedTuple):
@@ -53,17 +55,13 @@ class _Update(GossipData):
         return json.dumps({"nat": hosts, "left": self.left}).encode()
 
 
-def is_remote_ipv4(text: object) -> bool:
+def is_remote_ipv4(text: str) -> bool:
     """Whether this can be another host's address. A peer must not make us dial names or local services."""
     try:
-        ip = ipaddress.IPv4Address(text if isinstance(text, str) else "")
+        ip = ipaddress.IPv4Address(text)
     except ValueError:
         return False
     return not (ip.is_loopback or ip.is_link_local or ip.is_multicast or ip.is_unspecified)
-
-
-def _is_number(value: object, bits: int) -> bool:
-    return type(value) is int and 0 < value < 1 << bits
 
 
 def _decode(data: bytes) -> _Update:
@@ -72,22 +70,26 @@ def _decode(data: bytes) -> _Update:
     Raises RemoteProtocolError for a malformed message. Unknown keys are ignored.
     """
     try:
-        match json.loads(data):
-            case {"nat": list(hosts), "left": list(left)} if len(hosts) <= _MAX_HOSTS:
-                if len(left) <= _MAX_DEPARTURES and all(_is_number(uid, 64) for uid in left):
-                    return _Update(dict(map(_decode_host, hosts)), tuple(left))
-    except (ValueError, RecursionError):
-        pass
-    raise RemoteProtocolError("malformed message on the channel whereabouts")
+        message = Json.parse(data)
+        hosts = message["nat"].elements(max_items=_MAX_HOSTS)
+        left = message["left"].elements(max_items=_MAX_DEPARTURES)
+        return _Update(dict(map(_decode_host, hosts)), tuple(uid.integer(_UIDS) for uid in left))
+    except JsonError:
+        raise RemoteProtocolError("malformed message on the channel whereabouts") from None
 
 
-def _decode_host(row: object) -> tuple[int, NatHost]:
-    match row:
-        case {"uid": uid, "version": version, "port": port, "public": list(public), "own": list(own)}:
-            if _is_number(uid, 64) and _is_number(version, 64) and _is_number(port, 16):
-                lists = (tuple(filter(is_remote_ipv4, ips[:MAX_ADDRESSES])) for ips in (public, own))
-                return uid, NatHost(version, port, *lists)
-    raise ValueError("malformed host")
+def _decode_host(row: Json) -> tuple[int, NatHost]:
+    return row["uid"].integer(_UIDS), NatHost(
+        version=row["version"].integer(range(1, 1 << 64)),
+        port=row["port"].integer(range(1, 1 << 16)),
+        public=_decode_addresses(row["public"]),
+        own=_decode_addresses(row["own"]),
+    )
+
+
+def _decode_addresses(addresses: Json) -> tuple[str, ...]:
+    texts = (address.read_or(Json.text, "") for address in addresses.elements(first=MAX_ADDRESSES))
+    return tuple(filter(is_remote_ipv4, texts))
 
 
 class Whereabouts(Gossiper):

@@ -12,6 +12,7 @@ from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from typing import Any, Final
 
 from weave_cli.base.escaping import escape_line
+from weave_cli.base.json_values import Json
 from weave_cli.base.names import PeerName, format_peer_name
 from weave_cli.daemon.tasks import supervise, wait_for_event
 from weave_cli.net.addresses import Range, format_address
@@ -21,7 +22,7 @@ from weave_cli.router.networks.duplicates import Use, list_duplicates, list_over
 from weave_cli.router.networks.peer_versions import Ask
 from weave_cli.router.networks.placement import SubnetOffsets
 from weave_cli.router_api.report.address_conflicts import AddressUser, DuplicateAddress, describe_duplicate
-from weave_cli.router_api.report.duplicate_addresses import IN_USE, MAX_ADDRESSES, make_key
+from weave_cli.router_api.report.duplicate_addresses import IN_USE, MAX_ADDRESSES, make_key, read_keys_in_use
 from weave_cli.router_api.report.reports import Report
 
 log = logging.getLogger(__name__)
@@ -130,11 +131,11 @@ class DuplicateMonitor:
         denied: set[Use] = set()
         for start in range(0, len(uses), MAX_ADDRESSES):
             keys = {use: make_key(use.bridge, use.address) for use in uses[start : start + MAX_ADDRESSES]}
-            match await self._inquire(host, keys.values()):
-                case {"inUse": list(used)}:
-                    denied.update(use for use, key in keys.items() if key not in used)
-                case _:
-                    denied.update(self._denied.intersection(keys))
+            used = read_keys_in_use(Json(await self._inquire(host, keys.values())))
+            if used is None:
+                denied.update(self._denied.intersection(keys))
+            else:
+                denied.update(use for use, key in keys.items() if key not in used)
         return denied
 
     async def _inquire(self, host: PeerName, keys: Collection[str]) -> Mapping[str, Any] | None:

@@ -5,8 +5,10 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from contextlib import suppress
 from typing import Any, Final
 
+from weave_cli.base.json_values import Json, JsonError
 from weave_cli.base.names import PeerName
 from weave_cli.daemon.tasks import supervise
 from weave_cli.router.mesh.node import MeshNode
@@ -75,5 +77,5 @@ class PeerVersions:
         missing = self._list_missing()
         self._attempts.update(missing.values())
         for name, content in (await self._ask(FACTS, (), missing)).items():
-            if content and isinstance(content.get("version"), str):
-                self._versions[missing[name]] = decode_text(content["version"])
+            with suppress(JsonError):
+                self._versions[missing[name]] = decode_text(Json(content)["version"].text())

@@ -11,6 +11,7 @@ from typing import Any, Final
 from weave_cli import __version__
 from weave_cli.base.errors import UsageError
 from weave_cli.base.escaping import escape_line
+from weave_cli.base.json_values import Json, JsonError
 from weave_cli.base.names import PeerName, format_peer_name
 from weave_cli.net.addresses import Cidr
 from weave_cli.router.mesh.node import MeshNode
@@ -109,18 +110,19 @@ class NetworkStatus:
     def _read_response(self, name: str, peer: PeerName, content: Mapping[str, Any] | None) -> HostCopy:
         latest = self._channel.latest.get(name)
         report = self._reports.current().get(peer)
-        match content:
-            case {"copy": encoded, "count": int(count), "free": int(free)}:
-                with suppress(UsageError):
-                    copy = decode_copy(encoded)
-                    row = self._describe(peer, copy)
-                    if copy.state is not CopyState.NO_PLUGIN:
-                        row["containerCount"] = count
-                        if latest and copy.version != latest.version:
-                            row["state"] = CopyState.PENDING
-                    row["freeAddresses"] = free
-                    row["exposure"] = report.exposures.get(name) if report else None
-                    return row
+        with suppress(JsonError, UsageError):
+            response = Json(content)
+            count = response["count"].integer_or_boolean()
+            free = response["free"].integer_or_boolean()
+            copy = decode_copy(response["copy"].raw)
+            row = self._describe(peer, copy)
+            if copy.state is not CopyState.NO_PLUGIN:
+                row["containerCount"] = count
+                if latest and copy.version != latest.version:
+                    row["state"] = CopyState.PENDING
+            row["freeAddresses"] = free
+            row["exposure"] = report.exposures.get(name) if report else None
+            return row
         if report:
             return self._describe(peer, Copy(CopyState.PENDING))
         is_unsupported = latest is not None and latest.isolates_containers

@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from typing import Any, Final
 
+from weave_cli.base.json_values import Json
 from weave_cli.base.names import PeerName, format_peer_name
 from weave_cli.host.netlink.routes import list_routes
 from weave_cli.net.addresses import Cidr, Range
@@ -216,5 +217,5 @@ async def survey_blocks(
 
 
 def _blocks(content: Mapping[str, Any]) -> list[str]:
-    blocks = content.get("freeBlocks")
-    return [block for block in blocks if isinstance(block, str)] if isinstance(blocks, list) else []
+    blocks: list[Json] = Json(content.get("freeBlocks")).read_or(Json.elements, [])
+    return [block.read_or(Json.text, "") for block in blocks]

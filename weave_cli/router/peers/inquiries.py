@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from weave_cli import __version__
 from weave_cli.base.errors import UsageError, WeaveError
+from weave_cli.base.json_values import Json
 from weave_cli.base.names import PeerName, format_peer_name
 from weave_cli.daemon.tasks import Tasks, wait_for_event
 from weave_cli.host.devices.bridge import read_bridge
@@ -126,9 +127,9 @@ class InquiryService(Gossiper):
         if inquiry is None or source not in inquiry.pending:
             return
         content = dict(response.content)
-        peer_time = content.get("time")
+        peer_time = Json(content).get("time").read_or(Json.number, None)
         content.pop("skewS", None)
-        if isinstance(peer_time, int | float) and 0 <= peer_time < _MAX_TIMESTAMP:
+        if peer_time is not None and 0 <= peer_time < _MAX_TIMESTAMP:
             # Assume that the peer read its clock halfway between request and response.
             content["skewS"] = float(peer_time) - (inquiry.sent_at + self._clock()) / 2
         inquiry.responses[source] = content

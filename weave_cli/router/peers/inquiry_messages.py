@@ -9,10 +9,11 @@ from __future__ import annotations
 import json
 import math
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
 from weave_cli.base.errors import RemoteProtocolError
+from weave_cli.base.json_values import Json, JsonError, JsonSyntaxError
 
 CHANNEL: Final = "weave-inquiry"
 
@@ -24,7 +25,7 @@ SEEN: Final = "seen"
 RESPONDER_DONE: Final = "responder-done"
 
 _MAX_BYTES: Final = 32_768
-_NUMBER_LIMIT: Final = 1 << 53
+_NUMBERS: Final = range(1 << 53)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -63,17 +64,19 @@ def decode_message(data: bytes) -> InquiryRequest | InquiryResponse:
     if len(data) > _MAX_BYTES:
         raise RemoteProtocolError(f"inquiry is too large: {len(data)} bytes")
     try:
-        message = json.loads(data, parse_constant=_read_number, parse_float=_read_number)
-    except (ValueError, RecursionError):
+        message = Json.parse(data, read_float=_read_number)
+        if request := message.read_or(_read_request, None):
+            return replace(request, about=message.get("about", []).texts())
+        number = message["answer"].integer_or_boolean(_NUMBERS)
+        return InquiryResponse(number=number, content=message["content"].fields())
+    except JsonSyntaxError:
         raise RemoteProtocolError("inquiry is not valid JSON") from None
-    match message:
-        case {"ask": int(number), "want": str(want)} if 0 <= number < _NUMBER_LIMIT:
-            about = message.get("about", [])
-            if isinstance(about, list) and all(isinstance(argument, str) for argument in about):
-                return InquiryRequest(number=number, want=want, about=tuple(about))
-        case {"answer": int(number), "content": dict(content)} if 0 <= number < _NUMBER_LIMIT:
-            return InquiryResponse(number=number, content=content)
-    raise RemoteProtocolError("inquiry is neither a request nor a response")
+    except JsonError:
+        raise RemoteProtocolError("inquiry is neither a request nor a response") from None
+
+
+def _read_request(message: Json) -> InquiryRequest:
+    return InquiryRequest(number=message["ask"].integer_or_boolean(_NUMBERS), want=message["want"].text())
 
 
 def _read_number(text: str) -> float:

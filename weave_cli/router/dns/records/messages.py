@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import cached_property
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from weave_cli.base.errors import RemoteProtocolError, UsageError
+from weave_cli.base.json_values import Json, JsonError, JsonSyntaxError
 from weave_cli.base.names import PeerName
 from weave_cli.router.mesh.gossip import GossipData
 from weave_cli.router.mesh.peers import MAX_PEERS, MAX_VERSION
@@ -22,6 +24,7 @@ MAX_HOST_BYTES: Final = 2 << 20
 #: Bounds the queue of a neighbour that does not read, and the work for one message.
 MAX_CHANGES: Final = 1 << 15
 _MAX_MESSAGE_BYTES: Final = 2 * MAX_HOST_BYTES
+_NUMBERS: Final = range(MAX_VERSION + 1)
 
 
 class Stamp(NamedTuple):
@@ -113,54 +116,60 @@ def decode_message(data: bytes) -> Update | Digest | RecordRequest | None:
     if len(data) > _MAX_MESSAGE_BYTES:
         raise _malformed("too large")
     try:
-        fields = json.loads(data)
-    except (ValueError, RecursionError) as error:
+        message = Json.parse(data)
+        keys = message.fields().keys()
+    except JsonSyntaxError as error:
         raise _malformed("not valid JSON") from error
-    if not isinstance(fields, dict):
-        raise _malformed("not a JSON object")
-    if "stamp" in fields:
-        return _decode_update(fields)
-    if "have" in fields:
-        return RecordRequest(_decode_stamp(fields["have"]))
-    if "digest" in fields:
-        rows = [_read_numbers(row, 3) for row in _read_list(fields["digest"], MAX_PEERS)]
+    except JsonError as error:
+        raise _malformed("not a JSON object") from error
+    if "stamp" in keys:
+        return _decode_update(message)
+    if "have" in keys:
+        return RecordRequest(_decode_stamp(message["have"]))
+    if "digest" in keys:
+        rows = [_read_numbers(row, 3) for row in _read_list(message["digest"], MAX_PEERS)]
         return Digest({PeerName(origin): Stamp(uid=uid, version=version) for origin, uid, version in rows})
     return None
 
 
-def _decode_update(fields: Mapping[str, Any]) -> Update:
-    stamp = _decode_stamp(fields["stamp"])
-    (since,) = _read_numbers([fields.get("since")], 1)
-    removed, put = (_read_list(fields.get(key, []), MAX_CHANGES) for key in ("removed", "put"))
-    if since > stamp.version or not all(isinstance(container, str) for container in removed):
+def _decode_update(message: Json) -> Update:
+    stamp = _decode_stamp(message["stamp"])
+    (since,) = _read_numbers(Json([message.get("since").raw]), 1)
+    removed, put = (_read_list(message.get(key, []), MAX_CHANGES) for key in ("removed", "put"))
+    if since > stamp.version:
         raise _malformed("invalid update")
     try:
-        records = [shared_part(parse_record(row)) for row in put]
+        removals = {container.text(): None for container in removed}
+        records = [shared_part(parse_record(row.raw)) for row in put]
+    except JsonError as error:
+        raise _malformed("invalid update") from error
     except UsageError as error:
         raise _malformed("invalid record") from error
-    return Update(stamp, since, {**dict.fromkeys(removed), **{record.id: record for record in records}})
+    return Update(stamp, since, {**removals, **{record.id: record for record in records}})
 
 
 def _encode_stamp(stamp: Stamp) -> list[int]:
     return [stamp.uid, stamp.version]
 
 
-def _decode_stamp(value: object) -> Stamp:
+def _decode_stamp(value: Json) -> Stamp:
     uid, version = _read_numbers(value, 2)
     return Stamp(uid=uid, version=version)
 
 
-def _read_list(value: object, limit: int) -> list[Any]:
-    if not isinstance(value, list) or len(value) > limit:
-        raise _malformed(f"expected a list of at most {limit} items")
-    return value
+def _read_list(value: Json, limit: int) -> list[Json]:
+    try:
+        return value.elements(max_items=limit)
+    except JsonError as error:
+        raise _malformed(f"expected a list of at most {limit} items") from error
 
 
-def _read_numbers(value: object, count: int) -> list[int]:
+def _read_numbers(value: Json, count: int) -> list[int]:
     numbers = _read_list(value, count)
-    if len(numbers) != count or not all(type(n) is int and 0 <= n <= MAX_VERSION for n in numbers):
-        raise _malformed(f"expected {count} unsigned integers")
-    return numbers
+    with suppress(JsonError):
+        if len(numbers) == count:
+            return [number.integer(_NUMBERS) for number in numbers]
+    raise _malformed(f"expected {count} unsigned integers")
 
 
 def _encode(fields: object) -> bytes:
