@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 
 from weave_cli.base.errors import UsageError, WeaveError
+from weave_cli.base.json_values import Json, JsonError
 from weave_cli.base.names import guest_link
 from weave_cli.engine.facts import INTERFACE_NAME_OPTION, MAC_OPTION
 from weave_cli.net.addresses import (
@@ -156,9 +157,7 @@ def parse_pool_request(body: Body) -> PoolRequest:
 def parse_address_request(body: Body) -> AddressRequest:
     """Parse the body of RequestAddress. Raises UsageError for an unknown pool id or an invalid address."""
     address = _text(body, "Address")
-    options = body.get("Options")
-    if not isinstance(options, Mapping):
-        options = {}
+    options: Body = Json(body.get("Options")).read_or(Json.fields, {})
     pool = parse_pool_id(_text(body, "PoolID"))
     parse = parse_address6 if pool and pool.is_ipv6 else parse_address
     return AddressRequest(
@@ -183,8 +182,8 @@ def parse_pool_id(text: str) -> Pool | None:
 
 def parse_create_network(body: Body) -> CreateNetworkRequest:
     options = _object(_object(body, "Options"), _GENERIC)
-    rows = body.get("IPv4Data")
-    data = [row for row in rows if isinstance(row, Mapping)] if isinstance(rows, list) else []
+    rows: list[Json] = Json(body.get("IPv4Data")).read_or(Json.elements, [])
+    data = [pool for row in rows if (pool := row.read_or(Json.fields, None)) is not None]
     return CreateNetworkRequest(
         network_id=read_network_id(body),
         options=dict(options),
@@ -197,9 +196,10 @@ def parse_create_endpoint(body: Body) -> CreateEndpointRequest:
 
     Raises UsageError if Docker expects the driver to choose the address.
     """
-    if not isinstance(body.get("Interface"), Mapping):
-        raise UsageError("endpoints without an address are not supported")
-    interface = _object(body, "Interface")
+    try:
+        interface = Json(body.get("Interface")).fields()
+    except JsonError:
+        raise UsageError("endpoints without an address are not supported") from None
     return CreateEndpointRequest(
         network_id=read_network_id(body) if body.get("NetworkID") else "",
         endpoint_id=read_endpoint_id(body),
@@ -208,7 +208,7 @@ def parse_create_endpoint(body: Body) -> CreateEndpointRequest:
         option_mac=_option_mac(body),
         interface_name=_interface_name(body),
         address6=parse_any_cidr(cidr6).address if (cidr6 := _text(interface, "AddressIPv6")) else None,
-        options={key: value for key, value in _object(body, "Options").items() if isinstance(value, str)},
+        options=Json(_object(body, "Options")).text_fields(),
     )
 
 
@@ -286,13 +286,12 @@ def choose_name(reply: Reply, name: str) -> bool:
 
 
 def _text(body: Body, key: str) -> str:
-    value = body.get(key)
-    if value is None:
-        return ""
+    value = Json(body.get(key))
+    text = "" if value.is_null else value.read_or(Json.text, None)
     # This also rejects lone surrogates, which the journal could not store.
-    if not isinstance(value, str) or not value.isprintable():
+    if text is None or not text.isprintable():
         raise BadRequestError(f"{key} is not a string: {value!r:.80}")
-    return value
+    return text
 
 
 def _option_mac(body: Body) -> str | None:
@@ -300,9 +299,10 @@ def _option_mac(body: Body) -> str | None:
 
     Ignores other formats: Docker puts its own MAC address there in base64.
     """
-    options = body.get("Options")
-    text = options.get(MAC_OPTION) if isinstance(options, Mapping) else None
-    return text if isinstance(text, str) and _MAC.fullmatch(text) else None
+    try:
+        return Json(body.get("Options"))[MAC_OPTION].text(pattern=_MAC)
+    except JsonError:
+        return None
 
 
 def _interface_name(body: Body) -> str:
@@ -335,9 +335,8 @@ def _id(body: Body, key: str) -> str:
 
 
 def _object(body: Body, key: str) -> Body:
-    value = body.get(key)
-    if value is None:
-        return {}
-    if not isinstance(value, Mapping):
-        raise BadRequestError(f"{key} is not an object: {value!r:.80}")
-    return value
+    value = Json(body.get(key))
+    try:
+        return {} if value.is_null else value.fields()
+    except JsonError:
+        raise BadRequestError(f"{key} is not an object: {value!r:.80}") from None

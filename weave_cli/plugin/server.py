@@ -20,6 +20,7 @@ from aiohttp.http import HttpProcessingError
 
 from weave_cli.base.errors import WeaveError
 from weave_cli.base.escaping import escape_line
+from weave_cli.base.json_values import Json, JsonError, JsonSyntaxError
 from weave_cli.daemon.unix_sockets import keep_socket
 from weave_cli.plugin.listener import BACKLOG, DriverSocket, listen
 from weave_cli.plugin.protocol import BadRequestError
@@ -159,12 +160,11 @@ async def _read_body(request: web.Request) -> bytes:
 def _parse_body(data: bytes) -> Mapping[str, Any]:
     """Parse the JSON object. Docker sends an empty body with some calls."""
     try:
-        body = json.loads(_PORTS.sub(rb"\1[]", data)) if data else {}
-    except (ValueError, RecursionError) as error:
+        return Json.parse(_PORTS.sub(rb"\1[]", data)).fields() if data else {}
+    except JsonSyntaxError as error:
         raise BadRequestError(f"the body is not valid JSON: {error}") from error
-    if not isinstance(body, dict):
-        raise BadRequestError("the body is not a JSON object")
-    return body
+    except JsonError as error:
+        raise BadRequestError("the body is not a JSON object") from error
 
 
 def _failure(name: str, text: str) -> web.Response:
