@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 import os
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Final
@@ -17,6 +17,7 @@ from typing import Any, Final
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import UsageError
 from weave_cli.base.host_port import join_host_port, split_host_port
+from weave_cli.base.json_values import Json, JsonError
 
 #: This context has no files. It means DOCKER_HOST, or the local socket.
 _DEFAULT_CONTEXT: Final = "default"
@@ -36,9 +37,9 @@ _TLS_HOST: Final = "tcp://localhost:2376"
 
 _HEADERS_VARIABLE: Final = "DOCKER_CUSTOM_HEADERS"
 #: The keys of config.json that weave reads, with their types. The Docker CLI ignores their case.
-_KEYS: Final[Mapping[str, tuple[type, str]]] = {
-    "currentContext": (str, "a string"),
-    "HttpHeaders": (dict, "an object"),
+_KEYS: Final[Mapping[str, tuple[Callable[[Json], object], str]]] = {
+    "currentContext": (Json.text, "a string"),
+    "HttpHeaders": (Json.fields, "an object"),
 }
 
 Headers = tuple[tuple[str, str], ...]
@@ -241,7 +242,7 @@ def read_client_config(directory: Path | None) -> tuple[dict[str, Any], str | No
         return {}, None
     path = directory / "config.json"
     try:
-        document = _decode(path.read_bytes())
+        document = Json(_decode(path.read_bytes()))
     except (FileNotFoundError, NotADirectoryError):
         return {}, None
     except OSError as error:
@@ -249,16 +250,19 @@ def read_client_config(directory: Path | None) -> tuple[dict[str, Any], str | No
         return {}, _warn(str(path), str(error.strerror)) if os.path.lexists(directory) else None
     except (ValueError, RecursionError) as error:
         return {}, _warn(str(path), f"invalid JSON: {error}")
-    if not isinstance(document, dict):
-        return {}, None if document is None else _warn(str(path), "it is not a JSON object")
-    values = {key.lower(): value for key, value in document.items()}
+    try:
+        values = {key.lower(): value for key, value in document.table().items()}
+    except JsonError:
+        return {}, None if document.is_null else _warn(str(path), "it is not a JSON object")
     config: dict[str, Any] = {}
     warning = None
-    for key, (expected, description) in _KEYS.items():
+    for key, (read, description) in _KEYS.items():
         value = values.get(key.lower())
-        if isinstance(value, expected):
-            config[key] = value
-        elif value is not None:
+        if value is None or value.is_null:
+            continue
+        try:
+            config[key] = read(value)
+        except JsonError:
             warning = _warn(f"{key} in {path}", f"it is not {description}")
     return config, warning
 
@@ -285,8 +289,8 @@ def find_headers(config: Mapping[str, Any], environment: Mapping[str, str]) -> H
     """
     if variable := environment.get(_HEADERS_VARIABLE):
         return _parse_headers(variable)
-    headers = config.get("HttpHeaders", {})
-    return tuple((name, value) for name, value in headers.items() if name and isinstance(value, str))
+    headers = Json(config.get("HttpHeaders", {})).text_fields()
+    return tuple((name, value) for name, value in headers.items() if name)
 
 
 def _parse_headers(text: str) -> Headers:

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from weave_cli.base.errors import StoreError
+from weave_cli.base.json_values import Json
 
 #: In the router's state directory: a copy of a member's `password` and shared `options`.
 NETWORK_FILE: Final = "network.json"
@@ -40,7 +41,7 @@ def read_secret_file(path: Path, *required: str) -> dict[str, Any]:
         status = path.stat()
         if not stat.S_ISREG(status.st_mode) or status.st_size > _MAX_SIZE:
             raise describe_damage(path, f"it is not a regular file of at most {_MAX_SIZE >> 20} MiB")
-        document = json.loads(path.read_bytes())
+        document = Json(json.loads(path.read_bytes())).fields()
     except FileNotFoundError:
         return {}
     except OSError as error:
@@ -48,11 +49,9 @@ def read_secret_file(path: Path, *required: str) -> dict[str, Any]:
     except json.JSONDecodeError as error:
         raise describe_damage(path, f"line {error.lineno}, column {error.colno}: {error.msg}") from None
     except (ValueError, RecursionError):
-        document = None
-    if not isinstance(document, dict):
-        raise describe_damage(path, "it is not a JSON object")
+        raise describe_damage(path, "it is not a JSON object") from None
     for key in required:
-        if not isinstance(document.get(key), str):
+        if Json(document).get(key).read_or(Json.text, None) is None:
             raise describe_damage(path, f'key "{key}" must be a string')
     return document
 

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any, Final, Literal
 
 from weave_cli.base.errors import UsageError
+from weave_cli.base.json_values import Json
 from weave_cli.base.names import (
     DEFAULT_DOMAIN,
     DEFAULT_RANGE,
@@ -56,6 +57,13 @@ _TLS: Final = (*_TLS_SWITCHES, "--tlscacert", "--tlscert", "--tlskey")
 #: Flag -> field of LaunchOptions, for the options that no daemon declares.
 _FIELDS: Final = {"-H": "listen", **{flag: flag[2:].replace("-", "_") for flag in (*_TLS, "--no-restart")}}
 _DECLARED: Final = {option.flag: option for options in DECLARED_OPTIONS.values() for option in options}
+_READERS: Final[Mapping[type, Callable[[Json], object]]] = {
+    bool: Json.boolean,
+    dict: Json.fields,
+    int: Json.integer,
+    list: Json.texts,
+    str: Json.text,
+}
 
 
 def _list_names(component: Component, *others: str) -> frozenset[str]:
@@ -107,12 +115,16 @@ def find_type(name: str) -> type:
     return list if name == "-H" else bool if name in (*_TLS_SWITCHES, "--no-restart") else str
 
 
+def has_type(value: Json, kind: type) -> bool:
+    """Whether a stored value has this type. A list must hold strings."""
+    return value.read_or(_READERS[kind], None) is not None
+
+
 def are_valid(section: Section, values: object) -> bool:
     """Whether a file's content has only names of this daemon, with values of their types."""
-    return (
-        isinstance(values, dict)
-        and all(name in NAMES[section] and type(value) is find_type(name) for name, value in values.items())
-        and all(isinstance(address, str) for address in flags.LISTEN.read(values, ()))
+    table = Json(values).read_or(Json.table, None)
+    return table is not None and all(
+        name in NAMES[section] and has_type(value, find_type(name)) for name, value in table.items()
     )
 
 

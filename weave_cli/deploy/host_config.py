@@ -16,12 +16,13 @@ from typing import Any, Final, TypeVar
 
 from weave_cli.base.errors import StoreError
 from weave_cli.base.host_files import on_host
+from weave_cli.base.json_values import Json
 from weave_cli.base.names import CONFIG_DIRECTORY, MESH_NETWORK
 from weave_cli.base.password_file import split_passwords
 from weave_cli.base.secret_files import DamagedFileError, read_secret_file, write_secret_file
 from weave_cli.base.settings import Settings
 from weave_cli.deploy import flags
-from weave_cli.deploy.config_values import NAMES, Section, Values, expand_values, find_type
+from weave_cli.deploy.config_values import NAMES, Section, Values, expand_values, find_type, has_type
 from weave_cli.deploy.flags import Flag
 
 T = TypeVar("T")
@@ -124,9 +125,7 @@ def _describe_damage(reason: str) -> DamagedFileError:
 
 
 def _check_type(key: str, value: object, kind: type) -> None:
-    if type(value) is not kind or (
-        isinstance(value, list) and not all(isinstance(item, str) for item in value)
-    ):
+    if not has_type(Json(value), kind):
         raise _describe_damage(f"key {json.dumps(key)} must be {_TYPE_NAMES[kind]}")
 
 

@@ -6,6 +6,8 @@ import json
 import re
 from typing import Any, Final, NamedTuple, NoReturn
 
+from weave_cli.base.json_values import Json, JsonError
+
 _SPACE: Final = re.compile(r"[ \t\r\n]*")
 
 
@@ -26,21 +28,20 @@ def decode(data: bytes) -> str:
 def parse(text: str) -> dict[str, Any]:
     """Return the settings; like dockerd, treat an empty file as none. Raises ValueError."""
     try:
-        settings = json.loads(text, parse_constant=_reject) if text.strip() else {}
+        return Json(json.loads(text, parse_constant=_reject)).fields() if text.strip() else {}
     except RecursionError:
         raise ValueError("it is nested too deeply") from None
-    if not isinstance(settings, dict):
-        raise ValueError("it is not a JSON object")
-    return settings
+    except JsonError:
+        raise ValueError("it is not a JSON object") from None
 
 
 def read_servers(text: str) -> list[str]:
     """Return the value of `dns`. Raises ValueError if the text is invalid or ambiguous."""
-    servers = parse(text).get("dns")
-    if servers is None:
-        servers = []
-    if not isinstance(servers, list) or not all(isinstance(server, str) for server in servers):
-        raise ValueError('"dns" is not a list of addresses')
+    value = Json(parse(text)).get("dns")
+    try:
+        servers = [] if value.is_null else list(value.texts())
+    except JsonError:
+        raise ValueError('"dns" is not a list of addresses') from None
     if sum(member.key == "dns" for member in _list_members(text)) > 1:
         raise ValueError('"dns" appears more than once')
     return servers

@@ -10,6 +10,7 @@ import json
 from collections.abc import Sequence
 from typing import Final
 
+from weave_cli.base.json_values import Json
 from weave_cli.cli.dns_default import daemon_json, files
 
 KEY: Final = "dns-opts"
@@ -24,8 +25,8 @@ def has_ndots(options: Sequence[str]) -> bool:
 
 def read_options(text: str) -> list[str]:
     """Return the resolver options in the text of daemon.json."""
-    options = daemon_json.parse(text).get(KEY)
-    return list(map(str, options)) if isinstance(options, list) else []
+    options: list[Json] = Json(daemon_json.parse(text)).get(KEY).read_or(Json.elements, [])
+    return [str(option.raw) for option in options]
 
 
 def choose_options(text: str, flags: Sequence[str], host_options: Sequence[str]) -> list[str] | None:

@@ -7,10 +7,11 @@ import re
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Final
 
 from weave_cli.base.errors import RouterError, UsageError
 from weave_cli.base.escaping import escape_line
+from weave_cli.base.json_values import Json, JsonError
 from weave_cli.base.settings import Settings
 from weave_cli.net.addresses import Cidr, parse_cidr
 from weave_cli.router_api.sync import RouterClient
@@ -43,29 +44,29 @@ def read_peers(settings: Settings) -> Iterator[PeerFacts]:
     except RouterError:
         return
     for response in responses:
-        content: dict[str, Any] = response["content"] or {}
+        content = Json(response["content"] or {})
         yield PeerFacts(
             name=response["name"],
             nickname=escape_line(response["nickname"] or response["name"]),
-            skew_s=_find_skew(content),
-            overlaps=tuple(_parse_overlaps(content.get("overlappingRoutes"))),
-            addresses=_parse_addresses(content.get("addresses")),
+            skew_s=content.get("skewS").read_or(_parse_skew, None),
+            overlaps=content.get("overlappingRoutes").read_or(_parse_overlaps, ()),
+            addresses=content.get("addresses").read_or(_parse_addresses, ()),
             responds=response["content"] is not None,
         )
 
 
-def _find_skew(content: dict[str, Any]) -> float | None:
-    skew_s = content.get("skewS")
-    return float(skew_s) if isinstance(skew_s, int | float) and math.isfinite(skew_s) else None
+def _parse_skew(skew: Json) -> float | None:
+    skew_s = float(skew.number())
+    return skew_s if math.isfinite(skew_s) else None
 
 
-def _parse_addresses(addresses: Any) -> tuple[str, ...]:
-    return tuple(map(str, addresses)) if isinstance(addresses, list) else ()
+def _parse_addresses(addresses: Json) -> tuple[str, ...]:
+    return tuple(str(address.raw) for address in addresses.elements())
 
 
-def _parse_overlaps(routes: Any) -> Iterator[tuple[Cidr, str]]:
-    for entry in routes if isinstance(routes, list) else ():
-        match entry:
-            case {"route": str(route), "device": str(device)} if _DEVICE.fullmatch(device):
-                with suppress(UsageError):
-                    yield parse_cidr(route), device
+def _parse_overlaps(routes: Json) -> tuple[tuple[Cidr, str], ...]:
+    overlaps = []
+    for row in routes.elements():
+        with suppress(JsonError, UsageError):
+            overlaps.append((parse_cidr(row["route"].text()), row["device"].text(pattern=_DEVICE)))
+    return tuple(overlaps)

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import json
 import os
 from itertools import pairwise
 from typing import Final
 
 from weave_cli.base.docker_service import PACKAGE
 from weave_cli.base.host_files import on_host, read_small_file
+from weave_cli.base.json_values import Json
 from weave_cli.host.firewall.iptables import LEGACY, NFT, list_rules
 from weave_cli.host.firewall.nftables import has_docker_table
 from weave_cli.host.firewall.rules import NAT
@@ -38,9 +38,9 @@ def _manages_firewall(server: Server) -> bool:
         return False
     path = os.path.join(server.directory, options.get("--config-file", PACKAGE.config_file))
     try:
-        config = json.loads(read_small_file(on_host(path)).strip() or "{}")
+        config = Json.parse(read_small_file(on_host(path)).strip() or "{}").fields()
     except FileNotFoundError:
         return True
-    except (OSError, ValueError, RecursionError):
+    except (OSError, ValueError):
         return False
-    return isinstance(config, dict) and config.get("iptables") is not False
+    return config.get("iptables") is not False

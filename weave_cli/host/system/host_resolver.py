@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from weave_cli.base.host_files import HOST_FILES, follow_links, read_small_file
+from weave_cli.base.json_values import Json
 from weave_cli.base.settings import host_root
 
 _RESOLV_CONF: Final = "/etc/resolv.conf"
@@ -31,12 +32,13 @@ def list_name_servers() -> list[str]:
 
 def list_search_domains() -> list[str]:
     """Return the search domains that Docker gives to a container without `--dns-search`."""
-    domains = _read_docker_domains()
-    if not domains:
-        for keyword, values in _read_lines(_RESOLV_CONF):
-            if keyword in ("search", "domain"):  # the last of these lines wins
-                domains = values if keyword == "search" else values[:1]
-    return [domain for domain in domains if isinstance(domain, str)]
+    if configured := _read_docker_domains():
+        return [text for domain in configured if (text := domain.read_or(Json.text, None)) is not None]
+    domains: list[str] = []
+    for keyword, values in _read_lines(_RESOLV_CONF):
+        if keyword in ("search", "domain"):  # the last of these lines wins
+            domains = values if keyword == "search" else values[:1]
+    return domains
 
 
 def list_resolver_options() -> list[str]:
@@ -46,11 +48,9 @@ def list_resolver_options() -> list[str]:
     ]
 
 
-def _read_docker_domains() -> list[str]:
-    with suppress(ValueError, RecursionError):
-        match json.loads(_read_text(_DAEMON_JSON)):
-            case {"dns-search": list(domains)}:
-                return domains
+def _read_docker_domains() -> list[Json]:
+    with suppress(ValueError):
+        return Json.parse(_read_text(_DAEMON_JSON))["dns-search"].elements()
     return []
 
 

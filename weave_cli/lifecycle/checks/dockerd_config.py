@@ -5,7 +5,6 @@ Any uncertainty is an error: a proxy with less protection than Docker would give
 
 from __future__ import annotations
 
-import json
 import os
 import time
 from collections.abc import Iterator, Mapping, Sequence
@@ -14,6 +13,7 @@ from urllib.parse import urlsplit
 
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_files import on_host, read_small_file
+from weave_cli.base.json_values import Json
 from weave_cli.base.settings import Settings
 from weave_cli.host.system.unix_sockets import Server, find_server
 
@@ -119,11 +119,11 @@ def _read_configuration(path: str, server: Server) -> Mapping[str, Any]:
     file = on_host(os.path.join(server.directory, path))
     try:
         data = read_small_file(file)
-        configured = json.loads(data) if data.strip() else {}
+        configured = Json.parse(data) if data.strip() else Json({})
         changed_at = file.stat().st_ctime
     except FileNotFoundError:
         return {}
-    except (OSError, ValueError, RecursionError) as error:
+    except (OSError, ValueError) as error:
         reason = (error.strerror if isinstance(error, OSError) else None) or f"invalid JSON: {error}"
         raise HostError(
             f"cannot read {path}, which configures Docker's TCP ports: {reason}", hint=_HINT
@@ -133,7 +133,7 @@ def _read_configuration(path: str, server: Server) -> Mapping[str, Any]:
             f"{path} was changed after Docker had started, so its TCP ports may be protected differently",
             hint=f"Restart Docker, or configure the proxy explicitly: {_OPTIONS}",
         )
-    return configured if isinstance(configured, dict) else {}
+    return configured.read_or(Json.fields, {})
 
 
 def _read_addresses(hosts: Sequence[str]) -> Iterator[str]:

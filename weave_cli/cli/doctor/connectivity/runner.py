@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
@@ -10,6 +11,7 @@ from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import UsageError, WeaveError
 from weave_cli.base.escaping import escape_line, quote_word
 from weave_cli.base.host_port import host_of
+from weave_cli.base.json_values import Json, JsonError
 from weave_cli.base.lock import CONNECTIVITY_TEST, owner_lock
 from weave_cli.base.names import image_name
 from weave_cli.base.reporter import Reporter
@@ -234,11 +236,13 @@ def _read_counters(api: RouterClient, own: str) -> dict[str, dict[str, int]]:
     """Return the counters of our packets by host, omitting hosts that do not report them."""
     counters: dict[str, dict[str, int]] = {}
     for response in api.inquire("seen"):
-        match response["content"]:
-            case {"seen": dict(received)} if isinstance(counts := received.get(own, {}), dict):
-                counters[escape_line(str(response["nickname"] or response["name"]))] = {
-                    str(kind): count for kind, count in counts.items() if isinstance(count, int)
-                }
+        with suppress(JsonError):
+            counts = Json(response["content"])["seen"].get(own, {}).table()
+            counters[escape_line(str(response["nickname"] or response["name"]))] = {
+                kind: number
+                for kind, count in counts.items()
+                if (number := count.read_or(Json.integer_or_boolean, None)) is not None
+            }
     return counters
 
 
