@@ -73,3 +73,8 @@ def test_name_does_not_resolve_to_another_container(
     entries = [entry("db.", "a" * 64, origin), other]
     named = [candidate for candidate in entries if candidate.hostname == "db."]
     assert without_ambiguous(named, lambda _: entries, US, silent) == (named if is_answered else [])
+
+
+def test_a_nickname_of_the_wrong_type_is_ignored() -> None:
+    response = {"name": "host", "nickname": 1, "content": {"inUse": [[], "key"]}}
+    assert list(read_users([response], ["key", "other"])) == [("key", "host")]
