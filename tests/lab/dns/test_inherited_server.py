@@ -36,6 +36,8 @@ def test_doctor_reports_the_containers_and_its_fix_makes_their_names_resolve(hos
     one.run("docker run -d --init --name explicit --net shop --dns 172.17.0.1 busybox sleep 1d")
     until(lambda: resolves(one, "explicit", "db") == "10.48.0.7", 30, "the name has arrived")
     assert resolves(one, "app", "db") is None
+    assert resolves(one, "app", "db.shop") is None
+    assert resolves(one, "app", "db.shop.weave.local") == "10.48.0.7"
 
     enable, restart_containers = find_fix(one, _PHRASE).split(_RESTART)
     assert restart_containers == "docker restart app"
