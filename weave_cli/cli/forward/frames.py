@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import DockerError, WeaveError
 from weave_cli.base.escaping import escape_line
+from weave_cli.base.json_values import Json, JsonError, JsonSyntaxError
 
 MAX_PAYLOAD: Final = 1 << 16
 #: Bytes that one side may send on a connection before the other has passed them on.
@@ -143,9 +144,9 @@ def _decode_texts(payload: bytes) -> list[str]:
     The texts are escaped, because they may contain names from other hosts.
     """
     try:
-        fields = json.loads(payload)
-    except (ValueError, RecursionError):
+        fields = Json.parse(payload).texts()
+    except JsonSyntaxError:
         raise FrameError("payload is not valid JSON") from None
-    if not isinstance(fields, list) or not all(isinstance(field, str) for field in fields):
-        raise FrameError("payload is not a list of strings")
+    except JsonError:
+        raise FrameError("payload is not a list of strings") from None
     return [escape_line(field) for field in fields]
