@@ -132,6 +132,7 @@ def test_a_killed_engine_leaves_its_containers(host: LabHost) -> None:
     assert host.run("docker ps -aq --no-trunc") == container
 
 
+@pytest.mark.night
 def test_two_labs_do_not_collide(lab: Lab, host: LabHost) -> None:
     with Lab(engines.prepare(engines.DEFAULT)) as second:
         other = second.host(1)
@@ -155,6 +156,7 @@ time.sleep(60)
 """
 
 
+@pytest.mark.night
 def test_killed_lab_is_cleaned_up_by_the_next() -> None:
     doomed = subprocess.Popen([sys.executable, "-c", _DOOMED], stdout=subprocess.PIPE, text=True)
     with doomed:

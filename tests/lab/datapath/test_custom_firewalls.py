@@ -63,7 +63,9 @@ def find_fixes(host: LabHost, prefix: str = "") -> Mapping[str, str]:
     [
         (start_ufw, {"firewall.policy"}),
         pytest.param(start_firewalld_first, {"firewall.policy"}, marks=pytest.mark.night),
-        (start_nftables, {"firewall.policy", "firewall.bridge", "firewall.dns"}),
+        pytest.param(
+            start_nftables, {"firewall.policy", "firewall.bridge", "firewall.dns"}, marks=pytest.mark.night
+        ),
     ],
 )
 def test_doctors_commands_let_the_network_through(

@@ -54,6 +54,7 @@ def remove(hosts: TwoHosts, *unused: str) -> None:
     hosts[0].run(f"docker network rm {' '.join(unused)}")
 
 
+@pytest.mark.night
 def test_networks_are_global_and_isolated(cluster: TwoHosts) -> None:
     host1, host2 = cluster
     host1.run("docker network create --driver weave --subnet 10.50.1.0/24 red")
