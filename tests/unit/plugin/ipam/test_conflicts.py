@@ -4,13 +4,23 @@ from __future__ import annotations
 
 import asyncio
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from tests.unit.plugin.drivers import Host, with_host
 from weave_cli.attach.addresses.states import State
+from weave_cli.base.clock import read_steady
 from weave_cli.base.errors import UsageError
 from weave_cli.base.names import guest_link
+
+
+@pytest.fixture
+def clock(monkeypatch: pytest.MonkeyPatch) -> Mock:
+    """Stop the address runner's clock, so that an address stays busy however slow the machine is."""
+    stopped = Mock(return_value=read_steady())
+    monkeypatch.setattr("weave_cli.attach.addresses.runner.read_steady", stopped)
+    return stopped
 
 
 @pytest.mark.parametrize("address", ["10.32.0.0", "10.47.255.255"])
@@ -70,6 +80,7 @@ def test_address_of_a_container_that_is_starting_is_refused(tmp_path: Path) -> N
 
 
 @pytest.mark.parametrize("wanted", ["10.32.0.1", ""])
+@pytest.mark.usefixtures("clock")
 def test_address_belongs_to_its_container_from_the_request_on(tmp_path: Path, wanted: str) -> None:
     async def scenario(host: Host) -> None:
         assert await host.request(Address=wanted) == "10.32.0.1/12"
@@ -83,6 +94,7 @@ def test_address_belongs_to_its_container_from_the_request_on(tmp_path: Path, wa
     with_host(tmp_path, scenario)
 
 
+@pytest.mark.usefixtures("clock")
 def test_address_belongs_to_its_container_until_docker_releases_it(tmp_path: Path) -> None:
     async def scenario(host: Host) -> None:
         await host.request(Address="10.32.0.1")
@@ -98,11 +110,15 @@ def test_address_belongs_to_its_container_until_docker_releases_it(tmp_path: Pat
     with_host(tmp_path, scenario)
 
 
-def test_abandoned_request_does_not_block_its_container(tmp_path: Path) -> None:
+def test_abandoned_request_does_not_block_its_container(tmp_path: Path, clock: Mock) -> None:
     async def scenario(host: Host) -> None:
         await host.request(Address="10.32.0.1")
         # Docker seems to have been killed, and to start the container again.
-        assert await host.request(Address="10.32.0.1") == "10.32.0.1/12"
+        second = asyncio.create_task(host.request(Address="10.32.0.1"))
+        await asyncio.sleep(0.05)
+        assert not second.done()
+        clock.return_value += 1
+        assert await second == "10.32.0.1/12"
         await host.connect("n1", "e2", "s2")
         with pytest.raises(UsageError, match="in use by another container"):
             await host.connect("n1", "e1", "s1")  # in fact the first start was only slow
