@@ -1,11 +1,13 @@
 from __future__ import annotations
 
+from unittest.mock import Mock
+
 import pytest
 
 from tests.fakes.allocators import FakeAllocatorMesh, FakePeer
 from weave_cli.base.errors import RemoteProtocolError, RouterError
 from weave_cli.base.names import PeerName
-from weave_cli.net.addresses import Cidr, parse_address, parse_cidr
+from weave_cli.net.addresses import Cidr, Range, parse_address, parse_cidr
 from weave_cli.net.ipam_init import IpamInit
 from weave_cli.router.ipam.address_pool import SavedState
 
@@ -248,3 +250,33 @@ def test_waiting_requests_are_refused_when_the_host_turns_out_to_be_a_copy(
     peer.delete("a")
     mesh.deliver()
     assert peer.answers[waiting] == "this host is a copy"
+
+
+def test_available_ranges_are_the_free_ends_of_reachable_owners() -> None:
+    mesh, host1, host2 = two_peers()
+    host1.allocate("c1")
+    mesh.gossip()
+    whole = mesh.range.network
+    assert host2.allocator.list_available() == [Range(whole.start + 1, whole.end)]
+    host2.allocator.silent = frozenset({host1.name})
+    assert host2.allocator.list_available() == []
+
+
+def test_a_request_that_loses_against_a_planned_grant_is_not_denied() -> None:
+    mesh, host1, host2 = two_peers()
+    host1.allocate("c1")
+    used, free = (Range(mesh.range.address + offset, mesh.range.address + offset + 1) for offset in (1, 2))
+    host1.allocator.respond = Mock()
+    requests = [(PeerName(9), free), (host2.name, free), (host2.name, used)]
+    assert host1.allocator.plan_grants(requests, 1000, mesh.now)
+    host1.allocator.respond.assert_called_once_with(host2.name, [used], mesh.now)
+
+
+def test_unreachable_owners_are_named_only_if_they_keep_a_request_waiting() -> None:
+    mesh, host1, host2 = two_peers()
+    assert host2.allocator.list_unreachable_owners(mesh.range) == []
+    mesh.cut([host1], [host2])
+    for subnet in (mesh.range, parse_cidr("10.32.0.5/32")):
+        assert host2.allocator.list_unreachable_owners(subnet) == ["host1"]
+    host2.allocator.wait_for_peer(mesh.now + 60)
+    assert host2.allocator.list_unreachable_owners(mesh.range) == []

@@ -175,3 +175,18 @@ def test_election_messages_grow_linearly_with_the_number_of_peers(monkeypatch: p
     mesh.deliver()
     assert request in peers[0].answers and all(peer.allocator.view().entries for peer in peers)
     assert sum(received) <= 6 * len(peers)
+
+
+@pytest.mark.parametrize(
+    ("peer_count", "targets", "seeds"), [(0, [], (US,)), (0, ["other"], (US, OTHER)), (2, [], (US, OTHER))]
+)
+def test_founder_proposes_only_itself_whoever_has_joined(
+    peer_count: int, targets: list[str], seeds: tuple[PeerName, ...]
+) -> None:
+    ours = Election(NodeId(US, US), IpamInit(peer_count=peer_count), lambda: targets, len, lambda: 1)
+    theirs = make_election(IpamInit(), name=OTHER)
+    ours.propose()
+    for _ in range(2):
+        theirs.follow(ours.claims_to_send() or {})
+        ours.follow(theirs.claims_to_send() or {})
+    assert ours.decision() == seeds

@@ -7,7 +7,7 @@ import pytest
 from tests.fakes.router_disk import JournalStore
 from tests.unit.router.ipam.reserve_mesh import ReserveMesh
 from weave_cli.net.addresses import Range, parse_address, parse_cidr
-from weave_cli.router.ipam.fixed_addresses import MAX_FIXED, FixedAddresses
+from weave_cli.router.ipam.fixed_addresses import MAX_FIXED, FixedAddresses, RepeatedRequests
 
 
 @pytest.mark.parametrize(("subnet", "fixed"), [("10.32.9.0/28", 13), ("10.32.9.0/24", 180)])
@@ -84,3 +84,8 @@ def test_stored_format(tmp_path):
         store.save_text("fixed_addresses", "10.32.9")
         store.commit()
         assert store.journal.load().fixed == ()
+
+
+def test_only_a_prompt_second_request_counts_as_a_repetition():
+    requests = RepeatedRequests()
+    assert [requests.is_repeat(1, Range(0, 8), now) for now in (0, 12, 23, 24)] == [False, False, True, False]

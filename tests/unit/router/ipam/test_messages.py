@@ -20,6 +20,7 @@ from weave_cli.router.ipam.messages import (
     State,
     UnicastKind,
     decode_range,
+    decode_ring,
     decode_state,
     encode_range,
     encode_state,
@@ -184,3 +185,22 @@ def test_corrupt_messages_neither_crash_nor_block_the_allocator(changes: list[tu
         mesh.now += 5
         peer.do(lambda allocator: allocator.on_wake(mesh.now))
         assert decode_state(peer.allocator.encode_state(mesh.now)).sender in (peer.name, 0)
+
+
+@pytest.mark.parametrize(
+    ("field", "valid", "invalid"),
+    [
+        ("End", 1 << 32, (1 << 32) + 1),
+        ("End", 257, 256),
+        ("Peer", (1 << 48) - 1, 1 << 48),
+        ("Version", (1 << 32) - 1, 1 << 32),
+    ],
+)
+def test_values_of_a_ring_have_the_limits_of_go_routers(field: str, valid: int, invalid: int) -> None:
+    def decode(number: int) -> Ring:
+        entry = {"Token": 256, "Peer": 1, "Version": 0, "Free": 0, field: number}
+        return decode_ring({"Start": 256, "End": 512, "Entries": [entry], "Seeds": [], field: number})
+
+    assert decode(valid).entries
+    with pytest.raises(RemoteProtocolError):
+        decode(invalid)

@@ -1,5 +1,7 @@
 from __future__ import annotations
 
+from unittest.mock import Mock
+
 import pytest
 
 from tests.unit.router.ipam.builders import BIG, SMALL, US, WHOLE, Host, others_own_all
@@ -196,3 +198,33 @@ def test_refusal_of_an_address_in_use_has_a_code(holder: str, address: str, code
     host.allocate(parse_cidr("192.168.0.0/24"))
     refusals = [(event.code, event.owner) for event in host.events() if isinstance(event, Refused)]
     assert refusals == [(code, owner), (Reason.SUBNET_OUT_OF_RANGE, "")]
+
+
+def test_local_claim_does_not_ask_the_owner() -> None:
+    host = Host(others_own_all())
+    claim = PendingClaim(1, "c1", parse_cidr("10.0.0.5/24"), False, False, is_local_only=True)
+    host.operations.claim(claim, 0.0)
+    (event,) = host.events()
+    assert isinstance(event, Refused) and event.code is Reason.OWNED_BY_PEER
+    assert host.messenger.asked == []
+
+
+def test_only_the_asked_owner_can_deny_an_address_in_use_and_its_loss_is_reported() -> None:
+    host = Host(others_own_all())
+    host.messenger.on_address_lost = Mock()
+    host.claim("10.0.0.5/24", early=True)
+    (_, wanted) = host.messenger.asked[0]
+    for peer, count in ((SMALL, 0), (BIG, 1)):
+        host.operations.on_denied(wanted, peer)
+        host.operations.on_ring_update(peer, 0.0)
+        assert host.messenger.on_address_lost.call_count == count
+
+
+@pytest.mark.parametrize("is_in_use", [True, False])
+def test_during_a_pause_only_an_address_in_use_is_recorded(is_in_use: bool) -> None:
+    host = Host(Ring(WHOLE, [Entry(token=WHOLE.start, peer=US)]))
+    host.operations.is_paused = True
+    host.claim("10.0.0.5/24", early=is_in_use)
+    host.allocate()
+    host.operations.tick(5.0)
+    assert host.events() == [Succeeded(1, parse_cidr("10.0.0.5/24"))] * is_in_use

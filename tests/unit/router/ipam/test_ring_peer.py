@@ -12,7 +12,7 @@ from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import Cidr, Range, parse_address, parse_cidr
 from weave_cli.net.ipam_init import IpamInit
 from weave_cli.router.ipam.allocator import Allocator
-from weave_cli.router.ipam.messages import State, decode_state, encode_range, encode_state
+from weave_cli.router.ipam.messages import State, UnicastKind, decode_state, encode_range, encode_state
 from weave_cli.router.ipam.ring import Entry, Ring
 
 START = parse_address("10.32.0.0")
@@ -324,3 +324,18 @@ def test_running_peer_keeps_its_addresses_in_use_after_a_takeover() -> None:
     assert any("Received update for IP range I own" in error for error in mesh.errors)
     assert host2.allocator.owned() == {"c1": [host2.answers[number]]}
     check_free_counts(host2)
+
+
+def test_own_space_request_that_comes_back_changes_nothing() -> None:
+    mesh, one, _ = seeded(ONE, TWO)
+    before = state_of(one)
+    one.allocator.on_unicast(ONE, bytes([UnicastKind.SPACE_REQUEST]) + encode_range(WHOLE.network), mesh.now)
+    assert state_of(one) == before
+
+
+def test_nickname_of_an_absent_peer_is_dropped_once_it_owns_nothing() -> None:
+    mesh, one, two = seeded(ONE, TWO, THREE)
+    one.allocator.learn_nicknames({THREE: "host3"})
+    two.take_over("7a:00:00:00:00:03")
+    mesh.deliver()
+    assert state_of(one).nicknames.keys() == {ONE, TWO}
