@@ -2,9 +2,14 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from unittest.mock import Mock
 
+import pytest
+
+from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName
+from weave_cli.router.networks import host_reports
 from weave_cli.router.networks.host_reports import HostReport, HostReports, ReportUpdate
 
 _US, _THEM = PeerName(1), PeerName(2)
@@ -57,3 +62,44 @@ def test_our_report_outbids_one_from_an_earlier_run() -> None:
     assert reports.ours.release == "ours"
     assert reports.ours.version > earlier.version
     reports.channel.broadcast.assert_called_once_with(ReportUpdate({_US: reports.ours}))
+
+
+def test_our_report_is_announced_only_when_it_changes() -> None:
+    reports = open_channel({_US: 10})
+    for _ in range(2):
+        reports.set_ours(replace(reports.ours, release="new"), _NOW)
+    assert reports.channel.broadcast.call_count == 1
+
+
+def test_only_the_latest_reports_of_unknown_hosts_are_kept_and_none_is_relayed(monkeypatch) -> None:
+    monkeypatch.setattr(host_reports, "_MAX_EARLY_REPORTS", 2)
+    uids = {_US: 10}
+    reports = open_channel(uids)
+    assert [hear(reports, report(1), PeerName(name)) for name in (2, 3, 4)] == [None] * 3
+    uids.update(dict.fromkeys(map(PeerName, (2, 3, 4)), 20))
+    assert reports.complete_state(_NOW).reports.keys() == {_US, 3, 4}
+
+
+def test_a_large_update_is_split_and_an_oversized_report_is_ignored(monkeypatch) -> None:
+    size = len(report(1).text)
+    monkeypatch.setattr(host_reports, "_PART_BYTES", 2 * size)
+    monkeypatch.setattr(host_reports, "_MAX_REPORT_BYTES", size)
+    parts = ReportUpdate({PeerName(name): report(1) for name in range(5)}).split()
+    assert [list(part.reports) for part in parts] == [[0, 1], [2, 3], [4]]
+    reports = open_channel({_US: 10, _THEM: 20})
+    assert hear(reports, report(1))
+    assert hear(reports, replace(report(2), release="0.10.0")) is None
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"version": -1},
+        {"uid": 0},
+        {"exposures": {"shop": {}}},
+        {"exposures": {"-": {"addresses": [], "allowFrom": []}}},
+    ],
+)
+def test_a_malformed_report_is_refused(fields: dict) -> None:
+    with pytest.raises(RemoteProtocolError):
+        hear(open_channel({_US: 10, _THEM: 20}), replace(report(1), **fields))

@@ -35,3 +35,20 @@ def test_client_that_does_not_read_is_disconnected(connection):
         connection.respond(bytes(60000))
     assert [segment.flags for segment in connection.take_segments()] == [RST]
     assert connection.is_closed
+
+
+def test_only_a_reset_with_the_expected_sequence_number_closes_the_connection(connection):
+    connection.receive(Segment(1, 0, RST))
+    assert not connection.is_closed and connection.take_segments() == []
+    connection.receive(Segment(0, 0, ACK, data=b"\0\1a"))
+    connection.receive(Segment(3, 0, RST))
+    assert connection.is_closed and connection.take_segments() == []
+
+
+def test_a_connection_stays_open_until_the_client_has_finished(connection):
+    connection.receive(Segment(0, 0, ACK, data=b"\0\1a"))
+    connection.respond(None)
+    assert connection.take_segments() == [Segment(0, 3, ACK)]
+    connection.receive(Segment(3, 0, ACK | FIN))
+    assert connection.take_segments() == [Segment(0, 4, FIN | ACK)]
+    assert connection.is_closed
