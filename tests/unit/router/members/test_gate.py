@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import os
 from collections.abc import Mapping
+from dataclasses import replace
 from unittest.mock import Mock
 
 import pytest
 
+from weave_cli.base.connection_failures import FailureCode
 from weave_cli.base.errors import RemoteProtocolError, RouterError
 from weave_cli.base.names import PeerName
 from weave_cli.net.host_keys import HostKey
@@ -35,9 +37,10 @@ def make_mesh(*nicknames: str) -> list[Roster]:
     return rosters
 
 
-def make_gate(roster: Roster) -> MemberGate:
-    upkeep = Mock(probes=set())
-    return MemberGate(roster, Mock(), clock=lambda: 0, pump=Mock(), answer_join=Mock(), upkeep=upkeep)
+def make_gate(roster: Roster, router: Mock | None = None) -> MemberGate:
+    """router: stands for the channel, the pump and the upkeep."""
+    router = router or Mock(probes=set())
+    return MemberGate(roster, router, clock=lambda: 0, pump=router.pump, answer_join=Mock(), upkeep=router)
 
 
 def features_of(roster: Roster) -> dict[str, str]:
@@ -47,7 +50,8 @@ def features_of(roster: Roster) -> dict[str, str]:
 def connect(
     gate: MemberGate, extra: Mapping[str, str], *, is_old: bool = False, key: bytes = _SECRET.public_key
 ) -> tuple[Mock, bool]:
-    link, features = Mock(), Features(name=PeerName(9), nickname="", uid=1, conn_id=1, extra=extra)
+    link = Mock(address="192.0.2.9:6783", remote_ip="192.0.2.9", uses_old_password=False, has_password=False)
+    features = Features(name=PeerName(9), nickname="", uid=1, conn_id=1, extra=extra)
     gate.prepare(link, _SECRET)
     return link, gate.admit(link, Introduced(features, 1, b"", is_old, key))
 
@@ -131,3 +135,122 @@ async def test_a_revocation_of_everyone_gets_no_further_than_the_misled_member()
     misled.merge([sign_record(revoked.key, "revocation", keys=[], names=[], known=[])])
     link, is_admitted = connect(make_gate(misled), features_of(one))
     assert not is_admitted and not link.send.called
+
+
+def list_sent(link: Mock) -> list[Update]:
+    return [decode_update(call.args[0][1]) for call in link.send.call_args_list]
+
+
+def read_failure(link: Mock) -> FailureCode:
+    return link.close_soon.call_args.args[0].code
+
+
+def test_a_member_that_missed_a_revocation_catches_up_outside_the_mesh() -> None:
+    one, late, revoked = make_mesh("one", "late", "revoked")
+    one.revoke([revoked.key.public], [])
+    router = Mock(probes=set())
+    gates = make_gate(one), make_gate(late, router)
+    (ours, is_admitted), (theirs, _) = (
+        connect(gates[0], features_of(late)),
+        connect(gates[1], features_of(one)),
+    )
+    assert not is_admitted
+    for turn in range(2):
+        gates[1].receive(theirs, list_sent(ours)[turn].encode())
+        gates[0].receive(ours, list_sent(theirs)[turn].encode())
+    assert late.secret == one.secret
+    assert [(bool(sent.records), sent.wants_reply) for sent in list_sent(ours)] == [
+        (True, True),
+        (False, False),
+    ]
+    assert all("connecting again" in str(call.args[0]) for call in ours.close_soon.call_args_list)
+    assert one.revocations[0].text in router.publish.call_args_list[0].args[0]
+    assert router.pump.called
+
+
+def test_an_unknown_host_becomes_a_member_by_its_admission() -> None:
+    one, inviter = make_mesh("one", "inviter")
+    inviter.merge(one.revoke([], []))
+    (new,) = make_mesh("new")
+    admission = inviter.admit(new.key.public, "new", 0)
+    gate = make_gate(one)
+    link, _ = connect(gate, features_of(new))
+    assert read_failure(link) is FailureCode.PEER_NOT_ADMITTED
+    gate.receive(link, Update(records=tuple(admission)).encode())
+    assert one.accepts(new.key.public)
+    assert read_failure(link) is not FailureCode.PEER_NOT_ADMITTED
+
+
+def test_a_refusal_says_which_side_is_not_a_member() -> None:
+    one, two, revoked = make_mesh("one", "two", "revoked")
+    revoked.merge(one.revoke([revoked.key.public], []))
+    gate = make_gate(one)
+    assert read_failure(connect(make_gate(revoked), features_of(one))[0]) is FailureCode.NOT_ADMITTED
+    assert read_failure(connect(gate, {})[0]) is FailureCode.PEER_NOT_ADMITTED
+    link, _ = connect(gate, features_of(two))
+    gate.receive(link, Update(accepted=False).encode())
+    assert read_failure(link) is FailureCode.NOT_ADMITTED
+
+
+def test_exchanges_of_records_are_limited() -> None:
+    one, two = make_mesh("one", "two")
+    one.revoke([], [])
+    gate, features = make_gate(one), features_of(two)
+    links = [connect(gate, features)[0] for _ in range(11)]
+    assert [link.send.called for link in links] == [True] * 10 + [False]
+    for link in (links[0], links[0], links[0], links[-1]):
+        gate.receive(link, Update(wants_reply=True).encode())
+    assert (links[0].send.call_count, links[-1].send.call_count) == (3, 0)
+
+
+def test_only_admitted_hosts_are_neighbours() -> None:
+    one, two, late = make_mesh("one", "two", "late")
+    two.merge(one.revoke([], []))
+    gate = make_gate(one)
+    connect(gate, features_of(late))
+    assert (gate.list_keys(), gate.list_addresses()) == (set(), set())
+    link, _ = connect(gate, features_of(two))
+    assert (gate.list_keys(), gate.list_addresses()) == ({two.key.public}, {link.remote_ip})
+    gate.closed(link)
+    assert gate.list_keys() == set()
+
+
+@pytest.mark.parametrize("revoked", [0, 1])
+def test_a_revocation_of_either_side_reports_the_address_of_an_ended_connection_once(revoked: int) -> None:
+    one, two, revoking = rosters = make_mesh("one", "two", "revoking")
+    gate = make_gate(one)
+    ended, current = (connect(gate, features_of(two))[0] for _ in range(2))
+    gate.closed(ended)
+    assert gate.expel() == set()
+    one.merge(revoking.revoke([rosters[revoked].key.public], []))
+    assert gate.expel() == {ended.remote_ip}
+    code = [FailureCode.NOT_ADMITTED, FailureCode.PEER_NOT_ADMITTED][revoked]
+    assert current.close.call_args.args[0].code is code
+    assert [sent.accepted for sent in list_sent(current)] == [False] * revoked
+    assert gate.expel() == set()
+
+
+def test_a_probe_that_finds_a_member_does_not_enter_the_mesh() -> None:
+    one, two = make_mesh("one", "two")
+    router = Mock(probes={"192.0.2.9:6783"})
+    gate = make_gate(one, router)
+    link, is_admitted = connect(gate, features_of(two))
+    assert not is_admitted and link.close.called
+    router.found.assert_called_once_with(link.address)
+    gate.closed(link)
+    assert link.has_password and not router.probes
+
+
+@pytest.mark.parametrize("password", [_SECRET.password, b"former"])
+def test_a_member_with_another_first_password_is_noticed(password: bytes) -> None:
+    one, two = make_mesh("one", "two")
+    two.merge(one.revoke([], []))
+    secret, features = make_gate(two).prepare(Mock(), replace(_SECRET, password=password))
+    assert (secret.password, secret.old_password) == (one.secret, password)
+    link, is_admitted = connect(make_gate(one), features)
+    assert is_admitted and link.uses_old_password == (password != _SECRET.password)
+
+
+def test_before_a_revocation_a_peer_with_its_old_password_is_admitted() -> None:
+    one, two = make_mesh("one", "two")
+    assert connect(make_gate(one), features_of(two), is_old=True)[1]
