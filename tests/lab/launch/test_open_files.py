@@ -6,6 +6,7 @@ import pytest
 
 from tests.lab.checks import until, wait_for_ping
 from tests.lab.hosts import LabHost
+from tests.lab.systemd import boot_with_systemd
 
 _SLEEP = "busybox sleep 1d"
 _SILENT = ("127.0.0.61", "127.0.0.62", "127.0.0.63")
@@ -21,7 +22,14 @@ def hosts(two_hosts):
 
 
 def _read_limits(host: LabHost, container: str) -> tuple[int, int]:
-    pid = host.run(f"docker inspect -f '{{{{.State.Pid}}}}' {container}")
+    return _read_process_limits(host, host.run(f"docker inspect -f '{{{{.State.Pid}}}}' {container}"))
+
+
+def _read_service_limits(host: LabHost, unit: str) -> tuple[int, int]:
+    return _read_process_limits(host, host.run(f"systemctl show --property=MainPID --value {unit}"))
+
+
+def _read_process_limits(host: LabHost, pid: str) -> tuple[int, int]:
     soft, hard = host.run(f"grep 'open files' /proc/{pid}/limits").split()[3:5]
     return int(soft), int(hard)
 
@@ -37,11 +45,38 @@ def test_each_daemon_raises_its_limit(launched_host) -> None:
 @pytest.mark.night
 def test_containers_start_and_a_peer_joins_while_all_pools_are_full(hosts) -> None:
     one, two = hosts
-    for address in _SILENT:
-        one.run(f"python -m tests.lab.dns_client serve {address} silent >/dev/null 2>&1 &")
-    one.run("cat >/etc/resolv.conf", stdin="".join(f"nameserver {address}\n" for address in _SILENT))
+    _silence_name_servers(one)
     one.run(f"WEAVE_DOCKER_ARGS='--ulimit nofile={_HARD_LIMIT}:{_HARD_LIMIT}' weave launch")
     assert _read_limits(one, "weave") == (_HARD_LIMIT, _HARD_LIMIT)
+    _check_under_flood(one, two)
+    assert "Too many open files" not in one.run("docker logs weave 2>&1")
+
+
+@pytest.mark.night
+@pytest.mark.timeout(600)
+def test_services_work_with_a_limit_of_1024(hosts) -> None:
+    one, two = hosts
+    boot_with_systemd(one)
+    _silence_name_servers(one)
+    for unit, limits in (("weave-router", "1024:1024"), ("weave-plugin", "1024:4096")):
+        folder = f"/etc/systemd/system/{unit}.service.d"
+        one.run(f"mkdir {folder} && cat >{folder}/limit.conf", stdin=f"[Service]\nLimitNOFILE={limits}\n")
+    one.run("weave launch && weave install-service", timeout=240)
+    _check_under_flood(one, two)
+    assert _read_service_limits(one, "weave-router") == (1024, 1024)
+    assert _read_service_limits(one, "weave-plugin") == (4096, 4096)
+    log = one.run("journalctl --no-pager -u weave-router")
+    assert "weaveDNS listens" in log and "Too many open files" not in log
+    assert "journalctl" in one.sh("weave logs").stderr
+
+
+def _silence_name_servers(host: LabHost) -> None:
+    for address in _SILENT:
+        host.run(f"python -m tests.lab.dns_client serve {address} silent >/dev/null 2>&1 &")
+    host.run("cat >/etc/resolv.conf", stdin="".join(f"nameserver {address}\n" for address in _SILENT))
+
+
+def _check_under_flood(one: LabHost, two: LabHost) -> None:
     for name in _NETWORKS:
         one.run(f"weave network create {name} && weave discovery enable {name}")
     sockets = " ".join(f"/var/lib/weave-discovery/{name}/docker.sock" for name in _NETWORKS)
@@ -58,4 +93,3 @@ def test_containers_start_and_a_peer_joins_while_all_pools_are_full(hosts) -> No
     wait_for_ping(two, "app", "db", timeout=60)
 
     assert one.run("cat /run/flood") == "full", "the flood has lasted"
-    assert "Too many open files" not in one.run("docker logs weave 2>&1")
