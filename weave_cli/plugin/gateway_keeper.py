@@ -15,6 +15,7 @@ from typing import Final, NamedTuple
 
 from weave_cli.base.clock import read_steady
 from weave_cli.base.errors import DockerError, StoreError, WeaveError
+from weave_cli.base.json_values import Json
 from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE
 from weave_cli.engine import gateway_network
 from weave_cli.engine.async_client import AsyncDockerClient
@@ -51,6 +52,20 @@ class _Record(NamedTuple):
     has_our_ipv6: bool = False
 
 
+def _encode_record(record: _Record) -> str:
+    row = {"device": record.device, "is_outdated": record.is_outdated, "has_our_ipv6": record.has_our_ipv6}
+    return json.dumps(row)
+
+
+def _decode_record(text: str) -> _Record:
+    row = Json.parse(text)
+    return _Record(
+        device=row.get("device").read_or(Json.text, DOCKER_GATEWAY_BRIDGE),
+        is_outdated=row.get("is_outdated").is_true,
+        has_our_ipv6=row.get("has_our_ipv6").is_true,
+    )
+
+
 class _Observation(NamedTuple):
     """What the kernel shows. While it stays the same, a bridge that was up to date still is."""
 
@@ -62,8 +77,7 @@ class GatewayKeeper:
     def __init__(self, docker: AsyncDockerClient, journal: Journal) -> None:
         self._docker = docker
         self._journal = journal
-        stored = json.loads(journal.find_fact(_JOURNAL_KEY) or "{}")
-        self._record = _Record(**{key: stored[key] for key in _Record._fields if key in stored})
+        self._record = _decode_record(journal.find_fact(_JOURNAL_KEY) or "{}")
         self._defaults: Mapping[str, str] | None = None
         self._verified: _Observation | None = None
         self._lock = asyncio.Lock()
@@ -147,7 +161,7 @@ class GatewayKeeper:
             log.warning("%s lacks settings of this host: see 'weave doctor'", DOCKER_GATEWAY_BRIDGE)
         self._record = record
         try:
-            self._journal.save_fact(_JOURNAL_KEY, json.dumps(record._asdict()))
+            self._journal.save_fact(_JOURNAL_KEY, _encode_record(record))
         except StoreError as error:
             log.error("%s", error)
 

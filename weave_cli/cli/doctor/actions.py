@@ -6,7 +6,6 @@ import sys
 import time
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from dataclasses import asdict
 from typing import Any, Final
 
 from weave_cli.base.clock import read_steady
@@ -100,7 +99,16 @@ def connectivity(*, action: str, hosts: tuple[str, ...] | None) -> int:
 
 def _to_json(result: TargetResult) -> dict[str, Any]:
     loss = result.loss and {"leg": result.loss.leg, "reason": result.loss.reason, "mend": result.loss.fix}
-    return {**asdict(result), "loss": loss}
+    return {
+        "host": result.host,
+        "address": result.address,
+        "probes": [
+            {"probe": probe.probe, "passed": probe.passed, "detail": probe.detail} for probe in result.probes
+        ],
+        "loss": loss,
+        "notice": result.notice,
+        "network": result.network,
+    }
 
 
 def format_results(results: Sequence[TargetResult]) -> Iterator[str]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -62,9 +63,9 @@ def merge_listings(listings: Sequence[tuple[str, Listing]], *, has_real_names: b
         for record, details in sorted((*listing.containers, *last), key=lambda entry: entry.record.id):
             container_id = record.id
             if container_id in containers or not re.fullmatch("[0-9a-f]{64}", container_id):
-                container_id = _make_id(
-                    repr((host, record.id, record.endpoints))
-                )  # a cloned host has the same IDs
+                # A cloned host has the same IDs.
+                places = [(endpoint.network_id, endpoint.addresses) for endpoint in record.endpoints]
+                container_id = _make_id(json.dumps([host, record.id, places]))
             name = _clean_name(record.name) if has_real_names else qualify_name(record.name, host)
             if name in names and not has_real_names:  # nicknames need not be unique
                 name += f".{container_id[:12]}"

@@ -10,10 +10,11 @@ import json
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
-from typing import Any, Final, Self
+from typing import Final, Self
 
 from weave_cli.base.clock import ToUnix, same_time
 from weave_cli.base.errors import RemoteProtocolError, UsageError
+from weave_cli.base.json_values import Json, JsonError
 from weave_cli.base.names import PeerName, format_peer_name, parse_peer_name
 from weave_cli.net.network_definition import MAX_VERSION
 from weave_cli.router.mesh.gossip import GossipData, Gossiper
@@ -145,7 +146,7 @@ class HostReports(Gossiper):
                 for name, version, text in _decode_rows(data)
                 if len(text) <= _MAX_REPORT_BYTES and self._may_be_new(name, version)
             }
-        except (ValueError, RecursionError, UsageError) as error:
+        except (ValueError, UsageError) as error:
             raise RemoteProtocolError(f"malformed network report: {error}") from error
         if earlier := received.pop(self._us, None):  # from a run whose clock was ahead
             self._announce(replace(self.ours, version=earlier.version), now)
@@ -163,48 +164,50 @@ class HostReports(Gossiper):
 
 
 def _decode_rows(data: bytes) -> list[tuple[PeerName, int, str]]:
-    match json.loads(data):
-        case {"hosts": dict(rows)}:
-            return [_decode_row(name, row) for name, row in rows.items()]
-    raise ValueError("no table of hosts")
+    message = Json.parse(data)
+    try:
+        rows = message["hosts"].table()
+    except JsonError as error:
+        raise ValueError("no table of hosts") from error
+    return [_decode_row(name, row) for name, row in rows.items()]
 
 
-def _decode_row(name: str, row: Any) -> tuple[PeerName, int, str]:
-    match row:
-        case [int(version), str(text)] if 0 <= version <= MAX_VERSION:
-            return parse_peer_name(name), version, text
-    raise ValueError(f"{row!r:.80}")
+def _decode_row(name: str, row: Json) -> tuple[PeerName, int, str]:
+    try:
+        version, text = row.row(2)
+        return parse_peer_name(name), version.integer_or_boolean(range(MAX_VERSION + 1)), text.text()
+    except JsonError as error:
+        raise ValueError(f"{row!r:.80}") from error
 
 
 def _decode_report(version: int, text: str) -> HostReport:
-    match json.loads(text):
-        case {
-            "uid": int(uid),
-            "release": release,
-            "running": list(running),
-            "stopped": list(stopped),
-            "problems": dict(problems),
-            "exposures": dict(exposures),
-        } if uid > 0:
-            for name in (*problems, *exposures):
-                check_name(name)
-            return HostReport(
-                version=version,
-                uid=uid,
-                release=decode_text(release),
-                running=frozenset(map(decode_text, running)),
-                stopped=frozenset(map(decode_text, stopped)),
-                problems={name: decode_copy(row) for name, row in problems.items()},
-                exposures={name: _decode_exposure(row) for name, row in exposures.items()},
-            )
-    raise ValueError(f"{text!r:.80}")
+    row = Json.parse(text)
+    try:
+        if (uid := row["uid"].integer_or_boolean()) <= 0:
+            raise JsonError("uid is out of range")
+        problems = row["problems"].table()
+        exposures = row["exposures"].table()
+        for name in (*problems, *exposures):
+            check_name(name)
+        return HostReport(
+            version=version,
+            uid=uid,
+            release=decode_text(row["release"].raw),
+            running=frozenset(_decode_texts(row["running"])),
+            stopped=frozenset(_decode_texts(row["stopped"])),
+            problems={name: decode_copy(copy.raw) for name, copy in problems.items()},
+            exposures={name: _decode_exposure(exposure) for name, exposure in exposures.items()},
+        )
+    except JsonError as error:
+        raise ValueError(f"{text!r:.80}") from error
 
 
-def _decode_exposure(row: Any) -> HostExposure:
-    match row:
-        case {"addresses": list(addresses), "allowFrom": list(allow_from)}:
-            return {
-                "addresses": list(map(decode_text, addresses)),
-                "allowFrom": list(map(decode_text, allow_from)),
-            }
-    raise ValueError(f"{row!r:.80}")
+def _decode_exposure(row: Json) -> HostExposure:
+    try:
+        return {"addresses": _decode_texts(row["addresses"]), "allowFrom": _decode_texts(row["allowFrom"])}
+    except JsonError as error:
+        raise ValueError(f"{row!r:.80}") from error
+
+
+def _decode_texts(texts: Json) -> list[str]:
+    return [decode_text(text.raw) for text in texts.elements()]

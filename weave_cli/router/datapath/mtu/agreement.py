@@ -121,7 +121,10 @@ class MtuAgreement:
 
 
 def encode_limits(hosts: Mapping[PeerName, HostLimits]) -> str:
-    return json.dumps({format_peer_name(name): host._asdict() for name, host in sorted(hosts.items())})
+    rows = {
+        format_peer_name(name): {"path": host.path, "own": host.own} for name, host in sorted(hosts.items())
+    }
+    return json.dumps(rows)
 
 
 def decode_limits(text: str) -> dict[PeerName, HostLimits]:

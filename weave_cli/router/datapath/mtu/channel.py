@@ -11,12 +11,15 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple, Self
 
 from weave_cli.base.errors import RemoteProtocolError
+from weave_cli.base.json_values import Json, JsonError
 from weave_cli.base.names import PeerName
 from weave_cli.router.mesh.gossip import GossipData, Gossiper
 
 CHANNEL: Final = "mtu"
 
 _MAX_HOSTS: Final = 2048
+_UINT16: Final = range(1 << 16)
+_UINT64: Final = range(1 << 64)
 
 
 class Announcement(NamedTuple):
@@ -48,42 +51,40 @@ class _Update(GossipData):
         return type(self)(dict([*{**self.entries, **newest}.items()][:_MAX_HOSTS]))
 
     def encode(self, now: float) -> bytes:
-        hosts = [
-            {"uid": uid, "version": entry.version, **entry.announcement._asdict()}
-            for uid, entry in self.entries.items()
-        ]
+        hosts = [_encode_host(uid, entry) for uid, entry in self.entries.items()]
         return json.dumps({"hosts": hosts}, separators=(",", ":")).encode()
+
+
+def _encode_host(uid: int, entry: _Entry) -> dict[str, int]:
+    announcement = entry.announcement
+    return {
+        "uid": uid,
+        "version": entry.version,
+        "limit": announcement.limit,
+        "mtu": announcement.mtu,
+        "is_explicit": announcement.is_explicit,
+        "has_ipv6": announcement.has_ipv6,
+        "kept": announcement.kept,
+    }
 
 
 def _decode(data: bytes) -> dict[int, _Entry]:
     """Raises RemoteProtocolError for a malformed message. Unknown keys are ignored."""
     try:
-        match json.loads(data):
-            case {"hosts": list(hosts)} if len(hosts) <= _MAX_HOSTS:
-                return dict(map(_decode_host, hosts))
-    except (ValueError, RecursionError):
-        pass
-    raise RemoteProtocolError("malformed message on the channel mtu")
+        return dict(map(_decode_host, Json.parse(data)["hosts"].elements(max_items=_MAX_HOSTS)))
+    except JsonError as error:
+        raise RemoteProtocolError("malformed message on the channel mtu") from error
 
 
-def _decode_host(row: object) -> tuple[int, _Entry]:
-    if not isinstance(row, dict):
-        raise ValueError("malformed host")
+def _decode_host(row: Json) -> tuple[int, _Entry]:
     announcement = Announcement(
-        limit=_read_number(row, "limit", 16),
-        mtu=_read_number(row, "mtu", 16),
-        is_explicit=row.get("is_explicit") is True,
-        has_ipv6=row.get("has_ipv6") is True,
-        kept=_read_number(row, "kept", 16),
+        limit=row["limit"].integer(_UINT16),
+        mtu=row["mtu"].integer(_UINT16),
+        is_explicit=row.get("is_explicit").is_true,
+        has_ipv6=row.get("has_ipv6").is_true,
+        kept=row["kept"].integer(_UINT16),
     )
-    return _read_number(row, "uid", 64), _Entry(_read_number(row, "version", 64), announcement)
-
-
-def _read_number(row: Mapping[str, object], key: str, bits: int) -> int:
-    value = row.get(key)
-    if type(value) is not int or not 0 <= value < 1 << bits:
-        raise ValueError(f"malformed {key}")
-    return value
+    return row["uid"].integer(_UINT64), _Entry(row["version"].integer(_UINT64), announcement)
 
 
 class MtuChannel(Gossiper):
