@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import asyncio
 import random
 from contextlib import closing
 from pathlib import Path
 from typing import Any
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock, patch
 
 from tests.unit.formats.format import (
     BOOT_ID,
@@ -20,15 +21,18 @@ from tests.unit.formats.format import (
     Format,
     database,
     json_file,
+    plugin_facts,
     router_texts,
     with_mocks,
 )
 from weave_cli.attach import name_transfer
 from weave_cli.attach.addresses.states import State
 from weave_cli.attach.addresses.table import ContainerAddress
+from weave_cli.base.errors import DockerError
 from weave_cli.base.host_files import on_host
 from weave_cli.cli.dns_default import files as dns_default
 from weave_cli.deploy.host_config import HostConfig, config_path, read_config, write_config
+from weave_cli.engine.recovery import DisconnectedContainer
 from weave_cli.host.firewall.rules import Exposure
 from weave_cli.lifecycle import record
 from weave_cli.lifecycle.transaction import Goal, Phase, Snapshot, Transaction
@@ -37,6 +41,7 @@ from weave_cli.net.host_keys import HostKey
 from weave_cli.net.network_config import NetworkConfig
 from weave_cli.plugin.journal import Endpoint, Journal
 from weave_cli.plugin.multicast_routes import MulticastRoute
+from weave_cli.plugin.recovery import lost_interfaces
 from weave_cli.router.datapath.exposures import decode_exposures, encode_exposures
 from weave_cli.router.discovery.storage import Storage
 from weave_cli.router.dns.records.replication import FormerRecords
@@ -175,6 +180,21 @@ def _load_plugin(path: Path) -> Any:
             "names": journal.list_names(),
             "fact": journal.find_fact("a fact"),
         }
+
+
+def _save_reconnect(journal: Journal, value: Any) -> None:
+    container, network = value
+    endpoint = Mock(id="e1", is_fixed=False, network_name=network)
+    running = Mock(id=container.id, endpoints=[endpoint])
+    docker = Mock(call=AsyncMock(side_effect=[[running], container, DockerError("interrupted")]))
+    with patch.object(lost_interfaces, "_find_lost", return_value={"e1"}):
+        asyncio.run(lost_interfaces.restore_interfaces(docker, AsyncMock(), journal, Mock()))
+
+
+def _load_reconnect(journal: Journal) -> Any:
+    docker = AsyncMock()
+    asyncio.run(lost_interfaces.restore_interfaces(docker, AsyncMock(), journal, Mock()))
+    return docker.call.call_args.args[1:]
 
 
 def _open_directory(channel: NetworkChannel, store: Store) -> NetworkDirectory:
@@ -328,6 +348,11 @@ FILES = {
         },
         _save_plugin,
         _load_plugin,
+    ),
+    "pending reconnection": plugin_facts(
+        (DisconnectedContainer("abc", "db", {"Aliases": ["database"]}), "shop"),
+        _save_reconnect,
+        _load_reconnect,
     ),
     "router database": database(
         {

@@ -22,6 +22,7 @@ from weave_cli.deploy.host_config import config_path
 from weave_cli.net.addresses import parse_any_address, parse_cidr
 from weave_cli.net.network_definition import Definition
 from weave_cli.net.roles import Role
+from weave_cli.plugin.journal import Journal
 from weave_cli.router.ipam.ring import Entry, Ring
 from weave_cli.router.store.database import Store
 from weave_cli.router_api.container_records import ContainerRecord, EndpointRecord, Health
@@ -137,6 +138,23 @@ def router_texts(value: Any, save: Callable[[Store, Any], Any], load: Callable[[
                 store.save_text(key, text)
             store.commit()
             return load(store)
+
+    return Format(value, write, read)
+
+
+def plugin_facts(value: Any, save: Callable[[Journal, Any], Any], load: Callable[[Journal], Any]) -> Format:
+    """Rows of the table of facts in the plugin's database."""
+
+    def write(value: Any) -> Any:
+        with closing(Journal(":memory:")) as journal:
+            save(journal, value)
+            return dict(journal.list_facts(""))
+
+    def read(sample: Any) -> Any:
+        with closing(Journal(":memory:")) as journal:
+            for key, text in sample.items():
+                journal.save_fact(key, text)
+            return load(journal)
 
     return Format(value, write, read)
 

@@ -1,4 +1,4 @@
-"""Prints a sample of each format, as the installed `weave_cli` writes it."""
+"""Prints a sample of the named formats, or of all, as the installed `weave_cli` writes it."""
 
 from __future__ import annotations
 
@@ -10,9 +10,13 @@ from typing import Any
 
 from tests.unit.formats.files import FILES
 from tests.unit.formats.format import Format, empty_host
+from tests.unit.formats.inquiries import INQUIRIES
+from tests.unit.formats.launch import LAUNCH
 from tests.unit.formats.messages import MESSAGES
+from tests.unit.formats.networks import SHARED_NETWORKS
+from tests.unit.formats.since_0_7 import SINCE_0_7
 
-FORMATS = {**FILES, **MESSAGES}
+FORMATS = {**FILES, **MESSAGES, **LAUNCH, **INQUIRIES, **SHARED_NETWORKS, **SINCE_0_7}
 
 
 def _record(example: Format) -> Any:
@@ -21,4 +25,4 @@ def _record(example: Format) -> Any:
 
 
 if __name__ == "__main__":
-    json.dump({name: _record(example) for name, example in FORMATS.items()}, sys.stdout, indent=1)
+    json.dump({name: _record(FORMATS[name]) for name in sys.argv[1:] or FORMATS}, sys.stdout, indent=1)

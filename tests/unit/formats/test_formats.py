@@ -8,14 +8,15 @@ from importlib import import_module
 
 import pytest
 
-from tests.unit.formats.format import empty_host
+from tests.unit.formats.format import NETWORKS, empty_host
 from tests.unit.formats.record import FORMATS
 from tests.vectors.load import load
 from weave_cli.cli.doctor.findings import Verdict
+from weave_cli.net.network_definition import fingerprint
 from weave_cli.router.datapath.overlay.interface import VxlanMode
 from weave_cli.router_api.report.host_states import HostState
 
-SAMPLES = load("weave-0.6.0")
+SAMPLES = load("weave-0.6.0") | load("weave-0.7.0")
 
 
 @pytest.fixture(autouse=True)
@@ -62,6 +63,18 @@ def test_the_sample_is_written(name):
     assert without_additions(parse_nested(written), sample) == sample
 
 
+def test_each_format_has_a_sample():
+    assert FORMATS.keys() == SAMPLES.keys()
+
+
+def test_fingerprints_of_networks_are_those_of_0_6_0():
+    assert [fingerprint(*item) for item in NETWORKS.items()] == [
+        "082958f92e50",
+        "d422b6a2cca0",
+        "5747756a1f8b",
+    ]
+
+
 def test_only_added_keys_are_ignored():
     sample = {"rows": [{"a": 1}], "pair": [1, 2]}
     assert without_additions({"rows": [{"a": 1, "new": 2}], "pair": [1, 2], "new": 3}, sample) == sample
@@ -74,6 +87,8 @@ def test_only_added_keys_are_ignored():
     [
         ("router.datapath.exposures", "_KEY", "exposures"),
         ("router.datapath.exposures", "_DNS_KEY", "exposure dns"),
+        ("router.datapath.mtu.service", "_LIMITS_KEY", "mtu_limits"),
+        ("router.datapath.subsystem", "_USES_IPV6_KEY", "uses_ipv6"),
         ("router.dns.server.address", "_KEY", "dns addresses"),
         ("router.expose.subsystem", "_KEY", "network exposures"),
         ("router.ipam.founding", "_VOTERS_KEY", "known_voters"),
