@@ -1,6 +1,6 @@
 """Decides whether a duplicate address on shared networks could have been prevented.
 
-A subnet outside the allocation range takes its addresses from a block inside it. If overlapping subnets have
+A subnet outside the address range takes its addresses from a block inside it. If overlapping subnets have
 different blocks, two hosts can allocate the same address. A host that knows the earlier block must not.
 """
 

@@ -186,7 +186,7 @@ def claim_from_dead_container(api: RouterClient, owner: str, cidr: Cidr, setting
     """Claim a fixed address, taking it over from a container that no longer exists.
 
     The plugin releases such addresses only a moment after the container was removed. A stopped container
-    keeps addresses inside the allocation range for a while, but not others. Raises
+    keeps addresses inside the address range for a while, but not others. Raises
     RouterError if the address is in use.
     """
     try:

@@ -188,7 +188,7 @@ def _read_claimed(owner: str, allocated: str) -> int:
 
 
 def _list_outside(api: RouterClient) -> dict[Cidr, Cidr]:
-    """Map each network subnet outside the allocation range to the part of the range that backs it."""
+    """Map each network subnet outside the address range to the part of the range that backs it."""
     networks = [entry.definition for entry in api.send(list_network_entries())]
     outside: dict[Cidr, Cidr] = {}
     for network in sorted(networks, key=lambda network: network.is_removed):

@@ -101,7 +101,7 @@ def make_launch_goal(request: LaunchRequest, only: Component | None) -> Goal:
 
     new = frozenset(wanted) - launched
     unfinished = launched & request.list_half_launched()
-    chooses_mesh = bool(request.options.peers) or enrolment.is_joining or enrolment.starts_new_network
+    chooses_mesh = bool(request.options.peers) or enrolment.is_joining or enrolment.starts_new_mesh
     return Goal(
         config=config,
         as_services=state.has_units,
@@ -167,12 +167,7 @@ def _list_mesh_conflicts(request: LaunchRequest, values: Values, new: HostConfig
     """Describe the options that a member changes although all hosts must agree on them."""
     old = request.state.config
     enrolment = request.enrolment
-    if (
-        not old.is_member
-        or "router" not in old.daemons
-        or enrolment.is_joining
-        or enrolment.starts_new_network
-    ):
+    if not old.is_member or "router" not in old.daemons or enrolment.is_joining or enrolment.starts_new_mesh:
         return []
     return [
         f"{flag} must be the same on all hosts, and this mesh has"

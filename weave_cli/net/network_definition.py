@@ -4,7 +4,7 @@ Gossip, the router's database and the HTTP API use the same encoding:
 
     {"version": 17, "subnet": "10.32.8.0/24", "options": {}, "internal": false, "removed": false}
 
-The subnet may lie outside the allocation range. `allocatedFrom` is then a part of the range with the same
+The subnet may lie outside the address range. `allocatedFrom` is then a part of the range with the same
 size: a container with 10.48.8.5 has 10.32.8.5 allocated.
 """
 
@@ -52,7 +52,7 @@ class Definition:
     is_internal: bool = False
     is_removed: bool = False
     allocated_from: str | None = None
-    """The part of the allocation range that the subnet maps to; None if the subnet is inside the range."""
+    """The part of the address range that the subnet maps to; None if the subnet is inside the range."""
     origin: int = 0
     """The version at which the name was first used; 0 if a release before 0.6.0 has dropped this field."""
 
@@ -69,7 +69,7 @@ class Definition:
 
     @property
     def reserved(self) -> Cidr:
-        """The part of the allocation range that its addresses come from."""
+        """The part of the address range that its addresses come from."""
         return read_subnet(self.allocated_from or self.subnet)
 
     @property

@@ -23,7 +23,7 @@ CANCELLED: Final = "cancelled"
 
 
 class NoAllocatorError(RouterError):
-    """The router was launched without an allocation range."""
+    """The router was launched without an address range."""
 
     code = Code.ALLOCATION_OFF
 

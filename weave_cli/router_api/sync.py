@@ -104,7 +104,7 @@ class RouterClient:
         return self.send(endpoints.get_contact()).domain
 
     def has_allocator(self) -> bool:
-        """Whether the router was launched with an allocation range."""
+        """Whether the router was launched with an address range."""
         try:
             self.send(endpoints.get_default_subnet())
         except NoAllocatorError:

@@ -77,7 +77,7 @@ class Container:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RingPart:
-    """A segment of the allocation range and the peer that owns it."""
+    """A segment of the address range and the peer that owns it."""
 
     first: int
     size: int

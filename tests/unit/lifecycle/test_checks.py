@@ -82,7 +82,7 @@ def test_default_subnet_inside_the_range_is_accepted() -> None:
 
 
 def test_ipalloc_init_needs_a_range() -> None:
-    with pytest.raises(UsageError, match="--ipalloc-init observer needs an allocation range"):
+    with pytest.raises(UsageError, match="--ipalloc-init observer needs an address range"):
         check_ipalloc_init("", "observer")
     check_ipalloc_init("", None)
     check_ipalloc_init(None, "observer")

@@ -32,7 +32,7 @@ def make_request(
     """stored, state, enrolment: fields that differ from those of an ordinary host."""
     host = make_state(running)
     host = replace(host, config=replace(host.config, **stored or {}), **state or {})
-    facts = {"is_joining": False, "starts_new_network": False, "changes_key": False, **(enrolment or {})}
+    facts = {"is_joining": False, "starts_new_mesh": False, "changes_key": False, **(enrolment or {})}
     fake = Mock(
         prepare=lambda _, new, **__: new, is_member=lambda: False, read_shared_options=lambda _: {}, **facts
     )
@@ -57,7 +57,7 @@ def relaunch(running=_ALL, recreate=(), **fields):
         ({"stored": {}, "daemon_values": {"--resume": True}}, True),
         ({"peers": ("other",)}, False),
         ({"enrolment": {"is_joining": True}}, False),
-        ({"enrolment": {"starts_new_network": True}}, False),
+        ({"enrolment": {"starts_new_mesh": True}}, False),
         ({"only": "plugin"}, False),
     ],
 )
@@ -125,7 +125,7 @@ def test_the_inviters_port_overrides_the_variable_but_not_the_option(stored, opt
         ({"stored": {}}, False),
         ({"stored": {"is_member": True, "daemons": {}}}, False),
         ({"enrolment": {"is_joining": True}}, False),
-        ({"enrolment": {"starts_new_network": True}}, False),
+        ({"enrolment": {"starts_new_mesh": True}}, False),
     ],
 )
 def test_a_member_is_warned_if_it_changes_an_option_of_its_whole_mesh(fields, warns):

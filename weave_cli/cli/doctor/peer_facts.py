@@ -30,7 +30,7 @@ class PeerFacts:
     nickname: str
     skew_s: float | None
     overlaps: tuple[tuple[Cidr, str], ...] = ()
-    """The host's routes that overlap with the allocation range, with their devices."""
+    """The host's routes that overlap with the address range, with their devices."""
     addresses: tuple[str, ...] = ()
     """The addresses of the host itself, as it reports them. Empty before 0.6.0."""
     responds: bool = False

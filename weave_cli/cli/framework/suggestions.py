@@ -154,7 +154,7 @@ def unreachable_owners(settings: Settings) -> Iterator[Suggestion]:
 
 
 def other_members(settings: Settings) -> Iterator[Suggestion]:
-    """The other hosts of an encrypted network."""
+    """The other hosts of an encrypted mesh."""
     from weave_cli.router_api.report.report_states import describe_joining
 
     router = _report(settings)["Router"]

@@ -168,7 +168,7 @@ def _show_summary(settings: Settings, daemons: Collection[str], *, invites: bool
 def install_service(*, uninstall: bool, dry_run: bool) -> None:
     with _open_session(dry_run=dry_run) as session:
         if uninstall and not services.are_installed():
-            session.reporter.notice("No weave services are installed.", NoticeCode.NOTHING_TO_DO)
+            session.reporter.notice("Weave has no systemd services on this host.", NoticeCode.NOTHING_TO_DO)
             if dry_run:
                 print_dry_run(())
             return

@@ -48,7 +48,7 @@ def check_tun() -> None:
 
 
 def check_range(address_range: str | None, reporter: Reporter) -> None:
-    """Compare the allocation range with the host's routes.
+    """Compare the address range with the host's routes.
 
     An overlap is an error for the default range, and a warning for one that the user chose.
     """

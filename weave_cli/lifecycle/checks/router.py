@@ -108,28 +108,28 @@ def check_dns_clients(options: LaunchOptions, reporter: Reporter) -> None:
 
 
 def check_subnet(address_range: str | None, subnet: str | None) -> None:
-    """Raise UsageError if the default subnet is outside the allocation range."""
+    """Raise UsageError if the default subnet is outside the address range."""
     if subnet is None:
         return
     _require_range(address_range, f"--ipalloc-default-subnet {subnet}")
     allocation_range = parse_cidr(DEFAULT_RANGE if address_range is None else address_range)
     if not allocation_range.network.overlaps(parse_cidr(subnet).network):
         raise UsageError(
-            f"the default subnet {subnet} does not overlap with the allocation range {allocation_range}",
+            f"the default subnet {subnet} does not overlap with the address range {allocation_range}",
             hint="Give both --ipalloc-range and --ipalloc-default-subnet, the second inside the first.",
             code=Code.BAD_ADDRESS,
         )
 
 
 def check_ipalloc_init(address_range: str | None, init: str | None) -> None:
-    """Raise UsageError for --ipalloc-init without an allocation range."""
+    """Raise UsageError for --ipalloc-init without an address range."""
     if init is not None:
         _require_range(address_range, f"--ipalloc-init {init}")
 
 
 def _require_range(address_range: str | None, option: str) -> None:
     if address_range == "":
-        raise UsageError(f"{option} needs an allocation range", hint="Leave it out, or give --ipalloc-range.")
+        raise UsageError(f"{option} needs an address range", hint="Leave it out, or give --ipalloc-range.")
 
 
 def check_peers(peers: Sequence[str], settings: Settings) -> None:

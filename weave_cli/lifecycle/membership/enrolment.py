@@ -81,8 +81,8 @@ class Enrolment:
         #: The new content of members.json; empty to keep the file.
         self._members: Mapping[str, Any] = {}
         self._previous_members: Mapping[str, Any] | None = None
-        #: Whether a member that has lost its key leaves its network for a new one.
-        self.starts_new_network = False
+        #: Whether a member that has lost its key leaves its mesh for a new one.
+        self.starts_new_mesh = False
 
     @property
     def changes_key(self) -> bool:
@@ -93,11 +93,11 @@ class Enrolment:
         return self._joining is not None
 
     def is_member(self) -> bool:
-        """Whether there is a token, and this host already belongs to its network."""
+        """Whether there is a token, and this host already belongs to its mesh."""
         return self._token is not None and self._token.inviter in self._read_members().get("trusted", ())
 
     def prepare(self, old: HostConfig, new: HostConfig, *, keeps_stored: bool, is_launch: bool) -> HostConfig:
-        """Return `new` with its password and the network's options. Changes nothing.
+        """Return `new` with its password and the mesh's options. Changes nothing.
 
         The password of a host that joins is empty until `redeem`.
         is_launch: also accept what the launch of 0.3.0 accepted, unlike `weave relaunch`.
@@ -173,7 +173,7 @@ class Enrolment:
             )
             return replace(new, password=password)
         new = replace(new, password=password or self._generate_secret(), peers=self._options.peers)
-        self.starts_new_network = True
+        self.starts_new_mesh = True
         self._reporter.notice(
             f"WARNING: {loss}. It now starts a new mesh with a secret that its former peers lack.\n"
             "To return to them instead, run 'weave reset' here, and join with a token from one of them.",
@@ -310,9 +310,7 @@ class Enrolment:
         """Write a new members.json, such that the old configuration still works if the command is killed."""
         if not self._members or config.password is None:
             return
-        if self.starts_new_network and (
-            stored := read_config()
-        ):  # the old secret must never meet the new list
+        if self.starts_new_mesh and (stored := read_config()):  # the old secret must never meet the new list
             write_config(replace(stored, password=config.password, peers=config.peers))
         document = dict(self._members)
         self._previous_members = previous = self._read_members()
@@ -340,7 +338,7 @@ class Enrolment:
             self._joining.finish()
 
     def confirm(self, config: HostConfig) -> None:
-        """Check that the network admits the running router."""
+        """Check that the mesh admits the running router."""
         api = RouterClient(config.router_settings(self._settings).http_address)
         if self._joining is not None:
             admission.wait_for_inviter(api, self._joining.address, self._reporter)
@@ -350,7 +348,7 @@ class Enrolment:
             admission.warn_if_revoked(api, self._reporter)
 
     def _read_membership(self) -> dict[str, Any]:
-        """Return the stored membership if this host already belongs to the token's network.
+        """Return the stored membership if this host already belongs to the token's mesh.
 
         A member that was launched with a password needs the token for the secret, but keeps its key.
         """

@@ -153,7 +153,7 @@ class JoinClient:
         return response
 
     def _exchange(self, address: str, request: bytes) -> bytes:
-        """Return the response; empty if the other end is not the router of an encrypted network."""
+        """Return the response; empty if the other end is not the router of an encrypted mesh."""
         source = None if self._source in (None, "0.0.0.0", "::") else (self._source or "", 0)
         with ExitStack() as stack, suppress(ConnectionResetError, EOFError):
             connection = socket.create_connection(parse_host_port(address), _CONNECT_TIMEOUT_S, source)

@@ -1,4 +1,4 @@
-"""Chooses the password of the network. It never appears in a message."""
+"""Chooses the password of the mesh. It never appears in a message."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def choose_password(options: LaunchOptions, settings: Settings, reporter: Report
     """Return the content of the router's password file, or None without a password. Raises UsageError.
 
     Options take precedence over WEAVE_PASSWORD; an empty --password means none. Invisible bytes stay part of
-    the password, because running networks may use them on all hosts, but cause a warning.
+    the password, because running meshes may use them on all hosts, but cause a warning.
     """
     passwords = _read(options, settings)
     for path, password in passwords:

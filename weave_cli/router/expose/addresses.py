@@ -22,7 +22,7 @@ _TIMEOUT_S: Final = 15.0
 
 
 class HostAddresses:
-    """Records each address under its counterpart in the allocation range, like those of containers."""
+    """Records each address under its counterpart in the address range, like those of containers."""
 
     def __init__(self, allocator: AllocatorService | None) -> None:
         self._allocator = allocator

@@ -1,6 +1,6 @@
 """The HTTP API's interface to the allocator: turns requests into futures and outcomes into their results.
 
-Some networks have subnets outside the allocation range. Their addresses are allocated inside the range, at a
+Some networks have subnets outside the address range. Their addresses are allocated inside the range, at a
 constant offset, and translated here, so callers see only container addresses. This applies only to anonymous
 owners, which Docker's addresses have; other owners cannot join these networks.
 

@@ -1,6 +1,6 @@
 """Binds each connection to a host key, and keeps hosts that are not members out of the mesh.
 
-After a revocation, the handshake has two passwords: the current secret, and the network's password. Hosts
+After a revocation, the handshake has two passwords: the current secret, and the mesh's password. Hosts
 with different secrets exchange records instead of entering the mesh, and then connect again
 (docs/protocol/members.md#connections).
 """
@@ -157,7 +157,7 @@ class MemberGate:
         connection = self._connections.pop(link, None)
         if link.address in self._upkeep.probes:
             self._upkeep.probes.remove(link.address)
-            link.has_password = True  # another network at that address is no problem of ours
+            link.has_password = True  # another mesh at that address is no problem of ours
         if connection and connection.is_admitted:
             self._ended[connection.key, link.remote_ip] = None
             if len(self._ended) > _MAX_ENDED:

@@ -1,7 +1,7 @@
 """Keeps this host's key, the roster and the invitations in members.json, as part of each commit.
 
 The file has `key` (the seed), `records`, `secret`, `invitations`, the peer `name` that the key belongs to,
-and `check`, a digest of the password. `trusted` is for `weave launch --join`: the keys of this network, or
+and `check`, a digest of the password. `trusted` is for `weave launch --join`: the keys of this mesh, or
 none if this host is not a member. `previous` is the file's content for the password before.
 `old_check` is the digest of the old password during a change, so that a rollback keeps the key.
 """
@@ -43,7 +43,7 @@ class MemberFile:
         self._passwords = passwords
         self._saved: tuple[int, int] | None = None
         try:
-            saved, self._previous = _choose_network(read_secret_file(path, "key"), passwords)
+            saved, self._previous = _choose_mesh(read_secret_file(path, "key"), passwords)
             key = HostKey(bytes.fromhex(saved["key"]) if saved else os.urandom(SEED_SIZE))
             self.roster = Roster(key, os.urandom, bytes.fromhex(saved.get("secret", "")) or None)
             self.roster.merge(saved.get("records", ()))
@@ -98,12 +98,10 @@ def _decode_invitation(row: dict[str, Any]) -> Invitation:
     )
 
 
-def _choose_network(
-    saved: dict[str, Any], passwords: Sequence[bytes]
-) -> tuple[dict[str, Any], dict[str, Any]]:
+def _choose_mesh(saved: dict[str, Any], passwords: Sequence[bytes]) -> tuple[dict[str, Any], dict[str, Any]]:
     """Return the state that belongs to these passwords, and the state to keep besides.
 
-    Another password means another network, which our revocations would break up. The former state is kept,
+    Another password means another mesh, which our revocations would break up. The former state is kept,
     because the password may be a mistake.
     """
 
@@ -116,5 +114,5 @@ def _choose_network(
         return saved, previous
     if matches(previous):
         return previous, saved
-    log.info("the password has changed, so the members of the former network no longer count")
+    log.info("the password has changed, so the members of the former mesh no longer count")
     return {}, saved if len(saved["records"]) > 1 else previous

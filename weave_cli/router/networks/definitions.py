@@ -3,7 +3,7 @@
 Of two definitions with the same name, the higher version wins. A removed network is kept as a tombstone, so
 that a returning host does not restore it. Tombstones expire after a week, once all hosts are reachable.
 
-weave 0.2.0 and earlier would assign addresses outside the allocation range without coordinating with other
+weave 0.2.0 and earlier would assign addresses outside the address range without coordinating with other
 hosts, so networks with such a subnet are in a separate table, which those versions ignore.
 """
 
@@ -27,7 +27,7 @@ from weave_cli.net.network_definition import (
 #: Limit for received messages; names beyond MAX_NETWORKS are ignored.
 _MAX_RECEIVED: Final = 16 * MAX_NETWORKS
 
-#: Keys of the tables for subnets inside and outside the allocation range.
+#: Keys of the tables for subnets inside and outside the address range.
 _INSIDE: Final = "networks"
 _OUTSIDE: Final = "networksOutside"
 

@@ -84,7 +84,7 @@ class NetworkDirectory:
     ) -> None:
         """Create the directory of mesh-wide networks.
 
-        whole: the allocation range. default: its default subnet, used by the automatic network. survey:
+        whole: the address range. default: its default subnet, used by the automatic network. survey:
         asks all hosts which blocks outside the range are free. find_mtu: this host's container MTU, if known.
         list_available: the free ranges of reachable hosts, which are preferred for new subnets.
         """
@@ -189,7 +189,7 @@ class NetworkDirectory:
         return self._cached_survey
 
     def _check_new(self, name: str) -> Cidr:
-        """Return the allocation range. Raises UsageError if no network with this name can be created."""
+        """Return the address range. Raises UsageError if no network with this name can be created."""
         check_name(name)
         if self._whole is None:
             raise UsageError("cannot create a network: the address allocator is disabled")

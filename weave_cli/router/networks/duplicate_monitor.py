@@ -45,7 +45,7 @@ class DuplicateMonitor:
         ask: Ask,
         ask_self: Callable[[str, Sequence[str]], Awaitable[Mapping[str, Any]]],
     ) -> None:
-        """find_owner: the host that owns an address of the allocation range. ask_self: a local inquiry."""
+        """find_owner: the host that owns an address of the address range. ask_self: a local inquiry."""
         self._node = node
         self._us = node.local_peer.name
         self._channel = channel

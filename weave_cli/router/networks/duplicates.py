@@ -60,7 +60,7 @@ def list_suspects(
     exposures: Mapping[PeerName, Mapping[str, HostExposure]],
     whole: Cidr | None,
 ) -> set[Use]:
-    """The uses of all addresses that may be duplicates. whole: the allocation range."""
+    """The uses of all addresses that may be duplicates. whole: the address range."""
     uses = set(_list_exposed(exposures, whole))
     if records is not None:
         for address in {*records.list_repeated_addresses(), *(use.address for use in uses)}:

@@ -1,4 +1,4 @@
-"""Remembers which block of the allocation range backed a subnet that is no longer defined that way. No I/O.
+"""Remembers which block of the address range backed a subnet that is no longer defined that way. No I/O.
 
 A host that missed the change still allocates from the former block. If the subnet got another block, that
 host and the others would hand out the same addresses.
@@ -23,7 +23,7 @@ _RETURN_S: Final = 3.0
 
 
 class Block(NamedTuple):
-    """A subnet outside the allocation range, and the part of the range that its addresses come from."""
+    """A subnet outside the address range, and the part of the range that its addresses come from."""
 
     subnet: Cidr
     allocated_from: Cidr

@@ -1,6 +1,6 @@
 """Finds addresses of a shared network that the allocator cannot keep unique. No I/O.
 
-The allocator coordinates the counterparts of addresses in the allocation range. That does not cover a host
+The allocator coordinates the counterparts of addresses in the address range. That does not cover a host
 that maps the same addresses to another block.
 """
 

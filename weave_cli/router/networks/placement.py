@@ -1,7 +1,7 @@
-"""Chooses subnets for `weave network`, and maps those outside the allocation range to parts inside it.
+"""Chooses subnets for `weave network`, and maps those outside the address range to parts inside it.
 
 Docker does not connect a container to two networks with overlapping subnets, and the automatic network covers
-the whole allocation range. Subnets therefore come from a block outside the range: 10.48.8.0/24 is allocated
+the whole address range. Subnets therefore come from a block outside the range: 10.48.8.0/24 is allocated
 from 10.32.8.0/24. Each part of the range belongs to one network, so subnets in such blocks never overlap.
 """
 
@@ -36,7 +36,7 @@ class Placement:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SubnetSurvey:
-    """The hosts' responses about subnets outside the allocation range.
+    """The hosts' responses about subnets outside the address range.
 
     free_blocks: the blocks of `list_blocks` that overlap no route on any host. outdated_hosts: hosts with
     weave 0.2.0 or earlier, which do not support subnets outside the range.

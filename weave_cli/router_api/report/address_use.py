@@ -55,7 +55,7 @@ class UsedAddress:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class UnrecordedAddress:
-    """An address in the allocation range that is in use on this host, but unknown to the router."""
+    """An address in the address range that is in use on this host, but unknown to the router."""
 
     used: UsedAddress
     holder: str | None

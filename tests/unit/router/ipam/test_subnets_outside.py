@@ -1,4 +1,4 @@
-"""The allocator's service with networks whose subnet is outside the allocation range."""
+"""The allocator's service with networks whose subnet is outside the address range."""
 
 from __future__ import annotations
 

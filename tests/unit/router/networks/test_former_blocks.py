@@ -1,4 +1,4 @@
-"""A subnet keeps its counterpart in the allocation range while a host may still use it."""
+"""A subnet keeps its counterpart in the address range while a host may still use it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Checks of this host: kernel features, free ports, and routes that overlap with the allocation range."""
+"""Checks of this host: kernel features, free ports, and routes that overlap with the address range."""
 
 from __future__ import annotations
 
