@@ -1,7 +1,8 @@
 """The endpoint container, which gives the relay an address on the target's network.
 
 Docker connects it like any other container, so the host gets no address there, and the network's bridge is
-created if necessary. It only waits for the end of its stdin, which the relay holds; Docker then removes it.
+created if necessary. It only waits until its stdin, which the relay holds, ends or falls silent. Docker then
+removes it.
 """
 
 from __future__ import annotations
@@ -9,7 +10,9 @@ from __future__ import annotations
 import os
 import socket
 import threading
+import time
 import uuid
+from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
@@ -18,6 +21,7 @@ from weave_cli.attach.container import AttachOptions, attach
 from weave_cli.base.errors import DockerError
 from weave_cli.base.names import COMPONENT_LABEL, LABEL
 from weave_cli.base.settings import Settings
+from weave_cli.cli.forward.frames import PING_INTERVAL_S, SILENCE_LIMIT_S
 from weave_cli.cli.output.progress import Progress
 from weave_cli.deploy.helper_container import create_container, remove_container, start_container
 from weave_cli.engine import lookup
@@ -27,7 +31,12 @@ from weave_cli.host.netlink.netns import call_in_namespace_fd
 from weave_cli.net.addresses import split_address_specs
 from weave_cli.net.roles import HUB_OPTION
 
-_PROGRAM: Final = ("python", "-S", "-c", "import os; os.read(0, 1)")
+_SCRIPT: Final = f"""\
+import os, select
+while select.select([0], [], [], {SILENCE_LIMIT_S})[0] and os.read(0, 1):
+    pass
+"""
+_PROGRAM: Final = ("python", "-S", "-c", _SCRIPT)
 
 
 class EndpointContainer:
@@ -58,6 +67,7 @@ class EndpointContainer:
             container_id = create_container(settings, self.name, _make_config(self._image, network))
         stream = open_stream(settings, f"/containers/{container_id}/attach?stream=1&stdin=1&stdout=1")
         start_container(settings, container_id)
+        threading.Thread(target=_keep_alive, args=(stream,), daemon=True).start()
         pid = lookup.get_running(settings, container_id).pid
         self._namespace = os.open(f"/proc/{pid}/ns/net", os.O_RDONLY | os.O_CLOEXEC)
         if not network:
@@ -74,6 +84,13 @@ class EndpointContainer:
         with self._lock:
             self._is_removed = True
             remove_container(self._settings, self.name)
+
+
+def _keep_alive(stream: socket.socket) -> None:
+    with suppress(OSError):  # the relay notices that the stream has closed
+        while True:
+            time.sleep(PING_INTERVAL_S)
+            stream.sendall(b"\0")
 
 
 def _make_config(image: str, network: str) -> dict[str, Any]:

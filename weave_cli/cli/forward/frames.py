@@ -19,6 +19,9 @@ MAX_PAYLOAD: Final = 1 << 16
 #: Bytes that one side may send on a connection before the other has passed them on.
 WINDOW: Final = 1 << 20
 PING_INTERVAL_S: Final = 15.0
+#: Our containers exit after this long without input. Their stdin stays open if a laptop sleeps or loses its
+#: network, and if Docker restarts with live-restore.
+SILENCE_LIMIT_S: Final = 8 * PING_INTERVAL_S
 
 _HEADER: Final = struct.Struct(">BII")
 _COUNT: Final = struct.Struct(">I")

@@ -27,6 +27,7 @@ from weave_cli.base.settings import Settings, adopt_environment, read_settings
 from weave_cli.cli.forward.endpoint import EndpointContainer
 from weave_cli.cli.forward.frames import (
     PING_INTERVAL_S,
+    SILENCE_LIMIT_S,
     Destination,
     Frame,
     Kind,
@@ -45,8 +46,6 @@ from weave_cli.net.addresses import is_ipv6
 _CONNECT_TIMEOUT_S: Final = 5.0
 #: Connections that are opened in a burst share one lookup.
 _LOOKUP_CACHE_S: Final = 0.5
-#: A laptop that sleeps or loses its network does not close the connection to Docker.
-_SILENCE_LIMIT_S: Final = 8 * PING_INTERVAL_S
 _READ_SIZE: Final = 1 << 18
 
 Action = Callable[[], None]
@@ -142,7 +141,7 @@ class _Relay:
         self._in_thread(self._set_up, self._fail)
         heard_at = read_steady()
         try:
-            while read_steady() - heard_at < _SILENCE_LIMIT_S:
+            while read_steady() - heard_at < SILENCE_LIMIT_S:
                 for frame in self._tunnel.step(PING_INTERVAL_S, self._watched):
                     heard_at = read_steady()
                     if frame.kind is Kind.OPEN:
