@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import re
 from contextlib import contextmanager
 from itertools import product
+from pathlib import Path
 
 import pytest
 
@@ -24,6 +26,7 @@ ip route add 100.64.0.{other.number} dev vpn0 table 52
 ip rule add pref 5270 lookup 52
 """
 _LIMIT_S = 120
+_GUIDE = Path(__file__).parents[3] / "docs/guides/vpn.md"
 
 
 @contextmanager
@@ -42,7 +45,8 @@ def _launch(host, options="", variables=""):
 
 
 def _start(host, name, network="shop"):
-    until(lambda: network in networks(host), 60, f"{host.name} has the network")
+    if network != "weave":  # a launch creates that one
+        until(lambda: network in networks(host), 60, f"{host.name} has the network")
     start(host, name, f"--net={network}")
     return find_endpoint(host, name)
 
@@ -55,9 +59,11 @@ def _wait_for_container(host, container, mtu):
     until(lambda: _read_mtu(host, container) == mtu, 60, f"{container} has the MTU {mtu}")
 
 
-def _wait_for_mesh(hosts, mtu, overlay="vxlan"):
+def _wait_for_mesh(hosts, mtu, overlay="vxlan", *, earlier=None):
+    """`earlier`: a host whose release does not write the bridge's alias."""
+
     def has_settled(host):
-        assert host.run("cat /sys/class/net/weave/ifalias") == f"container MTU {mtu}"
+        assert host is earlier or host.run("cat /sys/class/net/weave/ifalias") == f"container MTU {mtu}"
         paths = [each["Attrs"] or {} for each in connections(host) if each["State"] == "established"]
         assert [path.get("name") for path in paths] == (len(hosts) - 1) * [overlay], paths
         if overlay == "sleeve":  # it measures the path, and has 24 bytes less of headers
@@ -65,6 +71,11 @@ def _wait_for_mesh(hosts, mtu, overlay="vxlan"):
         return all(path["mtu"] == mtu and "path_mtu" not in path for path in paths)
 
     until(lambda: all(map(has_settled, hosts)), _LIMIT_S, f"all hosts use {overlay} with the MTU {mtu}")
+
+
+def _show_status(host):
+    with host.terminal("weave status; echo finished $?") as terminal:
+        return terminal.wait_for("finished 0", within_s=60)
 
 
 def _list_cases():
@@ -172,7 +183,28 @@ def test_ipv6_networks_keep_their_minimum_in_a_tunnel(two_hosts):
             _start(host, "web")
             assert _read_mtu(host, "web") == 1280
         check_sizes(*(find_endpoint(host, "web", ipv6=True) for host in two_hosts))
+        until(lambda: "are fragmented" in _show_status(first), 60, "status explains the narrow path")
+        assert not re.search("slow|WEAVE_MTU", _show_status(first))
         assert not list_problems(first, "connections", "containers")
+
+
+@pytest.mark.night
+def test_the_commands_of_the_vpn_guide(two_hosts):
+    first, second = two_hosts
+    named = {host.name: host for host in two_hosts}
+    *joining, restricting = re.findall(r"^(host\d)\$ (.*)", _GUIDE.read_text(), re.MULTILINE)
+    with _tunnel(first, second):
+        token = ""
+        for name, command in joining:
+            output = named[name].run(command.replace("weave1_...", token), timeout=_LIMIT_S)
+            token = "".join(re.findall(r"weave1_\w+", output))
+        _wait_for_mesh(two_hosts, 1170, "sleeve")
+        assert "the hosts use an MTU of 1170 instead of 1390, for host2" in first.sh("weave doctor -v").stdout
+        ends = [_start(host, "web", "weave") for host in two_hosts]
+        named[restricting[0]].run(restricting[1], timeout=_LIMIT_S)
+        assert first.run("ss -Hltn sport = :6783").split()[3::5] == ["100.64.0.1:6783"]
+        _wait_for_mesh(two_hosts, 1170, "sleeve")
+        check_sizes(*ends)
 
 
 @pytest.mark.night
@@ -211,7 +243,8 @@ def test_the_connectivity_test_passes_between_unequal_hosts_over_sleeve(lab, two
     until(is_measured, _LIMIT_S, "sleeve has measured the path")
     assert report(second)["Router"]["Mtu"]["Value"] == 1382
     for host in two_hosts:
-        host.run("weave connectivity test --hosts", timeout=_LIMIT_S)
+        result = host.sh("weave connectivity test --hosts", timeout=_LIMIT_S)
+        assert "all 2 ok" in result.stdout, result  # its exit status reports that sleeve is slow
 
 
 @pytest.mark.night
@@ -223,7 +256,7 @@ def test_a_release_without_agreement_is_followed_or_reached_by_sleeve(lab, two_h
         install_release(old, "05063b79")
         _launch(new)
         old.run(f"{OTHER} launch $HOST1", timeout=300)
-        _wait_for_mesh(two_hosts, 1400)
+        _wait_for_mesh(two_hosts, 1400, earlier=old)
         near, far = _start(new, "near", "weave"), _start(old, "far", "weave")
         check_sizes(near, far)
         new.run("WEAVE_MTU=1300 weave relaunch", timeout=_LIMIT_S)
