@@ -112,6 +112,11 @@ def test_a_last_address_is_given_up_only_if_it_is_taken(core, field, error, next
     assert kinds(core.finish(claim, error)) == [next_action]
 
 
+@pytest.mark.parametrize(("name", "user"), [("web", "container web"), ("", "another container")])
+def test_a_refusal_names_the_container_if_it_is_known(name, user):
+    assert f"is in use by {user} of this host" in str(AddressInUseError(CIDR.address, name))
+
+
 def test_requests_wait_for_the_router_only_after_a_start(core):
     error = RouterUnreachableError("no router")
     assert core.finish(*core.request(), error) == []
@@ -219,6 +224,12 @@ def test_a_failed_call_is_repeated_after_a_pause_or_a_resync(core, resyncs):
     assert Probe in kinds(core.do("resync") if resyncs else core.wake(5))
 
 
+def test_a_repeated_failure_is_logged_once(core, caplog):
+    core.finish(*core.do("release", CIDR), _FAILED)
+    core.finish(*core.wake(5), _FAILED)
+    assert caplog.messages == ["cannot release 10.32.0.1 yet: failed"]
+
+
 def test_a_late_result_does_not_affect_the_next_state(core):
     (release,) = core.finish(*core.do("release", CIDR), False)
     core.table.apply(Trigger.SEEN_IN_USE, CIDR)
@@ -242,7 +253,8 @@ def test_the_claim_of_an_attached_container_is_followed_by_an_observation(core, 
     (claim,) = core.wake(0)
     assert (claim.owner, claim.is_in_use, claim.is_container) == (ATTACHED, True, True)
     assert core.finish(claim, error) == actions
-    assert kinds(core.wake(5)) == [ReadUsage]
+    (read,) = core.wake(5)
+    assert isinstance(read, ReadUsage) and not read.is_resync
 
 
 # Observations

@@ -213,3 +213,9 @@ def test_an_entry_without_a_record_ends_only_with_a_full_observation(table):
     assert see_usage(table, 5, read=partial, running=[ATTACHED]).deadlines == [5]
     see_usage(table)
     assert list(table) == []
+
+
+def test_a_stopped_container_loses_the_address_of_a_network_that_it_has_left(table):
+    table.set_container("web", [last_address("web")._replace(network="left")], "web")
+    see_container(table, "web", Read(0), cidr=None)
+    assert table.containers == {}

@@ -318,6 +318,12 @@ def test_an_uninstallation_removes_both_units_before_the_state_moves():
         plan.change
     )
     assert [action.name for action in plan.list_actions() if action.act == "stop"] == [_SERVICE]
+    assert "copy_volume" in describe(plan.finish)
+
+
+def test_a_rollback_removes_no_network_unless_the_old_plugin_runs_again():
+    steps = list_rollback(make_state("weave"), _BOTH, make_state("weave", networks={"new": _NETWORK}))
+    assert "remove_old_network" not in describe(steps)
 
 
 @pytest.mark.parametrize(("status", "stops"), [("exited", False), ("paused", True), ("restarting", True)])

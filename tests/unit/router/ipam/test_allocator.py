@@ -280,3 +280,20 @@ def test_unreachable_owners_are_named_only_if_they_keep_a_request_waiting() -> N
         assert host2.allocator.list_unreachable_owners(subnet) == ["host1"]
     host2.allocator.wait_for_peer(mesh.now + 60)
     assert host2.allocator.list_unreachable_owners(mesh.range) == []
+
+
+def test_another_host_can_claim_the_address_of_a_stopped_container() -> None:
+    mesh, host1, host2 = two_peers()
+    cidr = parse_cidr("10.32.0.5/26")
+    host1.allocator.claim(0, "10.32.0.5", cidr, no_error_on_unknown=False, is_container=True, now=mesh.now)
+    request = host2.claim("c2", str(cidr))
+    mesh.deliver()
+    assert (host2.answers[request], host1.allocator.owned()) == (cidr, {})
+
+
+def test_a_host_that_leaves_without_an_heir_announces_no_ring() -> None:
+    mesh, peer = one_peer()
+    peer.wait_for_ring()
+    peer.allocator.channel = Mock()
+    peer.allocator.leave(mesh.now)
+    assert peer.allocator.channel.mock_calls == []

@@ -122,3 +122,20 @@ def test_announcements_for_another_range_are_neither_kept_nor_relayed():
     host = Host()
     assert host.founding.on_broadcast(SECOND, Announcements(Range(0, 256), {US: _READY}).encode(0), 0) is None
     assert host.read_flags() == 0
+
+
+def test_announcements_are_gossiped_only_when_they_change():
+    host = Host()
+    host.meet(SECOND, 0)
+    host.wait()
+    assert host.founding.channel.gossip.call_count == 1
+
+
+@pytest.mark.parametrize(("owners", "requests"), [([SECOND], 1), ([SECOND, THIRD], 0), ([THIRD], 0)])
+def test_the_second_voter_takes_a_share_only_from_a_sole_founder(owners, requests):
+    host = Host(targets=["second"])
+    host.meet(SECOND, _READY | _FOUNDER)
+    host.allocator.ring.seed(owners)
+    for _ in range(2):
+        host.founding.settle(host.now)
+    assert host.allocator.request_share.call_count == requests

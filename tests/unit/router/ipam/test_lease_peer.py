@@ -11,6 +11,7 @@ from weave_cli.base.names import PeerName
 from weave_cli.net.ipam_init import IpamInit
 from weave_cli.router.ipam.lease_messages import Ballot, Kind, Lease, Message, decode_message, encode_message
 from weave_cli.router.ipam.leases import Leases, LeaseView
+from weave_cli.router.ipam.operations import Refused, Succeeded
 
 A, B, C, EPHEMERAL, STRANGER = (PeerName(0x7A0000000000 + number) for number in range(1, 6))
 _LEASE = Lease(seconds=40, voters=frozenset({A, B, C}))
@@ -298,7 +299,7 @@ def test_a_lease_is_renewed_after_a_tenth_of_its_time_and_for_a_new_neighbour():
     host.agree(host.wait(9)[-1], A, B)
     assert host.wait(3) == []
     (renewal,) = host.wait(1)
-    assert (renewal.kind, renewal.ring) == (Kind.ACCEPT, None)
+    assert (renewal.kind, renewal.lease, renewal.ring) == (Kind.ACCEPT, _LEASE, None)
     host.agree(renewal, A, B)
     host.leases.complete_state(host.now)
     assert [len(host.wait(1)) for _ in range(3)] == [1, 1, 0]
@@ -334,6 +335,26 @@ def test_requests_wait_for_the_voters_after_a_start_before_they_are_refused():
     assert not host.leases.may_allocate() and host.leases.refusal() is None
     host.now = 7
     assert "lost contact with the majority" in host.leases.refusal()
+
+
+def test_a_waiting_request_continues_when_the_lease_is_confirmed():
+    host = Host(EPHEMERAL)
+    host.allocator.allocate(1, "web", host.allocator.default_subnet, is_container=True, now=0)
+    (prepare,) = host.hear(A, Kind.REJECT, accepted=_FIRST)
+    (accept,) = host.agree(prepare, A, B)
+    assert host.allocator.next_event() is None
+    host.agree(accept, A, B)
+    assert isinstance(host.allocator.next_event(), Succeeded)
+
+
+@pytest.mark.parametrize(("is_in_use", "outcome"), [(False, Refused), (True, Succeeded)])
+def test_after_a_lapse_a_recorded_address_is_confirmed_only_if_it_is_in_use(is_in_use, outcome):
+    host = start_ephemeral()
+    host.allocator.allocate(1, "web", host.allocator.default_subnet, is_container=True, now=0)
+    cidr = host.allocator.next_event().cidr
+    host.wait(20)
+    host.allocator.claim(2, "web", cidr, no_error_on_unknown=is_in_use, is_container=True, now=host.now)
+    assert isinstance(host.allocator.next_event(), outcome)
 
 
 def test_a_higher_ballot_without_a_newer_lease_is_outbid_without_a_pause():

@@ -87,3 +87,18 @@ def test_status_and_doctor_announce_the_removal_instead_of_rmpeer(has_majority: 
     ]
     assert text in list_hosts(report)[0].fix
     assert text in str([*check_allocator(report["IPAM"])][-1].fix)
+
+
+@pytest.mark.parametrize(
+    ("kind", "field"),
+    [
+        (Kind.PREPARE, "is_forced"),
+        (Kind.ACCEPT, "is_forced"),
+        (Kind.ACCEPTED, "offers_vote"),
+        (Kind.PROMISE, "is_closed"),
+    ],
+)
+@pytest.mark.parametrize("is_set", [False, True])
+def test_the_flag_has_one_meaning_in_each_kind_of_message(kind: Kind, field: str, is_set: bool) -> None:
+    message = replace(MESSAGE, kind=kind, **{field: is_set})
+    assert decode_message(encode_message(message)) == message

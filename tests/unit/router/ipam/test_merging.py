@@ -273,6 +273,44 @@ def test_a_host_that_reaches_no_owner_adopts_after_a_wait_or_follows_one(now, fi
     assert host.has_adopted == adopts
 
 
+def test_the_wait_of_an_orphan_starts_again_after_it_has_reached_an_owner():
+    host = Host(BYSTANDER)
+    for now in (0, 10):
+        host.node.frame_routes[LEADER] = None
+        host.merging.periodic_state(LEADER, now)
+        host.node.frame_routes.clear()
+        host.meet(now)
+    assert not host.has_adopted
+
+
+def test_a_host_that_has_promised_plans_no_grant_or_handover():
+    host = promise()
+    assert host.allocator.plan_grants([(BYSTANDER, host.rival.whole)], 1000, 0) is None
+    assert host.allocator.plan_handover(1000) is None
+
+
+def test_space_requests_are_repeated_early_only_after_an_adoption():
+    host = promise()
+    host.allocator.repeat_space_requests = Mock()
+    host.wake(1)
+    host.hear(LEADER, Kind.COMMIT, ring=host.rival)
+    host.wake(2)
+    host.allocator.repeat_space_requests.assert_called_once_with(2)
+
+
+@pytest.mark.parametrize(("others", "retries"), [(15, 0), (16, 1)])
+def test_only_the_latest_meshes_are_remembered(others, retries):
+    host = Host(SECOND)
+    for _ in range(3):
+        host.meet()
+    host.wake(1)
+    for name in range(1, others + 1):
+        host.merging.on_gossip(encode_message(Message(kind=Kind.STATUS, seeds=(PeerName(name),))), 1)
+    host.meet(1)
+    host.wake(2)
+    assert host.node.retry.call_count == 1 + retries
+
+
 def test_only_the_first_attempts_to_connect_are_repeated_at_once():
     host = Host(SECOND)
     for second in range(5):

@@ -228,3 +228,17 @@ def test_during_a_pause_only_an_address_in_use_is_recorded(is_in_use: bool) -> N
     host.allocate()
     host.operations.tick(5.0)
     assert host.events() == [Succeeded(1, parse_cidr("10.0.0.5/24"))] * is_in_use
+
+
+def test_a_cancellation_leaves_the_other_operations_waiting() -> None:
+    host = Host(None)
+    for request in (10, 11):
+        host.operations.wait_for_ring(request, 0.0)
+    cancelled = [10, host.allocate(), host.claim("10.0.0.5/24")]
+    remaining = [11, host.claim("10.0.0.6/24"), host.allocate()]
+    for request in cancelled:
+        host.operations.cancel(request)
+    host.pool.divide([US])
+    for _ in range(2):
+        host.operations.retry(0.0)
+    assert [event.request for event in host.events()] == remaining

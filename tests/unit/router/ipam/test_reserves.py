@@ -5,6 +5,7 @@ from unittest.mock import Mock
 import pytest
 
 from tests.unit.router.ipam.reserve_mesh import ReserveMesh
+from weave_cli.net.addresses import parse_cidr
 from weave_cli.router.ipam.reserve_policy import Demand
 from weave_cli.router.ipam.reserves import Reserves
 
@@ -56,3 +57,31 @@ def test_a_donor_that_has_denied_is_not_asked_again():
     assert list_asked(host) == [first.name, second.name]
     assert not any(view.is_refilling for view in reserves.view().values())
     assert reserves.next_wake() is None
+
+
+def test_nothing_is_requested_before_the_review_is_due_or_while_the_host_is_paused():
+    host, reserves, first, _ = start_without_responses()
+    reserves.on_ring_update(first.name)
+    reserves.on_wake(2)
+    host.allocator.wait_for_peer(100)
+    reserves.on_wake(3)
+    assert list_asked(host) == [first.name]
+
+
+def test_a_share_that_has_arrived_does_not_delay_the_next_request():
+    host, reserves, first, _ = start_without_responses()
+    reserves.expect_share(first.name)
+    reserves.on_ring_update(first.name)
+    reserves.on_wake(3)
+    assert list_asked(host) == [first.name, first.name]
+
+
+def test_a_subnet_is_used_even_if_only_the_part_below_a_smaller_one_is():
+    mesh = ReserveMesh("10.32.9.0/24")
+    mesh.join()
+    host = mesh.join()
+    before = len(mesh.list_free(host))
+    host.allocator.set_network_parts([mesh.subnet.network, parse_cidr("10.32.9.224/28").network], mesh.now)
+    assert mesh.run(host) is not None
+    mesh.wait(10)
+    assert len(mesh.list_free(host)) > 2 * before

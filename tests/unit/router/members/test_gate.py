@@ -254,3 +254,13 @@ def test_a_member_with_another_first_password_is_noticed(password: bytes) -> Non
 def test_before_a_revocation_a_peer_with_its_old_password_is_admitted() -> None:
     one, two = make_mesh("one", "two")
     assert connect(make_gate(one), features_of(two), is_old=True)[1]
+
+
+def test_a_revoked_host_learns_it_on_the_connection_that_is_closed() -> None:
+    one, revoked = make_mesh("one", "revoked")
+    gates = make_gate(one), make_gate(revoked)
+    ours, theirs = connect(gates[0], features_of(revoked))[0], connect(gates[1], features_of(one))[0]
+    one.revoke([revoked.key.public], [])
+    gates[0].expel()
+    gates[1].receive(theirs, list_sent(ours)[0].encode())
+    assert not revoked.is_member

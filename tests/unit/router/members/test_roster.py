@@ -61,3 +61,7 @@ def test_an_earlier_profile_does_not_replace_a_later_one():
     one.merge(two.describe_self(PeerName(2), "renamed", (), 0))
     assert one.merge(earlier) == []
     assert (one.texts(), one.changes) == (two.texts(), changes + 1)
+
+
+def test_a_host_without_a_profile_has_no_credentials():
+    assert roster.Roster(HostKey(bytes(32)), os.urandom, None).list_credentials("stranger") == []

@@ -110,6 +110,13 @@ def test_the_report_says_how_this_host_uses_a_network(copy, is_present, is_expos
     assert not report.problems or copy.state is CopyState.NAME_TAKEN
 
 
+def test_a_removed_network_is_not_reported_as_used():
+    host = start("stopped")
+    host.meet(REMOVED)
+    host.wait(1)
+    assert not host.reports.ours.stopped
+
+
 def test_a_failure_is_reported_at_once_and_a_delay_after_30_s():
     host = start("")
     failed = Copy(CopyState.FAILED, OURS.version, ("error",))

@@ -103,3 +103,12 @@ def test_a_large_update_is_split_and_an_oversized_report_is_ignored(monkeypatch)
 def test_a_malformed_report_is_refused(fields: dict) -> None:
     with pytest.raises(RemoteProtocolError):
         hear(open_channel({_US: 10, _THEM: 20}), replace(report(1), **fields))
+
+
+def test_our_report_is_brought_up_to_date_before_a_neighbour_gets_it() -> None:
+    def refresh() -> None:
+        reports.set_ours(replace(reports.ours, release="new"), _NOW)
+
+    reports = HostReports(_US, report(1), lambda _: 20, refresh)
+    reports.channel = Mock()
+    assert reports.complete_state(_NOW).reports[_US].release == "new"

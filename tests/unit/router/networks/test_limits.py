@@ -37,3 +37,10 @@ def test_an_unknown_network_is_sent_as_an_empty_update():
     networks.channel = Mock()
     networks.send_to(A, "unknown")
     networks.channel.unicast.assert_called_once_with(A, NetworkUpdate().encode(0))
+
+
+@pytest.mark.parametrize("allocated_from", [5, "10.32.0.0/25"])
+def test_a_counterpart_must_be_a_subnet_of_the_same_size(allocated_from):
+    definition = Definition(version=1, subnet="10.48.0.0/24", allocated_from=allocated_from)
+    with pytest.raises(RemoteProtocolError, match="invalid allocatedFrom"):
+        decode_update(NetworkUpdate({}, {"shop": definition}).encode(0))

@@ -31,7 +31,7 @@ def test_without_a_whole_subnet_the_most_available_one_is_chosen() -> None:
 
 def test_name_keeps_its_subnet_while_half_of_it_is_available() -> None:
     assert choose("shop", "10.33.211.128/25", "10.44.0.0/24") == "10.33.211.0/24"
-    assert choose("shop", "10.33.211.128/26", "10.44.0.0/24") == "10.44.0.0/24"
+    assert choose("shop", "10.33.211.128/26", "10.33.211.192/27", "10.44.0.0/24") == "10.44.0.0/24"
 
 
 @pytest.mark.parametrize(("prefix_len", "parts"), [(22, []), (23, []), (24, ["10.32.0.0/24"])])
