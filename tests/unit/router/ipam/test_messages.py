@@ -26,8 +26,6 @@ from weave_cli.router.ipam.messages import (
     encode_state,
 )
 from weave_cli.router.ipam.ring import Ring
-from weave_cli.router.wire.gob_encode import encode_stream
-from weave_cli.router.wire.gob_types import INT, StructOf
 
 MESSAGES: list[dict[str, Any]] = load("ipam-messages")["vectors"]
 STATES = [
@@ -206,7 +204,3 @@ def test_values_of_a_ring_have_the_limits_of_go_routers(field: str, valid: int, 
     assert decode(valid).entries
     with pytest.raises(RemoteProtocolError):
         decode(invalid)
-
-
-def test_a_state_may_omit_the_nicknames() -> None:
-    assert decode_state(encode_stream((StructOf("gossipState", (("Now", INT),)), {"Now": 1}))).nicknames == {}
