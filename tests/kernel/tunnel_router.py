@@ -10,7 +10,7 @@ import hashlib
 import json
 import os
 import runpy
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from pathlib import Path
 
 from pyroute2 import IPRoute
@@ -57,6 +57,10 @@ def reconcile_peers(wanted: Mapping[str, TunnelPeer | None]) -> None:
     _PEERS.write_text(json.dumps(after))
 
 
+def reset_peers(addresses: Container[str]) -> None:
+    """The fake device has no handshakes."""
+
+
 def read_endpoints() -> dict[str, str]:
     return dict(json.loads(_PEERS.read_text())) if _PEERS.exists() else {}
 
@@ -66,6 +70,6 @@ def _mac(address: str) -> str:
 
 
 if __name__ == "__main__":
-    for function in (ensure_tunnel, read_tunnel_port, reconcile_peers, read_endpoints):
+    for function in (ensure_tunnel, read_tunnel_port, reconcile_peers, reset_peers, read_endpoints):
         setattr(wireguard, function.__name__, function)
     runpy.run_module("weave_cli.router", run_name="__main__", alter_sys=True)

@@ -66,6 +66,9 @@ class Machine:
         self.number = number
         self.ip = lab.switch.address(number)
         self.console: Path = lab.slot.directory / f"{self.name}.console"
+        self.monitor: Path = lab.slot.directory / f"{self.name}.monitor"
+        #: How far its system time is ahead of the real time, from the next command on.
+        self.clock_offset_s = 0.0
         self._lab = lab
         self._machine_id = uuid.uuid4().hex
         self._is_isolated = is_isolated
@@ -101,6 +104,7 @@ class Machine:
             self._agent.close()
             self._agent = None
         self._socket.unlink(missing_ok=True)
+        self.monitor.unlink(missing_ok=True)
         self._lab.switch.detach(self.number)
 
     def sh(self, command: str, *, timeout: float = _TIMEOUT_S, stdin: str = "") -> Result:
@@ -200,6 +204,7 @@ class Machine:
             *("-device", "virtio-serial-pci", "-device", "virtserialport,chardev=agent,name=agent"),
             *("-device", "virtio-rng-pci"),
             *("-serial", f"file:{self.console}"),
+            *("-monitor", f"unix:{self.monitor},server=on,wait=off"),
         ]
         with open(self.console.with_suffix(".qemu"), "ab") as log:
             self._process = subprocess.Popen(
@@ -232,7 +237,7 @@ class Machine:
         request = {
             "number": self._requests,
             # Hosts whose clocks differ by minutes do not connect, and a busy machine's clock lags.
-            "command": f"date --set=@{time.time():.3f} >/dev/null; {command}",
+            "command": f"date --set=@{time.time() + self.clock_offset_s:.3f} >/dev/null; {command}",
             "stdin": stdin,
             "timeout": timeout,
             "env": self._environment,
@@ -285,9 +290,11 @@ class Machine:
 
 
 @contextlib.contextmanager
-def booted(lab: Lab, *rows: Row) -> Iterator[list[Machine]]:
+def booted(lab: Lab, *rows: Row, boot_options: tuple[str, ...] = ()) -> Iterator[list[Machine]]:
     """Boot a machine for each row at the same time, as host1, host2 and so on."""
-    machines = [Machine(row, lab, number) for number, row in enumerate(rows, start=1)]
+    machines = [
+        Machine(row, lab, number, boot_options=boot_options) for number, row in enumerate(rows, start=1)
+    ]
     try:
         # Not in threads, because QEMU is killed when the thread that started it ends.
         for machine in machines:

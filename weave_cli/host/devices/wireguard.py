@@ -10,7 +10,7 @@ from __future__ import annotations
 import errno
 import os
 from base64 import b64decode, b64encode
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
@@ -143,10 +143,23 @@ def reconcile_peers(wanted: Mapping[str, TunnelPeer | None]) -> None:
         for public_key, peer in present.items():
             successor = wanted.get(peer.address)
             if peer.address not in wanted or (successor and successor.public_key != public_key):
-                wireguard.set(TUNNEL_DEVICE, peer={"public_key": b64encode(public_key), "remove": True})
+                _remove_peer(wireguard, public_key)
         for address, wanted_peer in wanted.items():
             if wanted_peer is not None:
                 _set_peer(wireguard, address, wanted_peer, present.get(wanted_peer.public_key))
+
+
+def reset_peers(addresses: Container[str]) -> None:
+    """Recreate the peers with these tunnel addresses, at their current endpoints. Raises HostError.
+
+    That is the only way to make the kernel forget the timestamp of a peer's last handshake.
+    """
+    with _open_wireguard() as wireguard:
+        for public_key, peer in _read_peers(wireguard).items():
+            if peer.address in addresses and peer.endpoint:
+                _remove_peer(wireguard, public_key)
+                same = TunnelPeer(public_key, peer.preshared_key, (peer.endpoint, peer.udp_port))
+                _set_peer(wireguard, peer.address, same, None)
 
 
 def read_endpoints() -> dict[str, str]:
@@ -161,10 +174,15 @@ class _PresentPeer:
 
     address: str
     endpoint: str
+    udp_port: int
     preshared_key: bytes
 
 
-_UNKNOWN_PEER: Final = _PresentPeer("", "", b"")
+_UNKNOWN_PEER: Final = _PresentPeer("", "", 0, b"")
+
+
+def _remove_peer(wireguard: WireGuard, public_key: bytes) -> None:
+    wireguard.set(TUNNEL_DEVICE, peer={"public_key": b64encode(public_key), "remove": True})
 
 
 def _set_peer(wireguard: WireGuard, address: str, peer: TunnelPeer, present: _PresentPeer | None) -> None:
@@ -306,6 +324,7 @@ def _read_peers(wireguard: WireGuard) -> dict[bytes, _PresentPeer]:
             peers[key] = _PresentPeer(
                 address=known.address or next((ip["addr"].partition("/")[0] for ip in allowed), ""),
                 endpoint=known.endpoint if endpoint is None else endpoint["addr"],
+                udp_port=known.udp_port if endpoint is None else endpoint["port"],
                 preshared_key=known.preshared_key if preshared_key is None else b64decode(preshared_key),
             )
     return peers

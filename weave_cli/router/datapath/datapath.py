@@ -22,6 +22,7 @@ from weave_cli.router.datapath.port_upkeep import keep_ports_guarded
 from weave_cli.router.datapath.settings import DataPathSettings, make_network_config
 from weave_cli.router.datapath.sleeve.connection import sleeve_features
 from weave_cli.router.datapath.vxlan.reasons import Obstacle
+from weave_cli.router.datapath.vxlan.silent_peers import reset_silent_peers
 from weave_cli.router.datapath.vxlan.traffic import TrafficMonitor
 from weave_cli.router_api.report.reports import FallbackCode
 
@@ -118,6 +119,11 @@ class DataPath:
             self._tasks.start(keep_ports_guarded()),
             self._tasks.start(self.isolated_networks.repair_forever()),
             self._tasks.start(self._traffic.run()),
+            self._tasks.start(
+                reset_silent_peers(
+                    self.connections.vxlan.list_silent_tunnels, self.connections.kernel.reset_peers
+                )
+            ),
         )
 
     async def set_mtu(self, mtu: int) -> None:

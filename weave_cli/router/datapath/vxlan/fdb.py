@@ -16,7 +16,7 @@ from weave_cli.base.errors import HostError
 from weave_cli.base.names import PeerName
 from weave_cli.daemon.tasks import Tasks
 from weave_cli.host.devices.fdb import extend_fdb, forget_hosts, forget_learned, read_fdb, reconcile_fdb
-from weave_cli.host.devices.wireguard import read_endpoints, reconcile_peers
+from weave_cli.host.devices.wireguard import read_endpoints, reconcile_peers, reset_peers
 from weave_cli.net.networks import AUTOMATIC, Network
 from weave_cli.net.overlays import Forwarding, TunnelPeer
 from weave_cli.router.datapath.overlay.interface import Neighbour, VxlanMode
@@ -119,6 +119,16 @@ class VxlanFdb:
         """Allow the neighbour to use the tunnel."""
         self._plan.admit(conn_id, peer)
         await self._update()
+
+    async def reset_peers(self, addresses: Container[str]) -> None:
+        """Recreate the WireGuard peers with these tunnel addresses."""
+        async with self._updating:
+            try:
+                await self._in_thread(reset_peers, addresses)
+            except HostError as error:
+                log.warning("%s", error)
+                self._admitted = {}  # a peer may be missing now
+                self._apply_soon()
 
     def expel(self, host: str) -> None:
         """Remove the WireGuard peers that ended connections left for the host at this IP address."""

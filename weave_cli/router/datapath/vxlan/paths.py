@@ -37,6 +37,7 @@ from weave_cli.router.datapath.vxlan.heartbeat import (
     decode_heartbeat,
 )
 from weave_cli.router.datapath.vxlan.path_check import CheckedConnection
+from weave_cli.router.datapath.vxlan.wireguard import is_tunnel_address
 
 #: With up to this many neighbours, heartbeats are sent together. With more, they are spread over time.
 _MAX_SENT_TOGETHER: Final = 10
@@ -133,6 +134,11 @@ class VxlanPaths(Paths[CheckedConnection]):
 
     def is_working(self, conn_id: int) -> bool:
         return conn_id in self.overlays and self.overlays[conn_id].is_working
+
+    def list_silent_tunnels(self) -> set[str]:
+        """The tunnel addresses to which no connection has a working path."""
+        tunnels = {end.address for end in self.ends.values() if is_tunnel_address(end.address)}
+        return tunnels - {end.address for conn_id, end in self.ends.items() if self.is_working(conn_id)}
 
     def carries_large_frames(self, conn_id: int) -> bool:
         return self.is_working(conn_id) and not self.overlays[conn_id].has_black_hole
