@@ -53,14 +53,18 @@ def read(monkeypatch: pytest.MonkeyPatch, device: Device) -> dict[str, str]:
 
 def test_reading_peers_is_repeated_when_they_change_meanwhile(monkeypatch: pytest.MonkeyPatch) -> None:
     messages = [
-        Attributes(WGDEVICE_A_PEERS=[peer(n, allowedips=allowed(f"10.0.0.{n}"), endpoint={"addr": f"::{n}"})])
+        Attributes(
+            WGDEVICE_A_PEERS=[
+                peer(n, allowedips=allowed(f"10.0.0.{n}"), endpoint={"addr": f"::{n}", "port": 6784})
+            ]
+        )
         for n in (1, 2)
     ]
     assert read(monkeypatch, Device(messages, 3)) == {"10.0.0.1": "::1", "10.0.0.2": "::2"}
 
 
 def test_peer_split_across_two_messages_is_merged(monkeypatch: pytest.MonkeyPatch) -> None:
-    first = peer(1, endpoint={"addr": "192.0.2.1"}, preshared_key=b64encode(bytes(32)))
+    first = peer(1, endpoint={"addr": "192.0.2.1", "port": 6784}, preshared_key=b64encode(bytes(32)))
     second = peer(1, allowedips=allowed("10.0.0.1"))
     messages = [Attributes(WGDEVICE_A_PEERS=[part]) for part in (first, second)]
     assert read(monkeypatch, Device(messages)) == {"10.0.0.1": "192.0.2.1"}
