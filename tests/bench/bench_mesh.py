@@ -1,6 +1,7 @@
 """How the costs of a mesh of real routers grow with its size.
 
-    python -m tests.bench.bench_mesh [--one-by-one] [--rest SECONDS] [ROUTERS ...]
+    python -m tests.bench.bench_mesh [--one-by-one] [--rest SECONDS] [--password] [--networks N]
+                                     [--baseline PYTHON] [ROUTERS ...]
 
 Each router is a process in its own network namespace, all on one bridge. They start unconnected, so that
 process startup is not measured, and then each connects to the first. If WEAVER is the path of a Go router, it
@@ -21,7 +22,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 import dns.message
 
@@ -32,6 +33,7 @@ from tests.interop.go_version import WEAVER
 from tests.kernel.namespaces import udp_socket
 from weave_cli.net.addresses import parse_address
 from weave_cli.router_api import endpoints
+from weave_cli.router_api.shared_networks import NetworkRequest
 
 _SIZES: Final = (5, 20, 50)
 _STARTS_AT_ONCE: Final = 4
@@ -39,26 +41,43 @@ _DEADLINE_S: Final = 1800.0
 #: Time for the gossip about new connections and names to end.
 _SETTLE_S: Final = 20.0
 _SAMPLES: Final = 5
+#: For the gossip that follows a restart, which includes connections that are announced late.
+_AFTER_RESTART_S: Final = 10.0
 
 
-def measure(count: int, kind: type[Node], *, is_one_by_one: bool, idle_s: float) -> Figures:
+class Build(NamedTuple):
+    """The routers of one column."""
+
+    kind: type[Node] = Node
+    python: str = sys.executable
+
+
+def measure(count: int, build: Build, arguments: argparse.Namespace) -> Figures:
     """Measure one mesh of `count` routers."""
     figures: Figures = {}
-    with nodes(count, kind) as routers:
-        connect, rest = partial(_connect, is_one_by_one=is_one_by_one), partial(_measure_idle, idle_s=idle_s)
-        for step in (_start, connect, _allocate, _register, rest, _kill):
+    with nodes(count, build.kind) as routers:
+        for node in routers:
+            node.python = build.python
+            node.password = "benchmark" if arguments.password else ""
+        start = partial(_start, networks=0 if build.kind is GoNode else arguments.networks)
+        connect = partial(_connect, is_one_by_one=arguments.one_by_one)
+        rest = partial(_measure_idle, idle_s=arguments.rest)
+        for step in (start, connect, _allocate, _register, rest, _restart, _kill):
             figures |= (step_figures := step(routers))
             print(count, {name: round(value, 2) for name, value in step_figures.items()}, file=sys.stderr)
     return figures
 
 
-def _start(routers: Sequence[Node]) -> Figures:
+def _start(routers: Sequence[Node], *, networks: int) -> Figures:
     for begin in range(0, len(routers), _STARTS_AT_ONCE):
         for node in routers[begin : begin + _STARTS_AT_ONCE]:
             node.start_router()
         for node in routers[begin : begin + _STARTS_AT_ONCE]:
             node.wait_until_ready()
-    return {"start, CPU of each, s": cpu_seconds(routers) / len(routers)}
+    figures = {"start, CPU of each, s": cpu_seconds(routers) / len(routers)}
+    for number in range(networks):
+        routers[0].request(endpoints.create_network(f"network{number}", NetworkRequest()))
+    return figures
 
 
 def _connect(routers: Sequence[Node], *, is_one_by_one: bool) -> Figures:
@@ -117,6 +136,22 @@ def _measure_idle(routers: Sequence[Node], idle_s: float) -> Figures:
     return {
         "idle, CPU of each, %": share * 100 / len(routers),
         "memory of each, MB": statistics.median(map(_memory_mb, routers)),
+    }
+
+
+def _restart(routers: Sequence[Node]) -> Figures:
+    """Restart the last router. The others' CPU time includes their upkeep."""
+    *others, restarted = routers
+    before, start_time = cpu_seconds(others), time.perf_counter()
+    restarted.stop_router()
+    restarted.start_router(others[0].address)
+    restarted.wait_until_ready()
+    _wait_for_all([restarted], _full_mesh(len(routers)))
+    seconds = time.perf_counter() - start_time
+    time.sleep(_AFTER_RESTART_S)
+    return {
+        "one restarts: connected to all, s": seconds,
+        "one restarts: CPU of each other, ms": (cpu_seconds(others) - before) * 1000 / len(others),
     }
 
 
@@ -212,14 +247,21 @@ def main() -> None:
     parser.add_argument("routers", type=int, nargs="*", default=_SIZES, help="sizes of the meshes")
     parser.add_argument("--one-by-one", action="store_true", help="connect the routers sequentially")
     parser.add_argument("--rest", type=float, default=60, help="seconds to measure the idle routers")
+    parser.add_argument("--password", action="store_true", help="encrypt the connections")
+    parser.add_argument("--networks", type=int, default=0, help="number of networks on the first router")
+    parser.add_argument("--baseline", metavar="PYTHON", help="also measure this interpreter's weave")
     arguments = parser.parse_args()
     prepare_process()
-    kinds: dict[str, type[Node]] = {"": Node} | ({"Go ": GoNode} if os.environ.get(WEAVER) else {})
+    builds = {"": Build()}
+    if arguments.baseline:
+        builds["base "] = Build(python=arguments.baseline)
+    if os.environ.get(WEAVER):
+        builds["Go "] = Build(kind=GoNode)
     try:
         columns = {
-            f"{label}{count}": measure(count, kind, is_one_by_one=arguments.one_by_one, idle_s=arguments.rest)
+            f"{label}{count}": measure(count, build, arguments)
             for count in arguments.routers
-            for label, kind in kinds.items()
+            for label, build in builds.items()
         }
     except BenchError as error:
         raise SystemExit(f"not measured: {error}") from error

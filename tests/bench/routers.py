@@ -44,6 +44,9 @@ class Node:
         self.name = f"{_PREFIX}{os.getpid()}-{number}"
         self.address = f"10.206.0.{number}"
         self.directory = _STATE / self.name
+        self.python = sys.executable
+        """The interpreter whose installation of weave runs the router."""
+        self.password = ""
         self._router: subprocess.Popen[bytes] | None = None
 
     @property
@@ -68,6 +71,7 @@ class Node:
         # `ip netns exec` and `env` exec the program, so this is the router's own PID.
         options = [f"--name=7a:00:00:00:00:{self._number:02x}", f"--nickname={self.name}"]
         options += ["--dns-listen-address=127.0.0.1:53"]
+        options += [self._pass_password()] if self.password else []
         with open(self.directory / "log", "wb") as log:
             self._router = subprocess.Popen(
                 [*self.entry, *self._program(), *options, *peers],
@@ -79,7 +83,13 @@ class Node:
         return self._router.pid
 
     def _program(self) -> list[str]:
-        return [sys.executable, "-m", "weave_cli.router", f"--state-dir={self.directory}"]
+        return [self.python, "-m", "weave_cli.router", f"--state-dir={self.directory}"]
+
+    def _pass_password(self) -> str:
+        file = self.directory / "password"
+        file.touch(mode=0o600)
+        file.write_text(self.password)
+        return f"--password-file={file}"
 
     def request(self, call: Call[T]) -> T:
         """Send a request to the router's API."""
@@ -151,6 +161,9 @@ class GoNode(Node):
             *(f"--http-addr={HTTP_ADDRESS}", "--ipalloc-range=10.32.0.0/12", "--resolv-conf=/dev/null"),
             f"--db-prefix={self.directory}/weave",
         ]
+
+    def _pass_password(self) -> str:
+        return f"--password={self.password}"
 
 
 @contextlib.contextmanager
