@@ -61,6 +61,8 @@ each_configuration = pytest.mark.parametrize(
 
 @each_configuration
 def test_features_work_together(deployment: Deployment) -> None:
+    for host in deployment.members:
+        host.run("rm -f /run/weave-password")  # an earlier test may have left it, and this one removes it
     before = [take_snapshot(host) for host in deployment.members]
     deployment.start()
     deployment.enable_recent_features()
