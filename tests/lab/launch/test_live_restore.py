@@ -23,7 +23,7 @@ def restoring(host):
 
 
 @pytest.mark.night
-@on_engines("28.5", night=("20.10",))
+@on_engines("28.5", "20.10")
 def test_a_killed_relaunch_is_undone_after_docker_has_restarted(restoring):
     host = restoring
     host.run("weave launch --encrypt --log-level info", timeout=_LIMIT_S)
@@ -42,7 +42,7 @@ def test_a_killed_relaunch_is_undone_after_docker_has_restarted(restoring):
 
 
 @pytest.mark.night
-@on_engines("28.5", night=("20.10",))
+@on_engines("28.5", "20.10")
 def test_the_containers_of_forward_end_while_docker_is_down_and_only_then(restoring):
     host = restoring
     host.run("weave launch --proxy=false", timeout=_LIMIT_S)
