@@ -16,10 +16,11 @@ from pathlib import Path
 from typing import Final
 
 from weave_cli.base.names import BRIDGE, TUNNEL_DEVICE
+from weave_cli.host.devices.wireguard import TUNNEL_TABLE
 from weave_cli.host.firewall.iptables import has_br_netfilter
 from weave_cli.host.firewall.nftables import DOCKER_BRIDGE_CHAIN, NETLINK_NETFILTER, NFNLGRP_NFTABLES
 from weave_cli.host.netlink.netlink_socket import MAX_DATAGRAM_SIZE, open_events
-from weave_cli.host.netlink.routes import list_routing_rules
+from weave_cli.host.netlink.routes import list_routing_rules, list_table
 from weave_cli.net.networks import AUTOMATIC
 
 _DEVICES: Final = Path("/sys/class/net")
@@ -92,6 +93,7 @@ def take_snapshot() -> tuple[object, ...]:
         [_read(_DEVICES / device / "mtu") for device in _default_devices(routes)],
         _read(_TABLES / "if_inet6"),
         _read_routing_rules(),
+        _read_tunnel_routes(),
         has_br_netfilter(),
     )
 
@@ -112,6 +114,13 @@ def _read_routing_rules() -> list[bytes]:
     """Return the raw routing rules. A VPN's rules may divert frames from our tunnel."""
     with suppress(OSError):
         return list_routing_rules()
+    return []
+
+
+def _read_tunnel_routes() -> list[bytes]:
+    """The kernel silently removes the route through a device that goes down, however briefly."""
+    with suppress(OSError):
+        return list_table(TUNNEL_TABLE)
     return []
 
 

@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from pyroute2 import IPRoute, WireGuard
 
 #: Our routing table, and the priority of the rules that select it unless other rules come first.
-_TABLE: Final = 0x776576
+TUNNEL_TABLE: Final = 0x776576
 _PRIORITY: Final = 6784
 #: The metric of the unreachable route, which applies when the device is down and its route is gone.
 _LAST_METRIC: Final = 0xFFFF
@@ -129,7 +129,7 @@ def remove_tunnel() -> bool:
 def _remove_routes(netlink: IPRoute) -> None:
     for rule in _our_rules(_list_rules(netlink)):
         netlink.rule("del", **rule)
-        dump(lambda: netlink.flush_routes(family=_AF_INET, table=_TABLE))
+        dump(lambda: netlink.flush_routes(family=_AF_INET, table=TUNNEL_TABLE))
 
 
 def reconcile_peers(wanted: Mapping[str, TunnelPeer | None]) -> None:
@@ -227,7 +227,7 @@ def _ensure_routes(netlink: IPRoute, index: int, wanted: TunnelSettings) -> None
     listed = _list_rules(netlink)
     present = list(_our_rules(listed))
     priority = _choose_priority(listed)
-    needed = [{**rule, "table": _TABLE, "priority": priority} for rule in rules]
+    needed = [{**rule, "table": TUNNEL_TABLE, "priority": priority} for rule in rules]
     for rule in needed:
         if rule not in present:
             netlink.rule("add", protocol=_PROTO_KERNEL, **rule)
@@ -236,10 +236,10 @@ def _ensure_routes(netlink: IPRoute, index: int, wanted: TunnelSettings) -> None
             netlink.rule("del", **rule)
     devices = {
         route.get_attr("RTA_OIF")
-        for route in dump(lambda: netlink.route("dump", family=_AF_INET, table=_TABLE))
-        if route.get_attr("RTA_TABLE") == _TABLE
+        for route in dump(lambda: netlink.route("dump", family=_AF_INET, table=TUNNEL_TABLE))
+        if route.get_attr("RTA_TABLE") == TUNNEL_TABLE
     }
-    ours = {"dst": "0.0.0.0/0", "table": _TABLE, "proto": _PROTO_KERNEL}
+    ours = {"dst": "0.0.0.0/0", "table": TUNNEL_TABLE, "proto": _PROTO_KERNEL}
     if None not in devices:
         netlink.route("add", type="unreachable", priority=_LAST_METRIC, **ours)
     if index not in devices:
@@ -252,7 +252,7 @@ def _choose_priority(rules: Iterable[Any]) -> int:
     The number is halved each time to leave room for the next VPN: `ip rule add` takes the number before the
     first.
     """
-    others = [rule.get_attr("FRA_PRIORITY") for rule in rules if rule.get_attr("FRA_TABLE") != _TABLE]
+    others = [rule.get_attr("FRA_PRIORITY") for rule in rules if rule.get_attr("FRA_TABLE") != TUNNEL_TABLE]
     first = min((number for number in others if number), default=_PRIORITY + 1)
     priority = _PRIORITY
     while priority >= first and priority > 1:
@@ -267,7 +267,7 @@ def _list_rules(netlink: IPRoute) -> list[Any]:
 def _our_rules(rules: Iterable[Any]) -> Iterator[dict[str, Any]]:
     """Yield our rules as keyword arguments for `IPRoute.rule`."""
     for rule in rules:
-        if rule.get_attr("FRA_TABLE") != _TABLE:
+        if rule.get_attr("FRA_TABLE") != TUNNEL_TABLE:
             continue
         fields = {
             "src": rule.get_attr("FRA_SRC"),
@@ -275,7 +275,7 @@ def _our_rules(rules: Iterable[Any]) -> Iterator[dict[str, Any]]:
             "dst": rule.get_attr("FRA_DST"),
             "dst_len": rule["dst_len"],
             "iifname": rule.get_attr("FRA_IIFNAME"),
-            "table": _TABLE,
+            "table": TUNNEL_TABLE,
             "priority": rule.get_attr("FRA_PRIORITY"),
         }
         yield {key: value for key, value in fields.items() if value}

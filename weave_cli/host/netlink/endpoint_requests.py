@@ -17,6 +17,7 @@ from weave_cli.host.netlink.netlink_socket import (
     CREATE,
     DELLINK,
     EXCLUSIVE,
+    GETROUTE,
     LINK,
     NESTED,
     NEWLINK,
@@ -31,7 +32,6 @@ from weave_cli.net.addresses import Cidr, Cidr6
 # From linux/rtnetlink.h, if_link.h, if_addr.h, veth.h and if.h.
 _NEWADDR = 20
 _NEWROUTE = 24
-_GETROUTE = 26
 _IFLA_ADDRESS = 1
 _IFLA_IFNAME = 3
 _IFLA_MTU = 4
@@ -121,7 +121,7 @@ def ensure_device_route(destination: Cidr, index: int) -> None:
     """Route an IPv4 subnet through a device, unless it already has a route."""
     packed = destination.address.to_bytes(4, "big")
     length = destination.prefix_len
-    for body in list_objects(_GETROUTE, ROUTE.pack(socket.AF_INET, 0, 0, 0, 0, 0)):
+    for body in list_objects(GETROUTE, ROUTE.pack(socket.AF_INET, 0, 0, 0, 0, 0)):
         if (read_attributes(body[ROUTE.size :]).get(_RTA_DST), ROUTE.unpack_from(body)[1]) == (
             packed,
             length,

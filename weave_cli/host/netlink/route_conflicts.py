@@ -13,6 +13,7 @@ from weave_cli.base.errors import HostError
 from weave_cli.base.names import BRIDGE
 from weave_cli.host.netlink.links import find_link, kernel_errors
 from weave_cli.host.netlink.netlink_socket import (
+    GETROUTE,
     encode_attributes,
     list_objects,
     read_attributes,
@@ -22,7 +23,6 @@ from weave_cli.host.netlink.netlink_socket import (
 from weave_cli.net.addresses import Cidr, Cidr6
 
 # From linux/rtnetlink.h.
-_GETROUTE: Final = 26
 _RTA_DST: Final = 1
 _RTA_OIF: Final = 4
 _RTA_TABLE: Final = 15
@@ -111,7 +111,7 @@ def _diversion_error(own: Cidr, chosen: Route | None) -> RouteConflictError:
 
 def _list_overlaps(own: Cidr, device: str) -> Iterator[Route]:
     with kernel_errors("read the routes"):
-        messages = list_objects(_GETROUTE, _RTMSG.pack(_family(own), 0, 0, 0, 0))
+        messages = list_objects(GETROUTE, _RTMSG.pack(_family(own), 0, 0, 0, 0))
     for message in messages:
         family, _, _, kind, flags = _RTMSG.unpack_from(message)
         if family != _family(own) or kind == _RTN_THROW or flags & _RTM_F_CLONED:
@@ -128,7 +128,7 @@ def _look_up(target: Cidr) -> Route | None:
     destination = encode_attributes({_RTA_DST: target.address.to_bytes(target.BITS // 8)})
     route = None
     with kernel_errors(f"find the route to {target}", dict.fromkeys(_NO_ROUTE)):
-        route = _parse_route(request(_GETROUTE, header + destination))
+        route = _parse_route(request(GETROUTE, header + destination))
     return route
 
 

@@ -18,7 +18,7 @@ from weave_cli.base.names import (
 )
 from weave_cli.host.netlink.iproute import dump_iproute
 from weave_cli.host.netlink.links import kernel_errors, list_links
-from weave_cli.host.netlink.netlink_socket import GETRULE, ROUTE, list_objects
+from weave_cli.host.netlink.netlink_socket import GETROUTE, GETRULE, ROUTE, encode_attributes, list_objects
 from weave_cli.net.addresses import Cidr
 from weave_cli.net.networks import BRIDGE_PREFIX, EXPOSURE_PREFIX
 
@@ -45,6 +45,7 @@ _CONTAINER_DEVICES: Final = (
     DOCKER_BRIDGE,
     DOCKER_GATEWAY_BRIDGE,
 )
+_RTA_TABLE: Final = 15
 _CONTAINER_PREFIXES: Final = ("br-", "veth", "docker", BRIDGE_PREFIX, EXPOSURE_PREFIX)
 
 
@@ -82,6 +83,12 @@ def _may_be_uplink(name: str) -> bool:
 def list_routing_rules() -> list[bytes]:
     """Return the undecoded IPv4 routing rules, cheaply enough to poll for changes. Raises OSError."""
     return list_objects(GETRULE, ROUTE.pack(socket.AF_INET, 0, 0, 0, 0, 0))
+
+
+def list_table(table: int) -> list[bytes]:
+    """Return the undecoded IPv4 routes of one table. Raises OSError if it has never existed."""
+    query = ROUTE.pack(socket.AF_INET, 0, 0, 0, 0, 0) + encode_attributes({_RTA_TABLE: table})
+    return list_objects(GETROUTE, query, is_strict=True)
 
 
 def uses_custom_tables() -> bool:
