@@ -9,7 +9,7 @@ from typing import Literal
 from weave_cli.base.escaping import quote_word
 from weave_cli.router_api.report.advice import advise_on_mtu
 from weave_cli.router_api.report.report_states import KERNEL_OVERLAYS
-from weave_cli.router_api.report.reports import FallbackCode
+from weave_cli.router_api.report.reports import FallbackCode, Router
 
 Probe = Literal["address", "udp", "tcp", "mtu", "multicast", "name"]
 
@@ -50,6 +50,8 @@ class Evidence:
     """Our connection to the peer; None for a peer without a direct connection."""
     received: Mapping[str, int] | None = None
     """How many of our packets arrived at the peer, by kind; None if it does not report that."""
+    router: Router | None = None
+    """Our router's report, for advice that depends on its settings."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -128,7 +130,7 @@ def _diagnose_peer(host: str, failed: set[Probe], evidence: Evidence) -> Loss:
         return Loss(
             leg="router-router",
             reason=f"small packets reach {host} via {path}, but full-size packets do not",
-            fix=advise_on_mtu(),
+            fix=advise_on_mtu(router=evidence.router),
         )
     arrived = (evidence.received or {}).get("multicast", 0)
     reason = (

@@ -175,6 +175,7 @@ def _test_family(
             arp=prober.knows_mac(target.address),
             local_passed=local_passed,
             link=link,
+            router=report["Router"],
             received=_subtract(received.get(target.host), before.get(target.host, {})),
         )
         loss = diagnose(target.host, probes, evidence)

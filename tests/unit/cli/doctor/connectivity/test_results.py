@@ -113,3 +113,10 @@ def test_results_are_formatted() -> None:
         "  check: weave doctor",
         "1 of 2 FAILED",
     ]
+
+
+@pytest.mark.parametrize("has_ipv6", [False, True])
+def test_the_advice_on_lost_large_packets_respects_the_minimum_of_ipv6(has_ipv6: bool) -> None:
+    evidence = replace(_FINE, router={"Mtu": {"HasIpv6": has_ipv6}})
+    loss = diagnose("host2", probes("mtu"), evidence)
+    assert ("or less" in loss.fix) is not has_ipv6
