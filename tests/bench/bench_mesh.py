@@ -11,6 +11,7 @@ is measured too. 100 routers need 7 GB of memory and ten minutes on two cores.
 from __future__ import annotations
 
 import argparse
+import math
 import os
 import re
 import socket
@@ -41,6 +42,7 @@ _DEADLINE_S: Final = 1800.0
 #: Time for the gossip about new connections and names to end.
 _SETTLE_S: Final = 20.0
 _SAMPLES: Final = 5
+_MAX_POLL_S: Final = 2.0
 #: For the gossip that follows a restart, which includes connections that are announced late.
 _AFTER_RESTART_S: Final = 10.0
 
@@ -65,7 +67,10 @@ def measure(count: int, build: Build, arguments: argparse.Namespace) -> Figures:
         for step in (start, connect, _allocate, _register, rest, _restart, _kill):
             figures |= (step_figures := step(routers))
             print(count, {name: round(value, 2) for name, value in step_figures.items()}, file=sys.stderr)
-    return figures
+    # Routers that share cores connect so slowly that their upkeep becomes a large part of the total.
+    upkeep_s = figures["idle, CPU of each, %"] / 100 * count * figures["full mesh, s"]
+    rest_s = figures["full mesh, CPU of all, s"] - upkeep_s
+    return figures | {"CPU for each connection, less idle CPU, ms": rest_s * 1000 / math.comb(count, 2)}
 
 
 def _start(routers: Sequence[Node], *, networks: int) -> Figures:
@@ -101,7 +106,7 @@ def _connect(routers: Sequence[Node], *, is_one_by_one: bool) -> Figures:
         "all peers known, s": known_s,
         "full mesh, s": full_s,
         "full mesh, CPU of all, s": spent_s,
-        "CPU for each connection, ms": spent_s * 1000 / (count * (count - 1) / 2),
+        "CPU for each connection, ms": spent_s * 1000 / math.comb(count, 2),
     }
 
 
@@ -196,7 +201,7 @@ def _wait_for_all(routers: Sequence[Node], text: str) -> None:
             waited_s = time.monotonic() - start_time
             if waited_s > _DEADLINE_S:
                 raise BenchError(f"no '{text}' after {_DEADLINE_S:.0f} s:\n{page}")
-            time.sleep(max(0.05, waited_s / 20))
+            time.sleep(min(max(0.05, waited_s / 20), _MAX_POLL_S))
 
     wait(routers[-1])
     with ThreadPoolExecutor(len(routers)) as threads:
