@@ -17,7 +17,7 @@ from weave_cli.base.connection_failures import Failure, FailureCode
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName
 from weave_cli.router.mesh.dial_schedule import DirectTarget
-from weave_cli.router.mesh.events import CloseConnection, DataPending, Dial, PeersForgotten
+from weave_cli.router.mesh.events import CloseConnection, DataPending, Dial, PeersForgotten, RoutesChanged
 from weave_cli.router.mesh.gossip import Channel
 from weave_cli.router.mesh.node import MeshNode
 
@@ -61,6 +61,12 @@ class Station:
     wake_at: float = float("inf")
     ends: dict[int, ConnectionEnd] = field(default_factory=dict)
     forgotten: list[PeerName] = field(default_factory=list)
+    #: The routes of frames as the data path would have them: as of the last RoutesChanged.
+    reported_routes: object = None
+
+    def compute_routes(self) -> object:
+        node = self.node
+        return dict(node.frame_routes), {name: node.frame_broadcast(name) for name in node.frame_routes}
 
     @property
     def name(self) -> PeerName:
@@ -94,6 +100,7 @@ class FakeNetwork:
         self.blocked: set[str] = set()
         #: How far each station's clock is ahead. Change it only while the router is stopped.
         self.clock_offsets: dict[int, float] = {}
+        self.records_routes = False
         self.messages = 0
         self.data = 0
         self._group: dict[int, int] = {}
@@ -200,6 +207,8 @@ class FakeNetwork:
                     self._close(station.ends[event.conn_id], event.failure.message, notify_node=False)
             elif isinstance(event, PeersForgotten):
                 station.forgotten += sorted(event.names)
+            elif isinstance(event, RoutesChanged) and self.records_routes:
+                station.reported_routes = station.compute_routes()
         wake = self.next_wake(station)
         if offset := self.clock_offsets.get(station.number):
             wake += _ROUNDING_S - offset

@@ -42,7 +42,7 @@ class OldNode(MeshNode):
         super().__init__(**options)
         parts = (self._local_peer, self._peers, self._routes, self._channels)
         self._membership = _OldMembership(*parts, self._maker, options["rng"], self._events.append)
-        self._membership.updates = _OldUpdates(*parts, options["rng"], lambda: 0.0)
+        self._membership.updates = _OldUpdates(*parts, options["rng"], lambda: 0.0, lambda: 0)
 
     def features(self) -> Mapping[str, str]:
         return {}

@@ -15,7 +15,7 @@ class FakeTopology:
     uids: dict[PeerName, int] = field(default_factory=dict)
 
     @property
-    def topology_changes(self) -> int:
+    def uid_changes(self) -> int:
         return hash(tuple(self.uids.items()))
 
     def uid_of(self, name: PeerName) -> int:

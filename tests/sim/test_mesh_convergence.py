@@ -35,6 +35,24 @@ def test_thirty_nodes_given_only_the_first_form_a_full_mesh(seed: int) -> None:
     assert network.messages < 30 * 29 * 20
 
 
+@with_seeds(range(20), usual=3)
+def test_the_data_path_gets_the_routes_of_a_full_computation(seed: int) -> None:
+    """Slow paths make one end of a shortcut announce it before or after the other has established it."""
+    network = FakeNetwork(seed, overlay_s=2)
+    network.records_routes = True
+    star(network, 8)
+    for _ in range(4):
+        network.run_for(45)
+        assert network.is_full_mesh()
+        for station in network.stations.values():
+            assert station.reported_routes == station.compute_routes()
+        network.cut(*network.rng.sample(range(1, 9), 2))
+        if network.rng.random() < 0.5:
+            number = network.rng.randrange(2, 9)
+            network.restart(number)
+            network.connect(number, 1)
+
+
 @pytest.mark.parametrize("seed", range(12))
 def test_line_without_discovery_relays_everything_exactly_once(seed: int) -> None:
     network = FakeNetwork(seed, discovery=False)

@@ -151,6 +151,7 @@ ANONYMOUS_OWNER: Final = "_"
 
 _NETWORK_BRIDGE = re.compile(r"br-([0-9a-f]{12})")
 _GROUP = re.compile(r"[0-9a-fA-F]{1,2}", re.ASCII)
+_FULL_NAME: Final = re.compile("(?:[0-9a-f]{2}:){5}[0-9a-f]{2}")
 
 
 def host_link(endpoint_id: str) -> str:
@@ -180,6 +181,8 @@ def make_local_mac(data: bytes) -> bytes:
 
 def parse_peer_name(text: str) -> PeerName:
     """Parse six hex groups, or fewer with `::` for the zero groups. Raises UsageError."""
+    if _FULL_NAME.fullmatch(text):  # gossip has this form, once for each host in the mesh
+        return PeerName(int(text.replace(":", ""), 16))
     invalid = UsageError(
         f"invalid peer name: {text!r}",
         hint="A peer name looks like a MAC address: 7a:42:00:00:00:01.",

@@ -104,7 +104,7 @@ class Founding(Gossiper):
         self._voters = {PeerName(int(name)) for name in (self._stored or "").split() if name.isdecimal()}
         self._voters.discard(self._us)
         self._reached: set[PeerName] = set()
-        self._seen_changes = -1
+        self._seen_changes = self._seen_uid_changes = self._seen_version = -1
         self._has_news = self._has_proposed = self._is_done = False
         self._review_at: float | None = None
 
@@ -145,7 +145,7 @@ class Founding(Gossiper):
             self._finish()
         elif self._seen_changes != self._node.topology_changes:
             self._seen_changes = self._node.topology_changes
-            self._on_change(now)
+            self._follow_topology(now)
 
     def on_gossip(self, data: bytes, now: float) -> None:
         self.on_broadcast(self._us, data, now)
@@ -188,10 +188,24 @@ class Founding(Gossiper):
         elif is_founder and self._reached != before and self._allocator.is_electing:
             self._allocator.propose(now)  # a request arrived while there was no route to a new peer
 
+    def _follow_topology(self, now: float) -> None:
+        """Do no more than the change requires: most are connections between other hosts."""
+        node = self._node
+        if self._seen_uid_changes != node.uid_changes:
+            self._on_change(now)
+        elif self._seen_version != node.local_peer.version:
+            self._remember(node.local_peer.established)
+        self._seen_uid_changes = node.uid_changes
+        self._seen_version = node.local_peer.version
+        self._schedule_review(now)
+
     def _on_change(self, now: float) -> None:
         self._has_news = True
-        self._remember(link.remote for link in self._node.connections() if link.established)
-        due = now + _DEBOUNCE_PER_PEER_S * len(self._node.map_uids())
+        self._remember(self._node.local_peer.established)
+        self._schedule_review(now)
+
+    def _schedule_review(self, now: float) -> None:
+        due = now + _DEBOUNCE_PER_PEER_S * self._node.count_peers()
         self._review_at = min(due, self._review_at or due)
 
     def _flags_of(self, name: PeerName) -> int | None:

@@ -86,7 +86,7 @@ class MembersSubsystem:
         self._has_left = False
         self.silent: frozenset[PeerName] = frozenset()
         """The neighbours that do not respond."""
-        self._seen_changes = (-1, -1)
+        self._seen_changes = (-1, -1, -1)
         self._seen_revocations = len(self._roster.revocations)
         self._describe_self()
         self._roster.set_time(context.unix_time())
@@ -97,11 +97,12 @@ class MembersSubsystem:
             self._founding.assume_met(self._roster.list_names({p.name for p in inviters if p}))
 
     def settle(self) -> None:
-        """Act on changes of the roster and the topology, and once an hour."""
+        """Act on changes of the roster, the hosts in the mesh and our connections, and once an hour."""
         roster = self._roster
         node = self._context.node
         roster.set_time(self._context.unix_time())
-        if self._seen_changes == (changes := (roster.changes, node.topology_changes)):
+        changes = (roster.changes, node.uid_changes, node.local_peer.version)
+        if changes == self._seen_changes:
             return
         self._seen_changes = changes
         self._describe_self()  # a copy of this host may have changed our profile

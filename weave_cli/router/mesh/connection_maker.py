@@ -28,6 +28,10 @@ _EVALUATION_GAP_S = 0.1
 #: Dialling pauses when this many peers are new and a neighbour has this many pending connections.
 _JOIN_BURST: Final = 5
 _MAX_PAUSE_S: Final = 10.0
+#: If the mesh lacks this many connections, dialling also pauses until no peer has joined for a while.
+_MASS_JOIN_MISSING: Final = 200
+_MASS_JOIN_QUIET_S: Final = 3.0
+_MAX_MASS_JOIN_S: Final = 30.0
 #: Maximum seconds between two evaluations while dialling is paused.
 _MAX_EVALUATION_GAP_S: Final = 2.0
 
@@ -51,7 +55,7 @@ class ConnectionMaker:
         #: Call `refresh` after a change that may make a target due.
         self.schedule = Targets(rng)
         self._peer_count = 0
-        self._grew_at = float("-inf")
+        self._grew_at = self._joins_since = self._joins_until = float("-inf")
         self._direct: dict[str, DirectTarget] = {}
         #: The UID of the router last seen at each direct address.
         self._named_uids: dict[str, int] = {}
@@ -170,14 +174,15 @@ class ConnectionMaker:
         fallbacks = self._list_fallbacks()
         first_addresses = {target.dialled(self._port) for target in self._direct.values()}
         deferred |= direct - first_addresses - fallbacks.keys()
+        missing = self._count_missing()
         due = self.schedule.due(
             wanted,
             direct,
             lambda name: self._local_peer.is_connected_to(name) and name not in self._silent,
             now,
             deferred,
-            paused_until=self._find_pause(now),
-            missing=self._count_missing(),
+            paused_until=self._find_pause(missing, now),
+            missing=missing,
             fallbacks=fallbacks,
             preferred={address for address, peer in named.items() if self._is_detour(peer.name, direct)},
         )
@@ -260,7 +265,7 @@ class ConnectionMaker:
         count = len(self._peers)
         return (count * (count - 1) - sum(len(peer.links) for peer in self._peers)) // 2
 
-    def _find_pause(self, now: float) -> float:
+    def _find_pause(self, missing: int, now: float) -> float:
         """Return the time until which only direct targets are dialled.
 
         While many hosts join, connections between them can wait. The host that they all dialled must first
@@ -270,9 +275,14 @@ class ConnectionMaker:
         self._peer_count = len(self._peers)
         if self._peer_count - before >= _JOIN_BURST:
             self._grew_at = now
+        if self._peer_count > before and missing >= _MASS_JOIN_MISSING:
+            if now >= self._joins_until:
+                self._joins_since = now
+            self._joins_until = now + _MASS_JOIN_QUIET_S
         neighbours = filter(None, map(self._peers.get, self._local_peer.peer.linked))
         is_busy = any(len(peer.linked) - len(peer.established) >= _JOIN_BURST for peer in neighbours)
-        return self._grew_at + _MAX_PAUSE_S if is_busy else 0.0
+        joins_until = min(self._joins_until, self._joins_since + _MAX_MASS_JOIN_S)
+        return max(joins_until, self._grew_at + _MAX_PAUSE_S if is_busy else 0.0)
 
     def direct_targets(self) -> tuple[str, ...]:
         """Direct targets as the user gave them, in that order."""

@@ -147,6 +147,8 @@ class Targets:
         #: When `due` must be called at the latest; None for never.
         self.next_try: float | None = None
         self.pace = DialPace(rng)
+        #: At the last `due`: how many addresses were to be dialled and had not failed.
+        self.untried = 0
         self._deferred = 0
         self._fallbacks: dict[_Target, _Target] = {}
 
@@ -180,6 +182,7 @@ class Targets:
             if target.state is _State.SUSPENDED:  # its host was connected through another address
                 target.since = now
             self._update_state(target, wanted, direct, is_connected, preferred)
+        self.untried = sum(target.is_active and target.error is None for target in self._targets.values())
         self.pace.update(len(wanted), missing, now)
         if len(deferred) < self._deferred:
             self._defer_again(deferred, now)

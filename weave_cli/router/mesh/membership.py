@@ -47,7 +47,9 @@ class Membership:
         self._collections = RateLimiter(_COLLECT_GAP_S)
         self._route_reports = RateLimiter(_ROUTES_GAP_S)
         self._shortcuts = RateLimiter(0.0)
-        self.updates = topology.TopologyUpdates(local_peer, peers, routes, channels, rng, maker.pause_s)
+        self.updates = topology.TopologyUpdates(
+            local_peer, peers, routes, channels, rng, maker.pause_s, lambda: maker.schedule.untried
+        )
         self.rejections = rejections.Rejections(peers.__contains__)
         channels.open(
             topology.CHANNEL, topology.TopologyChannel(local_peer, peers, self._on_applied, maker.pause_s)
@@ -60,6 +62,16 @@ class Membership:
         self._route_reports.request(now)
         self.rejections.topology_changed(now)
         self._maker.refresh(now)
+
+    def shortcut_changed(self, remote: PeerName, now: float) -> None:
+        """Handle a new or established connection of ours that only shortens routes."""
+        if self._local_peer.name in self._peers[remote].established:
+            self.topology_changed(now)
+        else:  # frames take only connections that both ends list
+            self._routes.invalidate()
+            self.rejections.topology_changed(now)
+            self._maker.refresh(now)
+        self.updates.announce_later(now)
 
     def check_short_ids(self, names: Iterable[PeerName], now: float) -> None:
         if self._local_peer.resolve_short_id_conflict(names):

@@ -118,6 +118,10 @@ class MeshNode:
         peer = self._peers.get(name)
         return 0 if peer is None else peer.uid
 
+    def count_peers(self) -> int:
+        """The size of the mesh, including this host."""
+        return len(self._peers)
+
     def map_uids(self) -> dict[PeerName, int]:
         """The UIDs of all peers that have been described."""
         return {peer.name: peer.uid for peer in self._peers if peer.uid}
@@ -126,6 +130,11 @@ class MeshNode:
     def topology_changes(self) -> int:
         """A counter that changes whenever any peer's description does."""
         return self._peers.changes
+
+    @property
+    def uid_changes(self) -> int:
+        """A counter that changes whenever a peer joins, restarts or is forgotten."""
+        return self._peers.uid_changes
 
     # Connections
 
@@ -232,10 +241,10 @@ class MeshNode:
         self._local_peer.add(candidate)
         if candidate.outbound:
             self._schedule.connected(candidate.address, candidate.remote, now)
-        self._membership.topology_changed(now)
         if candidate.is_shortcut:
-            self._membership.updates.announce_later(now)
+            self._membership.shortcut_changed(candidate.remote, now)
         else:
+            self._membership.topology_changed(now)
             self._membership.updates.announce(() if is_reached else {candidate.remote}, now)
         if needs_state:
             # A peer that gossip already reaches gets topology updates anyway. Sending the whole topology on
@@ -248,10 +257,10 @@ class MeshNode:
         connection = self._local_peer.connection(conn_id)
         if connection is not None and not connection.established:
             self._local_peer.establish(connection)
-            self._membership.topology_changed(now)
             if connection.is_shortcut:
-                self._membership.updates.announce_later(now)
+                self._membership.shortcut_changed(connection.remote, now)
             else:
+                self._membership.topology_changed(now)
                 self._membership.updates.announce((), now)
         self._do_due_work(now)
 

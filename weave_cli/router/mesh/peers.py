@@ -80,6 +80,8 @@ class PeerTable:
         self._peers = {local_peer.name: local_peer}
         #: Change counter: anything computed from the table is valid while it stays the same.
         self.changes = 0
+        #: The same for the names and UIDs alone, which most updates leave as they are.
+        self.uid_changes = 0
 
     def __contains__(self, name: object) -> bool:
         return name in self._peers
@@ -102,8 +104,11 @@ class PeerTable:
 
     def put(self, peer: Peer) -> None:
         """Add or replace an entry regardless of version: the local peer, or a new neighbour."""
+        known = self._peers.get(peer.name)
         self._peers[peer.name] = peer
         self.changes += 1
+        if known is None or known.uid != peer.uid:
+            self.uid_changes += 1
 
     def apply(self, update: Sequence[Peer]) -> UpdateResult:
         """Apply a decoded update.
@@ -126,13 +131,11 @@ class PeerTable:
             elif self._is_newer(peer):
                 known = self._peers.get(peer.name, peer)
                 has_only_shortcuts &= known.uid in (0, peer.uid) and known.linked <= peer.linked
-                self._peers[peer.name] = peer
-                self.changes += 1
+                self.put(peer)
                 improved.add(peer.name)
         for name in mentioned - self._peers.keys():
             # Placeholder until the peer's own description arrives.
-            self._peers[name] = Peer(name=name)
-            self.changes += 1
+            self.put(Peer(name=name))
         return UpdateResult(
             received=frozenset(peer.name for peer in update),
             improved=frozenset(improved),
@@ -174,6 +177,7 @@ class PeerTable:
         for peer in lost:
             del self._peers[peer.name]
             self.changes += 1
+            self.uid_changes += 1
         return lost
 
     def unused_short_ids(self) -> list[int]:

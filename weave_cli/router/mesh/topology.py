@@ -46,6 +46,9 @@ _MAX_GAPS: Final = 12
 _PEERS_PER_STEP: Final = 32
 _ROUND_GAP_S: Final = 3.0
 _MAX_STEPS: Final = 6
+#: In such a mesh, a peer with addresses left to try expects further shortcuts, and stretches its interval by
+#: up to this factor.
+_MAX_STRETCH: Final = 5
 #: When a host fails, each of its neighbours notifies all of its own. With this many neighbours or more,
 #: losses are batched, as hosts often fail together, and rounds are further apart. Times are per neighbour.
 _MANY_NEIGHBOURS: Final = 32
@@ -158,7 +161,9 @@ class TopologyUpdates:
         channels: Channels,
         rng: random.Random,
         dial_pause_s: Callable[[], float],
+        count_untried: Callable[[], int],
     ) -> None:
+        self._count_untried = count_untried
         self._dial_pause_s = dial_pause_s
         self._local_peer = local_peer
         self._us = local_peer.name
@@ -209,10 +214,11 @@ class TopologyUpdates:
     def _request(self, debouncer: Debouncer, now: float) -> None:
         steps = min(len(self._peers) // _PEERS_PER_STEP, _MAX_STEPS)
         pause_s = self._dial_pause_s()
+        gap_s = self._gap_s * min(1 + steps * self._count_untried(), _MAX_STRETCH)
         debouncer.request(
             now,
-            quiet_s=max(self._gap_s, _QUIET_PAUSES * pause_s),
-            max_wait_s=max(_MAX_GAPS * self._gap_s, _MAX_PAUSES * pause_s),
+            quiet_s=max(gap_s, _QUIET_PAUSES * pause_s),
+            max_wait_s=max(_MAX_GAPS * gap_s, _MAX_PAUSES * pause_s),
             gap_s=_ROUND_GAP_S * steps**2,
         )
 

@@ -96,7 +96,7 @@ def decode_peers(data: bytes) -> list[Peer]:
         summary = data[summary_at:links_after]
         if links_at > links_after:
             # Definitions between the two values do not apply to the first one.
-            GobDecoder(definitions + summary).decode(_SUMMARY)
+            _decoder_for(definitions).with_data(summary).decode(_SUMMARY)
             definitions += data[links_after:links_at]
         key = (definitions, summary + data[links_at:end])
         if (peer := _DECODED.get(key)) is None:

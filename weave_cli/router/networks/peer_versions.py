@@ -23,6 +23,8 @@ Ask = Callable[
 
 #: Time for a new peer's report to arrive.
 _DELAY_S: Final = 2.0
+#: It takes longer while many hosts join, and asking each of them would slow that down further.
+_DELAY_PER_HOST_S: Final = 0.5
 #: Go routers never respond.
 _MAX_ATTEMPTS: Final = 3
 
@@ -67,6 +69,7 @@ class PeerVersions:
         while True:
             await self._wake.wait()
             await asyncio.sleep(_DELAY_S)
+            await asyncio.sleep(_DELAY_PER_HOST_S * self._node.count_peers() - _DELAY_S)
             self._wake.clear()
             await self._check()
 

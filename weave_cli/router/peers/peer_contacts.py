@@ -32,7 +32,8 @@ _SILENCE_LIFETIME_S: Final = 3600.0
 #: A larger change of the system time is a step, not a gradual adjustment.
 _CLOCK_STEP_S: Final = 2.0
 #: While a mesh forms, new contacts are written in batches, because each write waits for the disk.
-_SAVE_GAP_PER_HOST_S: Final = 0.05
+_SAVE_GAP_PER_PAIR_S: Final = 0.02
+_MAX_SAVE_GAP_S: Final = 60.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -123,7 +124,7 @@ class PeerContacts:
         if (contact.nickname, contact.address) != (nickname, ip):
             contact.nickname = nickname
             contact.address = ip
-            self._saves.gap_s = _SAVE_GAP_PER_HOST_S * len(self._contacts)
+            self._saves.gap_s = min(_SAVE_GAP_PER_PAIR_S * len(self._contacts) ** 2 / 2, _MAX_SAVE_GAP_S)
             self._saves.request(self.clock())
             self.on_wake(self.clock())
 

@@ -18,7 +18,7 @@ from weave_cli.router.peers.nat import NatDetector
 log = logging.getLogger(__name__)
 
 #: A review reads all connections of all peers.
-_GAP_PER_PAIR_S: Final = 0.001
+_GAP_PER_PAIR_S: Final = 0.003
 #: After `weave reset --keep-config` an inviter comes back, and cannot dial hosts behind NAT.
 _RETURN_S: Final = 3600.0
 

@@ -24,7 +24,8 @@ class Host:
         self.now = 0
         self.uids = {US: US}
         self.node = Mock(
-            local_peer=SimpleNamespace(name=US, uid=US),
+            local_peer=SimpleNamespace(name=US, uid=US, version=1, established=set()),
+            count_peers=self.uids.__len__,
             frame_routes={},
             map_uids=lambda: self.uids,
             uid_of=self.uids.get,
@@ -37,10 +38,11 @@ class Host:
         self.allocator = Mock(
             ring=Ring(_WHOLE), has_lost_data=False, is_electing=False, blocked_reason=lambda: None
         )
+        self.store = Mock(find_text=lambda _: stored)
         self.founding = Founding(
             self.node,
             self.allocator,
-            Mock(find_text=lambda _: stored),
+            self.store,
             setup=IpamInit(**setup),
             is_ephemeral=is_ephemeral,
             list_targets=lambda: targets,
@@ -139,3 +141,25 @@ def test_the_second_voter_takes_a_share_only_from_a_sole_founder(owners, request
     for _ in range(2):
         host.founding.settle(host.now)
     assert host.allocator.request_share.call_count == requests
+
+
+def test_a_new_connection_stores_its_voter_at_once_but_only_a_new_peer_causes_gossip():
+    host = Host(targets=["unconnected"])
+    host.node.configure_mock(topology_changes=1, uid_changes=1, unconnected_targets=lambda: ["unconnected"])
+    host.founding.settle(host.now)
+    host.uids[SECOND] = SECOND
+    host.founding.on_gossip(Announcements(_WHOLE, {SECOND: 0}).encode(0), host.now)
+    host.wait()
+    host.founding.channel.reset_mock()
+
+    host.node.topology_changes = host.node.local_peer.version = 2
+    host.node.local_peer.established = {SECOND}
+    host.founding.settle(host.now)
+    host.store.save_text.assert_called_with("known_voters", str(SECOND))
+    host.wait()
+    host.founding.channel.gossip.assert_not_called()
+
+    host.node.topology_changes = host.node.uid_changes = 3
+    host.founding.settle(host.now)
+    host.wait()
+    host.founding.channel.gossip.assert_called_once()

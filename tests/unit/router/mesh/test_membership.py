@@ -21,7 +21,7 @@ from tests.unit.router.mesh.node_driver import (
 )
 from weave_cli.base.connection_failures import Failure
 from weave_cli.base.names import PeerName
-from weave_cli.router.mesh.events import Dial
+from weave_cli.router.mesh.events import Dial, RoutesChanged
 from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.mesh.peers import Peer
 from weave_cli.router.mesh.topology import topology_features
@@ -197,6 +197,51 @@ def test_large_mesh_announces_shortcuts_rarely_and_losses_immediately() -> None:
     add_with_connections(node, 6, 4, 124)
     node.on_wake(130)
     assert 6 in sent_topology(node, 2, 130)[US].linked, "a restarted host is announced promptly"
+
+
+@pytest.mark.parametrize("is_listed", [False, True])
+def test_our_shortcut_changes_routes_only_if_the_remote_lists_it(is_listed: bool) -> None:
+    node = well_connected_node()
+    node.receive(1, Tag.GOSSIP, topology_message(1, make_peer(5, 1, *[US] * is_listed)), 6)
+    node.on_wake(8)
+    events(node)
+    add_with_connections(node, 5, 4, 10)
+    node.connection_established(5, 11)
+    assert (RoutesChanged() in events(node)) is is_listed
+    assert (node.frame_routes.get(5) == 5) is is_listed
+
+
+@pytest.mark.parametrize("has_failed", [False, True])
+def test_large_mesh_announces_shortcuts_later_while_addresses_are_untried(has_failed: bool) -> None:
+    node = well_connected_node(discovery=True)
+    node.receive(1, Tag.GOSSIP, topology_message(1, make_peer(1, *range(2, 41), version=99)), 5)
+    for step in range(50, 500):
+        node.on_wake(step / 10)
+        for event in events(node):
+            if isinstance(event, Dial) and has_failed:
+                node.dial_failed(event.address, Failure("timeout"), step / 10)
+    node.send_pending(2, 50)
+    add_with_connections(node, 5, 4, 50)
+    node.on_wake(52)
+    assert (US in sent_topology(node, 2, 52)) is has_failed
+    node.on_wake(56)
+    assert (US in sent_topology(node, 2, 56)) is not has_failed
+
+
+@pytest.mark.parametrize(("joins", "first_dial"), [(0, 6), (8, 16), (60, 35)])
+def test_discovered_addresses_wait_until_a_mass_join_has_ended(joins: int, first_dial: int) -> None:
+    node = new_node(discovery=True)
+    add(node, 1, 1, established=True)
+    for second in range(5, 40):
+        # Without joins, the mesh is too small to wait for.
+        last = 30 + min(second - 5, joins) if joins else 20
+        hub = make_peer(1, *range(2, last), version=second)
+        others = [make_peer(name, 1) for name in range(2, last) if name != US]
+        node.receive(1, Tag.GOSSIP, topology_message(1, hub, *others), second)
+        node.on_wake(second + 0.5)
+        if any(isinstance(event, Dial) for event in events(node)):
+            break
+    assert second == pytest.approx(first_dial, abs=1)
 
 
 def test_with_many_neighbours_lost_connections_are_announced_together() -> None:

@@ -2,6 +2,7 @@ from __future__ import annotations
 
 import random
 from dataclasses import replace
+from functools import partial
 
 from hypothesis import given
 from hypothesis import strategies as st
@@ -111,3 +112,25 @@ def test_updates_never_change_our_own_entry(version: int, uid: int) -> None:
     assert table[US] == OURSELVES
     is_old_self = uid != OURSELVES.uid and OURSELVES.version <= version < MAX_VERSION
     assert applied.stale_self == (version if is_old_self else None)
+
+
+@given(UPDATES)
+def test_uid_changes_counts_exactly_the_changes_of_names_and_uids(updates: list[list[Peer]]) -> None:
+    table = PeerTable(OURSELVES)
+    links = make_peer(US, 1, 1).links
+    steps = [partial(table.apply, update) for update in updates]
+    steps += [partial(table.put, replace(OURSELVES, links=links[:count])) for count in (2, 0)]
+    for step in (*steps, table.collect):
+        before, count = {peer.name: peer.uid for peer in table}, table.uid_changes
+        step()
+        if before != {peer.name: peer.uid for peer in table}:
+            assert table.uid_changes != count
+        elif step not in steps[: len(updates)]:  # an update may change a UID and change it back
+            assert table.uid_changes == count
+
+
+def test_a_new_version_of_a_peer_is_no_change_of_uids() -> None:
+    table = table_of([replace(make_peer(1, 1, 1), links=())])
+    count = table.uid_changes
+    assert table.apply([replace(make_peer(1, 2, 1), links=())]).improved
+    assert table.uid_changes == count

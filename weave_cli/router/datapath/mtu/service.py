@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 from collections.abc import Callable, Collection
 from typing import Final
 
@@ -30,7 +31,10 @@ _INTERVAL_S: Final = 20.0
 #: After a change, the topology and ICMP errors may follow within this time.
 _SOON_S: Final = 2.0
 #: The minimum time between two updates, for each host: an update takes longer in a larger mesh.
-_PAUSE_PER_HOST_S: Final = 0.01
+_PAUSE_PER_HOST_S: Final = 0.025
+#: While a large mesh forms, updates in quick succession read only the routes to new neighbours.
+_ROUTES_LIFETIME_PER_PAIR_S: Final = 0.01
+_MAX_ROUTES_LIFETIME_S: Final = 15.0
 
 
 class MtuService:
@@ -52,6 +56,9 @@ class MtuService:
         self._agreement = MtuAgreement(context.options.mtu, decode_limits(self._stored or "{}"))
         self._expects_ipv6 = expects_ipv6
         self._uplink = 0
+        #: By connection ID; None without a route.
+        self._route_mtus: dict[int, int | None] = {}
+        self._routes_read_at = float("-inf")
         self._seen: Observation | None = None
         #: The largest MTU of running containers, or more; None if it must be read.
         self._container_mtu: int | None = None
@@ -73,7 +80,7 @@ class MtuService:
                 await self._update()
             except (HostError, OSError) as error:  # the data path's repair loops try again
                 log.error("cannot change the MTU: %s", error)
-            await asyncio.sleep(_PAUSE_PER_HOST_S * len(self._context.node.peers()))
+            await asyncio.sleep(_PAUSE_PER_HOST_S * self._context.node.count_peers())
             is_unsettled = has_changed or self._agreement.is_rising
             delay_s = _SOON_S if is_unsettled else time_to_tick(_INTERVAL_S)
             has_changed = await wait_for_event(self._changed, delay_s)
@@ -145,15 +152,22 @@ class MtuService:
 
     def _measure_paths(self) -> dict[PeerName, int]:
         connections = self._datapath.connections
+        neighbours = connections.list_neighbours()
+        now = self._context.clock()
+        lifetime_s = min(_ROUTES_LIFETIME_PER_PAIR_S * math.comb(len(neighbours), 2), _MAX_ROUTES_LIFETIME_S)
+        if self._agreement.is_rising or now >= self._routes_read_at + lifetime_s:
+            self._route_mtus.clear()
+            self._routes_read_at = now
         paths = {}
-        for neighbour in connections.list_neighbours():
-            route_mtu = read_route_mtu(
-                neighbour.address,
-                neighbour.udp_port,
-                source=connections.vxlan.source or None,
-                probes=self._agreement.is_rising,
-            )
-            if route_mtu is not None:
+        for neighbour in neighbours:
+            if neighbour.conn_id not in self._route_mtus:
+                self._route_mtus[neighbour.conn_id] = read_route_mtu(
+                    neighbour.address,
+                    neighbour.udp_port,
+                    source=connections.vxlan.source or None,
+                    probes=self._agreement.is_rising,
+                )
+            if (route_mtu := self._route_mtus[neighbour.conn_id]) is not None:
                 extra = IPV6_OVERHEAD if is_ipv6(neighbour.address) else 0
                 paths[neighbour.name] = self._datapath.upkeep.subtract_headers(route_mtu) - extra
         return paths

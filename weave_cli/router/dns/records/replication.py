@@ -46,7 +46,7 @@ class Topology(Protocol):
     """The routers in the mesh; implemented by MeshNode."""
 
     @property
-    def topology_changes(self) -> int: ...
+    def uid_changes(self) -> int: ...
     def uid_of(self, name: PeerName) -> int: ...
     def map_uids(self) -> Mapping[PeerName, int]: ...
 
@@ -240,7 +240,7 @@ class RecordReplicator(Gossiper):
     def next_wake(self) -> float | None:
         """When to call on_wake; None if nothing is due. Ask again after each change of the topology."""
         times = [expiry.at for expiry in self._expiries.values()]
-        if self._topology.topology_changes != self._seen_changes:
+        if self._topology.uid_changes != self._seen_changes:
             times.append(self._step_at)
         elif self._requests:
             times.append(max(self._step_at, min(request.at for request in self._requests.values())))
@@ -250,7 +250,7 @@ class RecordReplicator(Gossiper):
 
     def on_wake(self, now: float) -> None:
         if now >= self._step_at:
-            has_changed = self._topology.topology_changes != self._seen_changes
+            has_changed = self._topology.uid_changes != self._seen_changes
             if has_changed:
                 self._follow_topology(now)
             if self._send_requests(now) or has_changed:
@@ -266,7 +266,7 @@ class RecordReplicator(Gossiper):
 
     def _follow_topology(self, now: float) -> None:
         """Retire the records of routers that are gone, and request those of new ones."""
-        self._seen_changes = self._topology.topology_changes
+        self._seen_changes = self._topology.uid_changes
         previous = self._uids
         self._uids = self._topology.map_uids()
         for origin, stamp in list(self._stamps.items()):
@@ -280,12 +280,15 @@ class RecordReplicator(Gossiper):
     def _send_requests(self, now: float) -> bool:
         """Send a batch of the due requests; False if there are none."""
         due = list(islice((item for item in self._requests.items() if item[1].at <= now), _REQUESTS_PER_STEP))
+        # Many requests probably go through one relay, which early retries would slow down further.
+        stretch = 1 + len(self._requests) // _REQUESTS_PER_STEP
         for origin, (_, attempts) in due:
             self.channel.unicast(origin, RecordRequest(self._stamps.get(origin, Stamp(0, 0))).encode())
             # Reinserted at the end, so that hosts that never respond do not delay the others.
             del self._requests[origin]
             if attempts < len(_RETRY_DELAYS_S):
-                self._requests[origin] = _PendingRequest(now + _RETRY_DELAYS_S[attempts], attempts + 1)
+                delay_s = stretch * _RETRY_DELAYS_S[attempts]
+                self._requests[origin] = _PendingRequest(now + delay_s, attempts + 1)
         return bool(due)
 
 

@@ -124,3 +124,13 @@ def test_snapshot_is_served_after_a_restart_until_confirmed_or_expired(tmp_path:
     store.commit()
     assert take_record_snapshot(store, 3600) == []
     store.close()
+
+
+@pytest.mark.parametrize(("peers", "requests"), [(1, 3), (80, 80)])
+def test_requests_to_many_hosts_are_repeated_later(peers: int, requests: int) -> None:
+    host = Host()
+    host.records = RecordReplicator(US, FakeTopology({PeerName(name): name for name in range(1, peers + 2)}))
+    host.records.channel = host
+    for step in range(12):
+        host.records.on_wake(step / 8)
+    assert len(host.sent) == requests

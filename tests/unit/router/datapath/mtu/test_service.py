@@ -1,0 +1,45 @@
+"""Which routes an update of the MTU reads."""
+
+from types import SimpleNamespace
+from unittest.mock import Mock
+
+import pytest
+
+from weave_cli.router.datapath.mtu import service
+from weave_cli.router.datapath.mtu.service import MtuService
+
+
+class Host:
+    """A host whose neighbours are numbered; `routes` has the kernel's MTU for each."""
+
+    def __init__(self, count, monkeypatch):
+        self.now = 0
+        self.routes = dict.fromkeys(range(count), 1500)
+        self.read = Mock(side_effect=lambda address, port, **_: self.routes[port])
+        monkeypatch.setattr(service, "read_route_mtu", self.read)
+        context = Mock(clock=lambda: self.now, options=Mock(mtu=None), store=Mock(find_text=lambda _: None))
+        datapath = Mock(upkeep=Mock(subtract_headers=lambda mtu: mtu))
+        datapath.connections.list_neighbours = lambda: [
+            SimpleNamespace(conn_id=number, name=number, address="192.0.2.1", udp_port=number)
+            for number in self.routes
+        ]
+        self.measure = MtuService(context, datapath, expects_ipv6=False)._measure_paths
+
+
+def test_a_burst_of_connections_reads_each_new_route_once(monkeypatch):
+    host = Host(60, monkeypatch)
+    for number in range(60, 80):
+        host.now += 0.5
+        host.routes[number] = 1400 + number
+        del host.routes[number - 60]
+        assert host.measure() == host.routes
+    assert host.read.call_count == 79
+
+
+@pytest.mark.parametrize(("count", "delay_s"), [(1, 0), (5, 0.1), (500, 15)])
+def test_a_changed_route_is_seen_before_the_next_regular_update(count, delay_s, monkeypatch):
+    host = Host(count, monkeypatch)
+    host.measure()
+    host.routes[0] = 1400
+    host.now = delay_s
+    assert host.measure() == host.routes
