@@ -192,12 +192,10 @@ def test_ipv6_networks_keep_their_minimum_in_a_tunnel(two_hosts):
 def test_the_commands_of_the_vpn_guide(two_hosts):
     first, second = two_hosts
     named = {host.name: host for host in two_hosts}
-    *joining, restricting = re.findall(r"^(host\d)\$ (.*)", _GUIDE.read_text(), re.MULTILINE)
+    inviting, restricting = re.findall(r"^(host\d)\$ (.*)", _GUIDE.read_text(), re.MULTILINE)
     with _tunnel(first, second):
-        token = ""
-        for name, command in joining:
-            output = named[name].run(command.replace("weave1_...", token), timeout=_LIMIT_S)
-            token = "".join(re.findall(r"weave1_\w+", output))
+        first.run("weave launch --encrypt", timeout=_LIMIT_S)
+        second.run(named[inviting[0]].run(inviting[1]), timeout=_LIMIT_S)
         _wait_for_mesh(two_hosts, 1170, "sleeve")
         assert "the hosts use an MTU of 1170 instead of 1390, for host2" in first.sh("weave doctor -v").stdout
         ends = [_start(host, "web", "weave") for host in two_hosts]
