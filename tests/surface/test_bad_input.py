@@ -89,7 +89,7 @@ _INVALID = {
     "launch --port 65535": ("Invalid value for '--port'", "usage"),
     "launch --bogus": ("No such option", "usage"),
     "launch --min-protocol-version=3": ("Invalid value for '--min-protocol-version'", "usage"),
-    "launch-router --no-multicast-route": ("No such option '--no-multicast-route'", "usage"),
+    "launch-router --no-multicast-route": ("No such option…--no-multicast-route", "usage"),
     "launch-plugin --nickname=x": ("No such option", "usage"),
     "launch --conn-limit=-1": ("Invalid value for '--conn-limit'", "usage"),
     "launch --log-level=loud": ("Invalid value for '--log-level': 'loud' is not one of", "usage"),
