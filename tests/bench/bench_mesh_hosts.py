@@ -4,7 +4,7 @@
 
 The pace of dialling is the router's own code; it reacts to how long introductions take. The rest of a router
 is a queue of CPU work, with the cost per connection that `bench_mesh` measured. Complete router cores
-(`bench_mesh_simulated`) are too slow for 500 hosts.
+(`bench_mesh_simulated`) are too slow for 200 hosts.
 
 Time runs from when all hosts know each other until the last pair is connected. The line for shared cores can
 be compared with `bench_mesh`, which also waits until every router knows of every connection.
@@ -25,7 +25,7 @@ from weave_cli.router.mesh.dial_pace import DialPace
 from weave_cli.router.mesh.dial_schedule import DEFERRAL_S
 
 #: By mesh size, the CPU time of both ends for each connection, including gossip and heartbeats meanwhile.
-_MEASURED_S: Final = {20: 0.040, 50: 0.043, 100: 0.097}
+_MEASURED_S: Final = {20: 0.060, 50: 0.057, 100: 0.126}
 #: The part of that which each end spends before the introduction is complete: all of it in a small mesh.
 _INTRODUCTION_S: Final = _MEASURED_S[20] / 2
 _ROUND_TRIP_S: Final = 0.001
@@ -143,7 +143,7 @@ def measure(count: int, cores_each: float) -> Figures:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("hosts", type=int, nargs="*", default=(50, 100, 200, 500), help="sizes of the meshes")
+    parser.add_argument("hosts", type=int, nargs="*", default=(50, 100, 200), help="sizes of the meshes")
     parser.add_argument("--cores", type=float, default=1, help="share of a core that each router gets")
     options = parser.parse_args()
     print(render_growth("hosts", {str(count): measure(count, options.cores) for count in options.hosts}))
