@@ -68,7 +68,7 @@ class PeerVersions:
     async def _run(self) -> None:
         while True:
             await self._wake.wait()
-            await asyncio.sleep(_DELAY_S)
+            await asyncio.sleep(_DELAY_S)  # first, because a host that has just joined knows few peers
             await asyncio.sleep(_DELAY_PER_HOST_S * self._node.count_peers() - _DELAY_S)
             self._wake.clear()
             await self._check()
