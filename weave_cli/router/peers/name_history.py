@@ -7,14 +7,18 @@ copy.
 from __future__ import annotations
 
 import json
+import logging
 import random
 from collections.abc import Sequence
 from typing import Final
 
+from weave_cli.base.json_values import Json, JsonError
 from weave_cli.base.names import PeerName, format_peer_name, parse_peer_name
 from weave_cli.host.system.identity import derive_peer_name
 from weave_cli.net.addresses import is_ipv6
 from weave_cli.router.store.database import Store
+
+log = logging.getLogger(__name__)
 
 _KEY: Final = "name_history"
 _REPLACED_KEY: Final = "replaced_name"
@@ -32,10 +36,8 @@ class NameHistory:
         addresses: the host's current external addresses; empty while its network is not up.
         """
         self._store = store
-        saved = json.loads(store.find_text(_KEY) or "{}")
-        self.since: int = saved.get("since", int(now))
-        self.former: tuple[str, ...] = tuple(saved.get("former", ()))
-        previous = self._addresses = saved.get("addresses", [])
+        self.since, self.former, previous = _decode(store.find_text(_KEY) or "{}", int(now))
+        self._addresses = previous
         # IPv6 is often up before DHCP has finished.
         if previous and (not addresses or (is_ipv6(addresses[0]) and not is_ipv6(previous[0]))):
             return
@@ -47,7 +49,7 @@ class NameHistory:
         if self.former and not known.issuperset(addresses):
             # Must increase even if the clock is behind.
             self.since = max(int(now), self.since + 1)
-        self._addresses = list(addresses)
+        self._addresses = tuple(addresses)
         self._save()
 
     def forget_former(self) -> None:
@@ -59,6 +61,17 @@ class NameHistory:
     def _save(self) -> None:
         saved = {"since": self.since, "former": self.former, "addresses": self._addresses}
         self._store.save_text(_KEY, json.dumps(saved))
+
+
+def _decode(text: str, now: int) -> tuple[int, tuple[str, ...], tuple[str, ...]]:
+    """Return the time, the former addresses and the last ones. An unreadable history starts again now."""
+    try:
+        saved = Json.parse(text)
+        since = saved.get("since", now).integer()
+        return since, saved.get("former", []).texts(), saved.get("addresses", []).texts()
+    except JsonError as error:
+        log.warning("discarding the unreadable history of this host's peer name: %s", error)
+        return now, (), ()
 
 
 def replace_name(store: Store, name: PeerName, rng: random.Random) -> None:

@@ -7,13 +7,16 @@ not appear to be gone for good.
 from __future__ import annotations
 
 import json
+import logging
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
 from weave_cli.base.clock import ToUnix, same_time
 from weave_cli.base.connection_failures import Failure
+from weave_cli.base.errors import UsageError
 from weave_cli.base.escaping import escape_line
+from weave_cli.base.json_values import Json, JsonError
 from weave_cli.base.names import PeerName, format_peer_name, parse_peer_name
 from weave_cli.router.mesh.failure_detector import SILENCE_LIMIT_S
 from weave_cli.router.mesh.rate_limit import RateLimiter
@@ -21,6 +24,8 @@ from weave_cli.router.mesh.rejections import Rejection
 from weave_cli.router.store.database import Store
 from weave_cli.router_api.report.connections import format_failure
 from weave_cli.router_api.report.reports import RefusedHost, SilentPeer
+
+log = logging.getLogger(__name__)
 
 _KEY: Final = "peer_contacts"
 #: Refused hosts retry about once a minute.
@@ -104,8 +109,7 @@ class PeerContacts:
 
     def restore(self) -> None:
         """Load the stored contacts. Call this at startup, before any peer is connected."""
-        for name, (nickname, address, since) in json.loads(self.store.find_text(_KEY) or "{}").items():
-            self._contacts[parse_peer_name(name)] = _Contact(nickname, address, since)
+        self._contacts = _decode_contacts(self.store.find_text(_KEY) or "{}")
         self.forgotten({*self._contacts, *self.owners()})
 
     def nicknames(self) -> dict[PeerName, str]:
@@ -277,3 +281,18 @@ class PeerContacts:
             for name, contact in self._contacts.items()
         }
         self.store.save_text(_KEY, json.dumps(contacts))
+
+
+def _decode_contacts(text: str) -> dict[PeerName, _Contact]:
+    """Decode the stored contacts. Unreadable data is discarded, because the router must start anyway."""
+    contacts = {}
+    try:
+        for name, row in Json.parse(text).table().items():
+            nickname, address, since = row.row(3)
+            contacts[parse_peer_name(name)] = _Contact(
+                nickname.text(), address.text(), None if since.is_null else since.number()
+            )
+    except (JsonError, UsageError) as error:
+        log.warning("discarding unreadable addresses of other hosts: %s", error)
+        return {}
+    return contacts

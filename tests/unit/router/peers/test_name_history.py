@@ -4,6 +4,8 @@ import random
 from collections.abc import Sequence
 from pathlib import Path
 
+import pytest
+
 from weave_cli.base.names import PeerName
 from weave_cli.router.peers.name_history import (
     NameHistory,
@@ -62,3 +64,12 @@ def test_replaced_name_stays_replaced(tmp_path: Path) -> None:
     assert find_replacement(store, NAME) == find_replacement(store, new) not in (NAME, new)
     assert joins_existing_mesh(store)
     store.close()
+
+
+@pytest.mark.parametrize("text", ['{"since": 1', "[]", '{"since": "1"}', '{"addresses": [1]}'])
+def test_unreadable_history_starts_again(tmp_path: Path, text: str) -> None:
+    store = Store(tmp_path / "weave.db")
+    store.save_text("name_history", text)
+    store.close()
+    assert start(tmp_path, ["10.0.0.1"], 100.0) == (100, ())
+    assert start(tmp_path, ["10.0.0.1"], 200.0) == (100, ())

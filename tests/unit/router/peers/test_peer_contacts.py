@@ -139,3 +139,15 @@ def test_silent_host_is_listed_until_it_is_back_or_removed(mesh: Mesh) -> None:
     mesh.owners.clear()
     mesh.connect(HOST3, "10.0.0.3")
     assert mesh.contacts.list_silent() == []
+
+
+@pytest.mark.parametrize(
+    "text", ["{", "[]", '{"x": ["", "", null]}', '{"::2": ["", ""]}', '{"::2": ["", "", "yesterday"]}']
+)
+def test_owner_is_still_reported_if_the_stored_contacts_are_unreadable(tmp_path: Path, text: str) -> None:
+    store = Store(tmp_path / "weave.db")
+    store.save_text("peer_contacts", text)
+    store.close()
+    assert Mesh(tmp_path / "weave.db").contacts.unreachable() == [
+        UnreachablePeer(name=HOST2, nickname="", address="", seconds=0, failure=None)
+    ]

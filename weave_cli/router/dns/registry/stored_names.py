@@ -15,6 +15,7 @@ from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from weave_cli.base.errors import UsageError
+from weave_cli.base.json_values import Json, JsonError
 from weave_cli.base.names import EXPOSE_OWNER, EXTERN_OWNER, PeerName
 from weave_cli.host.system.identity import read_boot_id
 from weave_cli.net.addresses import Cidr, parse_any_cidr
@@ -163,15 +164,23 @@ def take_name_snapshot(store: Store, now: float) -> list[Identity] | None:
         return []
     if text == _RUNNING:
         return None
-    saved = json.loads(text)
-    if not 0 <= now - saved["time"] <= MAX_SNAPSHOT_AGE_S:
+    try:
+        return _decode_snapshot(Json.parse(text), now)
+    except JsonError as error:
+        log.warning("discarding unreadable names of the previous run: %s", error)
+        return None
+
+
+def _decode_snapshot(saved: Json, now: float) -> list[Identity] | None:
+    if not 0 <= now - saved["time"].number() <= MAX_SNAPSHOT_AGE_S:
         return []
     # After a reboot the containers have other addresses.
-    if saved["boot"] != read_boot_id():
+    if saved["boot"].raw != read_boot_id():
         return None
+    rows = (row.row(4) for row in saved["names"].elements())
     return [
-        (container, PeerName(origin), address, hostname)
-        for container, origin, address, hostname in saved["names"]
+        (container.text(), PeerName(origin.integer()), address.integer(), hostname.text())
+        for container, origin, address, hostname in rows
     ]
 
 

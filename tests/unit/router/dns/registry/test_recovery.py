@@ -92,6 +92,17 @@ def test_snapshot_survives_a_restart_and_expires(tmp_path: Path) -> None:
     store.close()
 
 
+@pytest.mark.parametrize(("good", "bad"), [("{", ""), ('"time"', '"tine"'), ("[[", "[[0, ")])
+def test_unreadable_snapshot_counts_as_lost(tmp_path: Path, good: str, bad: str) -> None:
+    store = Store(tmp_path / "weave.db")
+    save_name_snapshot(store, [entry("a")], NOW)
+    store.commit()
+    store.save_text("former name entries", store.find_text("former name entries").replace(good, bad))
+    store.commit()
+    assert take_name_snapshot(store, NOW) is None
+    store.close()
+
+
 @pytest.mark.parametrize("tcp", [False, True])
 def test_query_waits_for_its_name(tcp: bool, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(upstream, "_NAMES_WAIT_S", 0.6)
