@@ -39,8 +39,8 @@ def expose() -> None:
     Gives the host an address on the network, and prints it. Addresses and names persist across reboots until
     'weave hide'. Repeat the command to add more names.
 
-    With --network, the host reaches that network's containers as NAME.NETWORK.weave.local. The network
-    stays closed to other networks, containers and machines.
+    With --network, the host reaches that network's containers as NAME.NETWORK.weave.local. Other
+    machines get in only if you list them with --allow-from.
 
     Without --network, it is the network 'weave', and ADDRESS is the same as for 'weave attach'. The host then
     routes for those subnets: their containers reach the outside through it, and any machine that sends

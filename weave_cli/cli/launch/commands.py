@@ -41,9 +41,9 @@ def launch() -> None:
     --wait times out; the daemons keep running and keep trying.
 
     The options are stored until 'weave reset'. After 'weave stop', use 'weave launch --resume' to start with
-    them again. Without --resume they are dropped with a warning, unless the host was launched with --encrypt
-    or --join. If you repeat one of those two without --resume, repeat --trusted-subnets too, or all traffic
-    is encrypted again.
+    them again. A host that was launched with --encrypt or --join also keeps them without --resume; any other
+    drops them with a warning. One exception: a second 'weave launch --encrypt' or --join drops
+    --trusted-subnets unless you give it again.
     """
 
 

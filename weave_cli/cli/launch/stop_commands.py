@@ -58,5 +58,8 @@ def reset() -> None:
     the plugin's networks, the bridge, interfaces and firewall rules. Refuses while a container, running or
     stopped, is attached to one of the plugin's networks, because it would permanently lose that network.
 
-    With --keep-config, the host stays in the mesh and hands nothing over, but forgets its addresses.
+    The image and the network docker_gwbridge remain.
+
+    Use --keep-config to start over without leaving the mesh: the host forgets the addresses that it has
+    allocated and hands none over, but keeps its options and secret for 'weave relaunch'.
     """
