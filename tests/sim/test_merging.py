@@ -140,6 +140,24 @@ def test_container_during_the_vote_gets_its_address_from_the_other_mesh(kind: Ki
     network.check_merged()
 
 
+@pytest.mark.parametrize("emptied", [1, 3])
+def test_meshes_that_were_long_apart_merge_within_a_minute_of_saying_so(emptied: int) -> None:
+    network = MergeNetwork(7, "pppp", discovery=False)
+    network.form((1, 2), (3, 4))
+    assert network.allocates(1) and network.allocates(3)
+    network.connect(2, 3)
+    network.run_for(349)
+    network.remove(emptied, *network.hosts[emptied].containers)
+    rejections = network.cores[2].node.rejections
+
+    def says_merging() -> bool:
+        return any(rejection.failure.is_merging for rejection in rejections.current(network.now).values())
+
+    assert network.run_until(says_merging, 200, 1)
+    assert network.run_until(lambda: 3 in network.stations[2].neighbours and network.count_rings() == 1, 60)
+    network.check_merged()
+
+
 def test_container_before_the_promise_ends_the_vote() -> None:
     network = form_pairs(used=(1,))
     network.connect(3, 1)

@@ -54,7 +54,8 @@ def test_hosts_connect_in_any_order(three_hosts: tuple[LabHost, LabHost, LabHost
     assert fix.startswith("weave reset"), fix
     one.run(f"docker rm -f db && {fix}", timeout=_LIMIT_S)
     two.run(f"docker rm -f web && {fix}", timeout=_LIMIT_S)
+    # Only host3 dials, and it may take two of its attempts to learn that the other mesh is empty.
     for host in three_hosts:
-        until(lambda host=host: _list_problems(host) == [], 120, f"doctor on {host.name} finds no problem")
+        until(lambda host=host: _list_problems(host) == [], 180, f"doctor on {host.name} finds no problem")
     assert _start(two, "web") not in kept
     wait_for_ping(two, "web", kept[0])

@@ -31,6 +31,8 @@ MAX_INTERVAL_S: Final = 60.0
 INTERVAL_GROWTH: Final = 1.5
 #: Maximum interval after a password failure, since an operator is probably changing the password.
 MAX_PASSWORD_INTERVAL_S: Final = 10.0
+#: Maximum interval while two meshes merge, since each step of that needs another attempt.
+MAX_MERGE_INTERVAL_S: Final = 10.0
 
 #: Head start of the preferred family if its attempt has failed; the "Connection Attempt Delay" of RFC 8305.
 FALLBACK_DELAY_S: Final = 0.25
@@ -359,6 +361,8 @@ class Targets:
         if target.given_up:
             target.next_try = None
             return
+        if failure.is_merging:
+            target.interval_s = min(target.interval_s, MAX_MERGE_INTERVAL_S)
         target.next_try = now + target.interval_s / 2 + self._rng.uniform(0, target.interval_s)
         if target.lost_at is None or now - target.lost_at > FAST_RETRY_S:
             longest_s = MAX_PASSWORD_INTERVAL_S if failure.code in PASSWORD_FAILURES else MAX_INTERVAL_S
