@@ -90,12 +90,11 @@ def test_an_address_that_another_host_reserved_and_released_is_free(
     assert [container.addresses for container in runner.seen[1].containers] == [{"10.32.0.1"}]
 
 
-#: Neither host knows the other's block for the subnet, so both can use the first address.
+#: Neither host knows the other's block for the subnet, so both can use the same address.
 _DEFINED_APART: Final = """
 host2! separate
-host1$ weave network create --subnet 10.48.1.0/28 wiki
-host1$ docker run -d --init --rm --name x1 --net wiki --ip 10.48.1.1 busybox sleep 1d
-host2$ weave network create --subnet 10.48.1.0/27 wiki
+host1$ weave network create --subnet 10.48.1.0/27 wiki
+host2$ weave network create --subnet 10.48.1.0/28 wiki
 host2$ docker run -d --init --rm --name x2 --net wiki busybox sleep 1d
 """
 
@@ -108,6 +107,10 @@ def test_a_duplicate_that_no_host_could_prevent_is_shown_and_fixed(
     runner.launch()
     for steps in parse_rounds(_DEFINED_APART):
         runner.run(steps)
+    # Which address host2 owns depends on how the hosts divided the range.
+    taken = address(three_hosts[1], "x2")
+    start = f"host1$ docker run -d --init --rm --name x1 --net wiki --ip {taken} busybox sleep 1d"
+    runner.run(*parse_rounds(start))
     assert "shared IP address" in {fault.rule for fault in find_faults(runner.seen)}
     runner.run(*parse_rounds("host2! heal"))
     assert "shared IP address" not in {fault.rule for fault in find_faults(runner.seen)}
