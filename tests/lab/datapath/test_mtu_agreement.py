@@ -201,6 +201,14 @@ def test_the_commands_of_the_vpn_guide(two_hosts):
         ends = [_start(host, "web", "weave") for host in two_hosts]
         named[restricting[0]].run(restricting[1], timeout=_LIMIT_S)
         assert first.run("ss -Hltn sport = :6783").split()[3::5] == ["100.64.0.1:6783"]
+        # host1 knows two addresses of host2. The later connection may replace the first, which pauses sleeve.
+        until(
+            lambda: all(
+                [each["State"] for each in connections(host)] == ["established"] for host in two_hosts
+            ),
+            _LIMIT_S,
+            "no further address is being dialled",
+        )
         _wait_for_mesh(two_hosts, 1170, "sleeve")
         check_sizes(*ends)
 
