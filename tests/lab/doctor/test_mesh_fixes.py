@@ -14,7 +14,7 @@ from tests.lab.copies import copy_disk
 from tests.lab.doctor.test_fixes import diagnose, find_fix
 from tests.lab.hosts import LabHost
 from tests.lab.matrix import on_engines
-from tests.lab.operations import address, report, start, wait_for_connections
+from tests.lab.operations import address, names, report, start, wait_for_connections
 from weave_cli.net.roles import HUB_OPTION
 from weave_cli.router_api.report.host_states import list_hosts
 
@@ -40,6 +40,8 @@ def test_restored_host_with_an_outdated_network(two_hosts: tuple[LabHost, LabHos
     create = "weave network create --subnet 10.48.0.0/24"
     second.run(f"weave launch --proxy=false && {create} shop", timeout=_LIMIT_S)
     taken = start(second, "web", "--net=shop --restart=always")
+    # The plugin learns from Docker's events whose address it is, just after the start.
+    until(lambda: names(second), 30, "the plugin knows the container")
     second.power_off()
     copy_disk(second.disk, tmp_path)
     second.boot()
