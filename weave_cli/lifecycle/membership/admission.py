@@ -106,11 +106,13 @@ def _wait(api: RouterClient, limit_s: float, *, retries: bool) -> _State:
     deadline = read_steady() + limit_s
     while (router := api.read_report()["Router"]).get("IsAdmitted", True):
         connections = router["Connections"]
-        if any(map(find_peer, connections)):
+        states = {entry["State"] for entry in connections}
+        is_late = read_steady() >= deadline
+        is_refused = any(find_failure(entry).code is FailureCode.NOT_ADMITTED for entry in connections)
+        # After a refusal, a pending connection proves nothing: another revoked host ends it moments later.
+        if any(map(find_peer, connections)) and ("established" in states or is_late or not is_refused):
             return _State.CONNECTED
-        has_failed = all(entry["State"] == "failed" for entry in connections)
-        if read_steady() >= deadline or (has_failed and not retries):
-            is_refused = any(find_failure(entry).code is FailureCode.NOT_ADMITTED for entry in connections)
+        if is_late or (states <= {"failed"} and not retries):
             return _State.REVOKED if is_refused else _State.ALONE
         time.sleep(_POLL_S)
     return _State.REVOKED

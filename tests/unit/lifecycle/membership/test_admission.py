@@ -1,0 +1,35 @@
+from __future__ import annotations
+
+from unittest.mock import Mock
+
+import pytest
+
+from weave_cli.base.connection_failures import FailureCode
+from weave_cli.base.errors import RouterError
+from weave_cli.lifecycle.membership import admission
+
+REFUSED = {"State": "failed", "Error": "refused", "ErrorCode": FailureCode.NOT_ADMITTED.value}
+CLOSED = {"State": "failed", "Error": "closed", "ErrorCode": FailureCode.OTHER.value}
+PENDING = {"State": "pending", "Peer": {"Name": "7a:00:00:00:00:02", "NickName": "host2"}}
+ESTABLISHED = {**PENDING, "State": "established"}
+
+
+def reconnect(*polls):
+    """Run `reconnect` against a router that lists these connections, one list for each poll."""
+    api, reporter = Mock(), Mock()
+    api.read_report.side_effect = [{"Router": {"Connections": connections}} for connections in polls]
+    admission.reconnect(api, Mock(), reporter)
+    return reporter.notice.call_args_list
+
+
+def test_connection_that_ends_at_once_does_not_hide_a_refusal():
+    with pytest.raises(RouterError, match="no longer a member"):
+        reconnect([REFUSED, PENDING], [REFUSED, CLOSED])
+
+
+def test_member_that_one_host_refuses_is_connected_through_another():
+    assert reconnect([REFUSED, PENDING], [REFUSED, ESTABLISHED]) == []
+
+
+def test_launch_does_not_wait_for_a_pending_connection_without_a_refusal():
+    assert reconnect([CLOSED, PENDING]) == []
