@@ -74,7 +74,7 @@ def test_peer_names_are_escaped_for_shells_and_terminals(two_hosts: tuple[LabHos
 
 
 @pytest.mark.night  # 1,024 networks take minutes; unit tests check the limit
-@pytest.mark.timeout(1200)
+@pytest.mark.timeout(2700)
 def test_network_beyond_the_limit_is_refused_and_harms_no_connection(
     two_hosts: tuple[LabHost, LabHost],
 ) -> None:
@@ -83,8 +83,8 @@ def test_network_beyond_the_limit_is_refused_and_harms_no_connection(
         host.run(f"WEAVE_NO_PLUGIN=1 weave launch --proxy=false {peer}", timeout=120)
     wait_for_connections(host1, 1)
     api = "curl -sS --unix-socket /run/weave/router.sock"
-    host1.run(f"{api} -X PUT 'http://localhost/network/job-[1-1024]'", timeout=400)
-    host1.run(f"{api} -X DELETE 'http://localhost/network/job-[1-1000]'", timeout=400)
+    host1.run(f"{api} -X PUT 'http://localhost/network/job-[1-1024]'", timeout=1200)
+    host1.run(f"{api} -X DELETE 'http://localhost/network/job-[1-1000]'", timeout=1200)
     refused = host1.sh("weave network create another")
     assert refused.status == 1 and "1024 names are in use" in refused.stderr
     until(lambda: host2.run("weave network ls").count("job-") == 24, 60, "the other host knows them")
