@@ -145,6 +145,7 @@ def test_users_cannot_forge_frames(machines, shop):
     vni = find_endpoint(one, "web1").bridge.removeprefix("weavebr-")
     links = run_on_all(machines, f"ip -j -d link show weavevx-{vni}")
     near, far = (json.loads(link)[0]["linkinfo"]["info_data"] for link in links)
+    renew_wireguard_session(machines)
     for user, last in ((65534, "01"), (0, "02")):
         one.run(f"python3 - {user} {last} {vni} {near['local']} {far['local']} {far['port']}", stdin=_FORGE)
     until(lambda: "0a:00:00:00:00:02" in two.run("bridge fdb show"), SETTLE_S, "root's frame arrives")
