@@ -41,9 +41,11 @@ def launch() -> None:
     --wait times out; the daemons keep running and keep trying.
 
     The options are stored until 'weave reset'. After 'weave stop', use 'weave launch --resume' to start with
-    them again. A host that was launched with --encrypt or --join also keeps them without --resume; any other
-    drops them with a warning. One exception: a second 'weave launch --encrypt' or --join drops
-    --trusted-subnets unless you give it again.
+    them again.
+
+    Without --resume, a launch drops the stored options and warns about each. But a host that was launched
+    with --encrypt or --join keeps them. There, only --trusted-subnets is dropped, and only if you repeat
+    --encrypt or --join without it.
     """
 
 

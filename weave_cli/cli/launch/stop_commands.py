@@ -60,6 +60,7 @@ def reset() -> None:
 
     The image and the network docker_gwbridge remain.
 
-    Use --keep-config to start over without leaving the mesh: the host forgets the addresses that it has
-    allocated and hands none over, but keeps its options and secret for 'weave relaunch'.
+    You need --keep-config only to change the address range, or when weave advises it. The host then
+    stays in the mesh: it forgets its addresses and hands none over, but keeps its options and secret for
+    'weave relaunch'.
     """
