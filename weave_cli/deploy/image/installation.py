@@ -65,7 +65,8 @@ def find_interpreter() -> Path:
     if not path.is_file():
         raise HostError(
             f"cannot build the image: the Python interpreter {path} no longer exists",
-            hint="Reinstall weave: run 'pipx reinstall weave-cli', or use pip in a new virtual environment.",
+            hint="Reinstall weave: run 'pipx reinstall weave-cli', or install it from its repository in a "
+            "new virtual environment.",
             code=Code.IMAGE,
         )
     return path
