@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import Awaitable, Callable
+from contextlib import closing
 from typing import Any
 from unittest.mock import patch
 
@@ -56,7 +57,9 @@ class Host:
 def with_host(scenario: Callable[[Host], Awaitable[None]]) -> Callable[[], None]:
     async def run() -> None:
         async with running_router() as router, AsyncRouterClient(router.address) as client:
-            await scenario(Host(router, client))
+            host = Host(router, client)
+            with closing(host.journal):
+                await scenario(host)
 
     return lambda: asyncio.run(run())
 

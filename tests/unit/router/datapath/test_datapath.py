@@ -35,6 +35,8 @@ from weave_cli.router.wire.messages import Tag
 from weave_cli.router_api.report.reports import FallbackCode
 
 US = PeerName(1)
+#: Not the default, so that no socket is connected to a router on this machine.
+MESH_PORT = 16783
 
 
 class BareDataPath(DataPath):
@@ -42,7 +44,7 @@ class BareDataPath(DataPath):
 
     def __init__(self, clear_sources: tuple[()] | None = None, *, wants_vxlan: bool = True) -> None:
         settings = DataPathSettings(
-            name=US, mesh_port=6783, clear_sources=clear_sources, wants_vxlan=wants_vxlan
+            name=US, mesh_port=MESH_PORT, clear_sources=clear_sources, wants_vxlan=wants_vxlan
         )
         super().__init__(settings, rng=random.Random(1))
         self.failed: list[tuple[int, str]] = []
@@ -187,7 +189,7 @@ async def test_fallback_follows_the_latest_reason_until_the_overlay_fails() -> N
     connections._on_kernel_event(7, BlackHole("large"))
     assert connections.fallback(7) == {"Overlay": "vxlan", "Reason": "large", "Code": "black-hole"}
     connections._on_kernel_event(7, Held("silent"))
-    held = {"Overlay": "vxlan", "Reason": "silent", "Code": "no-heartbeats", "Port": 6784}
+    held = {"Overlay": "vxlan", "Reason": "silent", "Code": "no-heartbeats", "Port": MESH_PORT + 1}
     assert connections.fallback(7) == held
     await until(lambda: connections.fallback(7) != held)  # the kernel rejects the forwarding entry
     connections._on_kernel_event(7, Held("silent"))
@@ -211,7 +213,7 @@ def test_wireguard_keys_are_exchanged(monkeypatch: pytest.MonkeyPatch) -> None:
                 datapath.connections.overlays,
                 session_key=bytes(32),
                 outbound=is_initiator,
-                address="127.0.0.1:6784",
+                address=f"127.0.0.1:{MESH_PORT + 1}",
             )
             if is_initiator:
                 await until(lambda: datapath.sent)  # noqa: B023
@@ -223,7 +225,7 @@ def test_wireguard_keys_are_exchanged(monkeypatch: pytest.MonkeyPatch) -> None:
                 7, Tag.OVERLAY_CONTROL, bytes((1, SUB_TAG_KEY)) + encode_offer(theirs)
             )
             await until(lambda: admitted and datapath.sent)  # noqa: B023
-            ours = encode_offer(KeyOffer(6784, bytes([1] * 32)))
+            ours = encode_offer(KeyOffer(MESH_PORT + 1, bytes([1] * 32)))
             assert datapath.sent == [(Tag.OVERLAY_CONTROL, bytes((1, SUB_TAG_KEY)) + ours)]
             (peer,) = admitted.pop().values()
             assert peer == TunnelPeer(

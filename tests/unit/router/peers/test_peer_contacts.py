@@ -1,5 +1,7 @@
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -24,9 +26,12 @@ class Mesh:
         self._store: Store | None = None
         self.restart()
 
-    def restart(self) -> None:
+    def close(self) -> None:
         if self._store:
             self._store.close()
+
+    def restart(self) -> None:
+        self.close()
         self._store = Store(self._path)
         self.known.clear()
         self.contacts = PeerContacts(
@@ -50,8 +55,9 @@ class Mesh:
 
 
 @pytest.fixture
-def mesh(tmp_path: Path) -> Mesh:
-    return Mesh(tmp_path / "weave.db")
+def mesh(tmp_path: Path) -> Iterator[Mesh]:
+    with closing(Mesh(tmp_path / "weave.db")) as mesh:
+        yield mesh
 
 
 def test_time_and_address_survive_restarts_of_this_router(mesh: Mesh) -> None:
