@@ -154,6 +154,7 @@ def test_owner_is_still_reported_if_the_stored_contacts_are_unreadable(tmp_path:
     store = Store(tmp_path / "weave.db")
     store.save_text("peer_contacts", text)
     store.close()
-    assert Mesh(tmp_path / "weave.db").contacts.unreachable() == [
-        UnreachablePeer(name=HOST2, nickname="", address="", seconds=0, failure=None)
-    ]
+    with closing(Mesh(tmp_path / "weave.db")) as mesh:
+        assert mesh.contacts.unreachable() == [
+            UnreachablePeer(name=HOST2, nickname="", address="", seconds=0, failure=None)
+        ]
