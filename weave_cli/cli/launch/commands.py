@@ -44,7 +44,7 @@ def launch() -> None:
     them again.
 
     Without --resume, a launch drops the stored options and warns about each. But a host that was launched
-    with --encrypt or --join keeps them. There, only --trusted-subnets is dropped, and only if you repeat
+    with --encrypt or --join keeps them. Such a host drops only --trusted-subnets, and only if you repeat
     --encrypt or --join without it.
     """
 

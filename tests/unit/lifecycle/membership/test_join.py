@@ -1,6 +1,7 @@
 from __future__ import annotations
 
 import json
+import socket
 from collections.abc import Iterator
 
 import pytest
@@ -84,9 +85,9 @@ def test_undivided_range_is_missing() -> None:
 
 def test_peers_are_resolved_with_their_port() -> None:
     assert resolve("127.0.0.1", 6783) == AwaitedPeer(text="127.0.0.1", ips=("127.0.0.1",), port=6783)
-    named = resolve("localhost:7000", 6783)
-    assert (named.text, named.port) == ("localhost:7000", 7000)
-    assert named.ips in (("127.0.0.1",), ("127.0.0.1", "::1"))  # depends on /etc/hosts
+    has_ipv6 = any(family == socket.AF_INET6 for family, *_ in socket.getaddrinfo("localhost", None))
+    ips = ("127.0.0.1", "::1") if has_ipv6 else ("127.0.0.1",)
+    assert resolve("localhost:7000", 6783) == AwaitedPeer(text="localhost:7000", ips=ips, port=7000)
     assert resolve("no-such-host.invalid", 6783).ips == ()
 
 
