@@ -11,7 +11,16 @@ from tests.prerequisites import require, require_program
 _ROOT: Final = Path(__file__).parents[1]
 
 #: Commits, oldest first. Add one after each release.
-RELEASES: Final = ("1ecd1d5", "aa0c403", "6a8932c", "509b180b", "ec73f0df", "cd061dc1", "05063b79")
+RELEASES: Final = (
+    "1ecd1d5",
+    "aa0c403",
+    "6a8932c",
+    "509b180b",
+    "ec73f0df",
+    "cd061dc1",
+    "05063b79",
+    "516f65ce",
+)
 
 
 def read_git(*arguments: str) -> bytes:
