@@ -20,6 +20,7 @@ from weave_cli.host.netlink.netlink_socket import (
     read_number,
     request,
 )
+from weave_cli.host.netlink.routes import is_default_route
 from weave_cli.net.addresses import Cidr, Cidr6
 
 # From linux/rtnetlink.h.
@@ -36,8 +37,6 @@ _LOCAL_TABLE: Final = 255
 _RTMSG: Final = struct.Struct("=BBxxxBxBI")
 #: How a lookup fails at an unreachable, prohibit or blackhole route.
 _NO_ROUTE: Final = (errno.ENETUNREACH, errno.EHOSTUNREACH, errno.EACCES, errno.EINVAL)
-#: Shorter prefixes stand in for a default route, as OpenVPN's 0.0.0.0/1 does.
-_MIN_PREFIX_LEN: Final = 8
 
 
 class Route(NamedTuple):
@@ -92,8 +91,8 @@ def check_connected_subnets(own: Cidr, device: str) -> None:
 
 def list_wider_routes(own: Cidr, device: str) -> list[Route]:
     """Return the routes from which the subnet takes a part, except default routes."""
-    overlaps = _list_overlaps(own, device)
-    return [route for route in overlaps if _MIN_PREFIX_LEN <= route.destination.prefix_len < own.prefix_len]
+    overlaps = (route for route in _list_overlaps(own, device) if not is_default_route(route.destination))
+    return [route for route in overlaps if route.destination.prefix_len < own.prefix_len]
 
 
 def _overlap_error(own: Cidr, route: Route) -> RouteConflictError:

@@ -19,7 +19,7 @@ from weave_cli.base.names import (
 from weave_cli.host.netlink.iproute import dump_iproute
 from weave_cli.host.netlink.links import kernel_errors, list_links
 from weave_cli.host.netlink.netlink_socket import GETROUTE, GETRULE, ROUTE, encode_attributes, list_objects
-from weave_cli.net.addresses import Cidr
+from weave_cli.net.addresses import Cidr, parse_cidr
 from weave_cli.net.networks import BRIDGE_PREFIX, EXPOSURE_PREFIX
 
 _ROUTES: Final = Path("/proc/net/route")
@@ -35,6 +35,9 @@ _MAIN_TABLE: Final = 254
 _LOCAL_TABLE: Final = 255
 
 _DEFAULT_MTU: Final = 1500
+_MIN_SUBNET_PREFIX_LEN: Final = 8
+#: Not routed on the internet, so a route into it leads to a local subnet.
+_RESERVED: Final = parse_cidr("240.0.0.0/4")
 
 #: Devices that lead to containers. Docker's user-defined bridges start with `br-`.
 _CONTAINER_DEVICES: Final = (
@@ -49,13 +52,18 @@ _RTA_TABLE: Final = 15
 _CONTAINER_PREFIXES: Final = ("br-", "veth", "docker", BRIDGE_PREFIX, EXPOSURE_PREFIX)
 
 
+def is_default_route(destination: Cidr) -> bool:
+    """Whether the route is a default route or a part of one, like OpenVPN's 0.0.0.0/1 and 128.0.0.0/1."""
+    return destination.prefix_len < _MIN_SUBNET_PREFIX_LEN and destination.address not in _RESERVED.network
+
+
 def list_routes() -> list[tuple[Cidr, str]]:
     """Return (destination, device) for the IPv4 routes, except default routes and weave's own."""
     parsed = _parse_routes(_ROUTES.read_text().splitlines()[1:])
     return [
         (route, device)
         for route, device in parsed
-        if device != BRIDGE and not device.startswith(EXPOSURE_PREFIX) and route.prefix_len > 0
+        if device != BRIDGE and not device.startswith(EXPOSURE_PREFIX) and not is_default_route(route)
     ]
 
 
