@@ -15,7 +15,8 @@ from typing import Final
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
 from weave_cli.deploy.image import fips, installation
-from weave_cli.deploy.image.libraries import find_libraries, system_directories
+from weave_cli.deploy.image.libraries import expand_search_path, find_libraries, read_elf, system_directories
+from weave_cli.host.system.binaries import SYSTEM_PATH
 
 #: First in PATH, so that `python` is our interpreter whatever its name on the host.
 PROGRAMS: Final = Path("/weave/bin")
@@ -79,8 +80,8 @@ def collect_tree() -> FileTree:
     for path in installation.find_sources():
         tree.add(path)
     extensions = sorted(path for path in tree.files if ".so" in path.suffixes)
-    programs = [tree.add(path) for path in installation.find_host_programs()]
-    programs += [tree.add(path) for path in _iptables_extensions()]
+    programs = [_add_program(tree, path) for path in installation.find_host_programs()]
+    programs += [tree.add(path) for path in _iptables_extensions(programs)]
     _add_libraries(tree, interpreter, programs, extensions)
     tree.environment = {
         "PATH": f"{PROGRAMS}:/usr/sbin:/usr/bin:/sbin:/bin",
@@ -106,9 +107,20 @@ def _add_fips_files(tree: FileTree, interpreter: Path) -> None:
     _add_libraries(tree, interpreter, [], sorted(tree.verbatim))
 
 
-def _iptables_extensions() -> Iterator[Path]:
+def _add_program(tree: FileTree, path: Path) -> Path:
+    """Add a program so that the daemons find it by its name, and return its real path."""
+    if str(path.parent) not in SYSTEM_PATH.split(os.pathsep):
+        tree.links[PROGRAMS / path.name] = str(path)
+    return tree.add(path)
+
+
+def _iptables_extensions(programs: list[Path]) -> Iterator[Path]:
     """Yield the match and target modules, which iptables loads by name."""
-    for directory in system_directories():
+    directories = system_directories()
+    for program in sorted(set(programs)):
+        if elf := read_elf(program):  # an installation with its own prefix has them beside its libraries
+            directories += expand_search_path(elf, program.parent)
+    for directory in dict.fromkeys(directories):
         yield from sorted((directory / "xtables").glob("*.so"))
 
 

@@ -65,8 +65,8 @@ def find_interpreter() -> Path:
     if not path.is_file():
         raise HostError(
             f"cannot build the image: the Python interpreter {path} no longer exists",
-            hint="Reinstall weave: run 'pipx reinstall weave-cli', or install it from its repository in a "
-            "new virtual environment.",
+            hint="Install weave again, in a new virtual environment. With pipx:\n"
+            "sudo PIPX_HOME=/opt/pipx PIPX_BIN_DIR=/usr/local/bin pipx reinstall weave-cli",
             code=Code.IMAGE,
         )
     return path
@@ -185,7 +185,10 @@ def python_path(distributions: list[Distribution]) -> list[Path]:
 def find_host_programs() -> list[Path]:
     """Return all variants of the host's iptables, and nft if installed. Raises HostError without iptables."""
     names = (*_IPTABLES, _NFT)
-    programs = [Path(path) for name in names if (path := shutil.which(name, path=SYSTEM_PATH))]
+    # PATH is the last resort, because it differs between users, who should share one image.
+    is_standard = any(shutil.which(name, path=SYSTEM_PATH) for name in _IPTABLES)
+    search_path = SYSTEM_PATH if is_standard else os.pathsep.join((SYSTEM_PATH, *os.get_exec_path()))
+    programs = [Path(path).absolute() for name in names if (path := shutil.which(name, path=search_path))]
     if not programs or programs[0].name == _NFT:
         raise HostError(
             "cannot build the image: iptables is not installed",

@@ -148,13 +148,23 @@ def test_our_own_package_comes_first_on_the_path() -> None:
 
 def test_missing_iptables_is_reported_with_a_hint(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(installation, "SYSTEM_PATH", "/nowhere")
+    monkeypatch.setenv("PATH", "/nowhere")
     with pytest.raises(HostError) as caught:
         find_host_programs()
     assert "apt-get install iptables" in str(caught.value.hint)
 
 
+def test_the_path_is_searched_only_without_a_standard_iptables(monkeypatch, tmp_path):
+    (tmp_path / "iptables").touch(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    assert tmp_path / "iptables" not in find_host_programs()
+    monkeypatch.setattr(installation, "SYSTEM_PATH", "/nowhere")
+    assert find_host_programs() == [tmp_path / "iptables"]
+
+
 def test_nft_is_included_if_installed(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setattr(installation, "SYSTEM_PATH", str(tmp_path))
+    monkeypatch.setenv("PATH", "/nowhere")
     for name in ("iptables", "nft"):
         (tmp_path / name).touch(0o755)
     assert [path.name for path in find_host_programs()] == ["iptables", "nft"]
