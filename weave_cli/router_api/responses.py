@@ -122,7 +122,7 @@ def read_json(response: Response) -> Any:
     text = read_text(response)
     try:
         return json.loads(text)
-    except ValueError as error:
+    except (ValueError, RecursionError) as error:
         raise RouterError(f"the router's response is not valid JSON: {text[:40]!r}") from error
 
 
