@@ -24,7 +24,7 @@ SOURCES = sorted(
 VALUE = "X"
 PROGRAMS = (
     r"weave|docker|systemctl|journalctl|ip|iptables\S*|ebtables|nft|firewall-cmd|ufw|update-alternatives"
-    r"|modprobe|resolvectl|sysctl|timedatectl|chronyc|nsenter|kill|ping|getent|df|sed|echo|printf"
+    r"|apt-get|dnf|modprobe|resolvectl|sysctl|timedatectl|chronyc|nsenter|kill|ping|getent|df|sed|echo|printf"
     r"|\$\{EDITOR:-vi\}"
 )
 STEP_END = re.compile(r"; | && | \|\| ")

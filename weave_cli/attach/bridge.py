@@ -12,7 +12,7 @@ from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.host import network
 from weave_cli.host.devices.bridge import read_bridge
-from weave_cli.host.firewall import firewalld
+from weave_cli.host.firewall import firewalld, saved_rules
 from weave_cli.host.firewall.iptables import list_our_chains
 from weave_cli.host.firewall.nftables import has_foreign_filter
 from weave_cli.host.firewall.probe_results import BridgeProbe
@@ -36,10 +36,14 @@ def accept_bridges(reporter: Reporter) -> None:
 
 
 def warn_about_firewall(subnet: Cidr, reporter: Reporter) -> None:
-    """Warn if the host's firewall drops packets between its containers. Takes a second.
+    """Warn if the host's firewall drops packets between its containers, or cannot be saved. Takes a second.
 
     subnet: the containers' subnet.
     """
+    with suppress(HostError):
+        if problem := saved_rules.find_save_problem():
+            warning = f"WARNING: {problem}; {saved_rules.CONSEQUENCE}.\n{saved_rules.REMEDY}"
+            reporter.notice(warning, NoticeCode.FIREWALL)
     with suppress(HostError):
         probe = probe_bridge(subnet) if has_foreign_filter() else BridgeProbe(passes=True)
         if not probe.passes:

@@ -130,6 +130,8 @@ IPTABLES_LOCK: Final = "/run/xtables.lock"
 
 #: The character device that creates TAP devices.
 TUN_CONTROL: Final = "/dev/net/tun"
+#: Where we advise operators to list kernel modules. We never write it.
+MODULES_FILE: Final = "/etc/modules-load.d/weave.conf"
 
 # Connectivity tests: UDP and TCP port, administratively scoped multicast group, and address owner
 TEST_PORT: Final = 6785

@@ -35,8 +35,8 @@ from weave_cli.base.names import (
 
 #: The oldest supported Docker Engine.
 MIN_ENGINE_VERSION: Final = "20.10"
-#: The first Linux with per-destination VXLAN forwarding entries. Isolated bridge ports are probed instead.
-MIN_KERNEL_VERSION: Final = "4.3"
+#: The first Linux with isolated bridge ports.
+MIN_KERNEL_VERSION: Final = "4.18"
 
 DOCKER_SOCKET: Final = "/var/run/docker.sock"
 

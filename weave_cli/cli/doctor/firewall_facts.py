@@ -24,6 +24,7 @@ from weave_cli.host.firewall.nftables import list_docker_bridges
 from weave_cli.host.firewall.probe_results import Port, PortProbe
 from weave_cli.host.firewall.probes import Path, find_path, probe_bridge, probe_ports
 from weave_cli.host.firewall.rules import DNS_PORT, IsolatedExposure, with_router_facts
+from weave_cli.host.firewall.saved_rules import find_save_problem
 from weave_cli.host.netlink.interfaces import find_interface_address
 from weave_cli.host.system.own_addresses import is_behind_weave
 from weave_cli.net.addresses import format_address, is_in_subnets, parse_address, parse_any_cidr, parse_cidr
@@ -84,6 +85,7 @@ def read_firewall(context: CheckContext) -> FirewallState:
         dns_zone=_find_blocking_zone(dns_probe),
         docker_bridges=(context.settings.docker_bridge, DOCKER_GATEWAY_BRIDGE),
         zone=_find_blocking_zone(port_probe),
+        save_problem=find_save_problem(),
         drops_bridged_ipv6=_has_ipv6_networks(context) and drops_bridged_ipv6(),
     )
     uses_ipv6 = (port_probe is None and not probe_error) or bool(_list_peers(context, ipv6=True))

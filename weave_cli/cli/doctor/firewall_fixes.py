@@ -13,6 +13,11 @@ from weave_cli.net.networks import BRIDGE_PREFIX
 
 _NFT: Final = "iptables-nft"
 _PERSIST_HINT: Final = "  # also add it to /etc/nftables.conf to make it permanent"
+#: Saving the live rules instead would also save those of Docker and weave.
+_IPTABLES_PERSIST_HINT: Final = (
+    "  # lasts until a reboot: also add it to the rules that are loaded at boot, ahead of the one that blocks"
+    " (see /etc/iptables or /etc/sysconfig)"
+)
 
 
 def accept_before(blocker: Blocker, program: str, peer: str) -> str:
@@ -23,7 +28,7 @@ def accept_before(blocker: Blocker, program: str, peer: str) -> str:
     end = "--sport" if blocker.drops_replies else "--dport"
     return (
         f"{program} -I {rule.chain} {rule.number}{host} -p {protocol} {end} {number} -j ACCEPT"
-        "  # also add it where that rule is configured"
+        f"{_IPTABLES_PERSIST_HINT}"
     )
 
 
@@ -50,7 +55,7 @@ def accept_bridges(dropping_chain: DroppingChain) -> str:
         return _trust_devices((BRIDGE, f"{BRIDGE_PREFIX}+"))
     if dropping_chain.is_iptables:
         end = f" -o {BRIDGE}" if dropping_chain.is_leaving else ""
-        return f"{_insert_with_iptables(dropping_chain)} -i {BRIDGE}{end} -j ACCEPT"
+        return f"{_insert_with_iptables(dropping_chain)} -i {BRIDGE}{end} -j ACCEPT{_IPTABLES_PERSIST_HINT}"
     if dropping_chain.family == "bridge":
         return f"{dropping_chain.insert} meta ibrname {BRIDGE} accept{_PERSIST_HINT}"
     both_ways = dropping_chain.is_leaving
@@ -67,7 +72,7 @@ def open_ports(dropping_chain: DroppingChain | None, ports: Sequence[Port], *, z
     `dropping_chain` is None outside nftables. `zone` is the firewalld zone of the device to other hosts.
     """
     if dropping_chain is None or dropping_chain.is_iptables:
-        return _accept_ports(_insert_with_iptables(dropping_chain), ports)
+        return _accept_ports(_insert_with_iptables(dropping_chain), ports) + _IPTABLES_PERSIST_HINT
     if dropping_chain.is_firewalld:
         added = " ".join(f"--add-port={n}/{name}" for name, n in ports)
         return _configure_firewalld(added, zone=zone)
@@ -90,7 +95,10 @@ def accept_from(
         return _configure_firewalld(f"--add-rich-rule='{rule}'", zone=zone)
     if dropping_chain is None or dropping_chain.is_iptables:
         insert = _insert_with_iptables(dropping_chain)
-        return "; ".join(_accept_ports(f"{insert} -i {device}", [port]) for device in devices)
+        return (
+            "; ".join(_accept_ports(f"{insert} -i {device}", [port]) for device in devices)
+            + _IPTABLES_PERSIST_HINT
+        )
     rule = f"'iifname {{ {', '.join(devices)} }} {protocol} dport {number} accept'"
     return f"{dropping_chain.insert} {rule}{_PERSIST_HINT}"
 

@@ -17,6 +17,7 @@ from typing import Final
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
 from weave_cli.base.names import BRIDGE, HOST_LINK_PREFIX, TUNNEL_DEVICE
+from weave_cli.base.settings import MIN_KERNEL_VERSION
 from weave_cli.host.devices.bridge import get_bridge, read_network_mtu
 from weave_cli.host.devices.port_guard import ISOLATED, guard_port, has_flag
 from weave_cli.host.firewall.iptables import has_br_netfilter
@@ -44,9 +45,8 @@ _ETHERNET_MTU: Final = 1500
 #: The ports of containers that the plugin and `weave attach` have connected.
 _CONTAINER_PORTS: Final = ("vethwl", HOST_LINK_PREFIX)
 
-#: Linux 4.19 has them, as do older kernels of some distributions.
 NO_ISOLATED_PORTS: Final = "this kernel has no isolated bridge ports"
-ISOLATED_PORTS_ADVICE: Final = "Use Linux 4.19 or newer."
+ISOLATED_PORTS_ADVICE: Final = f"Use Linux {MIN_KERNEL_VERSION} or newer."
 
 
 def isolate_port(device: Link, *, learns: bool = True) -> None:

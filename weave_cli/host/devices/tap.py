@@ -22,6 +22,7 @@ from weave_cli.base.names import BRIDGE, TAP_DEVICE, TUN_CONTROL
 from weave_cli.host.devices.bridge import get_bridge
 from weave_cli.host.devices.bridge_ports import isolate_port
 from weave_cli.host.netlink.links import NEEDS_ROOT, Link, find_link, set_link
+from weave_cli.host.system.modules import make_modules_hint
 from weave_cli.host.system.user_namespace import PASS_TUN_ADVICE, is_in_user_namespace
 
 # From linux/if_tun.h.
@@ -102,7 +103,7 @@ def _open_hint(control: str, error: OSError) -> str | None:
     if error.errno in (errno.ENOENT, errno.ENXIO, errno.ENODEV):
         if is_in_user_namespace():
             return PASS_TUN_ADVICE
-        return f"Load the tun kernel module (`modprobe tun`) to create {control}."
+        return make_modules_hint(["tun"])
     if error.errno in (errno.EPERM, errno.EACCES):
         return f"The router's container needs the device {control}, which `weave launch` provides."
     return None

@@ -12,9 +12,12 @@ address family, so hosts that are reached over IPv6 need a second one, with `loc
 
 from __future__ import annotations
 
+import errno
 from contextlib import suppress
 from typing import Final, NamedTuple
 
+from weave_cli.base.error_codes import Code
+from weave_cli.base.errors import HostError
 from weave_cli.base.names import VXLAN_DEVICE
 from weave_cli.host.devices.bridge import get_bridge
 from weave_cli.host.devices.bridge_ports import isolate_port
@@ -33,6 +36,7 @@ from weave_cli.host.netlink.links import (
     remove_link,
     set_link,
 )
+from weave_cli.host.system.modules import make_modules_hint
 from weave_cli.net.addresses import is_ipv6
 from weave_cli.net.networks import AUTOMATIC, VXLAN6_PREFIX, VXLAN_PREFIX, Network
 from weave_cli.net.overlays import WIREGUARD_OVERHEAD
@@ -144,5 +148,9 @@ def _create(name: str, mac: str, mtu: int, config: _Config, *, ipv6: bool) -> No
     }
     if ipv6 or config.local:
         options["vxlan_local6" if ipv6 else "vxlan_local"] = (config.local or "::").partition("%")[0]
-    with kernel_errors(f"create the VXLAN device {name} on UDP port {config.udp_port}"):
+    action = f"create the VXLAN device {name} on UDP port {config.udp_port}"
+    missing = HostError(
+        f"cannot {action}: this kernel has no VXLAN", hint=make_modules_hint(["vxlan"]), code=Code.KERNEL
+    )
+    with kernel_errors(action, {errno.EOPNOTSUPP: missing}):
         create_link(name, "vxlan", address=mac, mtu=mtu, **options)

@@ -33,6 +33,7 @@ from weave_cli.host.netlink.links import (
     remove_link,
     set_link,
 )
+from weave_cli.host.system.modules import make_modules_hint
 from weave_cli.net.addresses import Cidr, format_address, parse_address
 from weave_cli.net.overlays import TUNNEL_SUBNET, TunnelPeer
 
@@ -202,7 +203,7 @@ def _set_peer(wireguard: WireGuard, address: str, peer: TunnelPeer, present: _Pr
 
 
 def _create() -> None:
-    hint = "Load its module with `modprobe wireguard`, or use a kernel with CONFIG_WIREGUARD."
+    hint = make_modules_hint(["wireguard"])
     missing = WireGuardUnsupportedError("this kernel has no WireGuard", hint=hint)
     with kernel_errors(f"create the WireGuard device {TUNNEL_DEVICE}", {errno.EOPNOTSUPP: missing}):
         create_link(TUNNEL_DEVICE, "wireguard")

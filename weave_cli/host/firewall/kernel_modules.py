@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import os
 import re
 from collections.abc import Sequence
 from typing import Final
 
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
+from weave_cli.host.system.modules import make_modules_hint
 
 _EXTENSION: Final = re.compile(
     r"Extension (\w+) (?:revision \d+|is) not supported|Couldn't load (?:match|target) `(\w+)'"
@@ -27,21 +27,13 @@ _MODULES: Final = {
 
 
 class MissingModulesError(HostError):
-    """The kernel cannot load tables, matches or targets. `command` is the remedy."""
+    """The kernel cannot load tables, matches or targets."""
 
     code = Code.FIREWALL
 
     def __init__(self, modules: Sequence[str]) -> None:
-        self.command = f"modprobe -a {' '.join(modules)}"
-        hint = (
-            f"Run: {self.command}\n"
-            "If that fails, install all modules of the running kernel, or reboot if it was upgraded."
-        )
-        if re.search(r"\.el\d+[._]", release := os.uname().release):
-            self.command = f"dnf install kernel-modules-extra-{release} && {self.command}"
-            hint = f"Run: {self.command}"
-        if any(not module.startswith("xt_") for module in modules):
-            hint += "\nTo load them at boot, list them in /etc/modules-load.d/weave.conf."
+        self.modules = modules
+        hint = make_modules_hint(modules)
         noun = "module" if len(modules) == 1 else "modules"
         super().__init__(f"the firewall rules need the kernel {noun} {', '.join(modules)}", hint=hint)
 

@@ -13,6 +13,7 @@ from weave_cli.base.names import DEFAULT_RANGE, TUN_CONTROL, find_network_id
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import MIN_KERNEL_VERSION, is_older
 from weave_cli.host.devices.tap import is_tun_present
+from weave_cli.host.system.modules import make_modules_hint
 from weave_cli.host.system.user_namespace import PASS_TUN_ADVICE, is_in_user_namespace
 from weave_cli.net.addresses import parse_cidr
 
@@ -40,9 +41,7 @@ def check_tun() -> None:
     if not is_tun_present(str(on_host(TUN_CONTROL))):
         raise HostError(
             f"this host has no {TUN_CONTROL}, which the router needs for the sleeve overlay",
-            hint=PASS_TUN_ADVICE
-            if is_in_user_namespace()
-            else "Load the kernel module with `modprobe tun`, then launch again.",
+            hint=PASS_TUN_ADVICE if is_in_user_namespace() else make_modules_hint(["tun"]),
             code=Code.KERNEL_FEATURE,
         )
 

@@ -23,6 +23,7 @@ from weave_cli.base.control_socket import TcpChanges
 from weave_cli.base.durations import describe_duration
 from weave_cli.base.escaping import quote_argument
 from weave_cli.base.host_port import host_of
+from weave_cli.base.names import MODULES_FILE
 from weave_cli.base.plurals import format_count
 from weave_cli.base.settings import is_older
 from weave_cli.net.ipv6 import MIN_IPV6_MTU
@@ -220,7 +221,10 @@ def _has_ipv6(router: Router) -> bool:
 def advise_on_wireguard(kernel_release: str) -> str:
     is_old = is_older(kernel_release, _FIRST_WITH_WIREGUARD)
     kernel = f"Linux {_FIRST_WITH_WIREGUARD} or newer" if is_old else "a kernel with CONFIG_WIREGUARD"
-    return f"modprobe wireguard && weave relaunch --recreate router  # without that module, use {kernel}"
+    return (
+        "modprobe wireguard && weave relaunch --recreate router"
+        f"  # for the next boot, list it in {MODULES_FILE}; without that module, use {kernel}"
+    )
 
 
 def advise_on_slowdown(fallback: OverlayFallback, router: Router) -> str:

@@ -3,6 +3,7 @@ from __future__ import annotations
 import pytest
 from pytest_mock import MockerFixture
 
+from weave_cli.base.errors import HostError
 from weave_cli.cli.doctor.checks.host import check_kernel
 from weave_cli.host.firewall.kernel_modules import MissingModulesError, find_missing_modules
 
@@ -32,8 +33,21 @@ def test_doctor_and_the_error_give_the_remedy(release: str, installation: str, m
     mocker.patch("os.uname").return_value.release = release
     error = MissingModulesError(["xt_CT", "xt_owner"])
     *_, finding = check_kernel(release, {"rules": error})
-    assert finding.fix == f"{installation}modprobe -a xt_CT xt_owner"
-    assert finding.fix in str(error.hint)
+    command, comment = finding.fix.split("  # ")
+    assert command == f"{installation}modprobe -a xt_CT xt_owner"
+    assert "/etc/modules-load.d" in comment
+    assert command in str(error.hint) and comment in str(error.hint)
+
+
+@pytest.mark.parametrize(
+    ("release", "needs_package"),
+    [("5.4.0-1100-raspi", False), ("5.15.0-1061-raspi", True), ("6.8.0-1010-raspi", False)],
+)
+def test_ubuntu_22_04_on_a_raspberry_pi_needs_a_package_for_vxlan(release, needs_package, mocker):
+    mocker.patch("os.uname").return_value.release = release
+    *_, finding = check_kernel(release, {"vxlan": HostError("not supported")})
+    assert "modprobe vxlan  # to load it at each boot" in finding.fix
+    assert ("linux-modules-extra-raspi" in finding.fix) == needs_package
 
 
 def test_a_missing_legacy_table_names_its_modules() -> None:
@@ -42,5 +56,5 @@ def test_a_missing_legacy_table_names_its_modules() -> None:
         " Table does not exist (do you need to insmod?)"
     )
     error = MissingModulesError(find_missing_modules(stderr))
-    assert error.command.endswith("modprobe -a ip6_tables ip6table_filter")
+    assert "modprobe -a ip6_tables ip6table_filter\n" in str(error.hint)
     assert "/etc/modules-load.d" in str(error.hint)

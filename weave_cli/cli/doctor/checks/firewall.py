@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from weave_cli.base.names import DOCKER_BRIDGE, DOCKER_GATEWAY_BRIDGE
-from weave_cli.cli.doctor.findings import Finding, Verdict, failure, note, ok, warning
+from weave_cli.cli.doctor.findings import Finding, Verdict, as_comment, failure, note, ok, warning
 from weave_cli.cli.doctor.firewall_fixes import (
     accept_before,
     accept_bridges,
@@ -18,6 +18,7 @@ from weave_cli.cli.doctor.firewall_fixes import (
     open_ports,
 )
 from weave_cli.cli.doctor.firewall_rules import Blocker, find_blockers, find_reply_blocker
+from weave_cli.host.firewall import saved_rules
 from weave_cli.host.firewall.probe_results import BlockedPort, BridgeProbe, DroppingChain, Port, PortProbe
 
 _JUMP: Final = re.compile(r"-(?:D|I|A) \S+ (?:\d+ )?-j WEAVE\S*")
@@ -63,6 +64,8 @@ class FirewallState:
     """The host has IPv6 peers, or no IPv4."""
     drops_bridged_ipv6: bool = False
     """Containers have IPv6 addresses, and firewalld drops their packets."""
+    save_problem: str | None = None
+    """Why the host's `iptables-save` misreads weave's rules."""
 
     @property
     def is_ipv6(self) -> bool:
@@ -87,6 +90,13 @@ def check_firewall(state: FirewallState) -> Iterator[Finding]:
             "Docker has rules in both backends, iptables-nft and iptables-legacy",
             why="packets must pass both, and neither lists the other's rules",
             fix="update-alternatives --config iptables  # then reboot",
+        )
+    if state.save_problem:
+        yield note(
+            "firewall.save",
+            state.save_problem,
+            why=saved_rules.CONSEQUENCE,
+            fix=as_comment(saved_rules.REMEDY),
         )
     if state.nftables_bridges:
         yield from _check_changed_backend(state)
@@ -265,6 +275,6 @@ def _describe_blocked(
         culprit = "an iptables-legacy rule" if dropping_chain is None else str(dropping_chain)
         fix = open_ports(dropping_chain, ports, zone=state.zone)
     if state.is_ipv6:
-        culprit, fix = (text.replace("iptables", "ip6tables") for text in (culprit, fix))
+        culprit, fix = (text.replace("iptables-", "ip6tables-") for text in (culprit, fix))
     message = f"{culprit} blocks {named} from other hosts"
     return warning("firewall.policy", message, why=_BLOCKED_PORT_EFFECT, fix=fix)

@@ -21,8 +21,9 @@ from weave_cli.deploy import flags
 from weave_cli.host.devices.bridge_ports import ISOLATED_PORTS_ADVICE, NO_ISOLATED_PORTS
 from weave_cli.host.firewall.kernel_modules import MissingModulesError
 from weave_cli.host.netlink.interfaces import find_dns_address
-from weave_cli.host.netlink.routes import list_routes
+from weave_cli.host.netlink.routes import is_default_route, list_routes
 from weave_cli.host.system.listeners import find_listener, find_owner
+from weave_cli.host.system.modules import advise_on_modules
 from weave_cli.host.system.user_namespace import PASS_TUN_ADVICE, is_in_user_namespace
 from weave_cli.lifecycle.checks.ports import PORT_PUBLISHERS, advise_on_dnsmasq, list_needed_ports
 from weave_cli.net.addresses import Cidr, is_in_subnets, parse_cidr
@@ -45,10 +46,11 @@ def check_kernel(release: str, errors: Mapping[str, HostError | None]) -> Iterat
     `errors` maps bridge, veth, vxlan, tap and rules to why the kernel cannot create it, or to None.
     """
     if is_older(release, MIN_KERNEL_VERSION):
-        yield warning(
+        # Some distributions add the features to older kernels.
+        yield (warning if any(errors.values()) else note)(
             "kernel.version",
             f"kernel {release} is older than {MIN_KERNEL_VERSION}",
-            why="per-host VXLAN forwarding entries may be unsupported",
+            why="it may lack isolated bridge ports, which the router needs",
             fix=f"# install Linux {MIN_KERNEL_VERSION} or newer",
         )
     else:
@@ -68,12 +70,12 @@ def check_kernel(release: str, errors: Mapping[str, HostError | None]) -> Iterat
 
 def _advise_on_feature(feature: str, error: HostError) -> str:
     if isinstance(error, MissingModulesError):
-        return error.command
+        return advise_on_modules(error.modules)
     if NO_ISOLATED_PORTS in error.message:
         return as_comment(ISOLATED_PORTS_ADVICE)
     if error.code == Code.PROGRAM_MISSING and error.hint:
         return as_comment(error.hint)
-    command = f"modprobe {_MODULES[feature]}"
+    command = advise_on_modules([_MODULES[feature]])
     if is_in_user_namespace():
         return as_comment(PASS_TUN_ADVICE if feature == "tap" else f"outside this container, run: {command}")
     return command
@@ -157,7 +159,12 @@ def check_ranges(context: CheckContext) -> Iterable[Finding]:
 
 def _find_overlaps(context: CheckContext, ip_range: Cidr) -> Iterator[Finding]:
     routes = [(_THIS_HOST, *route) for route in list_routes()]
-    routes += ((peer.nickname, *overlap) for peer in context.peers for overlap in peer.overlaps)
+    routes += (
+        (peer.nickname, route, device)
+        for peer in context.peers
+        for route, device in peer.overlaps
+        if not is_default_route(route)  # releases before 0.8.0 report those of a VPN
+    )
     change = _advise_on_range(context, [ip_range, *(route for _, route, _ in routes)])
     for host, route, device in routes:
         if route.network.overlaps(ip_range.network):

@@ -172,4 +172,6 @@ _FIREWALLD = DroppingChain("inet", "firewalld", "filter_INPUT", "filter_INPUT")
 )
 def test_ports_are_opened_in_the_firewall_that_blocks_them(state: FirewallState, command: str) -> None:
     (finding,) = (entry for entry in check_firewall(state) if entry.verdict is Verdict.WARNING)
-    assert finding.fix == command
+    fix, reminder, _ = finding.fix.partition("  # lasts until a reboot")
+    assert fix == command
+    assert bool(reminder) == command.startswith("iptables")

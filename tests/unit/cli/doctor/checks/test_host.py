@@ -22,7 +22,7 @@ _KERNEL = dict.fromkeys(("bridge", "veth", "vxlan", "tap", "rules"))
     ("release", "errors", "expected"),
     [
         ("6.1.0", _KERNEL, []),
-        ("4.2.8-generic", _KERNEL, ["kernel.version warning"]),
+        ("4.2.8-generic", _KERNEL, ["kernel.version note"]),
         ("unheard-of", _KERNEL, []),
         ("6.1.0", {"bridge": None, "vxlan": HostError("Operation not supported")}, ["kernel.vxlan failure"]),
     ],
