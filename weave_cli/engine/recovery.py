@@ -50,6 +50,8 @@ STARTS_LATER: Final = "the weave plugin starts this container when Docker is up"
 WAS_RESTARTED: Final = "the weave plugin was restarted during this call"
 #: The plugin's response, followed by a network's name, until it has replaced an unsafe copy of that network.
 OUTDATED_NETWORK: Final = "this host has an outdated definition of network"
+#: The plugin's response, followed by an address, if it cannot rule out a duplicate.
+NO_DOCKER_RESPONSE: Final = "Docker did not report in time whether another container has address"
 #: Start errors caused by a missing plugin or router. Docker stores only the text, so there is no code to
 #: match. Each pattern names a weave driver or message, because the container may also use other plugins.
 _WEAVE_DOWN: Final = re.compile(
@@ -79,6 +81,7 @@ _MESH_NOT_READY: Final = re.compile(
             rf"{_CALL}{_NO_ADDRESS}allocator status: ",
             rf"{_CALL}cannot get address \S+ it belongs to \S+ which is unreachable",
             rf"{_CALL}{OUTDATED_NETWORK}",
+            rf"{_CALL}{NO_DOCKER_RESPONSE}",
             # The container can start after the rejoin.
             rf"{_CALL}this host \S+ is a copy of .*: run 'weave rejoin' here",
             rf"{_CALL}.*this ephemeral host has lost contact with the majority",

@@ -31,6 +31,7 @@ from weave_cli.host.system.run_directory import keep_router_linked
 from weave_cli.plugin.docker_networks import DefaultNetwork
 from weave_cli.plugin.gateway_keeper import GatewayKeeper
 from weave_cli.plugin.hosts_files import HostsFiles
+from weave_cli.plugin.ipam.foreign_endpoints import ForeignEndpoints
 from weave_cli.plugin.ipam.ipam_driver import IpamDriver
 from weave_cli.plugin.ipam.last_address import StartGuesser
 from weave_cli.plugin.ipam.local_endpoints import LocalEndpoints
@@ -84,8 +85,9 @@ class Plugin:
             router,
             Timing(interval_s=RECONCILE_INTERVAL_S),
             on_owner_restored=self._registrar.resync,
-            ipam=None if options.managed else Ipam(drivers, journal, self._endpoints.is_in_use),
+            ipam=None if options.managed else Ipam(drivers, journal, self._is_in_use),
         )
+        self._foreign = ForeignEndpoints(docker, journal, addresses.table, drivers)
         # A systemd service gets its sockets from systemd.
         is_container = self._is_container = not options.managed and all(
             listener.inode is not None for listener in sockets.values()
@@ -232,6 +234,12 @@ class Plugin:
         self._stopping.on_event(event)
         if event.action == "prune":
             self._default.check_again()
+
+    async def _is_in_use(self, address: int, excluding: str) -> bool:
+        if await self._endpoints.is_in_use(address, excluding):
+            return True
+        # For an endpoint of ours, the other drivers were checked when Docker requested its address.
+        return not excluding and await self._foreign.is_in_use(address)
 
     async def _wait_until_connected(self, container_id: str, waiting: int) -> None:
         known = self._addresses.table.containers.get(container_id, ())

@@ -110,6 +110,11 @@ class AddressRunner:
                 self._core.on_result(call, None, read_steady())
         self._pump()
 
+    async def is_in_use(self, address: int) -> bool:
+        """Whether an endpoint of this host has the address. Raises WeaveError."""
+        assert self._ipam
+        return await self._ipam.is_in_use(address, "")
+
     async def find_user(self, address: int) -> str:
         """The name of the running container that has this address from Docker; empty if it is unknown."""
         assert self._ipam
