@@ -101,6 +101,8 @@ class IpamDriver:
             cidr = await self._request(GrantRequest(deadline=read_steady() + self._limit_s))
             return protocol.address_reply(cidr.address, cidr.prefix_len)
         if pool.is_ipv6:
+            if request.address and await self._addresses.is_in_use(request.address):
+                raise AddressInUseError(request.address)
             ipv4 = self._addresses.table.find_grant(request.container_name)  # Docker requests IPv4 first
             address = await _choose_ipv6(self._router, request, pool, ipv4)
         elif request.is_gateway and request.address is None:
@@ -263,7 +265,6 @@ async def _choose_ipv6(
     if address == pool.subnet.address or find_ipv4(address) is not None:
         raise UsageError(f"address {format_address(address)} is reserved: choose another one")
     try:
-        # The network driver checks the containers of this host.
         names = await router.list_names()
         own_name = await router.own_name()
     except RouterError as error:
