@@ -53,9 +53,10 @@ class _Api:
     def info(self) -> Any:
         return self.engine.read("/info")
 
-    def containers(self, *, all: bool, filters: Mapping[str, list[str]]) -> Any:  # noqa: A002
-        query = urlencode({"all": int(all), "filters": json.dumps(filters)})
-        return self.engine.read(f"/containers/json?{query}")
+    def containers(self, *, all: bool, filters: Mapping[str, list[str]] | None = None, limit: int = 0) -> Any:  # noqa: A002
+        query = urlencode({"all": int(all), "filters": json.dumps(filters or {})})
+        rows = self.engine.read(f"/containers/json?{query}")
+        return rows[-limit:] if limit else rows
 
     def inspect_container(self, key: str) -> Any:
         if not key:

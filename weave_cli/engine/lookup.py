@@ -69,6 +69,11 @@ def list_container_rows(
     return _list(docker, "containers", lambda api: api.containers(all=all, filters=lists))
 
 
+def list_newest_rows(docker: Docker | Settings, count: int) -> list[dict[str, Any]]:
+    """Return the rows of `docker ps --last COUNT`, which include stopped containers."""
+    return _list(docker, "containers", lambda api: api.containers(all=True, limit=count))
+
+
 def find_our_container(docker: Docker | Settings, name: str) -> OurContainer | None:
     return read_our_container(inspect_container(docker, name))
 

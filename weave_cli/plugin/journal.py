@@ -47,6 +47,8 @@ CREATE TABLE IF NOT EXISTS container_macs (
     container TEXT NOT NULL, network TEXT NOT NULL, mac TEXT NOT NULL,
     PRIMARY KEY (container, network)) WITHOUT ROWID;
 CREATE TABLE IF NOT EXISTS container_names (name TEXT PRIMARY KEY, container TEXT NOT NULL) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS predecessors (
+    name TEXT NOT NULL, address INTEGER NOT NULL, prefix_len INTEGER NOT NULL);
 CREATE TABLE IF NOT EXISTS names (
     container TEXT NOT NULL, address INTEGER NOT NULL, fqdn TEXT NOT NULL,
     PRIMARY KEY (container, address, fqdn)) WITHOUT ROWID;
@@ -214,6 +216,18 @@ class Journal:
             " FROM container_addresses LEFT JOIN container_macs USING (container, network)"
         )
         return [ContainerAddress._make((*row, bool(flag), mac)) for *row, flag, mac in self._rows(query)]
+
+    def save_predecessor(self, name: str, cidrs: Iterable[Cidr]) -> None:
+        """Replace the addresses that the next container of this name inherits."""
+        with self._transaction():
+            self._database.execute("DELETE FROM predecessors WHERE name = ?", (name,))
+            rows = [(name, cidr.address, cidr.prefix_len) for cidr in cidrs]
+            self._database.executemany("INSERT INTO predecessors VALUES (?, ?, ?)", rows)
+
+    def list_predecessors(self) -> list[tuple[str, Cidr]]:
+        """Return container names with their last addresses, oldest record first."""
+        rows = self._rows("SELECT name, address, prefix_len FROM predecessors ORDER BY rowid")
+        return [(name, Cidr(address, prefix_len)) for name, address, prefix_len in rows]
 
     def save_names(self, container: str, names: Iterable[tuple[int, str]]) -> None:
         """Replace the registered names of a container; names: pairs of address and FQDN."""

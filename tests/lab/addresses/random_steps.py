@@ -23,6 +23,8 @@ from tests.placements import Placement
 LAUNCH_OPTIONS: Final = "--ipalloc-range 10.32.0.0/22 --ipalloc-default-subnet 10.32.0.0/26"
 #: Created with `weave network create`.
 ISOLATED_NETWORK: Final = "shop"
+#: The label of containers that took the name of another one.
+REPLACEMENT: Final = "replacement"
 #: Spread over the ring segments of all hosts.
 _FIXED: Final = tuple(f"10.32.0.{last}" for last in (5, 17, 27, 36, 47, 58))
 _SLOTS: Final = "abcde"
@@ -229,6 +231,18 @@ def _on_container(command: str, accepts: Condition, after: str = "") -> StepFact
     return make
 
 
+def _replace(script: str) -> StepFactory:
+    """In the script, {name} is a container on one network, and {rest} ends its replacement's command."""
+
+    def make(context: _Context) -> str | None:
+        network = context.rng.choice(("weave", "weave", ISOLATED_NETWORK))
+        name = context.pick(lambda container: _can_recreate(container) and _is_on(network)(container))
+        rest = f"--init --label {REPLACEMENT} --net {network} busybox sleep 1d"
+        return name and script.format(name=name, rest=rest)
+
+    return make
+
+
 def _connect_fixed(context: _Context) -> str | None:
     return _on_container(
         f"docker network connect --ip {context.rng.choice(_FIXED)} weave", _can_join("weave")
@@ -306,6 +320,15 @@ EVERYDAY: Final[Sequence[Kind]] = (
     Kind(3, _on_container("docker restart -t 1", _is_any)),
     Kind(6, _on_container("docker rm -f", _is_any)),
     Kind(4, _on_container("$RECREATE", _can_recreate)),
+    Kind(4, _replace("docker rm -f {name} && docker run -d --name {name} {rest}")),
+    # The order of Compose.
+    Kind(
+        4,
+        _replace(
+            "new=$(docker create {rest}) && docker stop -t 1 {name} && docker rm {name}"
+            " && docker rename $new {name} && docker start {name}"
+        ),
+    ),
     Kind(1, _on_container("docker kill", _is_running)),
     # 137: the container ended before the command in it did.
     Kind(1, _on_container("docker exec", _is_running, " kill -TERM 1 || [ $? = 137 ]")),

@@ -39,7 +39,7 @@ def _fails_to_restart(container: Container, hosts: Iterable[Host]) -> bool:
 
 
 def find_moved(before: Iterable[Host], after: Sequence[Host], excused: Collection[str]) -> Iterator[Fault]:
-    """Containers that restarted with another address although their previous one is free."""
+    """Restarted or replaced containers that have another address although the previous one is free."""
     used = {
         address
         for host in after
@@ -47,16 +47,16 @@ def find_moved(before: Iterable[Host], after: Sequence[Host], excused: Collectio
         for address in container.addresses | container.wanted
     }
     former = {
-        (container.id, endpoint.network): endpoint.former
+        (container.name, endpoint.network): endpoint.former
         for host in before
         for container in host.containers
         for endpoint in container.endpoints
-        if endpoint.former and container.name not in excused
+        if endpoint.former and not endpoint.wanted and container.name not in excused
     }
     for host in after:
         for container in host.containers:
             for endpoint in container.endpoints:
-                old = former.get((container.id, endpoint.network))
+                old = former.get((container.name, endpoint.network))
                 if (
                     old
                     and endpoint.address not in ("", endpoint.wanted, old)

@@ -16,7 +16,7 @@ from typing import Final
 import pytest
 
 from tests.lab.addresses.consistency import find_faults
-from tests.lab.addresses.random_steps import Chooser, Round, format_rounds, parse_rounds
+from tests.lab.addresses.random_steps import REPLACEMENT, Chooser, Round, format_rounds, parse_rounds
 from tests.lab.addresses.step_runner import Runner
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.operations import address
@@ -58,7 +58,7 @@ def test_docker_kernel_and_router_agree_after_random_steps(
         error.add_note(f"seed {_SEED}; the same steps again: WEAVE_LAB_STEPS_FILE={saved}")
         raise
     actions = Counter(step.command for steps in runner.rounds for step in steps if step.is_action)
-    for kind, text in (("recreated", "$RECREATE"), ("proxied", "weave.sock")):
+    for kind, text in (("recreated", "$RECREATE"), ("replaced", REPLACEMENT), ("proxied", "weave.sock")):
         actions[kind] = format_rounds(runner.rounds).count(text)
     sys.stdout.write(
         f"{sum(map(len, runner.rounds))} steps in {len(runner.rounds)} rounds; {dict(actions)}\n"

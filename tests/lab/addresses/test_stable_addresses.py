@@ -2,25 +2,16 @@
 
 from __future__ import annotations
 
-import json
 from functools import partial
 
 import pytest
 
+from tests.lab.addresses.ipam_calls import call_ipam
 from tests.lab.checks import until, wait_for_ping
 from tests.lab.hosts import LabHost
 from tests.lab.operations import address, at_once, launch_joined, report, start
 
 _PROXIED = "docker -H unix:///var/run/weave/weave.sock"
-
-
-def _call_ipam(host: LabHost, method: str, subnet: str, **fields: object) -> str:
-    """Call the plugin's IPAM driver as Docker does; returns the address in the response."""
-    body = json.dumps({"PoolID": f"weave-{subnet}-{subnet}", **fields})
-    socket = "--unix-socket /run/docker/plugins/weavemesh.sock"
-    response = json.loads(host.run(f"curl -sS {socket} -d '{body}' http://plugin/IpamDriver.{method}"))
-    assert not response.get("Error") and not response.get("Err"), response
-    return str(response.get("Address", "")).partition("/")[0]
 
 
 def test_explicitly_released_address_is_allocated_again(launched_host: LabHost) -> None:
@@ -61,9 +52,9 @@ def test_requests_that_name_the_container_get_its_last_addresses(host: LabHost) 
 
     def request(name: str) -> tuple[str, str]:
         options = {"com.docker.network.endpoint.name": name}
-        ipv4 = _call_ipam(host, "RequestAddress", subnet, Address="", Options=options)
-        ipv6 = _call_ipam(host, "RequestAddress", subnet6, Address="", Options=options)
-        _call_ipam(host, "ReleaseAddress", subnet, Address=ipv4)
+        ipv4 = call_ipam(host, "RequestAddress", subnet, Address="", Options=options)
+        ipv6 = call_ipam(host, "RequestAddress", subnet6, Address="", Options=options)
+        call_ipam(host, "ReleaseAddress", subnet, Address=ipv4)
         return ipv4, ipv6
 
     names = ["web", "web1", "web2", "db", "db.1", "db-1"]

@@ -23,6 +23,7 @@ from weave_cli.router_api.sync import RouterUnreachableError
 class MemoryJournal:
     def __init__(self):
         self.addresses, self.containers = {}, {}
+        self.predecessors = {}
 
     def list_addresses(self):
         return self.addresses.values()
@@ -42,6 +43,12 @@ class MemoryJournal:
 
     def save_container(self, container, entries, name):
         self.containers[container] = (entries, name)
+
+    def list_predecessors(self):
+        return [(name, cidr) for name, cidrs in self.predecessors.items() for cidr in cidrs]
+
+    def save_predecessor(self, name, cidrs):
+        self.predecessors[name] = cidrs
 
 
 class Daemon:

@@ -150,6 +150,7 @@ class Docker:
     def _start(self, container, guess):
         clock, plugin, subnet = self._clock, self.plugin, container.subnet
         preferred = None if container.fixed else self._find_last_address(guess, subnet)
+        inherited = None if container.fixed or preferred else plugin.table.find_inherited(guess, subnet)
         cidr = yield from plugin.ask(
             GrantRequest(
                 deadline=clock.now + 8.5,
@@ -157,6 +158,7 @@ class Docker:
                 ip_range=subnet,
                 required=container.fixed,
                 preferred=preferred,
+                inherited=inherited,
             )
         )
         if cidr is None or clock.is_lost("RequestAddress-response"):

@@ -62,6 +62,11 @@ def test_start_fails_rather_than_moves_while_the_router_cannot_decide(host):
     assert host.do("start web; wait 1").address("web") == FIRST
 
 
+def test_allocation_from_before_the_router_lost_its_data_is_claimed_again(host):
+    host.do("slow Allocate-response 30; run web; wait 10; lose-router-data; wait 15; start web; wait 5")
+    assert host.recorded == {host.address("web")}
+
+
 def test_paused_allocation_releases_no_kept_address(host):
     assert host.do("run web; stop web; wait 1; pause; run db; wait 10").recorded == {FIRST}
 
@@ -239,6 +244,50 @@ def test_start_during_the_release_of_the_expired_address_gets_a_recorded_one(hos
     assert host.recorded == {host.address("web")}
 
 
+# Replacements
+
+
+@pytest.fixture
+def stopped(host):
+    """The stopped container web has the second address. The router would allocate the first one next."""
+    return host.do("run first; run web; stop first; stop web; wait 1; remove first; wait 1")
+
+
+@pytest.mark.parametrize(
+    "removal",
+    [
+        "remove web",
+        "remove web; wait 600",
+        "lose event; remove web",
+        "slow Release 0.5; remove web; wait 0.1",
+        "remove web; wait 1; restart plugin; restart router; wait 3",
+        "kill plugin; remove web; revive plugin",
+        "remove web; lose Join; run web",
+    ],
+)
+def test_replacement_gets_its_predecessors_address(stopped, removal):
+    assert stopped.do(f"{removal}; run web").address("web") == SECOND
+
+
+@pytest.mark.parametrize(
+    "use",
+    [
+        "run a; run b",
+        "run a; run b; stop b; wait 1",
+        "run a; run b 10.0.0.0/27 attached; stop b; wait 1",
+        f"create b {SECOND}/27",
+        f"create b {SECOND}/27; wait 1; remove b; wait 1",
+        f"slow CreateEndpoint 2; create b {SECOND}/27; start b",
+        f"use-elsewhere {SECOND}",
+        f"use-elsewhere {SECOND}; free-elsewhere {SECOND}",
+        "wait 60; lose Claim-response",
+    ],
+)
+def test_replacement_gets_another_address_at_once_if_that_one_is_not_free(stopped, use):
+    stopped.do(f"remove web; wait 1; {use}; wait 0.01; create web; start web; wait 0.05")
+    assert stopped.address("web") not in (None, SECOND)
+
+
 # MAC addresses
 
 
@@ -251,5 +300,5 @@ def test_restarted_container_keeps_its_mac_address(host, network):
 
 
 def test_next_user_of_a_recreated_containers_address_gets_another_mac_address(host):
-    host.do("run web; recreate web; wait 2; run db")
+    host.do("run web; slow ReadContainers 2; recreate web; wait 4; run db")
     assert (host.address("web"), host.address("db")) == (SECOND, FIRST)

@@ -84,6 +84,9 @@ class FakeStarts(StartGuesser):
     async def find_last_address(self, pool: Pool, name: str = "") -> Cidr | None:
         return self.last
 
+    async def find_inherited_address(self, pool: Pool, name: str = "") -> Cidr | None:
+        return None
+
 
 def with_host(
     tmp_path: Path,

@@ -82,6 +82,12 @@ class AddressController:
 
     def request(self, request: GrantRequest, now: float) -> None:
         """Handle RequestAddress or CreateEndpoint. Exactly one Reply follows, by the request's deadline."""
+        if request.inherited:
+            # The predecessor may have been removed a moment ago, or disconnected without an event.
+            for last in self._table.list_users(request.inherited.address):
+                if not last.is_configured:
+                    self._containers.add(last.container, now)
+                    self._grants.unread.add(last.container)
         self._grants.add(request, now)
         self.on_wake(now)
 
@@ -122,6 +128,7 @@ class AddressController:
             entry.unused_since = None
             if not entry.container:
                 entry.retry_at = now
+        self._grants.resynced_at = now
         self._usage.resync(now)
         if self._serves_docker:
             self._containers.resync(now)
@@ -156,7 +163,7 @@ class AddressController:
     # Observations
 
     def _on_containers(self, read: Read, outcome: Outcome) -> None:
-        self._grants.unread -= read.changed
+        self._grants.unread -= read.changed - self._containers.changed
         if not isinstance(outcome.result, WeaveError):
             compare_containers(self._table, read, outcome.result)
 
@@ -268,7 +275,8 @@ class _Watch:
         self._on_outcome = on_outcome
         self._calls = calls
         self._interval_s = interval_s
-        self._changed: set[str] = set()
+        self.changed: set[str] = set()
+        """The containers for the next observation."""
         self._read_changed_at = math.inf
         self._read_all_at = math.inf
         self._needs_resync = False
@@ -276,7 +284,7 @@ class _Watch:
         self._last_error = ""
 
     def add(self, container: str, deadline: float) -> None:
-        self._changed.add(container)
+        self.changed.add(container)
         self._read_changed_at = min(self._read_changed_at, deadline)
 
     def read_all_by(self, deadline: float) -> None:
@@ -293,8 +301,8 @@ class _Watch:
         if now < (due_at := min(self._read_changed_at, self._read_all_at)):
             return due_at
         is_full = now >= self._read_all_at
-        read = self._kind(now, frozenset(self._changed), is_full, is_resync=is_full and self._needs_resync)
-        self._changed = set()
+        read = self._kind(now, frozenset(self.changed), is_full, is_resync=is_full and self._needs_resync)
+        self.changed = set()
         self._read_changed_at = math.inf
         self._is_reading = True
         if is_full:

@@ -67,9 +67,11 @@ class _Pending:
     blocked_by: AddressEntry | None = None
     """The wait ends early when this entry changes."""
     unread: frozenset[str] = frozenset()
-    """The wait ends early when these new containers have been read."""
+    """The wait ends early when these containers have been read."""
     last_mac: str = ""
     """Of the container that the request is for, if that is known."""
+    inherited: Cidr | None = None
+    """The request's inherited address, until it turns out not to be free."""
 
 
 class Grants:
@@ -84,11 +86,12 @@ class Grants:
         self._allocating: Counter[Cidr | None] = Counter()
         """Allocations in progress by range. They outlive requests, because cancelling may lose an address."""
         self._check_exhausted_at: float | None = None
+        self.resynced_at = -math.inf
         self.unread: set[str] = set()
-        """New containers whose configured addresses are not in the table yet."""
+        """New containers whose configured addresses are not in the table yet, and predecessors."""
 
     def add(self, request: GrantRequest, now: float) -> None:
-        pending = _Pending(request, request.required or request.preferred)
+        pending = _Pending(request, request.required or request.preferred, inherited=request.inherited)
         if pending.cidr is None and self.unread:
             pending.not_before = now + _NEW_CONTAINERS_S
             pending.unread = frozenset(self.unread)
@@ -101,7 +104,7 @@ class Grants:
     def advance(self, now: float) -> float:
         """Take the next step of each request. Returns when to call again."""
         wake_at = math.inf
-        needed: Counter[Cidr | None] = Counter()
+        waiting: list[_Pending] = []
         for pending in list(self._pending):
             if now >= pending.request.deadline:
                 self._reply(pending, TimeoutError())
@@ -109,19 +112,23 @@ class Grants:
             wake_at = min(wake_at, pending.request.deadline)
             if not self._is_ready(pending, now):
                 wake_at = min(wake_at, pending.not_before)
-            elif pending.cidr is None:
-                needed[pending.request.ip_range] += 1
+                continue
+            if pending.inherited:
+                pending.cidr = pending.inherited
+            if pending.cidr is None:
+                waiting.append(pending)
             elif Key(pending.cidr.address) not in self._calls.busy:
                 self._probe(pending, pending.cidr, now, is_claimed=False)
+        needed = Counter(pending.request.ip_range for pending in waiting)
         for ip_range in (needed - self._allocating).elements():
             self._allocating[ip_range] += 1
-            self._calls.start(Allocate(ip_range), partial(self._on_allocated, ip_range))
+            self._calls.start(Allocate(ip_range), partial(self._on_allocated, ip_range, now))
         if not needed:
             self._check_exhausted_at = None
             return wake_at
         if self._check_exhausted_at is None or now >= self._check_exhausted_at:
             if self._check_exhausted_at is not None:
-                self._calls.start(CheckExhausted(), partial(self._on_exhausted, list(self._pending)))
+                self._calls.start(CheckExhausted(), partial(self._on_exhausted, waiting))
             self._check_exhausted_at = now + _PEER_RESPONSE_S
         return min(wake_at, self._check_exhausted_at)
 
@@ -141,7 +148,7 @@ class Grants:
             pending.unread = frozenset()
         return now >= pending.not_before
 
-    def _on_allocated(self, ip_range: Cidr | None, outcome: Outcome) -> None:
+    def _on_allocated(self, ip_range: Cidr | None, began: float, outcome: Outcome) -> None:
         """Pass the result of an allocation to the oldest request that can use it."""
         self._allocating[ip_range] -= 1
         if outcome.result is None:  # cancelled
@@ -150,7 +157,7 @@ class Grants:
             pending
             for pending in self._pending
             if pending.cidr is None and pending.request.ip_range == ip_range
-            if self._is_ready(pending, outcome.now)
+            if pending.inherited is None and self._is_ready(pending, outcome.now)
         )
         pending = next(waiting, None)
         if isinstance(outcome.result, WeaveError):
@@ -167,7 +174,8 @@ class Grants:
         entry = self._table.apply(Trigger.ALLOCATED, cidr)
         if pending:
             pending.cidr = Cidr(cidr.address, (pending.request.subnet or cidr).prefix_len)
-            if entry.key not in outcome.changed:  # otherwise a release may have followed the allocation
+            # Otherwise a release may have followed the allocation, or the router may have lost it.
+            if entry.key not in outcome.changed and began >= self.resynced_at:
                 self._probe(pending, pending.cidr, outcome.now, is_claimed=True)
 
     def _on_exhausted(self, asked_for: list[_Pending], outcome: Outcome) -> None:
@@ -200,6 +208,8 @@ class Grants:
         if outcome.result:
             error = AddressInUseError(cidr.address) if outcome.result is True else outcome.result
             self._fail(pending, error, outcome.now)
+        elif pending.inherited and not self._table.is_free(cidr.address):
+            self._fail(pending, AddressInUseError(cidr.address), outcome.now)
         elif entry and began < entry.busy_until and _competes(request, entry):
             pending.not_before = entry.busy_until
             pending.blocked_by = entry
@@ -247,6 +257,10 @@ class Grants:
         """Retry, try another address, or reply with the error."""
         if isinstance(error, RouterUnreachableError) and now < self._startup_ends_at:
             pending.not_before = now + _STARTUP_RETRY_S
+        elif pending.inherited:
+            log.info("a container does not get its predecessor's address %s: %s", pending.inherited, error)
+            pending.cidr = None
+            pending.inherited = None
         elif pending.cidr is not None and pending.request.required is None and is_taken(error):
             # Only if it is taken: a new address replaces the container's last one for good.
             if pending.cidr == pending.request.preferred:

@@ -23,6 +23,8 @@ class GrantRequest:
     required: Cidr | None = None
     preferred: Cidr | None = None
     """A guess of the container's last address. It is checked like a required one, so it may be wrong."""
+    inherited: Cidr | None = None
+    """The address of the container that this one replaces. It is granted only if it is free."""
     is_gateway: bool = False
     container_name: str = ""
     endpoint: str = ""

@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass, replace
 from typing import Final, NamedTuple, Protocol, TypedDict, Unpack
 
+from weave_cli.attach.addresses.predecessors import Predecessors, PredecessorStore
 from weave_cli.attach.addresses.states import Origin, State, Trigger, next_state
 from weave_cli.net.addresses import Cidr, format_address
 
@@ -89,7 +90,7 @@ class ContainerAddress(NamedTuple):
         return Cidr(self.address, self.prefix_len)
 
 
-class Store(Protocol):
+class Store(PredecessorStore, Protocol):
     """Persists the addresses that Docker requested; see plugin/journal.py. Methods raise StoreError."""
 
     def list_addresses(self) -> Iterable[tuple[Cidr, State]]: ...
@@ -110,6 +111,7 @@ class AddressTable:
         """Docker's names of `containers`, by ID."""
         self.networks: Collection[str] = ()
         """The IDs of the Docker networks that are known to get their addresses from this host's router."""
+        self._predecessors = Predecessors()
         self.removed_leaks = 0
         self.trackers: dict[object, set[Key]] = {}
         """Each set collects the keys that change while it is listed here."""
@@ -123,6 +125,7 @@ class AddressTable:
         for last in store.list_container_addresses():
             self.containers[last.container] = self.containers.get(last.container, frozenset()) | {last}
         self.names = {container: name for name, container in store.read_container_ids().items()}
+        self._predecessors.load(store)
 
     def save(self, store: Store) -> None:
         """Write the changes. After a StoreError, the next call writes the rest."""
@@ -132,6 +135,7 @@ class AddressTable:
             else:
                 store.remove_address(address)
             self._unsaved_addresses.remove(address)
+        self._predecessors.save(store)
         for container in sorted(self._unsaved_containers):
             store.save_container(container, self.containers.get(container, ()), self.names.get(container, ""))
             self._unsaved_containers.remove(container)
@@ -164,6 +168,33 @@ class AddressTable:
             case [last] if last.is_configured == is_configured:
                 return last.mac if sum(other.mac == last.mac for other in known) == 1 else ""
         return ""
+
+    def find_inherited(self, name: str, subnet: Cidr) -> Cidr | None:
+        """Return the address that the last container of this name had, unless a container has it now.
+
+        It may still be kept for that container, because a replacement can start before a removal is observed.
+        """
+        current = [
+            last.cidr
+            for container, known_name in self.names.items()
+            if known_name == name
+            for last in self.containers.get(container, ())
+            if not last.is_configured
+        ]
+        for cidr in (*current, *self._predecessors.get(name)):
+            if cidr.subnet == subnet:
+                entry = self.get(Key(cidr.address))
+                return None if entry and entry.is_held else cidr
+        return None
+
+    def list_users(self, address: int) -> list[ContainerAddress]:
+        """Return the records of the containers that have this address, or get it at their next start."""
+        return [last for last in self.list_container_addresses() if last.address == address]
+
+    def is_free(self, address: int) -> bool:
+        """Whether none of Docker's containers, running or stopped, is known to need the address."""
+        entry = self.get(Key(address))
+        return (entry is None or entry.state is State.RELEASING) and not self.list_users(address)
 
     def list_container_addresses(self) -> list[ContainerAddress]:
         return [last for addresses in self.containers.values() for last in addresses]
@@ -231,12 +262,26 @@ class AddressTable:
 
     def set_container(self, container: str, addresses: Iterable[ContainerAddress], name: str) -> None:
         """Replace a container's addresses and name. Without addresses, it is forgotten."""
+        addresses = frozenset(addresses)
+        self._record_predecessor(container, addresses, name)
         before = self.containers.pop(container, None), self.names.pop(container, None)
-        if addresses := frozenset(addresses):
+        if addresses:
             self.containers[container] = addresses
             self.names[container] = name
         if before != (self.containers.get(container), self.names.get(container)):
             self._unsaved_containers.add(container)
+
+    def _record_predecessor(self, container: str, addresses: Iterable[ContainerAddress], name: str) -> None:
+        """Remember the addresses that a name loses as its container is removed, renamed or disconnected."""
+        old_name = self.names.get(container, "")
+        remaining = {last.cidr for last in addresses} if name == old_name else set()
+        for last in self.containers.get(container, ()):
+            if last.cidr in remaining:
+                continue
+            if last.is_configured:  # it stays free for the next `--ip`
+                self._predecessors.discard(last.cidr)
+            elif old_name:
+                self._predecessors.add(old_name, last.cidr)
 
     def _next_state(self, trigger: Trigger, key: Key) -> State | None:
         entry = self.get(key)

@@ -152,9 +152,11 @@ class IpamDriver:
 
     async def _choose_ipv4(self, request: AddressRequest, pool: Pool) -> int:
         deadline = read_steady() + self._limit_s
-        required = preferred = None
+        required = preferred = inherited = None
         if request.address is None:
             preferred = await self._starts.find_last_address(pool, request.container_name)
+            if preferred is None:
+                inherited = await self._starts.find_inherited_address(pool, request.container_name)
         elif request.is_gateway or request.address in pool.subnet.usable:
             required = Cidr(request.address, pool.subnet.prefix_len)
         else:
@@ -169,6 +171,7 @@ class IpamDriver:
                 ip_range=pool.ip_range,
                 required=required,
                 preferred=preferred,
+                inherited=inherited,
                 is_gateway=request.is_gateway,
                 container_name=request.container_name,
             )

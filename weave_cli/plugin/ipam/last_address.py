@@ -1,6 +1,6 @@
-"""Guesses which stopped container Docker is starting, so that it gets its last address again.
+"""Guesses which container Docker is starting, so that it gets its last address or that of its predecessor.
 
-The result of `find_last_address` is only a preference: a wrong guess cannot cause a duplicate address.
+The result is only a preference: a wrong guess cannot cause a duplicate address.
 
 From version 29 on, Docker's request for an address names the container. Older engines need a heuristic: while
 Docker connects a container to a network, that container is locked and `docker inspect` blocks, whereas it
@@ -31,7 +31,7 @@ from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.attachments import list_driver_networks
 from weave_cli.engine.client import Docker
 from weave_cli.engine.facts import read_networks, read_row_name, uses_other_namespace
-from weave_cli.engine.lookup import list_container_rows
+from weave_cli.engine.lookup import list_container_rows, list_newest_rows
 from weave_cli.engine.networks import inspect_network
 from weave_cli.engine.recovery import STARTS_LATER
 from weave_cli.engine.streams import start_request
@@ -59,6 +59,9 @@ _RETRY_S: Final = 0.15
 _MAX_CANDIDATES: Final = 64
 #: Docker is not probed while more containers than this wait for the plugin to start them.
 _BULK_START_THRESHOLD: Final = 32
+#: A replacement is looked for among this many of the newest containers, and for at most this long.
+_MAX_REPLACEMENTS: Final = 32
+_REPLACEMENT_LIMIT_S: Final = 1.0
 
 
 class StartGuesser:
@@ -124,6 +127,45 @@ class StartGuesser:
             container = await self._guess(pool, candidates) if candidates else None
         entries = [entry for entry in candidates if entry.container == container]
         return entries[0].cidr if len(entries) == 1 else None
+
+    async def find_inherited_address(self, pool: Pool, name: str = "") -> Cidr | None:
+        """The address in the pool of the container that the starting one replaces; None if that is uncertain.
+
+        name: of the starting container, if Docker sent it.
+        """
+        if name:
+            return self._find_inherited(pool, name)
+        if await self._is_docker_starting(_RESPONSE_S):
+            return None
+        try:
+            async with asyncio.timeout(_REPLACEMENT_LIMIT_S):
+                return await self._guess_inherited(pool)
+        except (DockerError, TimeoutError) as error:
+            log.info("cannot determine whether a replacement is starting: %s", describe_error(error))
+            return None
+
+    def _find_inherited(self, pool: Pool, name: str) -> Cidr | None:
+        cidr = self._table.find_inherited(name, pool.subnet)
+        return cidr if cidr and cidr.address in pool.ip_range.network else None
+
+    async def _guess_inherited(self, pool: Pool) -> Cidr | None:
+        """Identify a replacement by ruling out all other containers, which needs no probe to time out."""
+        inherited = {
+            row["Id"]: cidr
+            for row in await self._docker.call(list_newest_rows, _MAX_REPLACEMENTS)
+            if not any(last.cidr.subnet == pool.subnet for last in self._table.containers.get(row["Id"], ()))
+            if (cidr := self._find_inherited(pool, read_row_name(row)))
+        }
+        if not inherited:
+            return None
+        unconnected = await self._docker.call(_list_unconnected, str(pool.subnet), self._drivers)
+        starting: Set[str] = unconnected.keys() & inherited.keys()
+        if len(starting) > 1:
+            starting = await self._confirm_locked(starting, _RESPONSE_S, allowed=1)
+        if len(starting) != 1:
+            return None
+        others = await self._confirm_locked(unconnected.keys() - starting, _RESPONSE_S, allowed=0)
+        return None if others else inherited[next(iter(starting))]
 
     async def _find_by_name(self, name: str) -> str | None:
         """Return the ID of the container with this name, if there is one.

@@ -70,11 +70,13 @@ def find(
     is_busy: bool = False,
     name: str = "",
     renamed: Mapping[str, str] | None = None,
+    replacements: Collection[str] = (),
 ) -> Cidr | None:
     """Find the last address on a host with stopped containers web and db, and others without an address.
 
     db_address: the plugin started db before, which runs with this address. name: in Docker's request.
-    renamed: new names that the journal does not have yet.
+    renamed: new names that the journal does not have yet. replacements: containers whose predecessors had
+    10.32.1.1, 10.32.1.2 and so on; the inherited address is returned instead.
     """
 
     async def run() -> Cidr | None:
@@ -115,6 +117,8 @@ def find(
             )
         for key, new_name in (renamed or {}).items():
             containers[key].name = new_name
+        for number, key in enumerate(replacements, 1):
+            journal.save_predecessor(key, [parse_cidr(f"10.32.1.{number}/12")])
 
         table = AddressTable()
         table.load(journal)
@@ -133,6 +137,8 @@ def find(
         guesser.locked, guesser.slow, guesser.is_busy = frozenset(locked), frozenset(slow), is_busy
         guesser.probed = set() if probed is None else probed
         try:
+            if replacements:
+                return await guesser.find_inherited_address(POOL, name)
             if db_address:
                 with guesser.expect(containers["db"].id, waiting):
                     await guesser.find_last_address(POOL)
@@ -250,3 +256,34 @@ def test_start_is_deferred_when_docker_starts_many_at_boot(tmp_path: Path) -> No
         find(tmp_path, is_docker_starting=True, stopped_before=100)
     state = {"Status": "exited", "Error": f"IpamDriver.RequestAddress: {refusal.value.message}"}
     assert failed_without_plugin({"State": state, "HostConfig": {"RestartPolicy": {"Name": "always"}}})
+
+
+@pytest.mark.parametrize(("starting", "address"), [("new", "10.32.1.1/12"), ("joining", "10.32.1.2/12")])
+def test_each_replacement_inherits_from_its_own_predecessor(
+    tmp_path: Path, starting: str, address: str
+) -> None:
+    assert find(tmp_path, starting, replacements=["new", "joining"]) == parse_cidr(address)
+
+
+def test_a_single_replacement_does_not_wait_for_its_own_probe(tmp_path: Path) -> None:
+    probed: set[str] = set()
+    assert find(tmp_path, "new", replacements=["new"], probed=probed)
+    assert "new" not in probed
+
+
+def test_nothing_is_probed_without_a_replacement(tmp_path: Path) -> None:
+    probed: set[str] = set()
+    assert find(tmp_path, "new", replacements=["gone", "elsewhere"], probed=probed) is None
+    assert not probed
+
+
+@pytest.mark.parametrize("locked", [("web",), ("joining",), ("new", "web")])
+def test_nothing_is_inherited_when_another_container_may_be_starting(
+    tmp_path: Path, locked: tuple[str, ...]
+) -> None:
+    assert find(tmp_path, *locked, replacements=["new"]) is None
+
+
+@pytest.mark.parametrize("name", ["", "new"])
+def test_only_a_named_replacement_inherits_while_docker_is_busy(tmp_path: Path, name: str) -> None:
+    assert bool(find(tmp_path, "new", name=name, replacements=["new"], is_busy=True)) == bool(name)
