@@ -73,6 +73,13 @@ class Publisher:
         """Whether a container is still running after its stop signal."""
         return any(self._containers[key][0].endpoints for key in self._stopping)
 
+    def list_subscriptions(self) -> dict[str, list[str]]:
+        """The label prefixes that any host reads, by network ID."""
+        prefixes: dict[str, set[str]] = {}
+        for subscriber in self._subscribers.values():
+            prefixes.setdefault(subscriber.topic.network_id, set()).update(subscriber.topic.prefixes)
+        return {network_id: sorted(group) for network_id, group in prefixes.items()}
+
     def list_sidecars(self) -> list[ContainerRecord]:
         return [record for record, details in self._containers.values() if details and details.network_of]
 
