@@ -43,7 +43,7 @@ def test_other_hosts_reach_a_replacement_at_once_at_the_same_address(launched_pa
     compose_plugin.install(host1)
     host1.run(f"echo '{json.dumps(_PROJECT)}' >/tmp/site.json")
     host1.run(f"weave network create {option} shop && weave network wait shop && {_RUN}")
-    start(host2, "client", "--net name=shop,driver-opt=works.weave.hub=true")
+    start(host2, "client", "--net name=shop,driver-opt=works.weave.hub=true $(weave dns-args)")
     first = address(host1, "app")
     wait_for_ping(host2, "client", first)
     for way, script in _WAYS.items():
