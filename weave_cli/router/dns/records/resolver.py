@@ -240,13 +240,20 @@ class NameResolver:
                             yield member
 
     def _without_ambiguous(self, members: Sequence[Member]) -> list[Member]:
-        """Drop remote containers whose address is also used, on another host, by one without this name."""
+        """Drop remote addresses that are also used, on another host, by a container without this name."""
         named = {member.stored.record.id for member in members}
-        return [
-            member
-            for member in members
-            if not self._is_ambiguous(member.stored.origin, member.endpoint, named)
-        ]
+        kept = []
+        for stored, endpoint in members:
+            unique = tuple(
+                address
+                for address in endpoint.addresses
+                if not self._is_ambiguous(address, stored.origin, endpoint, named)
+            )
+            if unique == endpoint.addresses:
+                kept.append(Member(stored, endpoint))
+            elif unique:
+                kept.append(Member(stored, endpoint._replace(addresses=unique)))
+        return kept
 
     def _without_ambiguous_entries(self, entries: Sequence[NameEntry]) -> Sequence[NameEntry]:
         """The registry drops these too, but only if the address's other user has an explicit name."""
@@ -255,18 +262,20 @@ class NameResolver:
             entry
             for entry in entries
             if not any(
-                self._is_ambiguous(entry.origin, target, named) for target in self._find_endpoints(entry)
+                self._is_ambiguous(entry.address, entry.origin, target, named)
+                for target in self._find_endpoints(entry)
             )
         ]
 
-    def _is_ambiguous(self, origin: PeerName, endpoint: EndpointRecord, named: Collection[str]) -> bool:
+    def _is_ambiguous(
+        self, address: int, origin: PeerName, endpoint: EndpointRecord, named: Collection[str]
+    ) -> bool:
         # Only this host's endpoints have an interface.
         return not endpoint.interface and any(
             other.stored.origin != origin
             and other.endpoint.shares_bridge_with(endpoint)
             and other.stored.record.id not in named
             and self._is_live(other)
-            for address in endpoint.addresses
             for other in self._records.find_address(address)
         )
 

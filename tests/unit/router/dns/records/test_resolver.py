@@ -298,3 +298,11 @@ def test_an_explicit_name_does_not_lead_to_a_nameless_container_with_the_same_ad
     assert names.ask(PLAIN, "sql.weave.local") == "10.32.0.7"
     names.put(make_record("web", "10.32.0.7", network="weave"), origin=THIRD)
     assert names.ask(PLAIN, "sql.weave.local") == "NXDOMAIN"
+
+
+def test_only_the_doubled_address_is_withheld(names: Names) -> None:
+    for number, origin in enumerate((OTHER, THIRD), 1):
+        record = make_record(f"lb{number}", f"10.32.0.{number} 10.32.0.53 fd00::{number}", f"alias{number}")
+        names.put(record, f"lb{number}", origin=origin)
+    assert names.ask(UNKNOWN_CLIENT, "lb1.weave.local") == names.ask(SHOP, "alias1") == "10.32.0.1"
+    assert names.ask(SHOP, "alias2", "AAAA") == "fd00::2"
