@@ -14,7 +14,7 @@ from weave_cli.base.host_port import join_host_port
 from weave_cli.base.lock import host_lock
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
-from weave_cli.cli.dns_default import changes
+from weave_cli.cli.dns_default import changes, notices
 from weave_cli.cli.dns_default.changes import MAX_FALLBACKS, Edit, apply_edits, is_usable
 from weave_cli.cli.dns_default.state import DockerDns, read_docker_dns
 from weave_cli.cli.framework.output_options import get_output, print_dry_run
@@ -40,10 +40,13 @@ def enable(fallback: tuple[str, ...], *, no_fallback: bool, dry_run: bool) -> No
                 hint="Use a name server that works while weave is stopped.",
                 code=Code.BAD_ADDRESS,
             )
-        edits = changes.plan_enable(
+        plan = changes.plan_enable(
             state, address, chosen, list_name_servers(), list_resolver_options(), progress
         )
-        if _apply(edits, "enabled", progress, dry_run=dry_run):
+        notices.report_cut_off(settings, plan.servers, progress)
+        if _apply(plan.edits, "enabled", progress, dry_run=dry_run):
+            if plan.upstream:
+                notices.confirm_upstream(settings, plan.upstream, progress)
             _report(settings, state, address, progress)
 
 
@@ -52,6 +55,9 @@ def disable(*, dry_run: bool) -> None:
         state = read_docker_dns(settings)
         address = _find_address(settings)
         if _apply(changes.plan_disable(state, address), "disabled", progress, dry_run=dry_run):
+            if state.record and state.record.upstream and state.dockerd and not state.needs_restart:
+                servers = ", ".join(state.record.upstream)
+                progress.notice(f"WARNING: until Docker restarts, containers bypass {servers}.")
             _report(settings, state, address, progress)
 
 

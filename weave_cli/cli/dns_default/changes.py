@@ -28,6 +28,14 @@ class Edit(NamedTuple):
     actions: Iterable[PlannedAction]
 
 
+class EnablePlan(NamedTuple):
+    edits: list[Edit]
+    """Empty if nothing would change."""
+    servers: Sequence[str]
+    """Docker's name servers afterwards: weaveDNS, then the fallback servers."""
+    upstream: Sequence[str] = ()
+
+
 def apply_edits(edits: Iterable[Edit]) -> None:
     with uninterruptible(FINISHED):
         for edit in edits:
@@ -45,6 +53,13 @@ def is_usable(server: str) -> bool:
     return not (address.is_loopback or address.is_unspecified or address.is_multicast)
 
 
+def list_replaced(state: DockerDns, address: str) -> list[str]:
+    """Return the user's own name servers for containers. address: of weaveDNS."""
+    former = json.loads(_find_former(state.text or "", state.record, address) or "null") or []
+    servers = (str(ipaddress.ip_address(server)) for server in former if is_usable(server))
+    return [server for server in dict.fromkeys(servers) if server != address]
+
+
 def plan_enable(
     state: DockerDns,
     address: str,
@@ -52,8 +67,8 @@ def plan_enable(
     host_servers: Sequence[str],
     host_options: Sequence[str],
     reporter: Reporter,
-) -> list[Edit]:
-    """Return no edit if nothing would change.
+) -> EnablePlan:
+    """Plan to put weaveDNS in front of the name servers that containers have.
 
     address: of weaveDNS. chosen: the fallback servers from the command line, or None to detect them.
     """
@@ -63,7 +78,7 @@ def plan_enable(
             hint="Start Docker, and run the command on the machine where dockerd runs as root.",
         )
     if state.flags[:1] == [address] and chosen in (None, state.flags[1:]):
-        return []
+        return EnablePlan([], state.flags)
     record = state.record
     if record is not None and record.file != state.file:
         raise HostError(
@@ -80,24 +95,28 @@ def plan_enable(
     if state.flags:
         raise HostError(
             "dockerd runs with --dns, and would not start if its configuration file also had name servers",
-            hint="Remove --dns from its command line ('systemctl cat docker' shows where it is set), restart"
-            f" Docker and try again. Or change it to: {' '.join(f'--dns={server}' for server in servers)}",
+            hint=f'Move those servers to "dns" in {state.file}'
+            " ('systemctl cat docker' shows where --dns is set), restart Docker and try again."
+            f" Or give up forwarding to them, with: {' '.join(f'--dns={server}' for server in servers)}",
         )
     text = resolver_options.remove_options(state.text or "", record)
     options = resolver_options.choose_options(text, state.list_flags("--dns-opt"), host_options)
     text = resolver_options.set_options(daemon_json.set_value(text, "dns", json.dumps(servers)), options)
+    upstream = tuple(list_replaced(state, address))
     if daemon_json.parse(text) == daemon_json.parse(state.text or ""):
-        return []
+        if record is None:  # the user has listed weaveDNS, so it replaces nothing
+            return EnablePlan([], servers)
+        if record.upstream == upstream:
+            return EnablePlan([], servers, upstream)
+        update = partial(
+            files.write_record, record._replace(servers=servers, former=former, upstream=upstream)
+        )
+        return EnablePlan([Edit(update, [PlannedAction("write", "file", files.RECORD)])], servers, upstream)
     _report_ndots(state, options, reporter)
     if not fallbacks and chosen is None:
         reporter.notice(
             "WARNING: containers cannot reach any name server of this host, so they will resolve no names"
             " while weave is stopped. Add one: weave dns-default enable --fallback ADDRESS"
-        )
-    if bypassed := [server for server in former_servers if server not in host_servers]:
-        reporter.notice(
-            f"WARNING: containers used {', '.join(bypassed)} until now, but weaveDNS forwards queries to the"
-            " name servers of this host. Add them to the host's if they know names that those do not."
         )
     changed = files.Record(
         file=state.file,
@@ -108,6 +127,7 @@ def plan_enable(
         boot_id=files.read_boot_id(),
         uptime_s=files.read_uptime(),
         options=options,
+        upstream=upstream,
     )
 
     def enable() -> None:
@@ -118,7 +138,8 @@ def plan_enable(
             files.write_record(record)
             raise
 
-    return [Edit(enable, [PlannedAction("write", "file", files.RECORD), _describe(state.file, text)])]
+    edit = Edit(enable, [PlannedAction("write", "file", files.RECORD), _describe(state.file, text)])
+    return EnablePlan([edit], servers, upstream)
 
 
 def plan_disable(state: DockerDns, address: str | None) -> list[Edit]:

@@ -13,11 +13,12 @@ from typing import Final, NamedTuple
 
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_files import on_host, read_small_file, real_host_path
+from weave_cli.base.json_values import Json
 from weave_cli.cli.dns_default import daemon_json
+from weave_cli.host.system.host_names import DNS_DEFAULT_RECORD
 
 DAEMON_JSON: Final = "/etc/docker/daemon.json"
-#: A separate file, because dockerd does not start with an unknown key in its own.
-RECORD: Final = "/etc/docker/weave-dns-default.json"
+RECORD: Final = DNS_DEFAULT_RECORD
 
 _NEW_FILE_MODE: Final = 0o644
 
@@ -38,6 +39,8 @@ class Record(NamedTuple):
     """When the value was written. Unlike the time of day, it is comparable with dockerd's start."""
     options: list[str] | None = None
     """The value of `dns-opts` that was added, if any."""
+    upstream: tuple[str, ...] = ()
+    """The servers to which weaveDNS forwards instead of the host's. The router reads this key."""
 
 
 def read_boot_id() -> str:
@@ -88,6 +91,7 @@ def _parse_record(data: bytes) -> Record:
         boot_id=stored["boot_id"],
         uptime_s=stored["uptime_s"],
         options=stored.get("options"),
+        upstream=tuple(Json(stored).get("upstream", []).texts()),
     )
     for servers in (json.dumps(record.servers), json.dumps(record.chosen), record.former or "null"):
         daemon_json.read_servers(f'{{"dns": {servers}}}')
@@ -106,6 +110,7 @@ def _format_record(record: Record) -> str:
         "boot_id": record.boot_id,
         "uptime_s": record.uptime_s,
         "options": record.options,
+        "upstream": record.upstream,
     }
     return json.dumps(stored, indent=2) + "\n"
 

@@ -2,7 +2,8 @@
 
 Docker copies both into a container only when it starts. The router must see no other host files. The plugin
 controls Docker anyway, so it mounts the host's /etc and /run under HOST_FILES and publishes copies for the
-router. Without a plugin, the router sees changes at its next start.
+router. Without a plugin, the router sees changes at its next start. The record of `weave dns-default enable`
+is published in the same way.
 
 Outside containers there is no HOST_FILES, and the files are read directly.
 """
@@ -18,6 +19,7 @@ from pathlib import Path
 from typing import Final
 
 from weave_cli.base.host_files import HOST_FILES, follow_links
+from weave_cli.base.json_values import Json
 from weave_cli.base.names import STATE_DIRECTORY
 
 log = logging.getLogger(__name__)
@@ -25,6 +27,8 @@ log = logging.getLogger(__name__)
 _POLL_INTERVAL_S: Final = 2.0
 _RESOLV_CONF: Final = "/etc/resolv.conf"
 _HOSTS: Final = "/etc/hosts"
+#: A separate file, because dockerd does not start with an unknown key in its own.
+DNS_DEFAULT_RECORD: Final = "/etc/docker/weave-dns-default.json"
 
 #: Where the plugin publishes the copies, in the volume shared by both containers.
 _COPIES: Final = Path(STATE_DIRECTORY, "host")
@@ -43,6 +47,15 @@ def read_resolv_conf(path: str, lists_router: Callable[[str], bool]) -> str | No
     # After `weave dns-default enable`, Docker does not copy the container's file from the host: it lists the
     # router itself and the fallback servers.
     return (_read(published) or text) if text is not None and lists_router(text) else text
+
+
+def read_replaced_servers(resolv_conf: str) -> tuple[str, ...]:
+    """Return the name servers that weaveDNS has replaced in Docker, given the router's option value."""
+    is_container = Path(resolv_conf).is_relative_to(HOST_FILES)
+    text = _read(_copy_of(DNS_DEFAULT_RECORD, _COPIES) if is_container else Path(DNS_DEFAULT_RECORD))
+    with suppress(ValueError):  # doctor reports a damaged record
+        return tuple(Json.parse(text or "{}").get("upstream", []).texts())
+    return ()
 
 
 def read_host_file(path: str, root: Path) -> str | None:
@@ -72,7 +85,7 @@ def refresh_copies(published: Path = _COPIES, container_root: Path = Path("/")) 
 
 
 def publish_copies(root: Path = HOST_FILES, published: Path = _COPIES, *, is_first: bool = False) -> None:
-    """Publish the host's two files for the router if they have changed. Raises OSError.
+    """Publish the host's files for the router if they have changed. Raises OSError.
 
     With `is_first`, rewrite even an unchanged copy, so that it becomes the newest file.
     """
@@ -80,7 +93,7 @@ def publish_copies(root: Path = HOST_FILES, published: Path = _COPIES, *, is_fir
     # The router can write here, so do not follow its symlinks to host files.
     directory = os.open(published, os.O_PATH | os.O_DIRECTORY | os.O_NOFOLLOW)
     try:
-        for path in (_RESOLV_CONF, _HOSTS):
+        for path in (DNS_DEFAULT_RECORD, _RESOLV_CONF, _HOSTS):
             text = read_host_file(path, root)
             copy = _copy_of(path, Path(f"/proc/self/fd/{directory}"))
             if text is not None and (is_first or _read(copy) != text):
@@ -89,6 +102,8 @@ def publish_copies(root: Path = HOST_FILES, published: Path = _COPIES, *, is_fir
                 with temporary.open("x") as file:
                     file.write(text)
                 temporary.replace(copy)
+            elif text is None and path == DNS_DEFAULT_RECORD:
+                copy.unlink(missing_ok=True)
     finally:
         os.close(directory)
 

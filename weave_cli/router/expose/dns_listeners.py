@@ -53,7 +53,7 @@ class _Listener:
             is_complete=dns.is_complete,
         )
         # It has no servers, and only limits the queries that wait for names after a restart.
-        upstream = Upstream(tuple)
+        upstream = Upstream()
         self._dispatcher = QueryDispatcher(responder, upstream)
         self._streams = StreamService(responder, upstream, lambda _: UNKNOWN_CLIENT, lambda _: True)
         self._udp, self._tcp = take_exposed_sockets(format_address(cidrs[0].address), DNS_PORT)

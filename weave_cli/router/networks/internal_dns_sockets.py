@@ -104,7 +104,7 @@ class InternalDnsSockets:
         self._dns = dns
         self._ttl = ttl
         self._listeners: dict[_Binding, _Listener] = {}
-        self._upstream = Upstream(dns.server.upstream_servers)
+        self._upstream = Upstream(dns.server.loops)
         self._is_stopped = False
         dns.on_stop.append(self._stop)
 

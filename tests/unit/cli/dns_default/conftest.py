@@ -79,4 +79,7 @@ def host(
     monkeypatch.setattr("weave_cli.cli.dns_default.state.find_server", host.find_dockerd)
     monkeypatch.setattr("weave_cli.cli.dns_default.actions.find_domain", lambda _: "weave.local.")
     monkeypatch.setattr("weave_cli.cli.dns_default.actions.find_dns_server", lambda _: host.weave_dns)
+    # These ask Docker, the router and name servers; tests/lab/dns/test_former_resolver.py covers them.
+    monkeypatch.setattr("weave_cli.cli.dns_default.notices.report_cut_off", lambda *_: None)
+    monkeypatch.setattr("weave_cli.cli.dns_default.notices.confirm_upstream", lambda *_: None)
     return host

@@ -15,6 +15,7 @@ from weave_cli.base.settings import read_settings
 from weave_cli.cli.dns_default import files
 from weave_cli.cli.dns_default.changes import apply_edits, plan_reset
 from weave_cli.cli.dns_default.state import read_docker_dns
+from weave_cli.cli.doctor.checks.default_dns_effects import check_upstream
 from weave_cli.cli.doctor.checks.resolvers import check_default
 
 _WEAVE = "172.17.0.1"
@@ -143,7 +144,7 @@ def test_fallbacks_are_the_servers_that_containers_reach(
 def test_former_servers_become_the_fallback_and_chosen_ones_are_remembered(host: DockerHost) -> None:
     host.config.write_text('{"dns": ["192.0.2.1"]}')
     document = host.run("enable")
-    assert document["data"]["servers"] == [_WEAVE, "192.0.2.1"] and "used 192.0.2.1" in document["notices"][0]
+    assert document["data"]["servers"] == [_WEAVE, "192.0.2.1"]
     assert host.run("enable", "--no-fallback")["data"]["servers"] == [_WEAVE]
     host.run("enable", "--fallback=192.0.2.2")
     assert host.run("enable")["data"]["servers"] == [_WEAVE, "192.0.2.2"]
@@ -246,3 +247,41 @@ def test_a_huge_file_is_refused(host: DockerHost) -> None:
     host.config.touch()
     os.truncate(host.config, 64 << 20)
     assert "it is larger than" in host.run("enable")["error"]["message"]
+
+
+def _read_upstream() -> list[str]:
+    record = files.read_record()
+    assert record
+    return list(record.upstream)
+
+
+@pytest.mark.parametrize("options", [(), ("--no-fallback",), ("--fallback=192.0.2.2",)])
+@pytest.mark.parametrize(
+    ("former", "upstream"),
+    [([], []), (["2001:DB8::1", _WEAVE, "127.0.0.1", "192.0.2.1"], ["2001:db8::1", "192.0.2.1"])],
+)
+def test_only_replaced_servers_become_the_upstream(
+    host: DockerHost, options: tuple[str, ...], former: list[str], upstream: list[str]
+) -> None:
+    host.config.write_text(json.dumps({"dns": former}))
+    host.run("enable", *options)
+    assert "nothing-to-do" in host.run("enable")["noticeCodes"]
+    assert _read_upstream() == upstream
+
+
+def test_doctor_follows_a_change_of_the_resolver(host: DockerHost) -> None:
+    def diagnose(upstream: str, *, responds: bool = True) -> str:
+        findings = check_upstream(read_docker_dns(read_settings({})), _WEAVE, [upstream], lambda _: responds)
+        return "".join(f"{finding.verdict.label}: {finding.message}" for finding in findings)
+
+    host.config.write_text('{"dns": ["192.0.2.1"]}')
+    host.run("enable")
+    host.config.write_text(json.dumps({"dns": [_WEAVE, "192.0.2.2"]}))
+    assert diagnose("192.0.2.1").startswith("note: weaveDNS has replaced 192.0.2.2")
+    host.run("enable")
+    assert diagnose("192.0.2.1").startswith("warning: the router has not learned")
+    assert "no response" in diagnose("192.0.2.2", responds=False)
+    assert not diagnose("192.0.2.2")
+    host.restart_docker()
+    assert "bypass 192.0.2.2" in host.run("disable")["notices"][0]
+    assert json.loads(host.config.read_text()) == {"dns": ["192.0.2.2"]}

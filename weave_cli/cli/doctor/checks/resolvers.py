@@ -16,9 +16,9 @@ from weave_cli.base.errors import HostError
 from weave_cli.base.host_port import WILDCARDS, host_of, parse_host_port
 from weave_cli.base.names import EXTERN_OWNER, SHARED_KEY_OPTION
 from weave_cli.base.plurals import format_count
-from weave_cli.cli.dns_default import files
+from weave_cli.cli.dns_default import files, side_effects
 from weave_cli.cli.dns_default.state import DockerDns, read_docker_dns
-from weave_cli.cli.doctor.checks import docker_dns
+from weave_cli.cli.doctor.checks import default_dns_effects, docker_dns
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.dns_probes import find_route_problem, resolves
 from weave_cli.cli.doctor.findings import Finding, as_comment, failure, note, ok, warning
@@ -72,6 +72,10 @@ def check_resolvers(context: CheckContext) -> Iterator[Finding]:
             options = state.options or list_resolver_options()
             search = state.list_flags("--dns-search") or list_search_domains()
             yield from docker_dns.check_default_ndots(options, search, dns["Domain"])
+        if dns is not None and address and state.find_weave_dns(address):
+            yield from default_dns_effects.check_upstream(
+                state, address, dns["Upstream"], side_effects.responds
+            )
     if address is None or (report is None and context.client is None):
         return
     rows = list_container_rows(context.docker, all=True)
@@ -85,6 +89,9 @@ def check_resolvers(context: CheckContext) -> Iterator[Finding]:
     }
     if address in defaults:
         yield from docker_dns.check_reload(context.docker.version()["Version"], resolv_confs)
+    if address in defaults[:1]:
+        cut_off = side_effects.list_cut_off(context.docker, containers, address)
+        yield from default_dns_effects.check_cut_off(cut_off, defaults[1:])
     if report is None or dns is None:
         return
     remote = _list_remote_names(dns, report["Router"]["Name"])

@@ -186,7 +186,7 @@ class RecursionPolicy:
         self._has_logged = False
 
     def allows(self, client: Any) -> bool:
-        address = _ip_of(client)
+        address = read_client_ip(client)
         if is_in_subnets(address, self._allowed):
             return True
         max_age_s = _MAX_AGE_TO_ALLOW_S if self._is_local(address) else _MAX_AGE_TO_REFUSE_S
@@ -207,6 +207,6 @@ class RecursionPolicy:
         return is_in_subnets(address, self._local)
 
 
-def _ip_of(client: Any) -> str:
+def read_client_ip(client: Any) -> str:
     """Return a client's IP address. `client` is a socket address, possibly inside another tuple."""
     return read_ip(client if isinstance(client[0], str) else client[0])

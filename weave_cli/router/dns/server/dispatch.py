@@ -26,7 +26,8 @@ class QueryDispatcher:
         prepare = partial(self._responder.prepare, query, over_udp=not over_tcp, find_client=lambda: client)
 
         async def send_later(reason: Unanswered) -> None:
-            send(await respond_deferred(query, reason, prepare, self._upstream, over_tcp=over_tcp))
+            sender = " ".join(client.interfaces)  # networks can have the same addresses
+            send(await respond_deferred(query, reason, prepare, self._upstream, sender, over_tcp=over_tcp))
 
         prepared = prepare()
         if isinstance(prepared, PreparedResponses):

@@ -1,4 +1,4 @@
-"""The upstream servers for names outside the mesh, from the host's resolv.conf."""
+"""The upstream servers for names outside the mesh: the host's, and those that Docker had before."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import logging
 import re
 import socket
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Final
 
 from weave_cli.base.clock import read_steady
@@ -31,12 +31,17 @@ class ResolvConf:
         read: Callable[[], str | None],
         is_ours: Callable[[str], bool],
         clock: Callable[[], float] = read_steady,
+        *,
+        read_replaced: Callable[[], Sequence[str]] = tuple,
     ) -> None:
         """Prepare to read the file on first use.
 
-        `read` returns the file's text, or None while it does not exist.
+        `read` returns the file's text, or None while it does not exist. `read_replaced` returns the
+        servers that weaveDNS has replaced as Docker's default.
         """
         self._read = read
+        self._read_replaced = read_replaced
+        self._replaced: tuple[str, ...] = ()
         self._is_ours = is_ours
         self._clock = clock
         self._lock = threading.Lock()
@@ -46,12 +51,29 @@ class ResolvConf:
 
     def servers(self) -> tuple[str, ...]:
         """The servers in query order; empty if the file has never existed."""
+        self._refresh()
+        return self._servers
+
+    def replaced_servers(self) -> tuple[str, ...]:
+        self._refresh()
+        return self._replaced
+
+    def _refresh(self) -> None:
         now = self._clock()
         with self._lock:
             if self._checked_at is None or now - self._checked_at >= CHECK_INTERVAL_S:
                 self._checked_at = now
                 self._reload()
-            return self._servers
+                self._reload_replaced()
+
+    def _reload_replaced(self) -> None:
+        addresses = filter(None, map(_parse_address, self._read_replaced()))
+        replaced = tuple(server for server in addresses if not self._is_ours(server))
+        if replaced != self._replaced:
+            self._replaced = replaced
+            log.info(
+                "Docker's former name servers, used instead of the host's: %s", ", ".join(replaced) or "none"
+            )
 
     def _reload(self) -> None:
         text = self._read()
@@ -83,5 +105,5 @@ def _parse_address(text_address: str) -> str | None:
         pass
     try:
         return socket.inet_ntoa(socket.inet_aton(text_address))
-    except (OSError, UnicodeError):
+    except (OSError, ValueError):
         return None

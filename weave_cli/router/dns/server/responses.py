@@ -315,6 +315,16 @@ def server_failure(packet: bytes) -> bytes:
     return packet[:2] + _body(flags | RA, _SERVFAIL, parse_query(packet))
 
 
+def deny_name(packet: bytes) -> bytes:
+    """The NXDOMAIN response to a query."""
+    flags = _FLAGS.unpack_from(packet, 2)[0] & (RD | CD)
+    return packet[:2] + _body(flags | AA | RA, _NXDOMAIN, parse_query(packet))
+
+
+def is_server_failure(response: bytes) -> bool:
+    return bool(_FLAGS.unpack_from(response, 2)[0] & _RCODE == _SERVFAIL)
+
+
 def refuse_recursion(packet: bytes, reason: Unanswered) -> bytes:
     """The response to a client that may neither use upstream servers nor occupy a slot by waiting."""
     flags = _FLAGS.unpack_from(packet, 2)[0] & (RD | CD)

@@ -11,7 +11,7 @@ import logging
 import random
 import socket
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -23,8 +23,9 @@ from weave_cli.daemon.tasks import Tasks
 from weave_cli.host.system.host_names import read_resolv_conf
 from weave_cli.host.system.own_addresses import is_own_address
 from weave_cli.host.system.socket_handover import is_handover_served, leave_socket
-from weave_cli.router.dns.server.clients import ClientFinder
+from weave_cli.router.dns.server.clients import ClientFinder, read_client_ip
 from weave_cli.router.dns.server.datagrams import DatagramLoop, VersionedNames
+from weave_cli.router.dns.server.loops import LoopGuard
 from weave_cli.router.dns.server.resolv_conf import ResolvConf, parse_nameservers
 from weave_cli.router.dns.server.responses import DnsResponder, PreparedResponses, Unanswered, server_failure
 from weave_cli.router.dns.server.sockets import AnyAddressSocket, take_sockets, wake_reader
@@ -53,6 +54,7 @@ class DnsServer:
         domain: str,
         ttl: int = 1,
         resolv_conf: str | Path = "/etc/resolv.conf",
+        read_replaced: Callable[[], Sequence[str]] = tuple,
         response_timeout_s: float = RESPONSE_TIMEOUT_S,
         upstream_port: int = _DNS_PORT,
         freebind: bool = False,
@@ -61,6 +63,7 @@ class DnsServer:
     ) -> None:
         """Configure the server without opening its sockets.
 
+        `read_replaced` returns the servers that take precedence over those in `resolv_conf`.
         `freebind` allows listening on an address that this host does not have yet.
 
         `is_complete` returns whether the registry has all names, so that unknown ones get NXDOMAIN.
@@ -76,7 +79,12 @@ class DnsServer:
             registry, domain=domain, ttl=ttl, rng=random.Random(), is_complete=is_complete
         )
         self._resolv_conf = ResolvConf(
-            partial(read_resolv_conf, str(resolv_conf), self._is_listed), self._is_ours
+            partial(read_resolv_conf, str(resolv_conf), self._is_listed),
+            self._is_ours,
+            read_replaced=read_replaced,
+        )
+        self.loops = LoopGuard(
+            self._resolv_conf.replaced_servers, self._resolv_conf.servers, random.SystemRandom()
         )
         self._response_timeout_s = response_timeout_s
         self._upstream_port = upstream_port
@@ -90,9 +98,7 @@ class DnsServer:
     def start(self) -> None:
         """Listen and serve. Raises HostError, which names the address and any process that is using it."""
         assert self._running is None, "started twice"
-        upstream = Upstream(
-            self._resolv_conf.servers, port=self._upstream_port, response_timeout_s=self._response_timeout_s
-        )
+        upstream = Upstream(self.loops, port=self._upstream_port, response_timeout_s=self._response_timeout_s)
         sockets = take_sockets(self.listen_address, self.port, freebind=self._freebind)
         self._running = _RunningServer(sockets, self._registry, self._responder, upstream, self._may_recurse)
         self.port = self._running.port
@@ -108,7 +114,7 @@ class DnsServer:
 
     def upstream_servers(self) -> tuple[str, ...]:
         """The servers that resolve names outside the mesh."""
-        return self._resolv_conf.servers()
+        return self._resolv_conf.replaced_servers() or self._resolv_conf.servers()
 
     def _is_listed(self, resolv_conf: str) -> bool:
         return any(map(self._is_ours, parse_nameservers(resolv_conf)))
@@ -202,7 +208,9 @@ class _RunningServer:
                 query, over_udp=True, find_client=lambda: self._find_client(client)
             )
 
-        response = await respond_deferred(query, reason, prepare, self._upstream, over_tcp=False)
+        response = await respond_deferred(
+            query, reason, prepare, self._upstream, read_client_ip(client), over_tcp=False
+        )
         try:
             if response is not None:
                 self._datagrams.sendto(response, client)

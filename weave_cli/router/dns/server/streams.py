@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from weave_cli.daemon.descriptors import ACCEPT_BATCH, find_capacity, restore_backlog
 from weave_cli.router.dns.registry.resolution import Client
+from weave_cli.router.dns.server.clients import read_client_ip
 from weave_cli.router.dns.server.responses import (
     DnsResponder,
     PreparedResponses,
@@ -105,7 +106,9 @@ class StreamService:
                     return refuse_recursion(query, prepared)
                 if not self._upstream.reserve(prepared):
                     return server_failure(query)
-                return await respond_deferred(query, prepared, prepare, self._upstream, over_tcp=True)
+                return await respond_deferred(
+                    query, prepared, prepare, self._upstream, read_client_ip(client), over_tcp=True
+                )
             case PreparedResponses():
                 return query[:2] + next(prepared.bodies)
 

@@ -9,10 +9,11 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import random
 import secrets
 import socket
 from collections import deque
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from itertools import chain
 from typing import Any, Final
@@ -22,11 +23,14 @@ from weave_cli.base.errors import describe_error
 from weave_cli.daemon.descriptors import find_capacity
 from weave_cli.daemon.tasks import Tasks
 from weave_cli.host.netlink.ip_sockets import family_of, make_socket_address
+from weave_cli.router.dns.server.loops import LoopGuard
 from weave_cli.router.dns.server.queries import is_response_to, query_without_edns
 from weave_cli.router.dns.server.responses import (
     PreparedResponses,
     Unanswered,
     add_missing_opt,
+    deny_name,
+    is_server_failure,
     server_failure,
 )
 from weave_cli.router.dns.server.slots import Slots
@@ -50,6 +54,8 @@ RESPONSE_TIMEOUT_S: Final = 3.6
 _NEXT_AFTER_S: Final = 1.5
 #: Retransmission interval for UDP, until the deadline.
 _REPEAT_AFTER_S: Final = 1.2
+#: Maximum wait for the probes that find loops. With RESPONSE_TIMEOUT_S, it stays below Docker's timeout.
+_LOOP_CHECK_S: Final = 0.3
 
 #: A query that every name server answers quickly: the NS records of the root.
 _PROBE_QUERY: Final = bytes.fromhex("0000 0100 0001 0000 0000 0000 00 0002 0001")
@@ -63,12 +69,14 @@ class Upstream:
 
     def __init__(
         self,
-        servers: Callable[[], Sequence[str]],
+        loops: LoopGuard | None = None,
         *,
         port: int = 53,
         response_timeout_s: float = RESPONSE_TIMEOUT_S,
     ) -> None:
-        self._servers = servers
+        """Create a forwarder to the servers that `loops` chooses; without it, there are none."""
+        self._loops = loops or LoopGuard(tuple, tuple, random.Random())
+        self._loop_checks: dict[str, asyncio.Task[None]] = {}
         self._port = port
         self._response_timeout_s = response_timeout_s
         #: A query has one socket for each server that it has asked. Three is the usual maximum.
@@ -93,25 +101,44 @@ class Upstream:
         """Release a slot that was not passed to `forward`."""
         self._slots[reason].release()
 
-    async def forward(self, query: bytes, *, over_tcp: bool) -> bytes:
+    async def forward(self, query: bytes, sender: str, *, over_tcp: bool) -> bytes:
         """Return the first final response, with the query's ID. The caller must have reserved a slot.
 
         Without a final response, return the error of the first server that sent one, or SERVFAIL.
         """
         running: dict[asyncio.Task[bytes], str] = {}
         try:
-            response = await self._query_servers(query, running, over_tcp=over_tcp)
+            if self._loops.recognize_probe(query, sender, read_steady()):
+                return deny_name(query)
+            await self._check_for_loop(sender)
+            started = read_steady()
+            servers = self._loops.choose_servers(sender, started)
+            response = await self._query_servers(query, servers, running, over_tcp=over_tcp)
         finally:
             self.release(Unanswered.ASK_UPSTREAM)
             self._keep_listening(running)
+        if response is None or is_server_failure(response) or read_steady() - started > _REPEAT_AFTER_S:
+            self._loops.suspect(sender)
         if response is None:
             return server_failure(query)
         return add_missing_opt(query[:_ID_LENGTH] + response[_ID_LENGTH:], query, over_udp=not over_tcp)
 
+    async def _check_for_loop(self, sender: str) -> None:
+        if probes := self._loops.take_probes(sender, read_steady()):
+            self._loop_checks[sender] = self._probes.start(self._send_loop_probes(sender, probes))
+        if check := self._loop_checks.get(sender):
+            await asyncio.shield(check)
+
+    async def _send_loop_probes(self, sender: str, probes: Mapping[str, bytes]) -> None:
+        exchanges = (self._exchange(server, probe, over_tcp=False) for server, probe in probes.items())
+        with suppress(TimeoutError):
+            async with asyncio.timeout(_LOOP_CHECK_S):
+                await asyncio.gather(*exchanges, return_exceptions=True)
+        self._loop_checks.pop(sender, None)
+
     async def _query_servers(
-        self, query: bytes, running: dict[asyncio.Task[bytes], str], *, over_tcp: bool
+        self, query: bytes, servers: Sequence[str], running: dict[asyncio.Task[bytes], str], *, over_tcp: bool
     ) -> bytes | None:
-        servers = self._servers()
         self._server_count = max(len(servers), 1)
         rounds = deque(self._order.plan(servers))
         self._start_probes(servers)
@@ -251,6 +278,7 @@ async def respond_deferred(
     reason: Unanswered,
     prepare: Callable[[], PreparedResponses | Unanswered],
     upstream: Upstream,
+    sender: str,
     *,
     over_tcp: bool,
 ) -> bytes | None:
@@ -259,7 +287,7 @@ async def respond_deferred(
     The caller must have reserved a slot of `upstream` for `reason`. `prepare` tries our names again.
     """
     if reason is Unanswered.ASK_UPSTREAM:
-        return await upstream.forward(query, over_tcp=over_tcp)
+        return await upstream.forward(query, sender, over_tcp=over_tcp)
     try:
         prepared = await _wait_for_names(prepare)
     finally:
@@ -268,7 +296,7 @@ async def respond_deferred(
         case Unanswered.ASK_UPSTREAM:
             if not upstream.reserve(prepared):
                 return server_failure(query)
-            return await upstream.forward(query, over_tcp=over_tcp)
+            return await upstream.forward(query, sender, over_tcp=over_tcp)
         case Unanswered.WAIT:
             return server_failure(query)
         case Unanswered.IGNORE:

@@ -27,7 +27,7 @@ class _CountingResponder:
 
 async def test_a_client_that_sends_many_queries_at_once_does_not_hold_the_loop() -> None:
     responder = _CountingResponder()
-    service = StreamService(responder, Upstream(tuple), lambda _: UNKNOWN_CLIENT, lambda _: True)
+    service = StreamService(responder, Upstream(), lambda _: UNKNOWN_CLIENT, lambda _: True)
     listener = socket.create_server(("127.0.0.1", 0))
     async with await service.listen(listener), asyncio.timeout(10):
         with socket.create_connection(listener.getsockname()) as client:

@@ -1,0 +1,67 @@
+"""What `weave dns-default enable` says about its effect on containers."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Final
+
+from weave_cli.base.clock import read_steady
+from weave_cli.base.errors import RouterError, WeaveError
+from weave_cli.base.reporter import Reporter
+from weave_cli.base.settings import Settings
+from weave_cli.cli.dns_default import side_effects
+from weave_cli.engine.client import open_docker
+from weave_cli.engine.lookup import inspect_container, list_ids
+from weave_cli.router_api.sync import RouterClient
+
+#: The plugin copies the record for the router every 2 s, and the router reads it every second.
+_ADOPTION_LIMIT_S: Final = 8.0
+_POLL_INTERVAL_S: Final = 0.5
+
+
+def report_cut_off(settings: Settings, servers: Sequence[str], reporter: Reporter) -> None:
+    """Name the containers that cannot reach weaveDNS, which is the first of Docker's `servers`."""
+    address, *fallbacks = servers
+    try:
+        docker = open_docker(settings)
+        containers = filter(None, (inspect_container(docker, container) for container in list_ids(docker)))
+        names = side_effects.list_cut_off(docker, containers, address)
+    except (WeaveError, OSError) as error:
+        reporter.notice(f"WARNING: cannot check whether all containers can reach weaveDNS: {error}")
+        return
+    if names:
+        reporter.notice(
+            f"WARNING: containers on a macvlan or ipvlan network cannot reach weaveDNS: {', '.join(names)}."
+            f" With this setting, {side_effects.describe_delay(fallbacks)}."
+            f" {side_effects.advise_own_server(fallbacks)}"
+        )
+
+
+def confirm_upstream(settings: Settings, servers: Sequence[str], reporter: Reporter) -> None:
+    """Wait until a running weaveDNS uses the replaced servers, so that no query bypasses them later."""
+    listed = ", ".join(servers)
+    if not _wait_for_upstream(settings, servers):
+        reporter.notice(
+            f"WARNING: weaveDNS does not forward to {listed} yet, because the plugin is stopped or a daemon"
+            " is from an earlier release. Run 'weave relaunch' before you restart Docker."
+        )
+    elif any(map(side_effects.responds, servers)):
+        reporter.notice(f"weaveDNS forwards other names to {listed}, which containers have used until now.")
+    else:
+        reporter.notice(
+            f"WARNING: weaveDNS forwards other names to {listed}, but this host gets no response from there."
+            " Lookups in containers will be slow or fail. A host cannot reach its own macvlan containers."
+        )
+
+
+def _wait_for_upstream(settings: Settings, servers: Sequence[str]) -> bool:
+    router = RouterClient(settings.http_address)
+    deadline = read_steady() + _ADOPTION_LIMIT_S
+    with suppress(RouterError):  # it is not running
+        while (dns := router.read_report().get("DNS")) and list(dns["Upstream"]) != list(servers):
+            if read_steady() >= deadline:
+                return False
+            time.sleep(_POLL_INTERVAL_S)
+    return True

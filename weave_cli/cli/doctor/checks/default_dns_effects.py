@@ -1,0 +1,53 @@
+"""Checks that containers lose nothing by `weave dns-default enable`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+
+from weave_cli.cli.dns_default.changes import list_replaced
+from weave_cli.cli.dns_default.side_effects import advise_own_server, describe_delay
+from weave_cli.cli.dns_default.state import DockerDns
+from weave_cli.cli.doctor.findings import Finding, note, warning
+
+
+def check_upstream(
+    state: DockerDns, address: str, upstream: Sequence[str], responds: Callable[[str], bool]
+) -> Iterator[Finding]:
+    """Check that weaveDNS, at `address`, forwards to the servers that it has replaced in Docker."""
+    if state.record is None or not (replaced := list_replaced(state, address)):
+        return
+    listed = ", ".join(replaced)
+    why = "containers bypass any filter there, and miss the names that only those servers know"
+    if list(upstream) == replaced:
+        if not any(map(responds, replaced)):
+            yield note(
+                "dns.upstream",
+                f"weaveDNS forwards other names to {listed}, but this host gets no response from there",
+                why="lookups in containers are slow or fail; a host cannot reach its own macvlan containers",
+                fix=f'# Start it, or correct "dns" in {state.file} and run: weave dns-default enable',
+            )
+    elif list(state.record.upstream) != replaced:
+        yield note(
+            "dns.upstream",
+            f"weaveDNS has replaced {listed} as Docker's name server, but does not forward there",
+            why=why,
+            fix="weave dns-default enable",
+        )
+    else:
+        yield warning(
+            "dns.upstream",
+            f"the router has not learned that it must forward other names to {listed}",
+            why=why,
+            fix="# Start the plugin if it is stopped, and upgrade the daemons with: weave relaunch",
+        )
+
+
+def check_cut_off(names: Sequence[str], fallbacks: Sequence[str]) -> Iterator[Finding]:
+    if names:
+        report = note if fallbacks else warning
+        yield report(
+            "dns.lan",
+            f"containers on a macvlan or ipvlan network cannot reach weaveDNS: {', '.join(names)}",
+            why=f"it is Docker's default name server, so {describe_delay(fallbacks)}",
+            fix=f"# {advise_own_server(fallbacks)}",
+        )
