@@ -3,13 +3,9 @@
 from __future__ import annotations
 
 from enum import StrEnum
-from typing import Final
 
-from weave_cli.host.netlink.routes import list_routes
-from weave_cli.net.addresses import parse_cidr
+from weave_cli.host.netlink.multicast import uses_reserved_addresses
 from weave_cli.net.network_config import NetworkConfig
-
-_RESERVED: Final = parse_cidr("240.0.0.0/4")
 
 
 class MulticastRoute(StrEnum):
@@ -27,11 +23,6 @@ def choose_route(config: NetworkConfig | None, *, allows_fallback: bool) -> Mult
         return None
     if config.has_multicast:
         return MulticastRoute.EXACT
-    if config.has_multicast_fallback and allows_fallback and not _uses_reserved_addresses():
+    if config.has_multicast_fallback and allows_fallback and not uses_reserved_addresses():
         return MulticastRoute.FALLBACK
     return None
-
-
-def _uses_reserved_addresses() -> bool:
-    """Whether the host has subnets there, such as Docker's bridges, which the route would cut off."""
-    return any(route.address in _RESERVED.network for route, _ in list_routes())
