@@ -65,7 +65,7 @@ def test_containers_keep_their_resolver(home):
     assert f"forwards other names to {host.ip}, which" in notices
     host.stop_engine()
     host.start_engine("--config-file=/etc/docker/own.json")
-    until(lambda: host.run("docker run --rm --net=shop busybox true"), 120, "weave is back")
+    until(lambda: host.run("docker run --rm --net=shop busybox echo up"), 120, "weave is back")
     host.run("docker start filter camera")
     clients = {"outside": "--net=apps", "inside": "--net=shop", "direct": "--net=shop --dns=10.48.0.0"}
     for name, options in clients.items():
