@@ -15,10 +15,11 @@ class Configuration(NamedTuple):
 
     engine: Literal["20.10", "28.5"]
     underlay: Literal["ipv4", "ipv6", "dual"]
-    encryption: Literal["none", "password", "trusted", "invited"]
+    encryption: Literal["none", "password", "trusted", "invited", "dialled"]
     """trusted: a password, two hosts that trust each other, and a third that is not trusted.
 
-    invited: `--encrypt` on the first host, and `--join` on the others.
+    invited: `--encrypt` on the first host, and `--join` on the others. dialled: the same with
+    `weave invite --dial`, except in the upgrade test, whose releases lack it.
     """
     network: Literal["automatic", "isolated", "internal"]
     """The kind of network that is used besides the automatic one."""
@@ -63,6 +64,10 @@ class Configuration(NamedTuple):
     @property
     def has_password(self) -> bool:
         return self.encryption != "none"
+
+    @property
+    def has_invitations(self) -> bool:
+        return self.encryption in ("invited", "dialled")
 
     @property
     def label(self) -> str:
@@ -125,4 +130,10 @@ ALL: Final = QUICK + _parse("""
       ipv6 dns_default discovery expose_network services isolate_containers ip_range
 28.5  dual invited  internal  family  default  attach 05063b79
       expose ephemeral discovery expose_network services
+28.5  ipv6 dialled  isolated  address default  plugin 516f65ce
+      ipv6 forward no_shortcut services ip_range
+20.10 dual dialled  automatic all     underlay attach 05063b79
+      dns_default discovery expose_network isolate_containers
+20.10 ipv4 dialled  internal  family  option   proxy  516f65ce
+      expose ephemeral
 """)

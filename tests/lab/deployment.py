@@ -95,10 +95,8 @@ class Deployment:
         first, *others = self.members
         if self.config.dns_default:
             at_once(*(partial(self._make_dns_default, host) for host in self.members))
-        is_invited = self.config.encryption == "invited"
-        self._launch(weave, first, "--encrypt" if is_invited else "")
-        peer = f"--join {first.run('weave invite -q')}" if is_invited else f"--wait {self.address(first)}"
-        at_once(*(partial(self._launch, weave, host, peer) for host in others))
+        self._launch(weave, first, "--encrypt" if self.config.has_invitations else "")
+        at_once(*(partial(self._join, weave, host) for host in others))
         for host in self.members:
             wait_for_connections(host, len(others), timeout=60)
         self.shared = at_once(*(partial(self._run_shared, host) for host in self.members))
@@ -140,11 +138,20 @@ class Deployment:
         host.run("weave dns-default enable --no-fallback")
         host.restart_engine()
 
+    def _join(self, weave: str, host: LabHost) -> None:
+        first = self.members[0]
+        arguments = f"--wait {self.address(first)}"
+        if self.config.has_invitations:
+            is_dialled = self.config.encryption == "dialled" and weave == "weave"
+            option = f"--dial {self.address(host)}" if is_dialled else ""
+            arguments = f"--join {first.run(f'weave invite -q {option}')}"
+        self._launch(weave, host, arguments)
+
     def _launch(self, weave: str, host: LabHost, arguments: str) -> None:
         config = self.config
         is_first = host is self.members[0]
         # A host that joins gets this option from the inviter.
-        options = ["--ipv6"] if config.ipv6 and (is_first or config.encryption != "invited") else []
+        options = ["--ipv6"] if config.ipv6 and (is_first or not config.has_invitations) else []
         if config.ephemeral and not is_first:
             options.append("--ephemeral=10m")
         if config.no_shortcut:

@@ -10,8 +10,10 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any, Final
 
+from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.json_values import Json, JsonError
 from weave_cli.net.host_keys import KEY_PATTERN, SIGNATURE_SIZE, HostKey, is_signed_by, seal
+from weave_cli.net.join_token import JOIN_HEADER
 
 #: Responses without authentication: to too many requests, and to a request that is sealed to another key.
 BUSY: Final = b"busy"
@@ -47,6 +49,26 @@ class JoinRequest:
     clock: int
     expires: int
     redeem: bool
+
+
+def frame_join_message(message: bytes) -> bytes:
+    return len(message).to_bytes(4, "big") + message
+
+
+def parse_join_message(stream: bytes | bytearray, limit: int) -> bytes | None:
+    """Return the message that either side of a dialled join has sent; None while it is incomplete.
+
+    stream: all bytes received so far, including the header. Raises RemoteProtocolError.
+    """
+    start = len(JOIN_HEADER) + 4
+    if len(stream) >= len(JOIN_HEADER) and not stream.startswith(JOIN_HEADER):
+        raise RemoteProtocolError("another program uses that port")
+    if len(stream) < start:
+        return None
+    size = int.from_bytes(stream[len(JOIN_HEADER) : start], "big")
+    if size > limit:
+        raise RemoteProtocolError(f"the join message exceeds the limit of {limit} bytes")
+    return bytes(stream[start : start + size]) if len(stream) >= start + size else None
 
 
 def seal_request(request: JoinRequest, inviter: str) -> bytes:

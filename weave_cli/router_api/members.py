@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Any, NotRequired, TypedDict
 from urllib.parse import quote
 
 from weave_cli.base.error_codes import Code
-from weave_cli.base.errors import RouterError
+from weave_cli.base.errors import RouterError, UsageError
 from weave_cli.router_api import responses
 from weave_cli.router_api.endpoints import Call
 
@@ -20,6 +20,8 @@ class InvitationData(TypedDict):
     """When the invitation expires, as Unix time."""
     token: str | None
     """The join token, which is present only when the invitation is created."""
+    dial: NotRequired[str | None]
+    """The address that the inviter dials. Routers before 0.8.0 omit this field."""
 
 
 class RevocationPlan(TypedDict):
@@ -41,9 +43,18 @@ class RevocationPlan(TypedDict):
     isDone: bool
 
 
-def invite(*, uses: int, lifetime_s: int, addresses: Iterable[str]) -> Call[InvitationData]:
-    form = (("uses", str(uses)), ("seconds", str(lifetime_s)), *(("address", text) for text in addresses))
-    return Call(method="POST", path="/invitation", form=form, read=_read)
+def check_dial_options(dial: str, uses: int, addresses: Sequence[str]) -> None:
+    """Raise UsageError if other options of an invitation contradict --dial."""
+    if dial and addresses:
+        raise UsageError("--dial cannot be used with --address", hint="Omit one or the other.")
+    if dial and uses > 1:
+        raise UsageError("--dial invites one host", hint="Omit --uses, and invite each host by its address.")
+
+
+def invite(*, uses: int, lifetime_s: int, addresses: Iterable[str], dial: str) -> Call[InvitationData]:
+    form = [("uses", str(uses)), ("seconds", str(lifetime_s)), ("dial", dial)]
+    form += (("address", text) for text in addresses)
+    return Call(method="POST", path="/invitation", form=tuple(form), read=_read)
 
 
 def list_invitations() -> Call[list[InvitationData]]:

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import re
 import subprocess
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
@@ -13,8 +11,6 @@ from tests.lab.checks import until, wait_for_ping
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.operations import list_problems, start, wait_for_connections
 from tests.sealed_overlay import sealed_overlay
-
-_GUIDE = Path(__file__).parents[3] / "docs/guides/backup.md"
 
 
 @pytest.fixture
@@ -66,31 +62,3 @@ def test_hosts_at_home_outlast_their_inviter(server_and_home: tuple[LabHost, ...
     assert two.run("weave status targets") == ""
     start(one, "client")
     wait_for_ping(one, "client", start(two, "target"))
-
-
-@pytest.mark.night
-def test_host_at_home_replaces_its_lost_server(lab: Lab, three_hosts: tuple[LabHost, ...]) -> None:
-    lost, home, server = three_hosts
-    lost.run("weave launch --encrypt && weave network create shop", timeout=120)
-    home.run(f"weave launch --join {lost.run('weave invite -q')} && weave network wait shop", timeout=120)
-    address = start(home, "db", "--net=shop")
-    lab.cut(lost)
-    home.run(f"weave revoke {lost.name}")
-
-    steps = _GUIDE.read_text().partition("## Replacing a lost host")[2].split("```")[1]
-    steps = steps.replace("HOME_ADDRESS", home.ip).replace("SERVER_ADDRESS", server.ip)
-    output = ""
-    for name, command in re.findall(r"(?m)^(home|server)\$ (.*)", steps):
-        host = home if name == "home" else server
-        output = host.run(output if "weave1_" in command else command, timeout=120)
-
-    # The port forwarding ends, so only the host at home can dial.
-    rule = f"INPUT -t mangle -s {server.ip} -p tcp --syn -j DROP"
-    home.run(f"iptables -w -I {rule}")
-    for host in (home, server):
-        host.run("weave stop && weave launch --resume", timeout=120)
-    wait_until_ok(server, 2)
-    wait_until_ok(home, 2)
-    start(server, "client", "--net=shop")
-    wait_for_ping(server, "client", address)
-    home.run(f"iptables -w -D {rule}")

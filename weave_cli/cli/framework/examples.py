@@ -108,6 +108,7 @@ EXAMPLES: Final[Mapping[str, tuple[tuple[str, str], ...]]] = {
     "invite": (
         ("weave invite", "for one host, within an hour"),
         ("weave invite --uses 20 --expires 24h --quiet", "a token for cloud-init or Ansible"),
+        ("weave invite --dial 203.0.113.7", "from behind NAT, for the server at that address"),
         ("weave invite ls", "list the open invitations of this host"),
     ),
     "revoke": (("weave revoke host2", "lock host2 out, and reclaim its addresses"),),

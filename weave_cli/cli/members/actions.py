@@ -30,11 +30,13 @@ _POLL_S: Final = 0.2
 _ID: Final = re.compile("[0-9a-f]{12}")
 
 
-def invite(*, uses: int | None, expires: int | None, address: tuple[str, ...], quiet: bool) -> None:
+def invite(
+    *, uses: int | None, expires: int | None, address: tuple[str, ...], dial: str | None, quiet: bool
+) -> None:
     if click.get_current_context().invoked_subcommand is None:
-        for text in address:
+        for text in address if dial is None else (dial,):
             split_target(text)
-        _create(read_settings(), uses or 1, expires or _HOUR_S, address, is_quiet=quiet)
+        _create(read_settings(), uses or 1, expires or _HOUR_S, address, dial or "", is_quiet=quiet)
 
 
 def remove_invitations(*, ids: tuple[str, ...]) -> None:
@@ -45,10 +47,17 @@ def remove_invitations(*, ids: tuple[str, ...]) -> None:
 
 
 def _create(
-    settings: Settings, uses: int, lifetime_s: int, addresses: tuple[str, ...], *, is_quiet: bool
+    settings: Settings, uses: int, lifetime_s: int, addresses: tuple[str, ...], dial: str, *, is_quiet: bool
 ) -> None:
-    call = members.invite(uses=uses, lifetime_s=lifetime_s, addresses=addresses)
+    members.check_dial_options(dial, uses, addresses)
+    call = members.invite(uses=uses, lifetime_s=lifetime_s, addresses=addresses, dial=dial)
     invitation = call_router(lambda api: api.send(call), settings)
+    if dial and "dial" not in invitation:
+        remove_invitations(ids=(invitation["id"],))
+        raise RouterError(
+            "the running router is an earlier version, which has no --dial",
+            hint="To upgrade it, run: weave relaunch",
+        )
     size, unit = next(
         pair for pair in ((_HOUR_S, "hour"), (60, "minute"), (1, "second")) if not lifetime_s % pair[0]
     )
@@ -63,9 +72,13 @@ def _count(number: int, noun: str) -> str:
 
 def list_invitations() -> None:
     rows = call_router(lambda api: api.send(members.list_invitations()), read_settings())
-    cells = [(row["id"], f"{row['usesLeft']}/{row['uses']}", format_time(row["expires"])) for row in rows]
+    headings = ["ID", "USES LEFT", "EXPIRES"]
+    cells = [[row["id"], f"{row['usesLeft']}/{row['uses']}", format_time(row["expires"])] for row in rows]
+    if any(row.get("dial") for row in rows):
+        headings.append("DIALS")
+        cells = [[*line, row.get("dial") or "-"] for line, row in zip(cells, rows, strict=True)]
     if sys.stdout.isatty():
-        text = format_list(("ID", "USES LEFT", "EXPIRES"), cells)
+        text = format_list(headings, cells)
     else:
         text = "".join(f"{' '.join(row)}\n" for row in cells)
     get_output().emit("Invitations", {"invitations": rows}, text=text)

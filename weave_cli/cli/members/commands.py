@@ -41,6 +41,11 @@ def _parse_lifetime(text: str) -> int:
     metavar="HOST[:PORT]",
     help="Where new hosts reach this one, such as behind NAT; repeatable (default: its own addresses)",
 )
+@click.option(
+    "--dial",
+    metavar="HOST[:PORT]",
+    help="Connect to the new host at this address, if it cannot reach this one",
+)
 @click.option("-q", "--quiet", is_flag=True, help="Print only the token")
 def invite() -> None:
     """Print the command with which another host joins.

@@ -4,19 +4,26 @@ from __future__ import annotations
 
 import os
 import time
+from collections.abc import Sequence
 from contextlib import suppress
 from enum import Enum, auto
 from typing import TYPE_CHECKING, Final
 
 from weave_cli.base.clock import read_steady
-from weave_cli.base.connection_failures import FailureCode
+from weave_cli.base.connection_failures import Failure, FailureCode
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import RouterError, WeaveError
+from weave_cli.base.escaping import quote_argument
 from weave_cli.base.names import format_peer_name
 from weave_cli.base.reporter import Reporter
 from weave_cli.host.system.identity import derive_peer_name
-from weave_cli.lifecycle.membership.join import find_missing, resolve
-from weave_cli.router_api.report.connections import find_failure, find_peer
+from weave_cli.lifecycle.membership.join import advise_on_open_ports, find_missing, resolve
+from weave_cli.router_api.report.connections import (
+    find_failure,
+    find_live_connections,
+    find_peer,
+    find_refusal,
+)
 from weave_cli.router_api.sync import RouterClient
 
 if TYPE_CHECKING:
@@ -43,22 +50,50 @@ def wait_for_inviter(api: RouterClient, inviter: str, reporter: Reporter) -> Non
     reporter.progress(f"waiting for {inviter}")
     deadline = read_steady() + _JOIN_S
     while reason := find_missing(report := api.read_report(), [resolve(inviter, 0)]).get(inviter):
-        failures = [*map(find_failure, report["Router"]["Connections"])]
-        if any(failure.code in _OTHER_RING and not failure.is_merging for failure in failures):
-            raise RouterError(
-                "this host has allocated addresses on its own or in another mesh, so it cannot join",
-                hint="Run 'weave reset' here, then join with a new token from 'weave invite'.",
-                code=Code.JOIN_FAILED,
-            )
-        if read_steady() >= deadline:
-            if any(failure.code is FailureCode.NAME_CONFLICT for failure in failures):
-                raise describe_clone("a member")
+        is_late = read_steady() >= deadline
+        _check_failures([*map(find_failure, report["Router"]["Connections"])], is_late=is_late)
+        if is_late:
             raise RouterError(
                 f"cannot connect to the inviter at {inviter}: {reason}",
                 hint="Check its TCP and UDP ports with 'weave doctor' there, then repeat this command.",
                 code=Code.JOIN_FAILED,
             )
         time.sleep(_POLL_S)
+
+
+def wait_until_dialled(api: RouterClient, inviter: str, reporter: Reporter) -> None:
+    """Wait until the inviter with this peer name has connected to the router. Raises RouterError."""
+    reporter.progress("waiting for the inviter to connect to the router")
+    deadline = read_steady() + _JOIN_S
+    while True:
+        router = api.read_report()["Router"]
+        connection = find_live_connections(router).get(inviter)
+        if connection and connection["State"] == "established":
+            return
+        is_late = read_steady() >= deadline
+        _check_failures([*map(find_refusal, router.get("RefusedHosts", ()))], is_late=is_late)
+        if is_late and router.get("NameConflicts"):
+            raise describe_clone("a member")
+        if is_late:
+            raise RouterError(
+                "the inviter accepted the token, but the routers did not connect",
+                hint=f"{advise_on_open_ports(router['Port'])}\n"
+                "If they are open, run 'weave doctor' on the inviter.",
+                code=Code.JOIN_FAILED,
+            )
+        time.sleep(_POLL_S)
+
+
+def _check_failures(failures: Sequence[Failure], *, is_late: bool) -> None:
+    """Raise RouterError if the mesh refuses this host for a reason that needs the user's action."""
+    if any(failure.code in _OTHER_RING and not failure.is_merging for failure in failures):
+        raise RouterError(
+            "this host has allocated addresses on its own or in another mesh, so it cannot join",
+            hint="Run 'weave reset' here, then join with a new token from 'weave invite'.",
+            code=Code.JOIN_FAILED,
+        )
+    if is_late and any(failure.code is FailureCode.NAME_CONFLICT for failure in failures):
+        raise describe_clone("a member")
 
 
 def describe_clone(original: str) -> RouterError:
@@ -84,6 +119,22 @@ def reconnect(api: RouterClient, inviter: JoinClient, reporter: Reporter) -> Non
         except WeaveError as error:
             state = _wait(api, 0, retries=False)
             reason = error.message
+    _report(state, reason, reporter)
+
+
+def expect_reconnection(api: RouterClient, address: str, reporter: Reporter) -> None:
+    """Wait until another host dials this member, which cannot reach its inviter.
+
+    address: this host's, from the token. Raises RouterError if it was revoked.
+    """
+    remedy = (
+        f"run 'weave connect {quote_argument(address)}' on the inviter."
+        " If this host was revoked, run 'weave reset' here, and join again."
+    )
+    _report(_wait(api, _RECONNECT_S, retries=True), remedy, reporter)
+
+
+def _report(state: _State, reason: str, reporter: Reporter) -> None:
     if state is _State.REVOKED:
         raise RouterError("this host is no longer a member", hint=RESET_FIRST, code=Code.OTHER_NETWORK)
     if state is _State.ALONE:

@@ -196,7 +196,7 @@ class Enrolment:
                 hint="To leave that mesh, run 'weave reset'.",
                 code=Code.OTHER_NETWORK,
             )
-        if self._token is not None and not new.peers:  # a router without peers would start a mesh
+        if self._token and self._token.addresses and not new.peers:  # it would not look for its mesh
             address = self._token.addresses[0]
             with suppress(WeaveError):
                 address = self._make_client(self._token, new).locate()
@@ -258,7 +258,9 @@ class Enrolment:
             raise admission.describe_clone("the inviter")
 
     def _ask_inviter(self, token: Token, config: HostConfig) -> HostConfig:
-        self._reporter.progress("contacting the inviter")
+        if token.dial:
+            self._reporter.notice(f"Waiting for the inviter to connect to this host at {token.dial.address}.")
+        self._reporter.progress("waiting for the inviter" if token.dial else "contacting the inviter")
         self._joining = self._make_client(token, config)
         offered = self._joining.read_options()
         self._check_not_a_clone(config, self._joining.peer_name)
@@ -280,7 +282,7 @@ class Enrolment:
         own = {flag: value for flag, value in config.values("router").items() if flag not in MESH_WIDE}
         return replace(
             config.with_values("router", {**shared, **own}),
-            peers=(self._joining.address, *self._options.peers),
+            peers=self._options.peers if token.dial else (self._joining.address, *self._options.peers),
             password=b"",
             is_member=True,
         )
@@ -294,6 +296,8 @@ class Enrolment:
         """Use the token, if this host is joining. Call this after all checks."""
         if self._token is None or self._joining is None:
             return config
+        if self._token.dial:
+            self._reporter.progress("waiting for the inviter")
         grant = self._joining.redeem()
         own = self._read_membership()
         self._members = {
@@ -340,7 +344,12 @@ class Enrolment:
     def confirm(self, config: HostConfig) -> None:
         """Check that the mesh admits the running router."""
         api = RouterClient(config.router_settings(self._settings).http_address)
-        if self._joining is not None:
+        dial = self._token.dial if self._token else None
+        if dial and self._joining is not None:
+            admission.wait_until_dialled(api, self._joining.peer_name, self._reporter)
+        elif dial:
+            admission.expect_reconnection(api, dial.address, self._reporter)
+        elif self._joining is not None:
             admission.wait_for_inviter(api, self._joining.address, self._reporter)
         elif self._token is not None:
             admission.reconnect(api, self._make_client(self._token, config), self._reporter)

@@ -142,6 +142,13 @@ def _request_ring(api: RouterClient) -> None:
         api.wait_for_ring()
 
 
+def advise_on_open_ports(port: int) -> str:
+    return (
+        f"Open TCP port {port} and UDP ports {port} and {port + 1} in the firewalls of this host and its"
+        " provider, then repeat this command."
+    )
+
+
 def make_join_command(report: Report, host: str | None) -> str | None:
     """Return the command that joins this host, with the options that all hosts must share.
 

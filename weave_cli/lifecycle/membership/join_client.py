@@ -6,7 +6,7 @@ import ipaddress
 import os
 import socket
 import time
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, closing, suppress
 from hashlib import sha256
 from typing import Any, Final
 
@@ -17,22 +17,29 @@ from weave_cli.base.errors import WeaveError, describe_error
 from weave_cli.base.host_files import on_host
 from weave_cli.base.host_port import host_of, parse_host_port
 from weave_cli.base.secret_files import read_secret_file, write_secret_file
+from weave_cli.lifecycle.membership.join import advise_on_open_ports
+from weave_cli.lifecycle.membership.join_listener import JoinListener
 from weave_cli.net.host_keys import SEED_SIZE, HostKey
 from weave_cli.net.join_messages import (
     BUSY,
     MAX_JOIN_RESPONSE,
     JoinRequest,
     Refusal,
+    frame_join_message,
     open_response,
     seal_request,
 )
-from weave_cli.net.join_token import JOIN_HEADER, Token
+from weave_cli.net.join_token import JOIN_HEADER, Dial, Token
 from weave_cli.router_api.report.advice import SET_CLOCK, describe_skew
 
 _CONNECT_TIMEOUT_S: Final = 3.0
 _RESPONSE_TIMEOUT_S: Final = 15.0
 #: How long to keep asking an inviter that many hosts are asking at once.
 _BUSY_S: Final = 30.0
+#: How long to wait for an inviter that dials this host.
+_DIAL_WAIT_S: Final = 60.0
+#: The wait if the token has expired by this host's clock, which may be the wrong one.
+_EXPIRED_WAIT_S: Final = 10.0
 #: Gives a host the same key when it repeats a join that failed, so that it needs no second invitation.
 _SEED_FILE: Final = f"{RUN_DIRECTORY}/join.json"
 
@@ -40,6 +47,9 @@ _ASK_AGAIN: Final = "run 'weave invite' on a member for a new one"
 _BEHIND_NAT: Final = (
     "The token has only private addresses. If the inviter is behind NAT, run 'weave invite --address' there"
     " with its public address."
+)
+_USE_DIAL: Final = (
+    "If the inviter cannot accept connections, run 'weave invite --dial' there with this host's address."
 )
 _REFUSALS: Final = {
     Refusal.EXPIRED: (f"the token has expired; {_ASK_AGAIN}", Code.TOKEN_EXPIRED),
@@ -53,14 +63,15 @@ _REFUSALS: Final = {
 class JoinClient:
     """The client that redeems a join token at the inviting host.
 
-    `address` is where the inviter has responded. `peer_name` is its name; empty before 0.6.0.
+    `address` is where the inviter has responded, or the IP address from which it has dialled this host.
+    `peer_name` is its name; empty before 0.6.0.
     """
 
     def __init__(self, token: Token, nickname: str, source: str | None, key_seed: bytes = b"") -> None:
         """Prepare to contact the host that issued the token.
 
-        `source` is the local address to connect from. `key_seed` is the seed of this host's key, if it is a
-        member.
+        `source` is the local address to connect from or listen on. `key_seed` is the seed of this host's key,
+        if it is a member.
         """
         self._token = token
         self._nickname = nickname
@@ -106,7 +117,8 @@ class JoinClient:
             expires=token.expires,
             redeem=redeem,
         )
-        response = self._find_inviter(seal_request(request, token.inviter))
+        sealed = seal_request(request, token.inviter)
+        response = self._accept_inviter(sealed, token.dial) if token.dial else self._find_inviter(sealed)
         if (refusal := response.get("refusal")) == Refusal.CLOCK:
             skew = describe_skew(request.clock - response["clock"])
             message = f"this host's clock is {skew} the inviter's; correct the wrong one: {SET_CLOCK}"
@@ -115,6 +127,30 @@ class JoinClient:
             message, code = _REFUSALS.get(refusal, _REFUSALS[Refusal.UNKNOWN])
             raise WeaveError(message, code=code)
         return response
+
+    def _accept_inviter(self, request: bytes, dial: Dial) -> dict[str, Any]:
+        """Send the request to each host that dials this one until the inviter responds."""
+        token = self._token
+        limit_s = min(_DIAL_WAIT_S, max(_EXPIRED_WAIT_S, token.expires - time.time()))
+        remark = ""
+        with closing(JoinListener(self._source, dial.port, request)) as listener:
+            for ip, sealed in listener.read_responses(limit_s):
+                if (response := open_response(sealed, request, token.inviter, self.key)) is not None:
+                    self.address = ip
+                    return response
+                problem = (
+                    "is busy, or cannot write to its disk" if sealed == BUSY else "did not issue the token"
+                )
+                remark = f"; the host at {ip} connected, but {problem}"
+        if token.expires <= time.time():
+            message, code = _REFUSALS[Refusal.EXPIRED]
+            raise WeaveError(message, code=code)
+        raise WeaveError(
+            f"the inviter did not reach this host at {dial.address} within {limit_s:.0f} s{remark}",
+            hint=f"{advise_on_open_ports(dial.port)}\n"
+            "If 'weave invite ls' on the inviter does not list that address, the token was used or removed.",
+            code=Code.INVITER_UNREACHABLE,
+        )
 
     def _find_inviter(self, request: bytes) -> dict[str, Any]:
         """Send the request to each address in the token until the inviter responds.
@@ -140,7 +176,7 @@ class JoinClient:
         is_private = all(map(_is_private, self._token.addresses))
         raise WeaveError(
             f"cannot reach the inviter at {', '.join(failures)}; is weave running, and its port open?",
-            hint=_BEHIND_NAT if is_private else None,
+            hint=f"{_BEHIND_NAT}\n{_USE_DIAL}" if is_private else _USE_DIAL,
             code=Code.INVITER_UNREACHABLE,
         )
 
@@ -158,7 +194,7 @@ class JoinClient:
         with ExitStack() as stack, suppress(ConnectionResetError, EOFError):
             connection = socket.create_connection(parse_host_port(address), _CONNECT_TIMEOUT_S, source)
             stack.enter_context(connection)
-            connection.sendall(JOIN_HEADER + len(request).to_bytes(4, "big") + request)
+            connection.sendall(JOIN_HEADER + frame_join_message(request))
             deadline = read_steady() + _RESPONSE_TIMEOUT_S
             # A router sends its protocol header before it has read ours.
             size = int.from_bytes(_receive(connection, len(JOIN_HEADER) + 4, deadline)[-4:], "big")

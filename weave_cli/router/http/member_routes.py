@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Any, Final
 
 from aiohttp import web
@@ -33,7 +33,8 @@ def make_member_routes(members: MembersSubsystem | None, policy: AccessPolicy) -
                 return text_response("only root may manage invitations and revoke hosts\n", status=403)
             if members is None:
                 return text_response("this network is not encrypted\n", status=409)
-            return web.json_response(act(members, await read_form(request), request))
+            result = act(members, await read_form(request), request)
+            return web.json_response(await result if isinstance(result, Awaitable) else result)
 
         return web.route(method, path, handle)
 
@@ -49,11 +50,12 @@ def make_member_routes(members: MembersSubsystem | None, policy: AccessPolicy) -
     ]
 
 
-def _invite(members: MembersSubsystem, form: MultiMapping[Any], _request: web.Request) -> object:
-    return members.invite(
+async def _invite(members: MembersSubsystem, form: MultiMapping[Any], _request: web.Request) -> object:
+    return await members.invite(
         uses=_read_count(form, "uses", 1),
         lifetime_s=_read_count(form, "seconds", 3600),
         addresses=list_values(form, "address"),
+        dial="".join(list_values(form, "dial")[:1]),
     )
 
 

@@ -8,7 +8,7 @@ docs/protocol/addresses.md#founding.
 from __future__ import annotations
 
 import struct
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, Protocol, Self
 
@@ -103,6 +103,7 @@ class Founding(Gossiper):
         #: The other hosts that count even while they are absent.
         self._voters = {PeerName(int(name)) for name in (self._stored or "").split() if name.isdecimal()}
         self._voters.discard(self._us)
+        self._inviters: set[PeerName] = set()
         self._reached: set[PeerName] = set()
         self._seen_changes = self._seen_uid_changes = self._seen_version = -1
         self._has_news = self._has_proposed = self._is_done = False
@@ -117,7 +118,7 @@ class Founding(Gossiper):
         reached = self._node.frame_routes
         return sum(
             name not in reached if (flags := self._flags_of(name)) is None else not flags & _ABSTAINS
-            for name in {*self._voters, *self._node.map_uids()} - {self._us}
+            for name in {*self._voters, *self._inviters, *self._node.map_uids()} - {self._us}
         )
 
     def assume_met(self, names: Iterable[PeerName]) -> None:
@@ -128,10 +129,24 @@ class Founding(Gossiper):
         if self._stored is None:
             self._voters = {*names} - {self._us}
 
-    def forget(self, names: Iterable[PeerName]) -> None:
+    def wait_for_inviters(self, names: Iterable[PeerName]) -> None:
+        """Count the inviters of a host without targets, whatever list an earlier launch has stored.
+
+        They are not stored, so that a failed join does not block this host.
+        """
+        self._inviters = {*names}
+
+    def forget(self, names: Collection[PeerName]) -> None:
         """Stop counting members that have left or were revoked."""
+        self._inviters.difference_update(names)
         self._voters.difference_update(names)
         self._save()
+
+    def start_election(self, now: float) -> None:
+        """Start to divide the range, as the first request for an address would."""
+        allocator = self._allocator
+        if allocator.ring.is_empty and not allocator.has_lost_data and allocator.blocked_reason() is None:
+            allocator.begin_election(now)
 
     def leave(self) -> None:
         if not self._is_done:

@@ -13,6 +13,8 @@ from weave_cli.base.errors import RouterError
 from weave_cli.net.join_messages import JoinRequest, Refusal
 
 _MAX_INVITATIONS: Final = 1000
+#: Each of these needs a socket.
+_MAX_DIALLED: Final = 100
 #: Join requests per second that are decrypted, from one address and in total.
 _ADDRESS_RATE: Final = 10
 _TOTAL_RATE: Final = 100
@@ -23,12 +25,14 @@ class Invitation:
     """An invitation as its inviter stores it.
 
     digest: of its secret, which only the token has. used_by: the keys of the hosts that have joined.
+    dial: the `host[:port]` of `weave invite --dial`, or empty.
     """
 
     digest: str
     expires: int
     uses: int
     used_by: list[str] = field(default_factory=list)
+    dial: str = ""
 
     @property
     def id(self) -> str:
@@ -49,11 +53,13 @@ class Invitations:
         self.all = {invitation.digest: invitation for invitation in stored}
         self.changes = 0
 
-    def create(self, secret: bytes, *, uses: int, expires: int, now: float) -> Invitation:
+    def create(self, secret: bytes, *, uses: int, expires: int, now: float, dial: str = "") -> Invitation:
         self.all = {digest: kept for digest, kept in self.all.items() if kept.expires > now}
         if len(self.list_open(now)) >= _MAX_INVITATIONS:
             raise RouterError(f"this host has {_MAX_INVITATIONS} open invitations; see 'weave invite ls'")
-        invitation = Invitation(digest=_digest(secret.hex()), expires=expires, uses=uses)
+        if dial and sum(bool(other.dial) for other in self.list_open(now)) >= _MAX_DIALLED:
+            raise RouterError(f"this host already dials {_MAX_DIALLED} invited hosts; see 'weave invite ls'")
+        invitation = Invitation(digest=_digest(secret.hex()), expires=expires, uses=uses, dial=dial)
         self.all[invitation.digest] = invitation
         self.changes += 1
         return invitation
@@ -64,6 +70,15 @@ class Invitations:
             for invitation in self.all.values()
             if invitation.expires > now and invitation.uses_left
         ]
+
+    def list_dialled(self, now: float) -> list[Invitation]:
+        """The invitations with an address to dial that have not expired, including used ones."""
+        return [
+            invitation for invitation in self.all.values() if invitation.dial and invitation.expires > now
+        ]
+
+    def find(self, request: JoinRequest) -> Invitation | None:
+        return self.all.get(_digest(request.secret))
 
     def remove(self, invitation_id: str) -> bool:
         """Remove an invitation, and return whether it existed."""
@@ -77,7 +92,7 @@ class Invitations:
 
     def use(self, request: JoinRequest, now: float) -> Refusal | None:
         """Check the request, and count it if it redeems the invitation. None means that it is granted."""
-        invitation = self.all.get(_digest(request.secret))
+        invitation = self.find(request)
         if abs(request.clock - now) > CLOCK_SKEW_LIMIT_S:
             return Refusal.CLOCK
         if (invitation.expires if invitation else request.expires) <= now:

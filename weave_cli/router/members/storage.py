@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from weave_cli.base.errors import RemoteProtocolError
+from weave_cli.base.json_values import Json
 from weave_cli.base.names import PeerName
 from weave_cli.base.secret_files import describe_damage, digest_password, read_secret_file, write_secret_file
 from weave_cli.net.host_keys import SEED_SIZE, HostKey
@@ -89,12 +90,17 @@ def _encode_invitation(invitation: Invitation) -> dict[str, Any]:
         "expires": invitation.expires,
         "uses": invitation.uses,
         "used_by": invitation.used_by,
+        "dial": invitation.dial,
     }
 
 
 def _decode_invitation(row: dict[str, Any]) -> Invitation:
     return Invitation(
-        digest=row["digest"], expires=row["expires"], uses=row["uses"], used_by=row.get("used_by", [])
+        digest=row["digest"],
+        expires=row["expires"],
+        uses=row["uses"],
+        used_by=row.get("used_by", []),
+        dial=Json(row).get("dial", "").text(),
     )
 
 

@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from weave_cli.base.errors import RouterError, StoreError, UsageError
 from weave_cli.base.escaping import escape_line
-from weave_cli.base.host_port import join_host_port
+from weave_cli.base.host_port import host_of, join_host_port
 from weave_cli.base.names import PeerName, format_peer_name
 from weave_cli.base.password_file import read_password_file, split_passwords
 from weave_cli.base.secret_files import MEMBERS_FILE
@@ -24,6 +24,7 @@ from weave_cli.router.context import RouterContext
 from weave_cli.router.datapath.subsystem import DataPathSubsystem
 from weave_cli.router.ipam.subsystem import IpamSubsystem
 from weave_cli.router.members.channel import CHANNEL, MemberChannel
+from weave_cli.router.members.dialler import InvitationDialler
 from weave_cli.router.members.gate import MemberGate
 from weave_cli.router.members.invitations import Invitation, RequestLimit
 from weave_cli.router.members.listing import list_members, plan_revocation
@@ -32,7 +33,7 @@ from weave_cli.router.members.roster import Roster
 from weave_cli.router.members.storage import MemberFile
 from weave_cli.router.members.upkeep import Upkeep
 from weave_cli.router.peers.subsystem import PeersSubsystem
-from weave_cli.router_api.members import InvitationData, RevocationPlan
+from weave_cli.router_api.members import InvitationData, RevocationPlan, check_dial_options
 from weave_cli.router_api.report.report_states import REVOKED
 from weave_cli.router_api.report.reports import Report
 
@@ -81,6 +82,13 @@ class MembersSubsystem:
             answer_join=self._answer_join,
             upkeep=self._upkeep,
         )
+        self._dialler = InvitationDialler(
+            context,
+            self._invitations,
+            peers.targets,
+            answer_join=self._answer_join,
+            is_absent_member=lambda key: self._roster.accepts(key) and key not in self._gate.list_keys(),
+        )
         self._joins = RequestLimit()
         self._addresses = _list_own_addresses(options.host)
         self._has_left = False
@@ -93,13 +101,18 @@ class MembersSubsystem:
         if self._founding:
             # Of the ephemeral members only the inviter counts: the others may be long gone.
             admissions = self._roster.admissions.get(self._roster.key.public, ())
-            inviters = (self._roster.profiles.get(admission.signer) for admission in admissions)
-            self._founding.assume_met(self._roster.list_names({p.name for p in inviters if p}))
+            profiles = (self._roster.profiles.get(admission.signer) for admission in admissions)
+            inviters = {profile.name for profile in profiles if profile}
+            self._founding.assume_met(self._roster.list_names(inviters))
+            if not options.peers:
+                self._founding.wait_for_inviters(inviters)
 
     def settle(self) -> None:
         """Act on changes of the roster, the hosts in the mesh and our connections, and once an hour."""
         roster = self._roster
         node = self._context.node
+        if self._peers.is_listening:
+            self._dialler.start()
         roster.set_time(self._context.unix_time())
         changes = (roster.changes, node.uid_changes, node.local_peer.version)
         if changes == self._seen_changes:
@@ -120,6 +133,7 @@ class MembersSubsystem:
 
     def stop(self) -> None:
         self._upkeep.stop()
+        self._dialler.stop()
 
     def add_to(self, report: Report) -> None:
         report["Router"]["Members"] = list_members(
@@ -129,32 +143,52 @@ class MembersSubsystem:
 
     # Invitations
 
-    def invite(self, *, uses: int, lifetime_s: int, addresses: Sequence[str]) -> InvitationData:
+    async def invite(
+        self, *, uses: int, lifetime_s: int, addresses: Sequence[str], dial: str
+    ) -> InvitationData:
         """Create an invitation, and return it with its token.
 
         addresses: `host[:port]` at which new hosts reach this one; if empty, its own.
+        dial: `host[:port]` at which this host reaches the new one instead; may be empty.
         """
+        check_dial_options(dial, uses, addresses)
+        dialled = await self._check_dialled(dial) if dial else None
         self._check_member()
         if self._roster.is_full:
             raise RouterError("the list of members is full: this mesh can admit no more hosts")
-        options = self._context.options
         now = self._context.unix_time()
-        hosts = [*map(split_target, addresses)] or [(ip, None) for ip in _list_own_addresses(options.host)]
-        if not hosts:
-            raise RouterError("this host has no address that other hosts can reach; give one with --address")
-        if not all(port is None or (port.isdecimal() and 0 < int(port) < 1 << 16) for _, port in hosts):
-            raise UsageError("the port of an address must be a number from 1 to 65535")
         token = join_token.Token(
             inviter=self._roster.key.public,
             secret=os.urandom(join_token.SECRET_SIZE),
             expires=min(math.ceil(now) + lifetime_s, _LAST_EXPIRY),
-            addresses=tuple(join_host_port(host, port or options.port) for host, port in hosts),
+            addresses=() if dial else self._choose_addresses(addresses),
+            dial=dialled,
         )
         text = join_token.format_token(token)
-        invitation = self._invitations.create(token.secret, uses=uses, expires=token.expires, now=now)
+        invitation = self._invitations.create(
+            token.secret, uses=uses, expires=token.expires, now=now, dial=dial
+        )
         self._context.pump.run_for_caller()
+        self._dialler.wake()
         log.info("created invitation %s", invitation.id)
         return _describe(invitation, text)
+
+    def _choose_addresses(self, given: Sequence[str]) -> tuple[str, ...]:
+        options = self._context.options
+        if not (addresses := given or _list_own_addresses(options.host)):
+            raise RouterError("this host has no address that other hosts can reach; give one with --address")
+        return tuple(_add_port(address, options.port) for address in addresses)
+
+    async def _check_dialled(self, host: str) -> join_token.Dial:
+        """Return the token's field for a host to dial. Raises UsageError."""
+        port = self._context.options.port
+        address = _add_port(host, port)
+        targets, errors = await self._peers.targets.resolve([host])
+        if errors:
+            raise UsageError(f"{errors[0]}; --dial needs the new host's IP address, or a name that resolves")
+        if targets[0].is_this_host and address == _add_port(host_of(host), port):
+            raise UsageError(f"{host} is this host; --dial needs the address of the new one")
+        return join_token.Dial(port, address)
 
     def list_invitations(self) -> list[InvitationData]:
         return [*map(_describe, self._invitations.list_open(self._context.unix_time()))]
@@ -193,8 +227,15 @@ class MembersSubsystem:
         if request.key not in roster.admissions:
             self._channel.publish(roster.admit(request.key, request.nickname, now))
             log.info("admitted %s at %s", escape_line(request.nickname), source)
+        if (invitation := self._invitations.find(request)) and invitation.dial:
+            self._keep_as_target(invitation.dial)
         secret = (roster.secret or b"").hex()
         return {"password": self._passwords[0].hex(), "secret": secret, "records": roster.texts()}
+
+    def _keep_as_target(self, host: str) -> None:
+        if self._founding:  # a target would count towards the quorum, even if its launch fails
+            self._founding.start_election(self._context.clock())
+        self._peers.targets.add(host)
 
     def _list_shared_options(self) -> dict[str, str | int | None]:
         """The options of `weave launch` that a new host adopts. None means that an option is not given."""
@@ -296,7 +337,16 @@ def _describe(invitation: Invitation, token: str | None = None) -> InvitationDat
         "usesLeft": invitation.uses_left,
         "expires": invitation.expires,
         "token": token,
+        "dial": invitation.dial or None,
     }
+
+
+def _add_port(address: str, default: int) -> str:
+    """Turn `host[:port]` into `host:port`. Raises UsageError."""
+    host, port = split_target(address)
+    if port is not None and not (port.isdecimal() and 0 < int(port) < 1 << 16):
+        raise UsageError("the port of an address must be a number from 1 to 65535")
+    return join_host_port(host, port or default)
 
 
 def _list_own_addresses(host: str | None) -> list[str]:

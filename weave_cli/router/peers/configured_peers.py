@@ -67,7 +67,7 @@ class ConfiguredPeers:
 
     async def start(self, peers: Sequence[str]) -> None:
         """Connect to the peers of the command line. Raises UsageError if any does not resolve."""
-        targets, errors = await self._resolve(peers)
+        targets, errors = await self.resolve(peers)
         if errors:
             raise UsageError("; ".join(errors), hint="Specify peers as host[:port], with names that resolve.")
         self._connect(targets, replace=False)
@@ -90,13 +90,27 @@ class ConfiguredPeers:
 
     async def connect(self, peers: Sequence[str], *, replace: bool) -> Sequence[str]:
         """Add peers or replace all of them. Returns an error message for each that does not resolve."""
-        targets, errors = await self._resolve(peers)
+        targets, errors = await self.resolve(peers)
         if replace:
             self._unresolved.clear()
         self._connect(targets, replace=replace)
         self._save()
         self._pump()
         return errors
+
+    def add(self, peer: str) -> None:
+        """Store a target with the next commit. It is resolved and dialled later."""
+        if peer not in self.wanted():
+            self._unresolved.append(peer)
+            self._save()
+
+    async def retry(self, peer: str) -> None:
+        """Resolve and dial this peer now, if it is a target."""
+        targets, _ = await self.resolve([peer])
+        if targets and peer in self.wanted():
+            self._unresolved = [other for other in self._unresolved if other != peer]
+            self._connect(targets, replace=False)
+            self._pump()
 
     def forget(self, peers: Sequence[str]) -> None:
         """Remove these targets, spelled as they were given."""
@@ -119,14 +133,14 @@ class ConfiguredPeers:
     def _save(self) -> None:
         self._store.save_targets(self.wanted())
 
-    async def _resolve(self, peers: Sequence[str]) -> tuple[list[DirectTarget], list[str]]:
+    async def resolve(self, peers: Sequence[str]) -> tuple[list[DirectTarget], list[str]]:
         """Return the resolved targets, and an error message for each of the others."""
         if peers and self._refresh_resolver is not None:
             await in_thread(self._refresh_resolver, "resolver")
         return await resolve_targets(peers)
 
     async def _resolve_pending(self) -> None:
-        targets, errors = await self._resolve(self._unresolved)
+        targets, errors = await self.resolve(self._unresolved)
         resolved = {target.text for target in targets}
         # A target may have been forgotten during the lookup.
         wanted = [target for target in targets if target.text in self._unresolved]
@@ -143,7 +157,7 @@ class ConfiguredPeers:
                 self._pump()
             if unconnected := [text for text in self._node.unconnected_targets() if has_name(text)]:
                 # A name that no longer resolves keeps its last address: the name server may be down.
-                targets, _ = await self._resolve(unconnected)
+                targets, _ = await self.resolve(unconnected)
                 self._node.update_addresses(targets, self._clock())
                 self._pump()
 

@@ -78,7 +78,7 @@ class PeersSubsystem:
         self._context = context
         self._datapath = datapath
         self._rng = random.SystemRandom()
-        self._is_listening = False
+        self.is_listening = False
         follow_port_change(store, options)
         self.guard = NameGuard(context.name, context.uid, store, clock, context.to_unix)
         self.contacts = PeerContacts(
@@ -132,7 +132,7 @@ class PeersSubsystem:
     async def start(self, stopping: asyncio.Event) -> None:
         """Accept and dial peers. Requires a running data path."""
         await self.runner.transport.listen(self._datapath.core.ipv6_error)
-        self._is_listening = True
+        self.is_listening = True
         self.listen_address.start()
         if self._context.resumes:
             await run_until(stopping, self.targets.resume())
@@ -149,7 +149,7 @@ class PeersSubsystem:
 
     def settle(self) -> None:
         """Process pending events. Sends nothing, because the journal is not committed yet."""
-        if self._is_listening:
+        if self.is_listening:
             self.finder.settle()
             self.runner.settle()
             self.monitor.watch()
