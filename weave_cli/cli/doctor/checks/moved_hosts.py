@@ -1,0 +1,36 @@
+"""Says how to reconnect to a host whose address may have changed. It cannot dial a host behind NAT itself."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from weave_cli.base.escaping import quote_argument
+from weave_cli.base.host_port import join_host_port, split_host_port
+from weave_cli.cli.doctor.findings import Finding, note
+from weave_cli.router_api.report.host_states import HostState, list_hosts
+from weave_cli.router_api.report.reports import Report
+
+
+def check_moved_hosts(report: Report) -> Iterator[Finding]:
+    """Add a note for each missing host whose IP address is a target. Names are resolved again anyway."""
+    router = report["Router"]
+    targets = router["Targets"] or ()
+    missing = {
+        host.address: host.label
+        for host in list_hosts(report)
+        if host.state in (HostState.NOT_RESPONDING, HostState.GONE)
+        if host.is_silent or not host.is_in_mesh
+    }
+    for target in targets:
+        ip, port = split_host_port(target)
+        if ip not in missing:
+            continue
+        new = quote_argument(join_host_port("NEW_ADDRESS", None if port == str(router["Port"]) else port))
+        command = f"weave connect --replace {new}"
+        if len(targets) > 1:  # --replace would drop the others
+            command = f"weave connect {new} && weave forget {quote_argument(target)}"
+        yield note(
+            "connections.moved",
+            f"this host looks for {missing[ip]} at a fixed address",
+            fix=f"# if it is no longer at {quote_argument(ip)}: {command}",
+        )
