@@ -101,6 +101,7 @@ def report_node(
         targets=SimpleNamespace(wanted=lambda: list(node.direct_targets())),
         finder=SimpleNamespace(list_departed=set, nat=SimpleNamespace(report=list)),
         contacts=SimpleNamespace(unreachable=lambda: unreachable, list_silent=list, list_refused=list),
+        monitor=SimpleNamespace(outages=SimpleNamespace(report=lambda now: None)),
         listen_address=SimpleNamespace(missing=""),
         guard=SimpleNamespace(conflicts=NameConflicts(US, uid=1, since=0)),
         runner=SimpleNamespace(

@@ -13,7 +13,7 @@ _SHUTDOWN: Final = re.compile(r"connection shutting down(?: due to error)?: (?P<
 _EXPECTED_REASONS: Final = re.compile(
     r"Multiple connections to|EOF|reset by peer|broken pipe|i/o timeout|no route to host|timed out"
     r"|closed by peer|[Cc]onnection lost|timeout: nothing received|no working forwarders to|no heartbeats"
-    r"|use of closed network connection|router is stopping"
+    r"|use of closed network connection|router is stopping|a new connection replaces it"
 )
 _ERRORS: Final = re.compile(
     r"panic|[Aa]ssertion|^FATA|^ERRO|Traceback|Bad message|Invalid message", re.MULTILINE

@@ -135,6 +135,8 @@ def _router(context: RouterContext, peers: PeersSubsystem, datapath: DataPathSub
     }
     if peers.listen_address.missing:
         report["MissingAddress"] = peers.listen_address.missing
+    if outages := peers.monitor.outages.report(now):
+        report["Outages"] = outages
     if behind_nat := peers.finder.nat.report():
         report["NatPeers"] = behind_nat
     if shortcut := datapath.shortcut.report():

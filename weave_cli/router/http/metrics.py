@@ -45,6 +45,7 @@ class _ReportCollector(Collector):
         router = self._report["Router"]
         yield from _connection_metrics(router)
         yield from _host_metrics(self._report)
+        yield from _outage_metrics(router)
         yield from _conflict_metrics(self._report)
         if "IPAM" in self._report:
             yield from _address_metrics(self._report["IPAM"], router["Name"])
@@ -87,6 +88,20 @@ def _host_metrics(report: Report) -> Iterator[Metric]:
         if host.has_problem:
             problems.add_metric((host.label, host.key, host.state.name.lower()), 1)
     yield problems
+
+
+def _outage_metrics(router: Router) -> Iterator[Metric]:
+    outages = router.get("Outages")
+    yield CounterMetricFamily(
+        "weave_outages_total",
+        "Number of times that another host was unreachable and returned.",
+        value=outages["Count"] if outages else 0,
+    )
+    yield CounterMetricFamily(
+        "weave_outage_seconds_total",
+        "Total duration of the outages of other hosts that have ended.",
+        value=outages["Seconds"] if outages else 0,
+    )
 
 
 def _conflict_metrics(report: Report) -> Iterator[Metric]:

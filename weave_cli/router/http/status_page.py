@@ -38,6 +38,7 @@ from weave_cli.router_api.report.host_states import (
 from weave_cli.router_api.report.mesh_lines import choose_lines
 from weave_cli.router_api.report.named_addresses import map_named_addresses
 from weave_cli.router_api.report.networks import HostExposure, describe_reason, format_fix
+from weave_cli.router_api.report.outages import describe_outages
 from weave_cli.router_api.report.report_states import describe_joining
 from weave_cli.router_api.report.reports import Member, Report
 from weave_cli.router_api.report.versions import describe_versions
@@ -97,13 +98,14 @@ def make_overview(
     about = [f"As seen from {own.label}", f"weave {report['Version']}", _describe_encryption(report)]
     if "DNS" not in report:
         about.append("containers are not listed without weaveDNS")
+    notes = (*list_notes(others), describe_versions(report), describe_outages(router.get("Outages")))
     return {
         "own": own.key,
         "isHealthy": is_healthy,
         "summary": summary,
         "about": " · ".join(about),
         "problems": [*list_duplicate_problems(report), *problems],
-        "notes": list(filter(None, (*list_notes(others), describe_versions(report)))),
+        "notes": list(filter(None, notes)),
         "networks": _list_networks(report, networks, exposures or {}, labels),
         "lines": lines.pairs,
         "note": lines.note,

@@ -35,6 +35,9 @@ _MAX_MASS_JOIN_S: Final = 30.0
 #: Maximum seconds between two evaluations while dialling is paused.
 _MAX_EVALUATION_GAP_S: Final = 2.0
 
+#: Up to this many hosts, lost and silent neighbours are dialled eagerly.
+_SMALL_MESH: Final = 10
+
 #: Validates addresses from other peers. IPv6 link-local addresses are excluded, because their zone names an
 #: interface of another host.
 _is_address: Final = functools.lru_cache(1024)(
@@ -55,6 +58,8 @@ class ConnectionMaker:
         #: Call `refresh` after a change that may make a target due.
         self.schedule = Targets(rng)
         self._peer_count = 0
+        #: The largest known size of the mesh. To a host that is cut off, a large mesh looks like a small one.
+        self._peak_size = 1
         self._grew_at = self._joins_since = self._joins_until = float("-inf")
         self._direct: dict[str, DirectTarget] = {}
         #: The UID of the router last seen at each direct address.
@@ -101,6 +106,32 @@ class ConnectionMaker:
         """Dial the other address of these unresponsive neighbours, in case only one family is down."""
         self._silent = silent
         self.refresh(now)
+
+    def expect_hosts(self, count: int) -> None:
+        self._peak_size = max(self._peak_size, count)
+
+    def _is_small_mesh(self) -> bool:
+        """False for a host that has never met another one, because its mesh may have any size."""
+        return self._peak_size > 1 and max(self._peak_size, len(self._direct)) <= _SMALL_MESH
+
+    def list_redial_addresses(self, connection: LocalConnection) -> list[str]:
+        """The address that we dialled, or else the direct ones of the host that dialled us."""
+        if not self._is_small_mesh():
+            return []
+        if connection.outbound:
+            return [connection.address]
+        return sorted(
+            {address for address, name in self.identify_targets().values() if name == connection.remote}
+        )
+
+    def _list_urgent(self, wanted: Collection[str], direct: Collection[str]) -> set[str]:
+        """The addresses to retry often. A discovered one that has never worked is probably behind NAT."""
+        if not self._is_small_mesh():
+            return set()
+        is_alone = not self._local_peer.connections
+        return {
+            address for address in wanted if is_alone or address in direct or self.schedule.remote_of(address)
+        }
 
     def is_direct(self, address: str) -> bool:
         """Whether the user specified this address, in which case any peer is accepted there."""
@@ -175,6 +206,8 @@ class ConnectionMaker:
         first_addresses = {target.dialled(self._port) for target in self._direct.values()}
         deferred |= direct - first_addresses - fallbacks.keys()
         missing = self._count_missing()
+        self.expect_hosts(len(self._peers))
+        self.schedule.urgent = self._list_urgent(wanted, direct)
         due = self.schedule.due(
             wanted,
             direct,

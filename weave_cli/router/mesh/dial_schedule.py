@@ -33,6 +33,9 @@ INTERVAL_GROWTH: Final = 1.5
 MAX_PASSWORD_INTERVAL_S: Final = 10.0
 #: Maximum interval while two meshes merge, since each step of that needs another attempt.
 MAX_MERGE_INTERVAL_S: Final = 10.0
+#: Maximum interval for an urgent address at which no router responds. With jitter, and the last seconds of an
+#: attempt in which the kernel sends nothing, a link that has returned is found within 11 s.
+MAX_URGENT_INTERVAL_S: Final = 5.0
 
 #: Head start of the preferred family if its attempt has failed; the "Connection Attempt Delay" of RFC 8305.
 FALLBACK_DELAY_S: Final = 0.25
@@ -151,6 +154,8 @@ class Targets:
         self.pace = DialPace(rng)
         #: At the last `due`: how many addresses were to be dialled and had not failed.
         self.untried = 0
+        #: The addresses that are retried often, however long they have been unreachable.
+        self.urgent: Collection[str] = ()
         self._deferred = 0
         self._fallbacks: dict[_Target, _Target] = {}
 
@@ -311,8 +316,8 @@ class Targets:
         return None if target is None else target.remote
 
     def failed(self, address: str, failure: Failure, now: float) -> None:
-        """Record a failed attempt and back off."""
-        if target := self._targets.get(address):
+        """Record a failed attempt and back off, unless it was made beside a connection that is still open."""
+        if (target := self._targets.get(address)) and target.state is not _State.CONNECTED:
             if target.error is not None:
                 target.round_trip_s = None  # a host that accepts and hangs must not extend pauses forever
             self._measure(target, now)
@@ -329,7 +334,7 @@ class Targets:
 
     def refused(self, address: str, remote: PeerName, failure: Failure, now: float) -> None:
         """Record that the attempt reached this peer, but the connection was rejected."""
-        if target := self._targets.get(address):
+        if (target := self._targets.get(address)) and target.state is not _State.CONNECTED:
             target.remote = remote
             self._back_off(target, failure, now)
 
@@ -363,6 +368,8 @@ class Targets:
             return
         if failure.is_merging:
             target.interval_s = min(target.interval_s, MAX_MERGE_INTERVAL_S)
+        if failure.code in DIAL_FAILURES and target.address in self.urgent and not target.is_replacement:
+            target.interval_s = min(target.interval_s, MAX_URGENT_INTERVAL_S)
         target.next_try = now + target.interval_s / 2 + self._rng.uniform(0, target.interval_s)
         if target.lost_at is None or now - target.lost_at > FAST_RETRY_S:
             longest_s = MAX_PASSWORD_INTERVAL_S if failure.code in PASSWORD_FAILURES else MAX_INTERVAL_S

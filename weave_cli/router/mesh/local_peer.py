@@ -43,6 +43,8 @@ class LocalConnection:
     is_shortcut: bool = False
     #: Whether the remote's description has ever listed it.
     was_announced: bool = False
+    #: The address that was last dialled in order to replace it.
+    redialled_at: str = ""
     #: The connection as described to other peers.
     link: TopologyLink = field(init=False)
 

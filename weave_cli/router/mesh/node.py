@@ -48,10 +48,14 @@ _log = logging.getLogger(__name__)
 OTHER_ADDRESS_FEATURE = "OtherAddress"
 #: `true` if the sender dialled an address that its user specified, otherwise `false`.
 _NAMED_FEATURE = "Named"
+#: The UID of the stalled connection that the sender has dialled this one to replace, otherwise `none`.
+_REPLACES_FEATURE = "Replaces"
 #: The sender's time in Unix seconds.
 _CLOCK_FEATURE = "Clock"
 #: `true` if the sender implements docs/protocol/merging.md.
 MERGING_FEATURE = "Merging"
+
+_REPLACED = Failure("it had stalled, and a new connection replaces it")
 
 
 class MeshNode:
@@ -145,7 +149,12 @@ class MeshNode:
     def connection_features(self, dialled: str | None, now: float) -> Mapping[str, str]:
         """Additional features for one connection; `dialled` is its address if it is outbound."""
         is_named = dialled is not None and self._maker.is_direct(dialled)
-        return {_NAMED_FEATURE: "true" if is_named else "false", _CLOCK_FEATURE: str(int(self._to_unix(now)))}
+        replaced = (str(old.uid) for old in self._local_peer.connections if old.redialled_at == dialled)
+        return {
+            _NAMED_FEATURE: "true" if is_named else "false",
+            _REPLACES_FEATURE: next(replaced, "none"),
+            _CLOCK_FEATURE: str(int(self._to_unix(now))),
+        }
 
     def check_introduction(self, features: Features, address: str, outbound: bool) -> None:
         """Raise RemoteProtocolError if the peer must be rejected (docs/protocol/mesh.md#features)."""
@@ -186,6 +195,10 @@ class MeshNode:
         returned for this connection.
         """
         named = [(sent or {}).get(_NAMED_FEATURE), features.extra.get(_NAMED_FEATURE)]
+        replaced = [(sent or {}).get(_REPLACES_FEATURE), features.extra.get(_REPLACES_FEATURE)]
+        if (old := self._local_peer.connection_to(features.name)) and None not in replaced:
+            # The ends recover from a stall at different times. If they disagreed, both connections would end.
+            is_old_silent |= str(old.uid) in replaced
         clock = features.extra.get(_CLOCK_FEATURE, "")
         candidate = LocalConnection(
             conn_id=conn_id,
@@ -222,7 +235,7 @@ class MeshNode:
         decision = self._local_peer.decide(candidate, described, is_old_silent=is_old_silent)
         if decision.loser is not None:
             reason = f"Multiple connections to {described} added to {self._local_peer.peer}"
-            self._close(decision.loser, Failure(reason), now)
+            self._close(decision.loser, _REPLACED if is_old_silent else Failure(reason), now)
         if decision.refusal is not None:
             if decision.loser is not None:
                 self._membership.collect(now)
@@ -233,6 +246,7 @@ class MeshNode:
         needs_state = is_undescribed or has_restarted or features.name not in self._routes.frames.unicast
         # Its other connections may still be open, but this one must show at once whether the cause remains.
         needs_state |= self.rejections.is_recent(features.name, now)
+        needs_state |= is_old_silent  # the messages that were queued on the old connection are lost
         is_reached = not has_restarted and features.name in self._routes.gossip.unicast
         candidate.is_shortcut = is_reached and are_well_connected(self._local_peer.peer, features.extra)
         if is_undescribed:
@@ -340,6 +354,21 @@ class MeshNode:
         """Dial these unresponsive neighbours at their addresses in the other address family."""
         self._maker.fail_over(silent, now)
         self._do_due_work(now)
+
+    def expect_hosts(self, count: int) -> None:
+        """Record that the mesh has at least this many hosts, although they may be absent."""
+        self._maker.expect_hosts(count)
+
+    def list_redial_addresses(self, conn_id: int) -> list[str]:
+        """The addresses that may be dialled beside a silent connection."""
+        connection = self._local_peer.connection(conn_id)
+        return [] if connection is None else self._maker.list_redial_addresses(connection)
+
+    def redial(self, conn_id: int, address: str) -> None:
+        """Dial a replacement for a connection, which stays open until the new one is introduced."""
+        if connection := self._local_peer.connection(conn_id):
+            connection.redialled_at = address
+            self._events.append(Dial(address))
 
     def set_candidates(self, candidates: Candidates, now: float) -> None:
         self._maker.set_candidates(candidates, now)

@@ -1,7 +1,4 @@
-"""Finds out whether a host goes down after its router has stopped.
-
-While the host runs, its kernel refuses connections to the mesh port.
-"""
+"""Probes another host's mesh port with connections that carry no data."""
 
 from __future__ import annotations
 
@@ -10,10 +7,30 @@ from typing import Final
 
 _INTERVAL_S: Final = 0.25
 _SILENCE_S: Final = 1.75
+#: Short, because the kernel repeats an unanswered SYN less and less often.
+_ACCEPT_S: Final = 2.0
+
+
+async def _connect(host: str, port: int, source: str | None, timeout_s: float) -> None:
+    """Open a connection and close it. Raises OSError."""
+    loop = asyncio.get_running_loop()
+    local = (source, 0) if source else None
+    async with asyncio.timeout(timeout_s):
+        transport, _ = await loop.create_connection(asyncio.Protocol, host, port, local_addr=local)
+    transport.abort()
+
+
+async def accepts(host: str, port: int, *, source: str | None) -> bool:
+    """Whether the host accepts a new connection."""
+    try:
+        await _connect(host, port, source, _ACCEPT_S)
+    except OSError:
+        return False
+    return True
 
 
 async def goes_down(host: str, port: int, *, source: str | None, within_s: float) -> bool:
-    """Whether the host refuses connections at first, and then stops responding.
+    """Whether a host whose router has stopped refuses connections at first, and then stops responding.
 
     False as soon as it accepts one. A host that never responds may be behind NAT, so it does not count.
     """
@@ -24,15 +41,12 @@ async def goes_down(host: str, port: int, *, source: str | None, within_s: float
     async def probe() -> None:
         nonlocal ends_at, refused_at
         try:
-            async with asyncio.timeout(2 * _SILENCE_S):
-                local = (source, 0) if source else None
-                transport, _ = await loop.create_connection(asyncio.Protocol, host, port, local_addr=local)
+            await _connect(host, port, source, 2 * _SILENCE_S)
         except ConnectionRefusedError:
             refused_at = loop.time()
         except OSError:
             return
         else:
-            transport.abort()
             ends_at = 0.0
 
     # Probes overlap, so that a long round trip does not look like silence. They are counted instead of timed,

@@ -16,9 +16,11 @@ from weave_cli.router.datapath.sleeve.connection import SleeveConnection
 from weave_cli.router.mesh import witnesses
 from weave_cli.router.mesh.failure_detector import RESTART_S
 from weave_cli.router.mesh.local_peer import LocalConnection
+from weave_cli.router.mesh.outages import OutageHistory
 from weave_cli.router.mesh.reachability import Reachability, Sample
-from weave_cli.router.peers.host_probe import goes_down
+from weave_cli.router.peers.host_probe import accepts, goes_down
 from weave_cli.router.peers.mesh_runner import MeshRunner
+from weave_cli.router.peers.redialer import Redialer
 
 log = logging.getLogger(__name__)
 
@@ -44,6 +46,14 @@ class ReachabilityMonitor:
         """Returns the other hosts that own addresses, and so are expected to return."""
         self.followed: Set[PeerName] = frozenset()
         """The hosts that are probed when their router stops."""
+        self.revoked: Set[PeerName] = frozenset()
+        """The hosts that cannot return, because they are no longer members."""
+        self.outages = OutageHistory(list_owners)
+        self._outages_seen: object = None
+        self._source = None if context.options.host == "::" else context.options.host
+        self._redialer = Redialer(
+            list_addresses=self._node.list_redial_addresses, accepts=self._accepts, redial=self._redial
+        )
         self._core = Reachability(self._node, self._read, random.Random())
         self._node.open_channel(witnesses.CHANNEL, self._core.witnesses)
         self._reported: frozenset[PeerName] = frozenset()
@@ -57,6 +67,8 @@ class ReachabilityMonitor:
         """Follow changes of the connections. Call this after each event."""
         if self._is_stopped or self._version == self._node.local_peer.version:
             return
+        if self._version < 0:  # after a start, only the stored ring shows the size of the mesh
+            self._node.expect_hosts(len({self._context.name, *self.list_owners()}))
         self._version = self._node.local_peer.version
         before = self._connections
         self._connections = {entry.remote: entry for entry in self._node.connections()}
@@ -68,6 +80,7 @@ class ReachabilityMonitor:
 
     def stop(self) -> None:
         self._is_stopped = True
+        self._redialer.stop()
         if self._timer:
             self._timer.cancel()
         for task in self._probes.values():
@@ -92,6 +105,8 @@ class ReachabilityMonitor:
         echo, bypass, delay_s = self._core.check(loop.time())
         self._timer = None if delay_s is None else loop.call_later(delay_s, self._check)
         self._report()
+        self._record_outages()
+        self._redial_stalled()
         for connection in filter(None, map(self._connections.get, echo)):
             overlays.sleeve.drive(connection.conn_id, SleeveConnection.request_echo)
         if not (stalled := frozenset(self._core.stalled)):
@@ -117,12 +132,35 @@ class ReachabilityMonitor:
             log.info("no response for 2 s: forgetting the MAC addresses of containers on %s", hosts)
             self._datapath.forget_all_macs(lost)
 
+    def _record_outages(self) -> None:
+        state = (self._node.topology_changes, self._reported)
+        if state != self._outages_seen:
+            self._outages_seen = state
+            _, *others = self._node.peers()
+            self.outages.update(others, self._reported, self._context.clock())
+
+    def _redial_stalled(self) -> None:
+        samples = {
+            self._connections[sample.name].conn_id: sample for sample in self._read(self._core.stalled)
+        }
+        self._redialer.update(
+            {conn_id: sample.silence_s for conn_id, sample in samples.items()},
+            {conn_id for conn_id, sample in samples.items() if sample.name in self._reported},
+        )
+
+    async def _accepts(self, address: str) -> bool:
+        host, port = split_host_port(address)
+        return await accepts(host, int(port), source=self._source)
+
+    def _redial(self, conn_id: int, address: str) -> None:
+        self._node.redial(conn_id, address)
+        self._context.pump.run()
+
     async def _probe(self, connection: LocalConnection) -> None:
         options = self._context.options
         host, port = split_host_port(connection.address)
-        source = None if options.host == "::" else options.host
         mesh_port = int(port) if connection.outbound else options.port
-        if await goes_down(host, mesh_port, source=source, within_s=RESTART_S):
+        if await goes_down(host, mesh_port, source=self._source, within_s=RESTART_S):
             self._core.report_down(connection.remote, asyncio.get_running_loop().time())
             self._report()
             self._start_timer()

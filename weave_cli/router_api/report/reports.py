@@ -14,6 +14,7 @@ from weave_cli.router_api.report.address_conflicts import DuplicateAddress, Netw
 from weave_cli.router_api.report.exposures import ExposureStatus
 from weave_cli.router_api.report.mtu import MtuReport
 from weave_cli.router_api.report.networks import NetworkProblem
+from weave_cli.router_api.report.outages import Outages
 from weave_cli.router_api.report.shortcut import ShortcutReport
 
 
@@ -240,6 +241,7 @@ class Router(TypedDict):
     Connections: list[LocalConnection]
     UnreachablePeers: NotRequired[list[UnreachablePeer]]
     SilentPeers: NotRequired[list[SilentPeer]]
+    Outages: NotRequired[Outages]
     RefusedHosts: NotRequired[list[RefusedHost]]
     NatPeers: NotRequired[list[NatPeer]]
     TerminationCount: int

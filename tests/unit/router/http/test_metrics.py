@@ -30,6 +30,8 @@ PROCESS_METRICS = {
 WEAVE_METRICS = {
     "weave_connections": "gauge",
     "weave_connection_terminations_total": "counter",
+    "weave_outages_total": "counter",
+    "weave_outage_seconds_total": "counter",
     "weave_hosts": "gauge",
     "weave_host_problem": "gauge",
     "weave_duplicate_addresses": "gauge",
@@ -124,6 +126,8 @@ def test_ipam_and_dns_metrics_cover_this_host_and_unreachable_peers() -> None:
         "weave_ipam_unreachable_percentage 12.5",
         'weave_ips{state="local-used"} 3',
         "weave_max_ips 1000",
+        "weave_outage_seconds_total 0",
+        "weave_outages_total 0",
         "weave_overlapping_networks 0",
     ]
 
@@ -138,6 +142,8 @@ def test_disabled_components_have_no_metrics() -> None:
         "weave_duplicate_addresses",
         "weave_overlapping_networks",
         "weave_connection_terminations_total",
+        "weave_outages_total",
+        "weave_outage_seconds_total",
     }
 
 
