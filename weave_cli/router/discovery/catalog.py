@@ -13,11 +13,13 @@ from typing import Any, Final
 from weave_cli.base.names import GLOBAL_DRIVER
 from weave_cli.net.addresses import format_address, is_address6
 from weave_cli.router.discovery.messages import ListedContainer, Listing
-from weave_cli.router.discovery.traefik_labels import list_services
+from weave_cli.router.discovery.traefik_labels import Definitions, list_services
 from weave_cli.router_api.container_records import ContainerRecord, Health
 from weave_cli.router_api.discovery import ONEOFF_LABEL, ContainerDetails
 
 Document = dict[str, Any]
+#: Each host's nickname and listing.
+_Listings = Sequence[tuple[str, Listing]]
 
 _HOST_LABEL: Final = "works.weave.host"
 _STATUS_TEXTS: Final = {
@@ -51,16 +53,14 @@ class Container:
         return Health.UNHEALTHY if self.record.health is Health.PAUSED else self.record.health
 
 
-def merge_listings(listings: Sequence[tuple[str, Listing]], *, has_real_names: bool) -> dict[str, Container]:
-    """Return all containers by ID, given each host's nickname and listing."""
+def merge_listings(
+    listings: _Listings, held: _Listings = (), *, has_real_names: bool
+) -> dict[str, Container]:
+    """Return all containers by ID. `held` are the last listings of hosts that do not respond."""
     containers: dict[str, Container] = {}
     names: set[str] = set()
-    has_stopping = any(listing.stopping for _, listing in listings)
-    served = _list_served(listings) if has_stopping else set()
-    for host, listing in listings:
-        # As in DNS, a stopping container stays unless another one can take its requests.
-        last = [entry for entry in listing.stopping if not _list_services(entry) <= served]
-        for record, details in sorted((*listing.containers, *last), key=lambda entry: entry.record.id):
+    for host, selected in _select_containers(listings, held):
+        for record, details in sorted(selected, key=lambda entry: entry.record.id):
             container_id = record.id
             if container_id in containers or not re.fullmatch("[0-9a-f]{64}", container_id):
                 # A cloned host has the same IDs.
@@ -76,19 +76,43 @@ def merge_listings(listings: Sequence[tuple[str, Listing]], *, has_real_names: b
     return containers
 
 
+def _select_containers(listings: _Listings, held: _Listings) -> Iterator[tuple[str, list[ListedContainer]]]:
+    """As in DNS, a stopping or silent container stays unless another one can take its requests."""
+    has_stopping = any(listing.stopping for _, listing in listings)
+    serving = _list_serving(listings) if held or has_stopping else []
+    served = {service for container in serving for service in _list_services(container)}
+    for host, listing in listings:
+        last = [entry for entry in listing.stopping if not _list_services(entry) <= served]
+        yield host, [*listing.containers, *last]
+    if held:
+        definitions = Definitions((record.name, details.labels) for record, details in serving)
+        for host, listing in held:
+            yield host, [entry for entry in listing.containers if _is_needed(entry, served, definitions)]
+
+
+def _is_needed(container: ListedContainer, served: set[str], definitions: Definitions) -> bool:
+    """Whether a silent container has a service, route or middleware that the responsive ones lack.
+
+    Without its route, requests could match a more general one that asks for no password.
+    """
+    name = container.record.name
+    labels = container.details.labels
+    has_substitute = _list_services(container) <= served or definitions.contradict(name, labels)
+    return not (has_substitute and definitions.include(name, labels))
+
+
 def _list_services(container: ListedContainer) -> set[str]:
     return list_services(container.record.name, container.details.labels)
 
 
-def _list_served(listings: Sequence[tuple[str, Listing]]) -> set[str]:
-    """The services that have a container which takes requests."""
-    return {
-        service
+def _list_serving(listings: _Listings) -> list[ListedContainer]:
+    """The containers that take requests."""
+    return [
+        container
         for _, listing in listings
         for container in listing.containers
         if container.record.health.is_serving and container.details.labels.get(ONEOFF_LABEL) != "True"
-        for service in _list_services(container)
-    }
+    ]
 
 
 def qualify_name(name: str, host: str) -> str:

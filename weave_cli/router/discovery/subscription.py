@@ -15,6 +15,8 @@ _RENEW_S: Final = 5.0
 _FIRST_RETRY_S: Final = 0.25
 #: How long the first list waits for hosts that had no containers. Older routers never respond.
 _RESPONSE_S: Final = 2.0
+#: How long after its last confirmation a listing is held: at least a minute of silence.
+_HOLD_S: Final = 60.0 + _RENEW_S
 
 
 @dataclass(slots=True)
@@ -32,6 +34,8 @@ class Subscription:
         self.topic = topic
         self.expected = frozenset(expected)
         self.listings: dict[PeerName, Listing] = {}
+        self.held: dict[PeerName, Listing] = {}
+        """The last listings of hosts that have stopped responding, whose link may only have stalled."""
         self.is_ready = False
         """Whether the listings may be served. Once true, it stays so."""
         self.stopped: set[PeerName] = set()
@@ -44,6 +48,7 @@ class Subscription:
         if message.topic == self.topic and peer in self._schedules:
             if isinstance(message, Listing):
                 self.listings[peer] = message
+                self.held.pop(peer, None)
             if peer in self.listings:
                 self._confirmed_at[peer] = now
 
@@ -58,17 +63,31 @@ class Subscription:
                 yield peer, Subscribe(self.topic, self.listings[peer].digest if peer in self.listings else "")
 
     def settle(self, silent: Set[PeerName], now: float) -> None:
-        """Drop the listings of lost hosts, and update `is_ready`. `silent` hosts have stopped responding."""
+        """Hold or drop the listings of lost hosts, and update `is_ready`. `silent` hosts do not respond."""
+        self.forget(self.stopped & silent)  # the router stopped first, so the host has shut down
         self.stopped.update(peer for peer, listing in self.listings.items() if listing.containers)
         self.stopped -= {*self._schedules, *silent}
         for peer, confirmed_at in list(self._confirmed_at.items()):
-            if peer in silent or now >= confirmed_at + RESTART_S:
-                del self.listings[peer], self._confirmed_at[peer]
+            if now >= confirmed_at + (RESTART_S if peer in self.stopped else _HOLD_S):
+                self._drop(peer)
+            elif peer in self.listings and (peer in silent or now >= confirmed_at + RESTART_S):
+                self.held[peer] = self.listings.pop(peer)
         age_s = now - self._started_at
         awaited = self.expected.union(self._schedules if age_s < _RESPONSE_S else ())
         self.is_ready |= age_s >= RESTART_S or awaited - silent <= self.listings.keys()
         if self.is_ready:
             self.expected = frozenset(peer for peer, listing in self.listings.items() if listing.containers)
+
+    def forget(self, peers: Set[PeerName]) -> None:
+        """Drop the listings of hosts that are known to be gone."""
+        self.stopped -= peers
+        for peer in peers:
+            self._drop(peer)
+
+    def _drop(self, peer: PeerName) -> None:
+        self.listings.pop(peer, None)
+        self.held.pop(peer, None)
+        self._confirmed_at.pop(peer, None)
 
     def list_missing(self) -> set[PeerName]:
         """The hosts that should have sent a listing, and have not."""

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import socket
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Set
 from dataclasses import dataclass, field
 from typing import Final, Protocol
 
@@ -61,7 +61,8 @@ class _Network:
     settings: NetworkSettings
     subscription: Subscription
     server: Server
-    served: Mapping[PeerName, Listing] | None = None
+    served: tuple[Mapping[PeerName, Listing], ...] | None = None
+    """The current and the held listings from which `containers` was built."""
     containers: Mapping[str, Container] = field(default_factory=dict)
     nicknames: dict[PeerName, str] = field(default_factory=dict)
     """The nicknames of the hosts that sent a listing. The mesh forgets that of a stopped router."""
@@ -78,6 +79,7 @@ class DiscoverySubsystem(Gossiper):
         self._has_booted = BRIDGE not in interfaces
         self._networks: dict[str, _Network] = {}
         self._silent: frozenset[PeerName] = frozenset()
+        self._absent_owners: set[PeerName] = set()
         self._monitor: ReachabilityMonitor | None = None
         self._storage = Storage(context.store, find_settings_directory())
         self._wake = asyncio.Event()
@@ -251,12 +253,24 @@ class DiscoverySubsystem(Gossiper):
                 self._send(peer, request)
         for peer, message in self._publisher.take_messages(now):
             self._send(peer, message)
+        if self._monitor:
+            self._forget_removed(self._monitor, uids.keys())
         for network in self._networks.values():
             network.subscription.settle(self._silent, now)
             self._serve(network)
         if self._monitor:
             self._follow_hosts(self._monitor)
         self._save()
+
+    def _forget_removed(self, monitor: ReachabilityMonitor, responsive: Set[PeerName]) -> None:
+        """Drop the listings of absent hosts that were revoked, or whose addresses were taken over."""
+        subscriptions = [network.subscription for network in self._networks.values()]
+        absent = {peer for entry in subscriptions for peer in (*entry.listings, *entry.held)} - responsive
+        owners = set(monitor.list_owners()) if absent else set()
+        removed = absent & ((self._absent_owners - owners) | monitor.revoked)
+        self._absent_owners = absent & owners
+        for subscription in subscriptions:
+            subscription.forget(removed)
 
     def _follow_hosts(self, monitor: ReachabilityMonitor) -> None:
         """Have the hosts with containers watched, and forget stopped ones that have left for good."""
@@ -267,14 +281,17 @@ class DiscoverySubsystem(Gossiper):
                 subscription.stopped &= {*subscription.listings, *monitor.list_owners()}
 
     def _serve(self, network: _Network) -> None:
-        listings = network.subscription.listings
+        subscription = network.subscription
+        listings = subscription.listings
+        held = subscription.held
         nicknames = {
-            peer: self._find_nickname(peer, network) for peer in {*listings, *network.subscription.stopped}
+            peer: self._find_nickname(peer, network) for peer in {*listings, *held, *subscription.stopped}
         }
-        if network.subscription.is_ready and (listings, nicknames) != (network.served, network.nicknames):
-            network.served = dict(listings)
+        if subscription.is_ready and ((listings, held) != network.served or nicknames != network.nicknames):
+            network.served = dict(listings), dict(held)
             network.containers = merge_listings(
                 [(nicknames[peer], listings[peer]) for peer in sorted(listings)],
+                [(nicknames[peer], held[peer]) for peer in sorted(held)],
                 has_real_names=network.settings.has_real_names,
             )
             network.server.update(network.containers)

@@ -35,13 +35,56 @@ def list_services(name: str, labels: Mapping[str, str]) -> set[str]:
     return {name}
 
 
+def _is_disabled(labels: Mapping[str, str]) -> bool:
+    return labels.get("traefik.enable", "").lower() == "false"
+
+
+class Definitions:
+    """The Traefik routers and middlewares of some containers, each given as its name and its labels."""
+
+    def __init__(self, containers: Iterable[tuple[str, Mapping[str, str]]]) -> None:
+        self._objects: _Objects = {}
+        for name, labels in containers:
+            self._objects |= _read_definitions(name, labels)
+        # Middlewares are used by name, while a router that was only renamed is the same route.
+        self._routes = {
+            (kind, frozenset(options.items()))
+            for (kind, _), options in self._objects.items()
+            if kind.endswith(".routers")
+        }
+
+    def include(self, name: str, labels: Mapping[str, str]) -> bool:
+        """Whether no route or middleware would be missing without this other container."""
+        return all(
+            (kind, key) in self._objects or (kind, frozenset(options.items())) in self._routes
+            for (kind, key), options in _read_definitions(name, labels).items()
+        )
+
+    def contradict(self, name: str, labels: Mapping[str, str]) -> bool:
+        """Whether this other container defines one of them differently, so that Traefik would drop it."""
+        definitions = _read_definitions(name, labels)
+        return any(self._objects.get(key, options) != options for key, options in definitions.items())
+
+
+def _read_definitions(name: str, labels: Mapping[str, str]) -> _Objects:
+    """A container's middlewares and routers. As in Traefik, routers default to the container's service."""
+    if _is_disabled(labels):
+        return {}
+    default = {"service": min(list_services(name, labels))}
+    return {
+        (kind, key): default | options if kind.endswith(".routers") else options
+        for (kind, key), options in _read_objects(labels).items()
+        if not kind.endswith(".services")
+    }
+
+
 def find_conflicts(containers: Iterable[tuple[str, str, Mapping[str, str]]]) -> list[LabelConflict]:
     """Compare containers, each given as its name in messages, its name for Traefik, and its labels."""
     definitions: dict[tuple[str, str], tuple[str, dict[str, str]]] = {}
     sites: dict[str, tuple[str, dict[str, str]]] = {}
     found = set()
     for title, name, labels in containers:
-        if labels.get("traefik.enable", "").lower() == "false":
+        if _is_disabled(labels):
             continue
         rules = {}
         for (kind, key), options in _read_objects(labels).items():

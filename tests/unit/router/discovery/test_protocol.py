@@ -107,7 +107,7 @@ def test_first_list_waits_for_an_absent_host_that_had_containers():
 
 
 @pytest.mark.parametrize("is_silent", [False, True])
-def test_absent_router_keeps_its_containers_for_a_while_unless_its_host_is_silent(is_silent):
+def test_listing_of_an_absent_router_stays_current_for_a_while_unless_its_host_is_silent(is_silent):
     pair = Pair("api")
     pair.run()
     uid = pair.uids.pop(THEM)
