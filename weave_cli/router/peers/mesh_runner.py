@@ -35,6 +35,8 @@ from weave_cli.router.wire.messages import Tag
 
 log = logging.getLogger(__name__)
 
+#: A host that is down for days is dialled every few seconds.
+_DIAL_LOG_INTERVAL_S: Final = 300.0
 #: Weave Net 2.6 and later accept IPv6 connections, but their overlays support only IPv4.
 _GO_WITHOUT_IPV6: Final = Failure(
     "the peer runs Weave Net, which has no IPv6 overlay: connect to its IPv4 address"
@@ -82,6 +84,7 @@ class MeshRunner:
         self.terminations = 0
         self._is_pump_scheduled = False
         self._refusals = RateLimitedLog(log, logging.INFO)
+        self._failed_dials = RateLimitedLog(log, logging.INFO, interval_s=_DIAL_LOG_INTERVAL_S)
 
     # Link events
 
@@ -326,6 +329,6 @@ class MeshRunner:
         self._pump()
 
     def _dial_failed(self, address: str, failure: Failure) -> None:
-        log.info("->[%s]: %s", address, failure)
+        self._failed_dials.log(f"{address} {failure.code}", f"->[{address}]: {failure}")
         self._node.dial_failed(address, failure, self._clock())
         self._pump()
