@@ -12,13 +12,15 @@ from weave_cli.router.dns.records.messages import Digest, RecordRequest, Stamp, 
 from weave_cli.router.dns.records.replication import RecordReplicator
 from weave_cli.router.dns.registry.registry import NameRegistry
 from weave_cli.router.dns.registry.resolution import Client, Question
+from weave_cli.router_api.compose_services import ComposeService
 
 _US, _THEM = PeerName(1), PeerName(2)
+_SERVICES = frozenset({ComposeService("shop", "db", ("id-shop",))})
 _FIRST = Update(Stamp(2, 1), 0, {"db": make_record("db", "10.32.0.2 fd00::2", "sql.example.com")})
 
 
 def seeds() -> list[bytes]:
-    later = Update(Stamp(2, 3), 1, {"db": None, "api": make_record("api")})
+    later = Update(Stamp(2, 3), 1, {"db": None, "api": make_record("api")}, _SERVICES)
     messages = [message.encode(0) for message in (_FIRST, later, Digest({_THEM: Stamp(2, 5)}))]
     return with_choice([*messages, RecordRequest(Stamp(1, 1)).encode()], 3)
 
@@ -27,7 +29,7 @@ def check(data: bytes) -> None:
     topology = FakeTopology({_US: 1, _THEM: 2})
     records = RecordReplicator(_US, topology)
     records.channel = NullChannel()
-    records.put(make_record("web"), 0)
+    records.put(make_record("web")._replace(project="shop"), 0)
     records.on_broadcast(_THEM, _FIRST.encode(0), 0)
     choice, message = data[0] % 3 if data else 0, data[1:]
     try:

@@ -13,6 +13,7 @@ from tests.sim.seeds import with_seeds
 from weave_cli.router.dns.records.messages import CHANNEL, shared_part
 from weave_cli.router.dns.records.replication import RecordReplicator
 from weave_cli.router.mesh.node import MeshNode
+from weave_cli.router_api.compose_services import ComposeService
 from weave_cli.router_api.container_records import Health
 
 pytestmark = pytest.mark.sim
@@ -144,3 +145,22 @@ def test_random_changes_restarts_and_partitions_converge(seed: int) -> None:
     network.heal()
     network.run_for(200)
     assert network.agrees()
+
+
+@pytest.mark.parametrize(("discovery", "old"), [(True, ()), (False, (2, 5))])
+def test_compose_services_reach_all_hosts_and_outlast_their_own(discovery: bool, old: tuple[int]) -> None:
+    network = RecordNetwork(4, discovery=discovery, old=old)
+    origin = network.stations[1].name
+    for name in ("db", "cache"):
+        services = frozenset({ComposeService("shop", name, ("id-shop",))})
+        network.put(1, f"before-{name}")
+        network.records[1].put_services(services, network.now)
+        network.put(1, f"after-{name}")
+        network.run_for(2)
+        assert network.agrees()
+        assert all(
+            records.table.services.by_host == {origin: services} for records in network.records.values()
+        )
+    network.stop(1)
+    network.run_for(60)
+    assert network.records[3].table.services.has_name("cache")

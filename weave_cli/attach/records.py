@@ -51,6 +51,8 @@ from weave_cli.router_api.sync import RouterClient
 if TYPE_CHECKING:
     from weave_cli.engine.client import Docker
 
+PROJECT_LABEL: Final = "com.docker.compose.project"
+
 _DRIVERS: Final = (MESH_DRIVER, GLOBAL_DRIVER, SWARM_DRIVER)
 _MAX_RECORD_BYTES: Final = 60_000
 #: A container can expose a range of thousands of ports.
@@ -139,6 +141,7 @@ def make_record(container: RunningContainer, scopes: Mapping[str, NameScope]) ->
         id=container.id,
         name=container.name[:MAX_TEXT_LENGTH],
         service=(container.service or container.compose_service)[:MAX_TEXT_LENGTH],
+        project=container.labels.get(PROJECT_LABEL, "")[:MAX_TEXT_LENGTH],
         health=Health(container.health or Health.NONE),
         endpoints=tuple(records[:MAX_ENDPOINTS]),
     )

@@ -28,8 +28,10 @@ from weave_cli.host.devices.veth import is_link_present
 from weave_cli.net.addresses import Cidr, Cidr6, is_address6, parse_any_address, parse_any_cidr
 from weave_cli.net.ipv6 import list_derived_addresses
 from weave_cli.net.networks import is_host_only, list_uncoordinated_subnets
+from weave_cli.plugin.compose_services import list_services
 from weave_cli.plugin.journal import Journal
 from weave_cli.router_api.aio import AsyncRouterClient
+from weave_cli.router_api.compose_services import ComposeService, put_compose_services
 
 log = logging.getLogger(__name__)
 
@@ -41,6 +43,9 @@ _SUBSCRIPTION_GAP_S: Final = 60.0
 
 #: A connect that a plugin restart interrupted still looks successful. Docker rolls it back within this time.
 _ROLLBACK_S: Final = 10.0
+
+#: Compose services are listed this long after an event, so that a burst takes one request.
+_SERVICES_DELAY_S: Final = 1.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,6 +79,9 @@ class PluginRegistrar(Registrar):
         self._owned: Mapping[str, Sequence[Cidr]] | None = None
         """Addresses by container; cached during a full comparison."""
         self._gap_ends_at = float("-inf")
+        self._services: frozenset[ComposeService] | None = None
+        """What the router has; None if that is unknown."""
+        self._are_services_due = False
         for container, address, fqdn in journal.list_names():
             self._names[container] = {*self._names.get(container, ()), DnsName(container, address, fqdn)}
 
@@ -86,7 +94,25 @@ class PluginRegistrar(Registrar):
         self.resync()
         self._schedule(_ROLLBACK_S, self._compare_all)
 
+    async def _compare_all(self) -> None:
+        await super()._compare_all()
+        self._services = None
+        await self._publish_services()
+
+    async def _publish_services(self) -> None:
+        self._are_services_due = False
+        if (
+            self._domain is not None
+            and (services := await self._docker.call(list_services)) != self._services
+        ):
+            with self._logging_failure("publish the Compose services"):
+                await self._router.send(put_compose_services(services))
+                self._services = services
+
     async def _handle(self, event: Event) -> None:
+        if event.action in ("create", "destroy", "connect", "disconnect") and not self._are_services_due:
+            self._are_services_due = True
+            self._schedule(_SERVICES_DELAY_S, self._publish_services)
         if not isinstance(event, NetworkEvent):
             if event.action == "start" and asyncio.get_running_loop().time() < self._gap_ends_at:
                 self._starting.add(event.container_id)

@@ -81,6 +81,8 @@ class ContainerRecord(NamedTuple):
     """Its Compose or swarm service."""
     health: Health = Health.NONE
     endpoints: tuple[EndpointRecord, ...] = ()
+    project: str = ""
+    """Its Compose project."""
 
 
 class EndpointData(TypedDict):
@@ -104,6 +106,7 @@ class ContainerData(TypedDict):
     ContainerID: str
     Name: str
     Service: str
+    Project: NotRequired[str]
     Health: str
     Stopping: NotRequired[bool]
     Endpoints: list[EndpointData]
@@ -117,6 +120,8 @@ def format_record(record: ContainerRecord) -> ContainerData:
         "Health": record.health.value,
         "Endpoints": [_format_endpoint(endpoint) for endpoint in record.endpoints],
     }
+    if record.project:
+        data["Project"] = record.project
     if record.health is Health.STOPPING:  # weave 0.3.0 rejects a health that it does not know
         data["Health"] = Health.UNHEALTHY.value
         data["Stopping"] = True
@@ -157,6 +162,7 @@ def _parse_record(row: Json) -> ContainerRecord:
         id=_read_required(row, "ContainerID"),
         name=_read_text(row, "Name"),
         service=_read_text(row, "Service"),
+        project=_read_text(row, "Project"),
         health=Health.STOPPING if row.get("Stopping", False).boolean() else Health(health),
         endpoints=tuple(map(_parse_endpoint, row.get("Endpoints", []).elements(max_items=MAX_ENDPOINTS))),
     )

@@ -269,7 +269,9 @@ def test_does_nothing_without_weavedns() -> None:
         host.registrar.resync()
         await asyncio.sleep(0.05)
         assert host.router.names == set()
-        assert not any(request.startswith("PUT") for request in host.router.requests)
+        assert not any(
+            request.startswith(("PUT /name", "PUT /container")) for request in host.router.requests
+        )
 
     with_host(scenario)
 

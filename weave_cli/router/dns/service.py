@@ -15,6 +15,7 @@ from weave_cli.router.dns.registry.recovery import RecoveringNames
 from weave_cli.router.dns.registry.registry import NameRegistry
 from weave_cli.router.dns.registry.stored_names import PersistentName, PersistentNames
 from weave_cli.router.dns.server.server import DnsServer
+from weave_cli.router_api.compose_services import ComposeService
 from weave_cli.router_api.container_records import ContainerRecord
 
 log = logging.getLogger(__name__)
@@ -108,6 +109,10 @@ class NameRecordService:
 
     def remove_container(self, container: str) -> None:
         self._containers.remove(container, self._clock())
+        self._pump()
+
+    def put_services(self, services: frozenset[ComposeService]) -> None:
+        self._containers.put_services(services, self._clock())
         self._pump()
 
     def list_containers(self) -> Sequence[ContainerRecord]:

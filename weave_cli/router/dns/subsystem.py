@@ -13,6 +13,7 @@ from weave_cli.router.dns.late_addresses import may_come_later
 from weave_cli.router.dns.records.replication import RecordReplicator
 from weave_cli.router.dns.records.resolver import NameResolver
 from weave_cli.router.dns.records.snapshot import save_record_snapshot, take_record_snapshot
+from weave_cli.router.dns.records.stored_services import StoredServices
 from weave_cli.router.dns.registry.recovery import RecoveringNames
 from weave_cli.router.dns.registry.registry import NameRegistry
 from weave_cli.router.dns.registry.stored_names import PersistentNames, save_name_snapshot, take_name_snapshot
@@ -53,6 +54,7 @@ class DnsSubsystem:
         self.on_stop: list[Callable[[], None]] = []
         self.records = records = RecordReplicator(context.name, context.node)
         records.restore(take_record_snapshot(store, context.unix_time()), clock())
+        self._services = StoredServices(store, records.table, context.node.is_known, context.unix_time)
         self.resolver = NameResolver(self.registry, names, records.table)
         self.is_complete = names.is_complete
         follows_bridge = options.dns_follows_bridge
@@ -92,6 +94,7 @@ class DnsSubsystem:
         missing = () if self._names.is_complete() else self._names.list_missing()
         save_name_snapshot(store, self.registry.entries(), now, missing)
         save_record_snapshot(store, self.records.export(), now)
+        self._services.save()
 
     async def stop(self) -> None:
         for callback in self.on_stop:

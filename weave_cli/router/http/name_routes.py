@@ -14,6 +14,7 @@ from weave_cli.net.addresses import format_address, is_address6, parse_any_addre
 from weave_cli.router.discovery.subsystem import DiscoverySubsystem
 from weave_cli.router.dns.service import NameRecordService
 from weave_cli.router.http.parameters import accepts_json, read_flag, read_form, text_response, to_json
+from weave_cli.router_api.compose_services import parse_services
 from weave_cli.router_api.container_records import format_record, parse_record
 from weave_cli.router_api.discovery import parse_details
 
@@ -36,6 +37,7 @@ class NameRoutes:
             web.get("/container", self.containers, allow_head=False),
             web.put("/container/{container}", self.put_container),
             web.delete("/container/{container}", self.remove_container),
+            web.put("/compose-services", self.put_services),
         ]
 
     async def domain(self, _request: web.Request) -> web.Response:
@@ -111,6 +113,10 @@ class NameRoutes:
     async def remove_container(self, request: web.Request) -> web.Response:
         self._names.remove_container(request.match_info["container"])
         self._discovery.remove_container(request.match_info["container"])
+        return web.Response(status=204)
+
+    async def put_services(self, request: web.Request) -> web.Response:
+        self._names.put_services(parse_services(_read_json(await read_form(request), "services")))
         return web.Response(status=204)
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import cached_property
@@ -14,6 +14,7 @@ from weave_cli.base.json_values import Json, JsonError, JsonSyntaxError
 from weave_cli.base.names import PeerName
 from weave_cli.router.mesh.gossip import GossipData
 from weave_cli.router.mesh.peers import MAX_PEERS, MAX_VERSION
+from weave_cli.router_api.compose_services import ComposeService, format_services, parse_services
 from weave_cli.router_api.container_records import ContainerRecord, format_record, parse_record
 
 CHANNEL: Final = "containers"
@@ -44,6 +45,8 @@ class Update(GossipData):
     since: int
     changes: Mapping[str, ContainerRecord | None]
     """The changed records by container ID; None for a removal."""
+    services: frozenset[ComposeService] | None = None
+    """All of the sender's Compose services. Only the response to a request has them."""
 
     def merge(self, other: Update) -> Update:
         if other.stamp.uid != self.stamp.uid or not self.since <= other.since <= self.stamp.version:
@@ -66,12 +69,14 @@ class Update(GossipData):
 
     @cached_property
     def _encoded(self) -> bytes:
+        services = {} if self.services is None else {"services": format_services(self.services)}
         return _encode(
             {
                 "stamp": _encode_stamp(self.stamp),
                 "since": self.since,
                 "put": [format_record(record) for record in self.changes.values() if record is not None],
                 "removed": [container for container, record in self.changes.items() if record is None],
+                **services,
             }
         )
 
@@ -102,6 +107,11 @@ def shared_part(record: ContainerRecord) -> ContainerRecord:
     """Return the record without what has a meaning only on its host."""
     endpoints = (endpoint for endpoint in record.endpoints if not endpoint.is_local)
     return record._replace(endpoints=tuple(e._replace(interface="", links=()) for e in endpoints))
+
+
+def shared_services(services: Iterable[ComposeService]) -> frozenset[ComposeService]:
+    """Return the services without what has a meaning only on their host."""
+    return frozenset(service._replace(neighbours=()) for service in services if service.networks)
 
 
 def measure(record: ContainerRecord) -> int:
@@ -141,11 +151,13 @@ def _decode_update(message: Json) -> Update:
     try:
         removals = {container.text(): None for container in removed}
         records = [shared_part(parse_record(row.raw)) for row in put]
+        listed = message.get("services")
+        services = None if listed.is_null else shared_services(parse_services(listed.raw))
     except JsonError as error:
         raise _malformed("invalid update") from error
     except UsageError as error:
         raise _malformed("invalid record") from error
-    return Update(stamp, since, {**removals, **{record.id: record for record in records}})
+    return Update(stamp, since, {**removals, **{record.id: record for record in records}}, services)
 
 
 def _encode_stamp(stamp: Stamp) -> list[int]:

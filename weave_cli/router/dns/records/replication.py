@@ -23,11 +23,13 @@ from weave_cli.router.dns.records.messages import (
     decode_message,
     measure,
     shared_part,
+    shared_services,
 )
 from weave_cli.router.dns.records.table import RecordTable, StoredRecord
 from weave_cli.router.dns.registry.recovery import RECOVERY_S
 from weave_cli.router.dns.registry.registry import REPEAT_AFTER_S
 from weave_cli.router.mesh.gossip import Gossiper
+from weave_cli.router_api.compose_services import ComposeService
 from weave_cli.router_api.container_records import ContainerRecord
 
 _log = logging.getLogger(__name__)
@@ -78,6 +80,8 @@ class RecordReplicator(Gossiper):
         self._topology = topology
         self._stamp = Stamp(topology.uid_of(name), 0)
         self._snapshot: Update | None = None
+        #: Not the stored list, which other hosts may have missed in the previous run.
+        self._announced_services = frozenset[ComposeService]()
         #: The state of each other host's records in the table.
         self._stamps: dict[PeerName, Stamp] = {}
         self._uids: Mapping[PeerName, int] = {}
@@ -107,14 +111,31 @@ class RecordReplicator(Gossiper):
             self.table.remove(self._us, container)
             self._announce(container, None, now)
 
+    def put_services(self, services: frozenset[ComposeService], now: float) -> None:
+        previous = self._list_shared_services()
+        self.table.put_services(self._us, services)
+        shared = self._list_shared_services()
+        if shared != previous or shared != self._announced_services:
+            self._announced_services = shared
+            # Earlier releases drop unknown keys from the broadcasts that they relay, but not from unicasts.
+            # A bare stamp makes each host request one.
+            self._advance(now)
+            self.channel.broadcast(self._make_confirmation())
+
+    def _list_shared_services(self) -> frozenset[ComposeService]:
+        return shared_services(self.table.services.by_host.get(self._us, ()))
+
     def list_own(self) -> list[ContainerRecord]:
         return [stored.record for stored in self.table.records_of(self._us).values() if not stored.is_former]
 
     def _announce(self, container: str, record: ContainerRecord | None, now: float) -> None:
         since = self._stamp.version
-        self._stamp = Stamp(self._stamp.uid, since + 1)
-        self._snapshot = None
+        self._advance(now)
         self.channel.broadcast(Update(self._stamp, since, {container: record}))
+
+    def _advance(self, now: float) -> None:
+        self._stamp = Stamp(self._stamp.uid, self._stamp.version + 1)
+        self._snapshot = None
         # A broadcast can get lost while routes change. The repeated stamp reveals that.
         if self._repeat_at is None:
             self._repeat_at = now + REPEAT_AFTER_S
@@ -180,7 +201,8 @@ class RecordReplicator(Gossiper):
 
     def _get_snapshot(self) -> Update:
         if self._snapshot is None:
-            self._snapshot = Update(self._stamp, 0, {r.id: shared_part(r) for r in self.list_own()})
+            records = {record.id: shared_part(record) for record in self.list_own()}
+            self._snapshot = Update(self._stamp, 0, records, self._list_shared_services())
         return self._snapshot
 
     def _is_current(self, origin: PeerName, stamp: Stamp) -> bool:
@@ -206,6 +228,8 @@ class RecordReplicator(Gossiper):
             if update.since == 0:
                 self._remove_absent(origin, update)
             self._store(origin, update.changes)
+            if update.services is not None:
+                self.table.put_services(origin, update.services)
             self._stamps[origin] = update.stamp
             # A late update does not end a request: it may be for a later version.
             if update.since == 0 or update.since == update.stamp.version:

@@ -7,12 +7,13 @@ from typing import Final, NamedTuple, TypeVar
 
 from weave_cli.base.names import PeerName
 from weave_cli.net.roles import Role
+from weave_cli.router.dns.records.own_service import OwnService, find_own_service, is_service_name
 from weave_cli.router.dns.records.table import Member, RecordTable, fold_relative
 from weave_cli.router.dns.registry.entries import NameEntry
 from weave_cli.router.dns.registry.recovery import RecoveringNames
 from weave_cli.router.dns.registry.registry import NameRegistry
 from weave_cli.router.dns.registry.resolution import Client, Question, Resolution
-from weave_cli.router_api.container_records import EndpointRecord, Health
+from weave_cli.router_api.container_records import ContainerRecord, EndpointRecord, Health
 
 T = TypeVar("T")
 
@@ -25,6 +26,7 @@ class _ClientNetworks(NamedTuple):
     endpoints: Sequence[EndpointRecord]
     is_registered: bool
     """Whether each of the client's weave interfaces is in a record."""
+    record: ContainerRecord | None
 
     @property
     def is_pending(self) -> bool:
@@ -60,7 +62,8 @@ class _LazyClient:
             client = self._find_client()
             groups = [self._records.find_interface(interface) for interface in client.interfaces]
             endpoints = [member.endpoint for members in groups for member in members]
-            self.networks = _ClientNetworks(client, endpoints, all(groups))
+            record = next((member.stored.record for members in groups for member in members), None)
+            self.networks = _ClientNetworks(client, endpoints, all(groups), record)
         return self.networks
 
     def is_blocked(self, target: EndpointRecord) -> bool:
@@ -118,15 +121,21 @@ class NameResolver:
         name = fold_relative(question.name)
         if question.is_in_domain:
             name = name.removesuffix(self._suffix)
-            entries = self._without_ambiguous_entries(self._names.find(question.name))
+        own = None
+        if self._depends_on_project(name, question):
+            if client.get().is_pending:
+                return client.conclude(None)
+            own = self._find_own_service(name, client)
+        if question.is_in_domain:
+            entries = self._find_entries(question.name, own)
             if any(map(self._is_spoke, entries)) and client.get().is_pending:
                 return client.conclude(None)  # the answer depends on the client's role
             if entries := [entry for entry in entries if self._is_visible(entry, name, question, client)]:
                 return client.conclude(self._choose_entries(entries, question, client))
-        if members := self._find_scoped(name, question, client):
+        if members := self._find_scoped(name, question, client, own):
             return client.conclude(_list_addresses(members, question))
         missing = client.conclude(None)
-        if question.is_short or not question.is_in_domain or missing.is_pending:
+        if question.is_short or not question.is_in_domain or missing.is_pending or own:
             return missing
         if wildcard := self._find_wildcard(question.name):
             wildcard = [e for e in wildcard if not any(map(client.is_blocked, self._find_endpoints(e)))]
@@ -135,7 +144,27 @@ class NameResolver:
             return missing._replace(has_descendants=True)
         return missing
 
+    # Compose services
+
+    def _depends_on_project(self, name: str, question: Question) -> bool:
+        if not is_service_name(self._records, name):
+            return False
+        # For the host, a short name that only a stopped service has may still mean a machine on the LAN.
+        return not question.is_short or bool(self._records.find_name(name) or self._names.find(question.name))
+
+    def _find_own_service(self, name: str, client: _LazyClient) -> OwnService | None:
+        record = client.get().record
+        if record is None or any(self._follow_links(name, client)):
+            return None
+        return find_own_service(self._records, name, record)
+
     # Explicit names
+
+    def _find_entries(self, name: str, own: OwnService | None) -> Sequence[NameEntry]:
+        entries = self._names.find(name)
+        if own:
+            entries = [e for e in entries if own.admits(self._records.find_record(e.origin, e.container_id))]
+        return self._without_ambiguous_entries(entries)
 
     def _find_wildcard(self, name: str) -> Sequence[NameEntry]:
         """The wildcard of the closest ancestor that has one, unless a closer ancestor exists (RFC 4592)."""
@@ -189,11 +218,15 @@ class NameResolver:
 
     # Network-scoped names
 
-    def _find_scoped(self, name: str, question: Question, client: _LazyClient) -> Sequence[Member]:
+    def _find_scoped(
+        self, name: str, question: Question, client: _LazyClient, own: OwnService | None
+    ) -> Sequence[Member]:
         """The containers whose addresses the client gets for a name without the domain."""
         if question.skips_aliases and (self._records.find_name(name) or self._records.find_link(name)):
             return ()
         members = self._find_members(name, client, allows_host=question.is_in_domain)
+        if own:
+            members = [member for member in members if own.admits(member.stored.record)]
         if not members and question.is_in_domain:
             members = self._find_by_id(name)
         if members:

@@ -12,7 +12,9 @@ from itertools import islice
 from typing import Final, NamedTuple
 
 from weave_cli.base.names import PeerName
+from weave_cli.router.dns.records.services import ServiceTable
 from weave_cli.router.dns.registry.entries import fold_name
+from weave_cli.router_api.compose_services import ComposeService
 from weave_cli.router_api.container_records import ContainerRecord, EndpointRecord
 
 #: The networks of this many names are remembered after their containers have stopped.
@@ -81,6 +83,7 @@ class RecordTable:
         self.isolated_clients = 0
         #: Called after each change while an address is in more than one record.
         self.on_repeated: list[Callable[[], None]] = []
+        self.services = ServiceTable()
         self._records: dict[PeerName, dict[str, StoredRecord]] = {}
         self._sizes = Counter[PeerName]()
         self._networks = Counter[str]()
@@ -143,6 +146,13 @@ class RecordTable:
             self._reindex(old, None)
             if not records:
                 del self._records[origin], self._sizes[origin]
+
+    def put_services(self, origin: PeerName, services: frozenset[ComposeService]) -> None:
+        clients: dict[str, set[str]] = {}
+        for interface, members in self._by_interface.members.items():
+            clients.setdefault(members[0].stored.record.project, set()).add(interface)
+        self.services.put(origin, services, clients)
+        self.generation += 1
 
     def _reindex(self, old: StoredRecord | None, new: StoredRecord | None) -> None:
         if old is not None:

@@ -1,0 +1,82 @@
+"""Two Compose projects share `proxy`, and each has a redis."""
+
+import pytest
+
+from tests.lab.checks import until
+from tests.lab.compose import compose_plugin
+from tests.lab.dns.probes import list_findings
+from tests.lab.lookups import look_up, wait_for_answer
+from tests.lab.matrix import on_engines
+from tests.lab.operations import networks
+from tests.lab.other_builds import OTHER, install_release
+
+pytestmark = [pytest.mark.night, pytest.mark.timeout(900)]
+
+#: It publishes no projects.
+_OLD_RELEASE = "516f65ce"
+_APP = "shop-app-1"
+_COMMON = """
+x-base: &base {image: busybox, init: true, command: sleep 1d, dns: 172.17.0.1}
+networks: {shop: {external: true}, proxy: {external: true}}
+services:
+"""
+_SERVICES = {
+    "shop": "  app: {<<: *base, networks: [shop, proxy]}\n  redis: {<<: *base, networks: [shop]}",
+    "blog": "  redis: {<<: *base, networks: [proxy], container_name: redis}",
+}
+
+
+def compose(host, project, command):
+    host.run(f"docker compose -p {project} -f - {command}", stdin=_COMMON + _SERVICES[project], timeout=120)
+
+
+def deploy(one, two):
+    """Start the app on the first host and both redis on the second. Returns their addresses."""
+    one.run("weave network create shop && weave network create proxy")
+    until(lambda: {"shop", "proxy"} <= set(networks(two)), 60, "both hosts have the networks")
+    for host in (one, two):
+        compose_plugin.install(host)
+    compose(two, "shop", "up -d redis")
+    compose(two, "blog", "up -d")
+    compose(one, "shop", "up -d app")
+    template = "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}"
+    own, foreign = two.run(f"docker inspect -f '{template}' shop-redis-1 redis").split()
+    wait_for_answer(one, _APP, "redis.proxy", foreign)
+    wait_for_answer(one, _APP, "redis", own)
+    return own, foreign
+
+
+@on_engines("28.5")
+def test_client_gets_its_own_service_or_nothing(launched_pair):
+    one, two = launched_pair
+    own, foreign = deploy(one, two)
+
+    compose(one, "blog", "up -d")
+    (finding,) = list_findings(one, "containers.other-project")
+    assert f"{_APP} resolves redis to redis, not to shop-redis-1" in finding["seen"]
+    assert "redis.shop" in finding["mend"]
+    assert look_up(one, _APP, "redis.shop") == {own}
+    compose(one, "blog", "down")
+
+    compose(two, "shop", "stop")
+    wait_for_answer(one, _APP, "redis")
+    one.run(f"docker restart weave {_APP}", timeout=120)
+    until(lambda: look_up(one, _APP, "redis.proxy") == {foreign}, 90, "the router is back")
+    assert not look_up(one, _APP, "redis")
+
+    def is_shared_after_restart():
+        one.run(f"docker restart {_APP}")
+        return look_up(one, _APP, "redis") == {foreign}
+
+    compose(two, "shop", "down")
+    until(is_shared_after_restart, 60, "a project without a redis gets the one on proxy")
+
+
+@on_engines("28.5")
+def test_mixed_mesh(two_hosts):
+    new, old = two_hosts
+    install_release(old, _OLD_RELEASE)
+    new.run("weave launch", timeout=300)
+    old.run(f"{OTHER} launch $HOST1", timeout=400)
+    deploy(new, old)
+    wait_for_answer(old, "shop-redis-1", "app", *look_up(new, _APP, "app.shop"))

@@ -1,0 +1,139 @@
+"""A client gets the service of its own Compose project."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from tests.fakes.records import make_record
+from tests.unit.router.dns.records.test_resolver import Names
+from tests.unit.router.dns.registry_harness import OTHER, THIRD, US
+from weave_cli.base.errors import UsageError
+from weave_cli.cli.doctor.checks.hidden_services import find_hidden_services
+from weave_cli.net.addresses import parse_cidr
+from weave_cli.plugin.compose_services import derive_services
+from weave_cli.router.dns.records.messages import shared_services
+from weave_cli.router.dns.records.stored_services import MAX_ABSENCE_S, StoredServices
+from weave_cli.router.dns.records.table import RecordTable
+from weave_cli.router.dns.registry.resolution import UNKNOWN_CLIENT, Client
+from weave_cli.router_api.compose_services import ComposeService, parse_services
+
+_OWN = "10.32.0.1"
+_FOREIGN = "10.32.0.2"
+_LISTED = frozenset({ComposeService("shop", "redis", ("id-shop",))})
+
+
+def container(project, service, address, *networks, name=""):
+    record = make_record(name or f"{project}-{service}-1")
+    endpoints = (
+        make_record(record.name, address, service, network=network).endpoints[0] for network in networks
+    )
+    return record._replace(project=project, service=service, endpoints=tuple(endpoints))
+
+
+def start(names, record):
+    names.put(record, origin=US)
+    return Client((parse_cidr("10.32.0.0/24"),), (record.name,))
+
+
+_APP = container("shop", "app", "10.32.0.9", "shop", "proxy")
+_REDIS = container("shop", "redis", _OWN, "shop")
+
+
+@pytest.fixture(params=[("blog", "blog-redis-1"), ("blog", "redis"), ("", "redis")])
+def names(request):
+    """A mesh with another redis on `proxy`. An earlier release does not say of which project."""
+    project, name = request.param
+    names = Names()
+    names.put(container(project, "redis", _FOREIGN, "proxy", name=name), name, origin=THIRD)
+    return names
+
+
+@pytest.mark.parametrize("name", ["redis", "Redis.weave.local"])
+def test_own_service_or_nothing(names, name):
+    app = start(names, _APP)
+    assert names.ask(app, name) == _FOREIGN
+    names.put(_REDIS)
+    assert names.ask(app, name) == _OWN
+    names.table.put_services(OTHER, _LISTED)
+    names.table.remove(OTHER, _REDIS.id)
+    assert names.ask(app, name) == "NXDOMAIN"
+    names.table.put_services(OTHER, frozenset())
+    assert names.ask(app, name) == "NXDOMAIN"
+    assert names.ask(start(names, container("shop", "later", "10.32.0.8", "shop", "proxy")), name) == _FOREIGN
+
+
+def test_other_lookups_are_unchanged(names):
+    names.table.put_services(OTHER, _LISTED | {ComposeService("shop", "nas", ("id-shop",))})
+    assert names.ask(start(names, _APP), "redis.proxy") == _FOREIGN
+    assert names.ask(UNKNOWN_CLIENT, "nas") == "ASK_UPSTREAM"
+    for project, *networks in (("shop", "proxy"), ("wiki", "shop", "proxy"), ("", "shop", "proxy")):
+        assert names.ask(start(names, container(project, "web", "10.32.0.8", *networks)), "redis") == _FOREIGN
+    (other,) = names.table.records_of(THIRD)
+    linked = tuple(endpoint._replace(links=(("redis", other),)) for endpoint in _APP.endpoints)
+    assert names.ask(start(names, _APP._replace(endpoints=linked)), "redis") == _FOREIGN
+
+
+def test_answer_waits_for_the_record_of_the_client_and_is_not_shared(names):
+    names.put(_REDIS)
+    app = start(names, _APP)
+    assert names.ask(Client(app.subnets, ("new",), is_new=True), "redis") == "WAIT"
+    assert names.prepare(UNKNOWN_CLIENT, "redis").client is UNKNOWN_CLIENT
+
+
+@pytest.mark.parametrize(("name", "listed"), [("shop-redis-1", ()), ("shop_redis_1", ()), ("cache", _LISTED)])
+def test_own_service_on_an_earlier_release(names, name, listed):
+    names.table.put_services(US, frozenset(listed))
+    names.put(container("", "redis", _OWN, "shop", name=name))
+    assert names.ask(start(names, _APP), "redis") == _OWN
+
+
+@pytest.mark.parametrize(("network", "answer"), [("default", "NXDOMAIN"), ("unshared", _FOREIGN)])
+def test_stopped_service_on_a_bridge(names, network, answer):
+    rows = [
+        {
+            "Labels": {"com.docker.compose.project": "shop", "com.docker.compose.service": service},
+            "NetworkSettings": {"Networks": {name: {} for name in networks}},
+        }
+        for service, *networks in (("app", "default", "proxy"), ("redis", network))
+    ]
+    services = derive_services(rows, {"proxy": "id-proxy"})
+    names.table.put_services(US, services)
+    assert names.ask(start(names, _APP), "redis") == answer
+    assert shared_services(services) == {ComposeService("shop", "app", ("id-proxy",))}
+
+
+def test_services_of_an_absent_host_survive_restarts_for_a_month():
+    texts = {}
+
+    def restart(now):
+        table = RecordTable()
+        store = SimpleNamespace(find_text=texts.get, save_text=texts.__setitem__)
+        StoredServices(store, table, US.__eq__, lambda: now).save()
+        return table
+
+    for origin in (US, OTHER):
+        restart(1).put_services(origin, _LISTED)
+    assert restart(MAX_ABSENCE_S).services.by_host == {US: _LISTED, OTHER: _LISTED}
+    assert restart(MAX_ABSENCE_S + 1).services.by_host == {US: _LISTED}
+    texts.update(dict.fromkeys(texts, "[1"))
+    assert not restart(1).services.by_host
+
+
+@pytest.mark.parametrize(
+    "data", [{}, [1], [{}], [{"Project": "a", "Service": "b", "Networks": ["n" * 300_000]}]]
+)
+def test_invalid_list_is_refused(data):
+    with pytest.raises(UsageError, match="list of Compose services"):
+        parse_services(data)
+
+
+@pytest.mark.parametrize(
+    ("network", "name", "advice"),
+    [("shop", "", "name redis.shop."), ("proxy", "", "name shop-redis-1."), ("proxy", "redis", "an alias")],
+)
+def test_doctor_gives_an_unambiguous_name(network, name, advice):
+    local = [_APP, container("blog", "redis", _FOREIGN, "proxy"), container("blog", "app", _FOREIGN, "proxy")]
+    known = [*local, container("shop", "redis", _OWN, network, name=name)]
+    (finding,) = find_hidden_services(_APP, local, known, lambda _: [_FOREIGN])
+    assert advice in finding.fix
+    assert not list(find_hidden_services(_APP, local, known, lambda _: [_OWN]))

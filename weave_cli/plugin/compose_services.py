@@ -1,0 +1,50 @@
+"""Lists this host's Compose services for weaveDNS, which has no records of stopped containers."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Mapping
+from typing import Final
+
+from weave_cli.attach.records import PROJECT_LABEL, list_name_scopes
+from weave_cli.engine.client import Docker
+from weave_cli.engine.facts import Facts, read_networks
+from weave_cli.engine.lookup import list_container_rows, list_network_rows
+from weave_cli.router_api.compose_services import ComposeService
+from weave_cli.router_api.container_records import MAX_TEXT_LENGTH
+
+_SERVICE_LABEL: Final = "com.docker.compose.service"
+_ONE_OFF_LABEL: Final = "com.docker.compose.oneoff"
+
+
+def list_services(docker: Docker) -> frozenset[ComposeService]:
+    """Return the services that share a network with a container on weave. Raises DockerError."""
+    containers = list_container_rows(docker, all=True, filters={"label": PROJECT_LABEL})
+    if not containers:
+        return frozenset()
+    scopes = list_name_scopes(docker)
+    weave_ids = {
+        row["Name"]: scopes[row["Id"]].id for row in list_network_rows(docker) if row["Id"] in scopes
+    }
+    return derive_services(containers, weave_ids)
+
+
+def derive_services(containers: Iterable[Facts], weave_ids: Mapping[str, str]) -> frozenset[ComposeService]:
+    """Group the rows of `docker ps`. weave_ids: the IDs that records have for networks, by name."""
+    projects: dict[str, dict[str, set[str]]] = defaultdict(lambda: defaultdict(set))
+    for row in containers:
+        labels = row.get("Labels") or {}
+        project, name = (labels.get(label, "")[:MAX_TEXT_LENGTH] for label in (PROJECT_LABEL, _SERVICE_LABEL))
+        if project and name and labels.get(_ONE_OFF_LABEL) != "True":
+            # Docker resolves no names on its default network.
+            projects[project][name] |= read_networks(row).keys() - {"bridge"}
+    services = set()
+    for project, joined in projects.items():
+        clients = sorted(name for name, networks in joined.items() if networks & weave_ids.keys())
+        for name, networks in joined.items():
+            ids = sorted(weave_ids[network] for network in networks & weave_ids.keys())
+            others = networks - weave_ids.keys()
+            neighbours = [client for client in clients if others & joined[client]]
+            if ids or neighbours:
+                services.add(ComposeService(project, name, tuple(ids), tuple(neighbours)))
+    return frozenset(services)
