@@ -25,8 +25,9 @@ _PACKAGES: Final = (
 )
 
 AVAHI: Final = f"{_ROOT}/usr/sbin/avahi-daemon -D --no-chroot --no-rlimits -f /etc/avahi/avahi-daemon.conf"
+DNSMASQ_PROGRAM: Final = f"{_ROOT}/usr/sbin/dnsmasq"
 #: With the options of Debian's unit.
-_DNSMASQ: Final = f"{_ROOT}/usr/sbin/dnsmasq -x /run/dnsmasq.pid -7 /etc/dnsmasq.d --local-service"
+_DNSMASQ: Final = f"{DNSMASQ_PROGRAM} -x /run/dnsmasq.pid -7 /etc/dnsmasq.d --local-service"
 #: Makes `systemctl restart dnsmasq` work in one shell command, on a host without systemd.
 SYSTEMCTL: Final = f"""systemctl() {{
     [ "$*" = 'restart dnsmasq' ] || return

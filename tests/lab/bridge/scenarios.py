@@ -20,6 +20,8 @@ class Scenario(NamedTuple):
     """A script that follows that row's remedy, and prints `output` on weave."""
     since: str = "20.10"
     """The oldest engine to which it applies."""
+    elsewhere: str = ""
+    """A script that starts containers first: on weave, on a second host."""
 
 
 #: These run in CI.

@@ -7,9 +7,12 @@ from pathlib import Path
 
 import pytest
 
+from tests.lab import conda_forge
 from tests.lab.bridge import scenarios
 from tests.lab.bridge.engine_config import configure
-from tests.lab.compose import compose_plugin
+from tests.lab.bridge.projects import PROJECTS, TRAEFIK
+from tests.lab.compose import compose_plugin, shop_images
+from tests.lab.daemons import install_daemons
 from tests.lab.engines import VERSIONS
 from tests.lab.matrix import on_engines
 from tests.lab.operations import report, write_password
@@ -53,18 +56,22 @@ def run(host, kind, script):
     return " ".join(result.stdout.split()), result.stderr
 
 
-def list_mismatches(host, kind, name, scenario):
+def list_mismatches(host, second_host, kind, name, scenario):
     if kind == "weave" and scenario.difference:
         checks = {scenario.script: scenario.on_weave, scenario.remedy: scenario.output}
     else:
         checks = {scenario.script: scenario.output}
     for script, expected in checks.items():
+        if scenario.elsewhere:
+            run(second_host, kind, f"trap - EXIT; {scenario.elsewhere}")
         output, errors = run(host, kind, script)
+        if scenario.elsewhere:
+            run(second_host, kind, "finish")
         if output != expected:
             yield f"{name}, on {kind}: {output!r} instead of {expected!r}\n{script}\n{errors}"
 
 
-def compare(host, table, *, launch="weave launch"):
+def compare(host, table, *, launch="weave launch", second_host=None):
     """launch: runs once the bridge has had its turn."""
     table = {name: row for name, row in table.items() if not is_older(host.engine.version, row.since)}
     mismatches = []
@@ -76,7 +83,9 @@ def compare(host, table, *, launch="weave launch"):
             _, errors = run(host, kind, _SET_UP)
             assert host.sh("docker exec client true").status == 0, errors
             for name, scenario in table.items():
-                mismatches += list_mismatches(host, kind, name, scenario)
+                mismatches += list_mismatches(
+                    host, second_host if kind == "weave" else host, kind, name, scenario
+                )
             host.run("docker rm -f web client")
     finally:
         host.run(_REMOVE_OUTSIDE)
@@ -86,7 +95,7 @@ def compare(host, table, *, launch="weave launch"):
 def test_the_documented_table_lists_exactly_the_differences():
     table = _PAGE.read_text().partition("| -- | -- | -- |\n")[2].partition("\n\n")[0]
     rows = [line.strip("| ").split(" | ") for line in table.splitlines()]
-    tested = {**scenarios.DIFFERENCES, **scenarios.TOOLS, **scenarios.CONFIGURED}.values()
+    tested = {**scenarios.DIFFERENCES, **scenarios.TOOLS, **scenarios.CONFIGURED, **PROJECTS}.values()
     assert {case for case, _, remedy in rows if remedy} == {row.difference for row in tested} - {""}
 
 
@@ -106,6 +115,21 @@ def test_ordinary_use(host):
 @on_engines("20.10", "28.5")
 def test_differences_and_their_remedies(host):
     compare(host, scenarios.DIFFERENCES)
+
+
+@pytest.mark.night
+@on_engines("20.10", "28.5")
+def test_existing_projects_and_the_guides_recipes(two_hosts):
+    host, second_host = two_hosts
+    conda_forge.prepare("traefik=3", TRAEFIK)
+    try:
+        compose_plugin.install(host)
+        install_daemons(host)
+        shop_images.load(host, "nginx", "alpine/socat")
+        second_host.run("weave launch", timeout=200)
+        compare(host, PROJECTS, launch="weave launch --wait $HOST2", second_host=second_host)
+    finally:
+        host.replace()
 
 
 @pytest.mark.night

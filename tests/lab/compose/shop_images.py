@@ -1,4 +1,4 @@
-"""Stand-ins for the public images of docs/examples/shop, built from Debian's packages without a registry.
+"""Stand-ins for the public images in the manual, built from Debian's packages without a registry.
 
 Each is the lab's busybox image plus a few programs and the libraries that they load.
 """
@@ -21,10 +21,10 @@ from typing import Final
 from tests.lab import busybox, debian
 from tests.lab.hosts import LabHost
 
-_PROGRAM_PACKAGES: Final = "nginx postgresql-15 redis-tools gron musl-dev".split()
+_PROGRAM_PACKAGES: Final = "nginx postgresql-15 redis-tools gron musl-dev socat".split()
 #: The libraries that apt and curl do not need. The others are taken from this machine.
 _LIBRARY_PACKAGES: Final = """
-libatomic1 libicu72 libjemalloc2 liblzf1 libpq5 libxml2
+libatomic1 libicu72 libjemalloc2 liblzf1 libnsl2 libpq5 libwrap0 libxml2
 """.split()
 _MACHINE: Final = os.uname().machine
 _POSTGRES: Final = "usr/lib/postgresql/15"
@@ -107,6 +107,7 @@ _IMAGES: Final = {
         user="postgres",
     ),
     "redis:7": _Image(scripts={"start": _START_REDIS}, programs=("usr/bin/redis-check-rdb",)),
+    "alpine/socat": _Image(scripts={}, programs=("usr/bin/socat",)),
     "busybox:1.37": _Image(
         scripts={
             "bin/lookup-glibc": _LOOKUP_GLIBC,
@@ -144,7 +145,7 @@ def prepare() -> Path:
 
 
 def _file_name(image: str) -> str:
-    return f"{image.partition(':')[0]}.tar"
+    return f"{Path(image).name.partition(':')[0]}.tar"
 
 
 def _unpack(work: Path) -> Path:

@@ -20,7 +20,7 @@ from tests.lab.queries import ask_router, find_pid
 
 Pair = tuple[LabHost, LabHost]
 
-_GUIDE = Path(__file__).parents[3] / "docs/guides/networks.md"
+_GUIDE = Path(__file__).parents[3] / "docs/guides/moving.md"
 _RELEASE_0_5 = "cd061dc1"
 
 pytestmark = pytest.mark.timeout(600)
@@ -79,7 +79,7 @@ def test_a_local_network_is_reported_and_becomes_shared_as_in_the_guide(launched
     for host, name in ((host1, "traefik"), (host2, "app")):
         host.run("docker network create proxy")
         run_on(host, name, "proxy", f"--network-alias {name}-alias")
-    section = _GUIDE.read_text().partition("## Sharing an existing network")[2].partition("\n## ")[0]
+    section = _GUIDE.read_text().partition("## Replace the network")[2].partition("\n## ")[0]
     output = host1.run(f"exec 2>&1; {' && '.join(re.findall('host1[$] (.*)', section))}")
     assert "host2 has a local network of that name" in output
     advice = find_fix(host2, "has a local network")
