@@ -21,7 +21,7 @@ from weave_cli.cli.output.console import format_list
 from weave_cli.deploy.router_call import call_router
 from weave_cli.engine.client import read_info
 from weave_cli.router_api import endpoints
-from weave_cli.router_api.discovery import DiscoveryStatus, parse_prefixes
+from weave_cli.router_api.discovery import DEFAULT_PREFIXES, DiscoveryStatus, parse_prefixes
 
 _READY_TIMEOUT_S: Final = 5.0
 _POLL_S: Final = 0.1
@@ -63,9 +63,24 @@ def enable(network: str, prefixes: Sequence[str], real_names: bool | None) -> No
         f"  Labels:     {_format_prefixes(status)}\n"
         f"  Names:      {'as in Docker' if real_names else 'NAME.HOST'}\n",
     )
+    _report_dropped_prefixes(status, current)
     if has_selinux:
         get_output().notice(
             f"Docker uses SELinux, so the container that reads the socket needs {SELINUX_REMEDY}."
+        )
+
+
+def _report_dropped_prefixes(status: DiscoveryStatus, before: DiscoveryStatus | None) -> None:
+    prefixes = status["labelPrefixes"]
+    kept = tuple(prefix.lower() for prefix in prefixes)
+    former = before["labelPrefixes"] if before else DEFAULT_PREFIXES
+    if dropped := [prefix for prefix in former if not prefix.lower().startswith(kept)]:
+        labels = " ".join(f"{prefix}*" for prefix in dropped)
+        options = " ".join(f"--label-prefix {prefix}" for prefix in (*dropped, *prefixes))
+        summary = "WARNING: these labels are no longer shared" if before else "These labels are not shared"
+        get_output().notice(
+            f"{summary}, because --label-prefix replaces the list: {labels}\n"
+            f"To share them too: weave discovery enable {options} {status['network']}"
         )
 
 
