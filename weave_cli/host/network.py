@@ -45,7 +45,7 @@ from weave_cli.host.netlink.routes import read_underlay_mtu, uses_custom_tables
 from weave_cli.host.system.identity import choose_peer_name
 from weave_cli.host.system.sysctls import ensure_sysctls, read_sysctl, set_sysctls
 from weave_cli.net.addresses import Cidr, Cidr6, is_ipv6
-from weave_cli.net.ipv6 import derive_address6, find_ipv4
+from weave_cli.net.ipv6 import MIN_IPV6_MTU, derive_address6, find_ipv4
 from weave_cli.net.networks import (
     AUTOMATIC,
     BRIDGE_PREFIX,
@@ -307,7 +307,7 @@ def prepare_bridge(mtu: int | None, firewall: FirewallFacts) -> None:
 
 
 def _choose_mtu(wanted: int | None, underlay_mtu: int, overhead: int) -> int:
-    mtu = wanted if wanted is not None else min(underlay_mtu, MAX_MTU) - overhead
+    mtu = wanted if wanted is not None else max(min(underlay_mtu, MAX_MTU) - overhead, MIN_IPV6_MTU)
     if not _MIN_MTU <= mtu <= MAX_MTU - VXLAN_OVERHEAD:
         raise HostError(
             f"an MTU of {mtu} bytes is out of range",

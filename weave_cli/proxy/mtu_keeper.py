@@ -8,14 +8,12 @@ to enter the containers' network namespaces.
 from __future__ import annotations
 
 import asyncio
-import json
 import logging
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from functools import partial
 from typing import Final
 
-from weave_cli.base.errors import DockerError, RouterError, WeaveError
+from weave_cli.base.errors import DockerError, WeaveError
 from weave_cli.base.settings import Settings
 from weave_cli.daemon.tasks import in_thread
 from weave_cli.host.changes import receive_event, receive_pending
@@ -25,29 +23,25 @@ from weave_cli.host.devices.bridge_ports import (
     open_device_events,
     read_changed,
 )
-from weave_cli.host.devices.guest_mtu import LargerMtu, find_larger_mtus, lower_mtu, raise_mtu
-from weave_cli.router_api import endpoints
-from weave_cli.router_api.aio import AsyncRouterClient
+from weave_cli.host.devices.guest_mtu import find_larger_mtus, lower_mtu, raise_mtu
 
 log = logging.getLogger(__name__)
 
 #: Minimum time between two checks, however often devices change.
 _MIN_INTERVAL_S: Final = 0.01
-#: While a change waits for another host or for Docker, the interval of checks doubles between these. A host
-#: that has just joined needs only a moment to find out that it has no larger containers.
+#: While a change waits for Docker, the interval of checks doubles between these.
 _MIN_RETRY_S: Final = 0.25
 _MAX_RETRY_S: Final = 15.0
 
 
-async def keep_mtus(settings: Settings, http_address: str) -> None:
+async def keep_mtus(settings: Settings) -> None:
     """Check all containers now, and again whenever one is connected or a bridge changes."""
-    keeper = _MtuKeeper(settings, http_address)
+    keeper = _MtuKeeper(settings)
     retry_s: float | None = None
     with open_device_events() as events:
         while True:
-            is_lowered = await keeper.lower_all()
-            is_raised = await in_thread(keeper.raise_all, "MTU of containers")
-            if is_lowered and is_raised:
+            await in_thread(keeper.lower_all, "MTU of containers")
+            if await in_thread(keeper.raise_all, "MTU of containers"):
                 retry_s = None
             else:
                 retry_s = _MIN_RETRY_S if retry_s is None else min(2 * retry_s, _MAX_RETRY_S)
@@ -68,34 +62,16 @@ def _is_relevant(event: bytes) -> bool:
 
 
 class _MtuKeeper:
-    """`lower_all` and `raise_all` return False if they must be repeated later."""
+    """Changes the MTU of containers. `raise_all` returns False if it must be repeated later."""
 
-    def __init__(self, settings: Settings, http_address: str) -> None:
+    def __init__(self, settings: Settings) -> None:
         self._settings = settings
-        self._http_address = http_address
         self._logged_errors: set[str] = set()
         #: The bridges that had smaller containers at the last check, with their MTUs.
         self._checked: set[tuple[int | None, int]] = set()
 
-    async def lower_all(self) -> bool:
-        larger = await in_thread(find_larger_mtus, "MTU of containers")
-        has_ours = any(is_container_port(each.port) for each in larger)
-        must_wait = has_ours and await self._do_other_hosts_keep_theirs()
-        if due := [each for each in larger if not (must_wait and is_container_port(each.port))]:
-            await in_thread(partial(self._lower, due), "MTU of containers")
-        return not must_wait
-
-    async def _do_other_hosts_keep_theirs(self) -> bool:
-        """Whether a host without a proxy has larger containers. Ours would drop their packets if lowered."""
-        try:
-            async with AsyncRouterClient(self._http_address) as router:
-                report = json.loads(await router.send(endpoints.get_report()))
-        except RouterError:
-            return False
-        return bool(report["Router"].get("Mtu", {}).get("KeptBy"))
-
-    def _lower(self, due: list[LargerMtu]) -> None:
-        for larger in due:
+    def lower_all(self) -> None:
+        for larger in find_larger_mtus():
             with self._logging_errors(larger.port):
                 if (mtu := lower_mtu(larger)) < larger.mtu:
                     text = "container on port %s: lowered the MTU of %s from %d to %d"

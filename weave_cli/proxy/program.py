@@ -57,7 +57,7 @@ async def _serve(options: ProxyOptions, stop: asyncio.Event) -> None:
         parameters = [("address", address) for address in addresses]
         tasks = [
             asyncio.create_task(beacon.serve(partial(announce, addresses))),
-            supervise("MTU of containers", partial(keep_mtus, settings, options.http_address)),
+            supervise("MTU of containers", partial(keep_mtus, settings)),
             supervise("router's socket", partial(keep_router_linked, options.http_address, on_host("/"))),
             supervise("systemd-resolved", partial(keep_resolved_current, options.http_address, on_host("/"))),
             supervise("presence", partial(keep_daemon_registered, options.http_address, "proxy", parameters)),

@@ -10,7 +10,7 @@ import pytest
 from tests.lab.checks import assert_refused, until, wait_for_ping
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.ipv6 import start6, wait_for_download
-from tests.lab.operations import list_problems, start, write_password
+from tests.lab.operations import list_problems, start
 
 TwoHosts = tuple[LabHost, LabHost]
 
@@ -53,7 +53,6 @@ def test_the_mtu_never_falls_below_the_minimum_of_ipv6(lab: Lab, two_hosts: TwoH
         host.run("ip link set eth0 mtu 1340")
     try:
         assert_refused(host1.sh("WEAVE_MTU=1279 weave launch --ipv6"), limit)
-        assert_refused(host1.sh(f"weave launch --ipv6 {write_password(host1, 'corr3ct-h0rse')}"), limit)
         host1.run("WEAVE_MTU=1200 weave launch", timeout=120)
         assert_refused(host1.sh("weave network create --ipv6 shop"), limit)
         host1.run("docker network create --ipv6 --driver weave --subnet fd00:4::/64 local6")

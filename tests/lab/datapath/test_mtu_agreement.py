@@ -66,6 +66,8 @@ def _wait_for_mesh(hosts, mtu, overlay="vxlan", *, earlier=None):
         assert host is earlier or host.run("cat /sys/class/net/weave/ifalias") == f"container MTU {mtu}"
         paths = [each["Attrs"] or {} for each in connections(host) if each["State"] == "established"]
         assert [path.get("name") for path in paths] == (len(hosts) - 1) * [overlay], paths
+        if mtu == 1280:  # the paths may be narrower
+            return all(path["mtu"] < mtu + 50 for path in paths)
         if overlay == "sleeve":  # it measures the path, and has 24 bytes less of headers
             return all(mtu <= path["mtu"] < mtu + 50 for path in paths)
         return all(path["mtu"] == mtu and "path_mtu" not in path for path in paths)
@@ -76,6 +78,13 @@ def _wait_for_mesh(hosts, mtu, overlay="vxlan", *, earlier=None):
 def _show_status(host):
     with host.terminal("weave status; echo finished $?") as terminal:
         return terminal.wait_for("finished 0", within_s=60)
+
+
+def _learn_path(one, two):
+    """Path MTU discovery costs a packet in each direction."""
+    for source, target in ((one, two), (two, one)):
+        command = f"sh -c 'ping -qc1 -W1 -M do -s 1252 {target.address}; ip route get {target.address}'"
+        until(lambda: " mtu " in source.run(command), 60, "the container knows the path's MTU")  # noqa: B023
 
 
 def _list_cases():
@@ -96,7 +105,7 @@ def test_two_hosts_exchange_datagrams_of_every_size(
     lab.set_mtu(first, first_mtu)
     lab.set_mtu(second, second_mtu)
     options = [write_password(host, "corr3ct-h0rse") if has_password else "" for host in two_hosts]
-    agreed = (1280 if has_tunnel else min(first_mtu, second_mtu)) - (110 if has_password else 50)
+    agreed = 1280 if has_tunnel else min(first_mtu, second_mtu) - (110 if has_password else 50)
     with _tunnel(first, second):
         _launch(first, options[0])
         first.run("weave network create shop")
@@ -106,6 +115,8 @@ def test_two_hosts_exchange_datagrams_of_every_size(
         _wait_for_mesh(two_hosts, agreed, "sleeve" if has_password else "vxlan")
         _wait_for_container(first, "early", agreed)
         _wait_for_container(second, "late", agreed)
+        if has_tunnel:
+            _learn_path(early, late)
         check_sizes(early, late)
         for host in two_hosts:
             assert host.run("sort -u /sys/class/net/weave{,br-*}/mtu") == str(agreed)
@@ -115,7 +126,7 @@ def test_two_hosts_exchange_datagrams_of_every_size(
 
 @pytest.mark.night
 @pytest.mark.timeout(900)
-@covers("containers.small-mtu")
+@covers("connections.kept-mtu", "connections.held-mtu")
 def test_jumbo_hosts_keep_their_traffic_during_a_visit_and_get_their_mtu_back(lab, three_hosts):
     with_proxy, without, visitor = three_hosts
     for host, mtu in zip(three_hosts, (9001, 9001, 1450), strict=True):
@@ -131,15 +142,22 @@ def test_jumbo_hosts_keep_their_traffic_during_a_visit_and_get_their_mtu_back(la
 
     _launch(visitor, "$HOST1")
     guest = _start(visitor, "guest")
-    _wait_for_mesh(three_hosts, 1400)
-    until(lambda: "mtu 1400" in with_proxy.run(f"ip route get {two.address}"), 60, "the host has followed")
+    until(lambda: report(without)["Router"]["Mtu"]["LoweredFor"], 60, "the visitor's limit has arrived")
     check_sizes(one, two)
-    check_sizes_from_host(exposed, two)
-    check_sizes(_start(with_proxy, "new"), guest)
-    without.run(find_fix(without, "container two has an MTU of 8951"))
+    check_sizes(one, _start(with_proxy, "new"))
+    check_sizes(two, _start(without, "newer"))
+    for host in three_hosts:
+        assert "PROBLEMS" in _show_status(host)
+    without.run(find_fix(without, "keep an MTU of 8951"), timeout=_LIMIT_S)
+    _wait_for_mesh(three_hosts, 1400)
     _wait_for_container(with_proxy, "one", 1400)
+    _wait_for_container(without, "two", 1400)
+    until(lambda: "mtu 1400" in with_proxy.run(f"ip route get {two.address}"), 60, "the host has followed")
+    check_sizes_from_host(exposed, two)
     check_sizes(one, guest)
-    check_sizes(find_endpoint(without, "two"), guest)
+    check_sizes(two, guest)
+    until(lambda: "PROBLEMS" not in _show_status(without), 60, "status is OK again")
+    without.run("weave stop-proxy")
 
     visitor.run("docker stop weave")
     at_once(*(lambda host=host: host.run("docker restart weave") for host in (with_proxy, without)))
@@ -147,10 +165,14 @@ def test_jumbo_hosts_keep_their_traffic_during_a_visit_and_get_their_mtu_back(la
     visitor.run("docker start weave")
     _wait_for_mesh(three_hosts, 1400)
     visitor.run("docker rm -f guest && weave reset", timeout=_LIMIT_S)
+    until(lambda: report(without)["Router"]["Mtu"]["Wanted"] == 8951, _LIMIT_S, "the visitor is forgotten")
+    check_sizes(_start(without, "newest"), two)
+    _wait_for_mesh((with_proxy, without), 1400)
+    without.run(find_fix(without, "hold the MTU of all hosts at 1400"), timeout=_LIMIT_S)
     _wait_for_mesh((with_proxy, without), 8951)
     for container, mtu in (("one", 8951), ("new", 8951), ("capped", 1400)):
         _wait_for_container(with_proxy, container, mtu)
-    without.run(find_fix(without, "container two has an MTU of 1400"))
+    _wait_for_container(without, "two", 8951)
     check_sizes(one, find_endpoint(without, "two"))
     assert list_problems(with_proxy, "containers") == list_problems(without, "containers") == []
 
@@ -177,7 +199,7 @@ def test_ipv6_networks_keep_their_minimum_in_a_tunnel(two_hosts):
     with _tunnel(first, second):
         _launch(first)
         _launch(second, "100.64.0.1")
-        _wait_for_mesh(two_hosts, 1230)
+        _wait_for_mesh(two_hosts, 1280)
         first.run("weave network create --ipv6 shop")
         for host in two_hosts:
             _start(host, "web")
@@ -188,6 +210,78 @@ def test_ipv6_networks_keep_their_minimum_in_a_tunnel(two_hosts):
         assert not list_problems(first, "connections", "containers")
 
 
+def test_a_narrow_host_does_not_disturb_the_containers_of_a_host_without_a_proxy(lab, two_hosts):
+    wide, narrow = two_hosts
+    lab.set_mtu(narrow, 1280)
+    options = [write_password(host, "corr3ct-h0rse") for host in two_hosts]
+    _launch(wide, f"--proxy=false {options[0]}")
+    old = _start(wide, "old", "weave")
+    narrow.run(f"weave launch-router {options[1]} $HOST1", timeout=_LIMIT_S)
+    until(lambda: report(wide)["Router"]["Mtu"]["LoweredFor"], 60, "the narrow host's limit has arrived")
+    check_sizes(old, _start(wide, "new", "weave"))
+    assert "keep an MTU of 1390" in _show_status(wide)
+    assert "containers on host1 keep a larger MTU" in _show_status(narrow)
+    wide.run("docker rm -f old new")
+    _wait_for_mesh(two_hosts, 1280, "sleeve")
+
+
+@pytest.mark.night
+@pytest.mark.parametrize("options", ["", "--ipv6 --subnet fd00:7::/64"], ids=["quic", "ipv6"])
+def test_a_narrow_host_leaves_1280_bytes_to_the_local_networks_of_others(two_hosts, options):
+    first, second = two_hosts
+    passwords = [write_password(host, "corr3ct-h0rse") for host in two_hosts]
+    with _tunnel(first, second):
+        _launch(first, passwords[0])
+        first.run(f"docker network create {options} --driver weave shop")
+        old = _start(first, "old")
+        second.run(f"weave launch-router {passwords[1]} 100.64.0.1", timeout=_LIMIT_S)
+        until(lambda: _read_mtu(first, "old") < 1390, 60, "the MTU has fallen")
+        _start(first, "new").run(f"ping -c1 -w10 -M do -s 1200 {old.address}")
+        first.run("docker restart old")
+        assert not list_problems(first, "containers", "connections.mtu")
+
+
+@pytest.mark.night
+@pytest.mark.timeout(900)  # it builds an image
+def test_release_0_7_is_followed_below_1280_until_its_upgrade(two_hosts):
+    new, old = two_hosts
+    try:
+        install_release(old, "516f65ce")
+        with _tunnel(new, old):
+            _launch(new)
+            new.run("docker network create --ipv6 --subnet fd00:7::/64 --driver weave shop")
+            _start(new, "six")
+            old.run(f"{OTHER} launch 100.64.0.1", timeout=300)
+            _wait_for_mesh(two_hosts, 1230)
+            ends = _start(new, "near", "weave"), _start(old, "far", "weave")
+            _wait_for_container(new, "six", 1280)
+            check_sizes(*ends)
+            assert "upgrade" in find_fix(new, "1230 is too low for IPv6")
+            assert find_fix(new, "container six has an MTU of 1280").startswith("WEAVE_MTU=1280")
+            assert "PROBLEMS" in _show_status(new)
+            old.run("weave relaunch", timeout=300)
+            _wait_for_mesh(two_hosts, 1280)
+            _wait_for_container(new, "near", 1280)
+            _wait_for_container(old, "far", 1280)
+            _learn_path(*ends)
+            check_sizes(*ends)
+            new.run("docker restart six")
+    finally:
+        old.replace()  # it has another image now
+
+
+@pytest.mark.night
+@covers("containers.small-mtu")
+def test_status_shows_containers_that_an_explicit_mtu_has_left_behind(host):
+    _launch(host, "--proxy=false", "WEAVE_MTU=1350")
+    _start(host, "web", "weave")
+    for before, after in ((1350, 1400), (1400, 1300)):
+        host.run(f"WEAVE_MTU={after} weave relaunch", timeout=_LIMIT_S)
+        assert "PROBLEMS" in _show_status(host)
+        host.run(find_fix(host, f"container web has an MTU of {before}"))
+        until(lambda: "PROBLEMS" not in _show_status(host), 60, "status is OK again")
+
+
 @pytest.mark.night
 def test_the_commands_of_the_vpn_guide(two_hosts):
     first, second = two_hosts
@@ -196,8 +290,8 @@ def test_the_commands_of_the_vpn_guide(two_hosts):
     with _tunnel(first, second):
         first.run("weave launch --encrypt", timeout=_LIMIT_S)
         second.run(named[inviting[0]].run(inviting[1]), timeout=_LIMIT_S)
-        _wait_for_mesh(two_hosts, 1170, "sleeve")
-        assert "the hosts use an MTU of 1170 instead of 1390, for host2" in first.sh("weave doctor -v").stdout
+        _wait_for_mesh(two_hosts, 1280, "sleeve")
+        assert "the hosts use an MTU of 1280 instead of 1390, for host2" in first.sh("weave doctor -v").stdout
         ends = [_start(host, "web", "weave") for host in two_hosts]
         named[restricting[0]].run(restricting[1], timeout=_LIMIT_S)
         assert first.run("ss -Hltn sport = :6783").split()[3::5] == ["100.64.0.1:6783"]
@@ -209,7 +303,8 @@ def test_the_commands_of_the_vpn_guide(two_hosts):
             _LIMIT_S,
             "no further address is being dialled",
         )
-        _wait_for_mesh(two_hosts, 1170, "sleeve")
+        _wait_for_mesh(two_hosts, 1280, "sleeve")
+        _learn_path(*ends)
         check_sizes(*ends)
 
 

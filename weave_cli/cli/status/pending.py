@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from weave_cli.attach.smaller_mtus import find_smaller_mtus
 from weave_cli.base.errors import WeaveError
 from weave_cli.base.secret_files import DamagedFileError
 from weave_cli.base.settings import Settings
@@ -22,10 +23,13 @@ def describe_pending(settings: Settings) -> list[str]:
             return []
         with docker_api(settings, "reach Docker", timeout_s=_TIMEOUT_S) as api:
             api.ping()
-        return [
-            f"{item.message}. To fix it: {item.fix}" for item in read_pending(open_docker(settings), settings)
-        ]
+        client = open_docker(settings)
+        messages = [f"{item.message}. To fix it: {item.fix}" for item in read_pending(client, settings)]
+        # The router cannot report these: only Docker knows whether their network asks for a smaller MTU.
+        if find_smaller_mtus(client):
+            messages.append("some containers keep a smaller MTU and lose large datagrams; see 'weave doctor'")
+        return messages
     except DamagedFileError as error:
         return [error.message]
-    except WeaveError:
+    except (WeaveError, OSError):
         return []

@@ -68,7 +68,7 @@ def lower_mtu(larger: LargerMtu) -> int:
     An interface with an IPv6 address keeps IPv6's minimum, or the kernel would remove the address.
     """
     mtu = larger.bridge_mtu
-    if mtu < MIN_IPV6_MTU and _has_ipv6_address(larger):
+    if mtu < MIN_IPV6_MTU and has_ipv6_address(larger):
         mtu = MIN_IPV6_MTU
     call_in_namespace(larger.process, lambda: set_mtu(larger.interface, mtu))
     set_mtu(larger.port, mtu)
@@ -90,7 +90,7 @@ def raise_mtu(port: Link, mtu: int) -> None:
     set_mtu(port.name, mtu)
 
 
-def _has_ipv6_address(larger: LargerMtu) -> bool:
+def has_ipv6_address(larger: LargerMtu) -> bool:
     with suppress(FileNotFoundError):  # a kernel without IPv6
         rows = map(str.split, Path(f"/proc/{larger.process}/net/if_inet6").read_text().splitlines())
         return any((scope, name) == (_GLOBAL_SCOPE, larger.interface) for *_, scope, _, name in rows)

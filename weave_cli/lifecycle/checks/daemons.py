@@ -163,7 +163,7 @@ def _check_router(
     host.check_tun()
     subnet6 = options.get(flags.IPV6_SUBNET)
     if options.has(flags.IPV6) or subnet6:
-        check_ipv6(settings, has_password=is_encrypted)
+        check_ipv6(settings)
     check_ipalloc_init(options.get(flags.IPALLOC_RANGE), options.get(flags.IPALLOC_INIT))
     for variable in settings.ignored:
         reporter.notice(f"WARNING: {variable} is set, but has no effect.", NoticeCode.IGNORED)

@@ -16,17 +16,15 @@ from weave_cli.base.settings import Settings
 from weave_cli.deploy import flags
 from weave_cli.deploy.launch_options import LaunchOptions
 from weave_cli.host.netlink.ip_sockets import has_ipv6, make_socket_address
-from weave_cli.host.netlink.routes import read_underlay_mtu
 from weave_cli.host.system.own_addresses import is_own_address
 from weave_cli.host.system.peer_lookup import resolve_peer
 from weave_cli.net.addresses import is_ipv6, is_loopback, parse_cidr, parse_trusted_subnets, split_target
 from weave_cli.net.ipv6 import MIN_IPV6_MTU, check_ipv6_mtu
-from weave_cli.net.overlays import VXLAN_OVERHEAD, WIREGUARD_OVERHEAD
 
 _DNS_ON_BOTH: Final = "--dns-listen-address '[::]:53'"
 
 
-def check_ipv6(settings: Settings, *, has_password: bool) -> None:
+def check_ipv6(settings: Settings) -> None:
     """Raise HostError or UsageError if containers cannot have IPv6 addresses."""
     if not has_ipv6():
         raise HostError(
@@ -34,19 +32,9 @@ def check_ipv6(settings: Settings, *, has_password: bool) -> None:
             hint="Boot it without ipv6.disable=1, or launch without --ipv6.",
             code=Code.KERNEL_FEATURE,
         )
-    hint = (
-        f"Launch without --ipv6, or with WEAVE_MTU={MIN_IPV6_MTU} on all hosts. Packets that are too large"
-        " for the path between hosts then use sleeve, which is slower."
-    )
     if settings.mtu_bytes is not None:
+        hint = f"Launch without --ipv6, or with WEAVE_MTU={MIN_IPV6_MTU} on all hosts."
         check_ipv6_mtu(settings.mtu_bytes, "WEAVE_MTU", hint)
-        return
-    underlay = read_underlay_mtu()
-    overhead = VXLAN_OVERHEAD
-    if has_password and settings.wants_fastdp:
-        overhead += WIREGUARD_OVERHEAD
-    subject = f"this host's MTU of {underlay} minus {overhead} bytes of headers"
-    check_ipv6_mtu(underlay - overhead, subject, hint)
 
 
 def check_host(address: str | None, stored: str | None, reporter: Reporter) -> None:

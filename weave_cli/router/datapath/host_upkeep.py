@@ -26,6 +26,7 @@ from weave_cli.host.firewall.rules import Exposure, FirewallFacts, IsolatedExpos
 from weave_cli.host.netlink.ip_sockets import has_ipv6
 from weave_cli.host.network import MAX_MTU, HostNetwork, HostNetworkConfig, ensure_network
 from weave_cli.host.system.sysctls import ensure_sysctls
+from weave_cli.net.ipv6 import MIN_IPV6_MTU
 
 log = logging.getLogger(__name__)
 
@@ -59,8 +60,9 @@ class HostUpkeep:
         """The MTU that this host allows, however narrow other hosts are; None before `prepare`."""
         if self._network is None:
             return None
-        derived = self.subtract_headers(self._network.underlay_mtu) if self._derives_mtu else 0
-        return max(self._network.mtu, derived)
+        if not self._derives_mtu:
+            return self._network.mtu
+        return max(self._network.mtu, self.subtract_headers(self._network.underlay_mtu), MIN_IPV6_MTU)
 
     def subtract_headers(self, underlay_mtu: int) -> int:
         """The largest MTU of containers whose packets fit this IPv4 underlay."""
@@ -145,7 +147,7 @@ class HostUpkeep:
 
     def _warn_if_mtu_too_large(self, network: HostNetwork) -> None:
         needed = network.mtu + self._config.overhead
-        if needed > network.underlay_mtu:
+        if needed > network.underlay_mtu and network.mtu != MIN_IPV6_MTU:
             log.warning(
                 "MTU %d needs packets of %d bytes between hosts, but the underlay MTU is %d",
                 network.mtu,

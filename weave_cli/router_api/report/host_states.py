@@ -25,7 +25,6 @@ from weave_cli.router_api.report.advice import (
     advise_on_ports,
     advise_on_slowdown,
     explain_failure,
-    is_at_ipv6_minimum,
 )
 from weave_cli.router_api.report.connections import (
     NO_FAILURE,
@@ -36,6 +35,7 @@ from weave_cli.router_api.report.connections import (
     is_needed,
 )
 from weave_cli.router_api.report.listen_address import describe_missing_address
+from weave_cli.router_api.report.mtu import find_larger_containers, is_at_minimum
 from weave_cli.router_api.report.report_states import (
     REVOKED,
     RingState,
@@ -201,6 +201,8 @@ def list_local_problems(report: Report) -> Iterator[str]:
     if "Storage" in report:
         yield describe_storage(report["Storage"])
     yield from map(describe_overlap_with_fix, report.get("OverlappingNetworks", ())[:_MAX_NOTES])
+    if larger := find_larger_containers(report["Router"].get("Mtu")):
+        yield f"{larger.message}. To fix it: {larger.fix}"
     if (ipam := report.get("IPAM")) is None:
         return
     if "Refusal" in ipam:
@@ -399,11 +401,13 @@ def _assess_connected(host: Host, connection: LocalConnection, router: Router) -
         reason = f"UDP {slowdown['Port']} is blocked" if is_blocked else slowdown["Reason"]
         if slowdown["Code"] == FallbackCode.NO_WIREGUARD:
             reason = f"{router['NickName']} has no WireGuard"
+        kept = find_larger_containers(router.get("Mtu"))
+        if kept and slowdown["Code"] == FallbackCode.BLACK_HOLE:
+            return replace(host, state=HostState.SLOW, reason="large packets need sleeve", fix=kept.fix)
         return replace(host, state=HostState.SLOW, reason=reason, fix=advise_on_slowdown(slowdown, router))
-    if "path_mtu" in attributes and is_at_ipv6_minimum(router):
-        return replace(
-            host, note=f"large packets to {host.label} are fragmented, as IPv6 allows no lower MTU"
-        )
+    if "path_mtu" in attributes and is_at_minimum(router.get("Mtu")):
+        note = f"the path to {host.label} is narrow: large packets are fragmented or refused"
+        return replace(host, note=note)
     if "path_mtu" in attributes:
         fix = advise_on_mtu(attributes["path_mtu"], router)
         return replace(host, state=HostState.SLOW, reason="the path's MTU is too low", fix=fix)

@@ -2,7 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TypedDict
+from typing import Final, NamedTuple, NotRequired, TypedDict
+
+from weave_cli.net.ipv6 import MIN_IPV6_MTU
+
+#: Restarting containers one by one does not help, because new ones get the MTU of those that run.
+ADJUST_CONTAINERS: Final = "weave launch-proxy  # it adjusts them; or stop all of them for ten seconds"
 
 
 class PeerMtu(TypedDict):
@@ -25,6 +30,38 @@ class MtuReport(TypedDict):
     """A network of this or another host has IPv6, which limits how low the MTU can be."""
     LoweredFor: str
     """The nickname or peer name of the host that allows no more; empty if there is none."""
+    Wanted: NotRequired[int]
+    """The MTU that this host would use if running containers allowed it. Since 0.8.0, like the next two."""
+    Narrowest: NotRequired[int]
+    """The MTU that would fit all of this host's paths."""
+    Kept: NotRequired[int]
+    """The MTU that this host's running containers keep instead of `Wanted`; otherwise 0."""
     KeptBy: list[str]
-    """The nicknames of other hosts that have no proxy, and whose running containers have a larger MTU."""
+    """The nicknames of other hosts whose running containers keep a larger MTU than `Wanted`."""
     Mismatches: list[PeerMtu]
+
+
+class MtuProblem(NamedTuple):
+    """Running containers that are too large for the mesh."""
+
+    message: str
+    fix: str
+
+
+def is_at_minimum(mtu: MtuReport | None) -> bool:
+    """Whether the MTU is as low as it falls by itself, so that narrower paths are expected."""
+    return mtu is not None and mtu["Value"] == MIN_IPV6_MTU and (mtu["HasIpv6"] or not mtu["IsExplicit"])
+
+
+def find_larger_containers(mtu: MtuReport | None) -> MtuProblem | None:
+    """Describe the containers of this host, or else of others, that keep too large an MTU."""
+    if mtu is None or "Wanted" not in mtu:
+        return None
+    if mtu["Kept"] > mtu["Wanted"]:
+        message = f"containers on this host keep an MTU of {mtu['Kept']}, but the mesh needs {mtu['Wanted']}"
+        is_uniform = mtu["Kept"] <= mtu["Value"]
+        return MtuProblem(message, ADJUST_CONTAINERS if is_uniform else "weave doctor  # it names them")
+    if hosts := ", ".join(mtu["KeptBy"]):
+        message = f"containers on {hosts} keep a larger MTU than the {mtu['Wanted']} that the mesh needs"
+        return MtuProblem(message, f"# on {hosts}: weave doctor")
+    return None

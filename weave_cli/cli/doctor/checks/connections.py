@@ -22,7 +22,6 @@ from weave_cli.router_api.report.advice import (
     advise_on_ports,
     advise_on_slowdown,
     explain_failure,
-    is_at_ipv6_minimum,
 )
 from weave_cli.router_api.report.connections import (
     find_failure,
@@ -33,6 +32,7 @@ from weave_cli.router_api.report.connections import (
     is_self,
 )
 from weave_cli.router_api.report.host_states import Host, HostState, list_hosts
+from weave_cli.router_api.report.mtu import is_at_minimum
 from weave_cli.router_api.report.report_states import KERNEL_OVERLAYS
 from weave_cli.router_api.report.reports import FallbackCode, LocalConnection, Report, Router
 from weave_cli.router_api.report.slow_paths import explain_sleeve
@@ -165,8 +165,8 @@ def _check_established(connection: LocalConnection, router: Router) -> Iterator[
             fix=advise_on_slowdown(slowdown, router),
         )
     path_mtu = attributes.get("path_mtu")
-    if path_mtu is not None and is_at_ipv6_minimum(router):
-        yield note("connections.mtu", f"{peer}: large packets are fragmented, as IPv6 needs an MTU of {mtu}")
+    if path_mtu is not None and is_at_minimum(router.get("Mtu")):
+        yield note("connections.mtu", f"{peer}: the path is too narrow for whole packets of {mtu} bytes")
     elif path_mtu is not None:
         limit = f"has an MTU of {path_mtu}" if isinstance(path_mtu, int) else "drops large packets"
         yield warning(
@@ -210,8 +210,10 @@ def _check_own_mtu(mtu: int, underlay_mtu: int, overhead: int, router: Router) -
     needed = mtu + overhead
     if needed <= underlay_mtu:
         return ok("connections.own-mtu", f"container MTU {mtu}, host network MTU {underlay_mtu}")
-    if is_at_ipv6_minimum(router):
-        return note("connections.own-mtu", f"large packets are fragmented, as IPv6 needs an MTU of {mtu}")
+    if is_at_minimum(router.get("Mtu")):
+        return note(
+            "connections.own-mtu", f"the host's network is too narrow for whole packets of {mtu} bytes"
+        )
     return warning(
         "connections.own-mtu",
         f"an MTU of {mtu} needs packets of {needed} bytes between hosts, but the network device allows"

@@ -30,10 +30,11 @@ from weave_cli.engine.attachments import has_endpoint, list_driver_networks
 from weave_cli.engine.client import Docker
 from weave_cli.engine.facts import RunningContainer
 from weave_cli.engine.networks import inspect_network
-from weave_cli.host.devices.guest_mtu import LargerMtu, find_larger_mtus
+from weave_cli.host.devices.guest_mtu import LargerMtu, find_larger_mtus, has_ipv6_address
 from weave_cli.host.devices.veth import is_link_present
 from weave_cli.host.netlink.netns import read_interfaces
 from weave_cli.net.addresses import Cidr, format_address, parse_cidr
+from weave_cli.net.ipv6 import MIN_IPV6_MTU
 from weave_cli.router_api.report.address_fixes import (
     advise_on_registration,
     advise_on_replacement,
@@ -84,13 +85,16 @@ def check_mtus(containers: Sequence[RunningContainer]) -> Iterator[Finding]:
 
 
 def _explain_mtu(container: str | None, larger: LargerMtu) -> Finding:
-    if container is None and larger.port.startswith(_VETH_PREFIX):
+    if larger.bridge_mtu < MIN_IPV6_MTU and has_ipv6_address(larger):
+        fix = f"WEAVE_MTU={MIN_IPV6_MTU} weave relaunch  # on all hosts; with less, it cannot start again"
+    elif container is None and larger.port.startswith(_VETH_PREFIX):
         fix = f"# in that container: ip link set {quote_word(larger.interface)} mtu {larger.bridge_mtu}"
     elif larger.interface == GUEST_LINK:
         # A restart would remove the interface that `weave attach` added.
         fix = (
             f"nsenter -t $(docker inspect -f '{{{{.State.Pid}}}}' {container}) -n"
             f" ip link set {larger.interface} mtu {larger.bridge_mtu}"
+            f" && ip link set {larger.port} mtu {larger.bridge_mtu}"
         )
     elif larger.port.startswith(_VETH_PREFIX):
         fix = f"docker restart {container}"

@@ -7,11 +7,28 @@ from collections.abc import Container, Iterator
 from weave_cli.attach.smaller_mtus import SmallerMtu
 from weave_cli.base.escaping import quote_argument
 from weave_cli.cli.doctor.findings import Finding, note, ok, warning
-from weave_cli.router_api.report.mtu import MtuReport, PeerMtu
+from weave_cli.net.ipv6 import MIN_IPV6_MTU
+from weave_cli.router_api.report.mtu import (
+    ADJUST_CONTAINERS,
+    MtuReport,
+    PeerMtu,
+    find_larger_containers,
+    is_at_minimum,
+)
 
 
 def check_agreement(mtu: MtuReport, slowed: Container[str]) -> Iterator[Finding]:
     """`slowed`: the names of the peers whose connections have left the kernel for lost large packets."""
+    if larger := find_larger_containers(mtu):
+        if mtu["Kept"] <= mtu["Value"]:  # otherwise the check of containers names each one
+            yield (warning if mtu["Kept"] or slowed else note)(
+                "connections.kept-mtu",
+                larger.message,
+                why="their large packets to hosts with a lower MTU need sleeve, or are refused",
+                fix=larger.fix,
+            )
+        return  # the hosts differ until that is fixed
+    yield from _check_low_mtu(mtu)
     if mtu["LoweredFor"]:
         yield ok(
             "connections.agreed-mtu",
@@ -25,6 +42,27 @@ def check_agreement(mtu: MtuReport, slowed: Container[str]) -> Iterator[Finding]
             f"this host has {ours}, but {peer['NickName']} has {theirs}",
             why="traffic between them needs sleeve, which is several times slower",
             fix=_advise(mtu, peer),
+        )
+
+
+def _check_low_mtu(mtu: MtuReport) -> Iterator[Finding]:
+    value = mtu["Value"]
+    if mtu.get("Kept"):
+        message = f"containers on this host hold the MTU of all hosts at {value} instead of {mtu['Wanted']}"
+        yield note("connections.held-mtu", message, fix=ADJUST_CONTAINERS)
+    elif value < MIN_IPV6_MTU and mtu["LoweredFor"]:
+        yield note(
+            "connections.low-mtu",
+            f"an MTU of {value} is too low for IPv6, and may be for QUIC, also within one host",
+            why="another host has WEAVE_MTU, a release before 0.8.0, or containers that keep this MTU",
+            fix=f"# upgrade all hosts, or run on each: WEAVE_MTU={MIN_IPV6_MTU} weave relaunch",
+        )
+    elif is_at_minimum(mtu) and not mtu["IsExplicit"] and mtu.get("Narrowest", value) < value:
+        yield note(
+            "connections.narrow-path",
+            f"a path to another host has room for {mtu['Narrowest']} bytes of a container's packet",
+            why="TCP adapts, and UDP after losing one datagram; QUIC needs 1228 bytes on that path",
+            fix=f"# with WireGuard, this carries all sizes, but slows TCP: WEAVE_MTU={value} weave relaunch",
         )
 
 

@@ -22,7 +22,7 @@ from weave_cli.router.datapath.mtu.channel import Announcement
 RISE_DELAY_S: Final = 5.0
 #: A host that owns no addresses has left for good after this time. It is usually enough for a restart.
 DEPARTURE_S: Final = 60.0
-#: Other hosts cannot lower the MTU below the size that every IPv4 host accepts.
+#: WEAVE_MTU and earlier releases on other hosts cannot lower the MTU below what every IPv4 host accepts.
 _MIN_MTU: Final = 576
 _NO_LIMIT: Final = 65_535
 
@@ -41,6 +41,12 @@ class Observation:
     uplink: int
     """What the default route allows."""
     has_ipv6: bool
+    current: int
+    """The MTU that new containers have got so far; 0 if there is no bridge yet."""
+    containers: int
+    """The largest MTU of running containers; 0 if there are none."""
+    has_proxy: bool
+    """Whether the MTU of running containers can be changed."""
     hosts: Mapping[PeerName, Announcement | None]
     """The other hosts in the mesh. Go routers and releases before 0.7.0 announce nothing."""
     owners: Collection[PeerName]
@@ -52,11 +58,16 @@ class Observation:
 
 
 class MtuAgreement:
-    """Derives `limit` and `mtu` from observations. Both are valid after the first `update`."""
+    """Derives the MTU from observations. The attributes are valid after the first `update`."""
 
     def __init__(self, explicit: int | None, stored: Mapping[PeerName, HostLimits]) -> None:
         """explicit: WEAVE_MTU. stored: the previous run's `list_limiting`."""
         self.limit = self.mtu = _NO_LIMIT
+        #: The MTU that the hosts would use if this host's containers, and larger ones elsewhere, allowed it.
+        self.wanted = _NO_LIMIT
+        #: The MTU that other hosts should not fall below yet, for the sake of our containers; or 0.
+        self.kept = 0
+        self._path_limit = _NO_LIMIT
         self._explicit = explicit
         self._uplink = _NO_LIMIT
         self._hosts = dict(stored)
@@ -71,19 +82,27 @@ class MtuAgreement:
         return self._higher is not None
 
     def update(self, seen: Observation, now: float) -> None:
-        self._uplink = seen.uplink
+        self._uplink = max(seen.uplink, MIN_IPV6_MTU)
         self._record_hosts(seen)
         self._forget_departed(seen, now)
-        if self._explicit is not None:
-            self.limit = self.mtu = self._explicit
-            return
-        announcements = list(filter(None, seen.hosts.values()))
-        paths = (host.path for host in self._hosts.values())
-        unannounced = (host.own for name, host in self._hosts.items() if seen.hosts.get(name) is None)
-        self._approach(min((seen.uplink, *paths, *unannounced)), now)
-        lowest = min((self.limit, *(announcement.limit for announcement in announcements)))
-        needs_ipv6 = seen.has_ipv6 or any(announcement.has_ipv6 for announcement in announcements)
-        self.mtu = max(lowest, MIN_IPV6_MTU if needs_ipv6 else min(_MIN_MTU, seen.uplink))
+        if self._explicit is None:
+            self._approach(self._find_path_limit(seen), now)
+            self._choose(seen)
+        else:
+            self.limit = self.mtu = self.wanted = self._explicit
+        if self._explicit is None and not seen.has_proxy:
+            # Also without containers: one may start before we hear of a lower limit.
+            self.kept = max(seen.containers, min(self.wanted, self.mtu))
+        else:
+            self.kept = seen.containers if seen.containers > max(seen.current, self.mtu) else 0
+
+    def list_keepers(self, seen: Observation) -> dict[PeerName, int]:
+        """The other hosts whose running containers have more than the wanted MTU, with the largest."""
+        return {
+            name: host.kept
+            for name, host in seen.hosts.items()
+            if host is not None and host.kept > max(self.wanted, host.mtu if host.is_explicit else 0)
+        }
 
     def list_limiting(self) -> dict[PeerName, HostLimits]:
         """The hosts that allow less than our default route."""
@@ -91,11 +110,33 @@ class MtuAgreement:
 
     def find_cause(self) -> PeerName | None:
         """The host for which the MTU is lower than our default route allows."""
-        if self._explicit is not None or self.mtu >= self._uplink:
+        if self._explicit is not None or self.wanted >= self._uplink:
             return None
         limiting = self.list_limiting()
         # Other hosts announce the same limit for their paths to it, so our own path is the better evidence.
         return min(limiting, key=lambda name: (min(limiting[name]), limiting[name].path), default=None)
+
+    def _find_path_limit(self, seen: Observation) -> int:
+        narrowest = min((seen.uplink, *(host.path for host in self._hosts.values())))
+        unannounced = (host.own for name, host in self._hosts.items() if seen.hosts.get(name) is None)
+        # IPv6 and QUIC need this much, so a narrower path must not affect the other paths.
+        return min((max(narrowest, MIN_IPV6_MTU), *unannounced))
+
+    def _choose(self, seen: Observation) -> None:
+        """Follow the lowest limit, unless new containers would then differ from running ones."""
+        announcements = list(filter(None, seen.hosts.values()))
+        needs_ipv6 = seen.has_ipv6 or any(host.has_ipv6 for host in announcements)
+        minimum = MIN_IPV6_MTU if needs_ipv6 else _MIN_MTU
+        self.limit = self._path_limit
+        self.wanted = max(min((self.limit, *(host.limit for host in announcements))), minimum)
+        fixed = 0 if seen.has_proxy else seen.containers
+        # Smaller containers do not delay a rise: their Docker network may ask for their MTU.
+        if fixed and fixed == seen.current:
+            self.limit = min(self.limit, fixed)
+        # Falling before another host can would move our traffic with it to sleeve.
+        shared = (min(kept, seen.current) for kept in self.list_keepers(seen).values())
+        held = (mtu for mtu in (fixed, *shared) if mtu <= self._uplink)
+        self.mtu = max(min(self.wanted, self.limit), minimum, *held)
 
     def _record_hosts(self, seen: Observation) -> None:
         for name, announcement in seen.hosts.items():
@@ -112,11 +153,11 @@ class MtuAgreement:
 
     def _approach(self, limit: int, now: float) -> None:
         """Lower the limit at once, or raise it after a delay."""
-        if limit > self.limit and limit != self._higher:
+        if limit > self._path_limit and limit != self._higher:
             self._higher = limit
             self._higher_since = now
-        elif limit <= self.limit or now - self._higher_since >= RISE_DELAY_S:
-            self.limit = limit
+        elif limit <= self._path_limit or now - self._higher_since >= RISE_DELAY_S:
+            self._path_limit = limit
             self._higher = None
 
 

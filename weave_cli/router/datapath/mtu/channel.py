@@ -26,8 +26,8 @@ class Announcement(NamedTuple):
     """What a router tells all others.
 
     limit: the largest MTU that it can agree to. mtu: the one that it uses. is_explicit: that is WEAVE_MTU.
-    has_ipv6: its containers get IPv6 addresses. kept: the MTU that its running containers keep for lack
-    of a proxy; 0 with a proxy.
+    has_ipv6: its containers get IPv6 addresses. kept: the MTU that its running containers may keep,
+    usually for lack of a proxy; otherwise 0.
     """
 
     limit: int

@@ -12,6 +12,7 @@ from weave_cli.base.errors import HostError
 from weave_cli.base.escaping import escape_line
 from weave_cli.base.names import PeerName, format_peer_name
 from weave_cli.daemon.tasks import time_to_tick, wait_for_event
+from weave_cli.host.devices.bridge import read_bridge, read_network_mtu
 from weave_cli.host.devices.bridge_ports import find_container_mtu
 from weave_cli.host.netlink.route_mtu import read_route_mtu
 from weave_cli.host.netlink.routes import read_underlay_mtu
@@ -60,12 +61,14 @@ class MtuService:
         self._route_mtus: dict[int, int | None] = {}
         self._routes_read_at = float("-inf")
         self._seen: Observation | None = None
-        #: The largest MTU of running containers, or more; None if it must be read.
-        self._container_mtu: int | None = None
+        #: The largest MTU of running containers at the last reading; 0 if there were none.
+        self._container_mtu = 0
 
     async def choose_initial(self) -> int:
         """Return the MTU to start with. Raises HostError."""
-        self._decide(await asyncio.to_thread(read_underlay_mtu))
+        self._container_mtu = await asyncio.to_thread(find_container_mtu, 0)
+        current = read_network_mtu(bridge.mtu) if (bridge := read_bridge()) else 0
+        self._decide(await asyncio.to_thread(read_underlay_mtu), current)
         return self._agreement.mtu
 
     def update_soon(self) -> None:
@@ -81,7 +84,7 @@ class MtuService:
             except (HostError, OSError) as error:  # the data path's repair loops try again
                 log.error("cannot change the MTU: %s", error)
             await asyncio.sleep(_PAUSE_PER_HOST_S * self._context.node.count_peers())
-            is_unsettled = has_changed or self._agreement.is_rising
+            is_unsettled = has_changed or self._agreement.is_rising or self._find_kept() > 0
             delay_s = _SOON_S if is_unsettled else time_to_tick(_INTERVAL_S)
             has_changed = await wait_for_event(self._changed, delay_s)
 
@@ -100,7 +103,10 @@ class MtuService:
             Uplink=seen.uplink,
             HasIpv6=seen.has_ipv6 or any(host.has_ipv6 for host in announced.values()),
             LoweredFor="" if cause is None else self._label(cause),
-            KeptBy=sorted(self._label(name) for name, host in announced.items() if host.kept > mtu),
+            Wanted=self._agreement.wanted,
+            Narrowest=min((seen.uplink, *seen.paths.values())),
+            Kept=self._find_kept(),
+            KeptBy=sorted(map(self._label, self._agreement.list_keepers(seen))),
             Mismatches=[
                 PeerMtu(
                     Name=format_peer_name(name),
@@ -113,8 +119,16 @@ class MtuService:
             ],
         )
 
+    def _find_kept(self) -> int:
+        """The MTU that this host's running containers keep instead of the wanted one; otherwise 0."""
+        agreement = self._agreement
+        return 0 if agreement.kept == agreement.wanted else agreement.kept
+
     async def _update(self) -> None:
-        seen = self._decide(self._datapath.upkeep.network.underlay_mtu)
+        # Listing many containers is slow, and the proxy keeps them right once it has lowered them.
+        if not self.has_proxy() or self._container_mtu > self._datapath.mtu:
+            self._container_mtu = await asyncio.to_thread(find_container_mtu, 0)
+        seen = self._decide(self._datapath.upkeep.network.underlay_mtu, self._datapath.mtu)
         self._save(seen)
         before = self._datapath.mtu
         mtu = self._agreement.mtu
@@ -123,13 +137,10 @@ class MtuService:
             cause = self._agreement.find_cause()
             reason = "" if cause is None else f", for host {self._label(cause)}"
             log.info("changing the MTU from %d to %d%s", before, mtu, reason)
-            self._container_mtu = max(before, self._container_mtu or 0)
+            self._container_mtu = max(before, self._container_mtu)
             await self._datapath.set_mtu(mtu)
-        if self._container_mtu != mtu:
-            self._container_mtu = await asyncio.to_thread(find_container_mtu, mtu)
-            self._announce(seen)
 
-    def _decide(self, underlay_mtu: int) -> Observation:
+    def _decide(self, underlay_mtu: int, current: int) -> Observation:
         node = self._context.node
         upkeep = self._datapath.upkeep
         # While the default route is gone, the underlay's MTU is that of the narrowest device, even if unused.
@@ -138,6 +149,9 @@ class MtuService:
         self._seen = Observation(
             uplink=self._uplink - (IPV6_OVERHEAD if is_guessing_ipv6 else 0),
             has_ipv6=upkeep.has_ipv6_networks(),
+            current=current,
+            containers=self._container_mtu,
+            has_proxy=self.has_proxy(),
             hosts={
                 name: self.channel.find(uid)
                 for name, uid in node.map_uids().items()
@@ -178,7 +192,7 @@ class MtuService:
             mtu=self._agreement.mtu,
             is_explicit=self._context.options.mtu is not None,
             has_ipv6=seen.has_ipv6,
-            kept=0 if self.has_proxy() else max(self._datapath.mtu, self._container_mtu or 0),
+            kept=self._agreement.kept,
         )
         if self.channel.announce(announcement):
             self._context.pump.run()

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from weave_cli.net.ipv6 import MIN_IPV6_MTU
 from weave_cli.router.datapath.overlay.interface import VXLAN, WIREGUARD, Neighbour
 from weave_cli.router_api.report.reports import FallbackCode
 
@@ -88,7 +89,9 @@ def describe_path_mtu(neighbour: Neighbour, mtu: int, path_mtu: int | None, *, i
     """The log line for a change of the path MTU. `path_mtu` is None if the kernel does not know it."""
     if not is_lower:
         return f"the path to {neighbour.label} carries our MTU {mtu}"
-    if path_mtu is not None:
+    if mtu == MIN_IPV6_MTU:
+        advice = "TCP adapts, and other large packets are fragmented or refused"
+    elif path_mtu is not None:
         advice = f"if the hosts do not lower it by themselves, set WEAVE_MTU={path_mtu} on all of them"
     else:
         advice = "set WEAVE_MTU lower on all hosts, or large packets may be lost"

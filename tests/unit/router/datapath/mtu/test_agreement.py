@@ -26,6 +26,9 @@ class Host:
     uplink: int
     explicit: int | None = None
     has_ipv6: bool = False
+    has_proxy: bool = True
+    containers: int = 0
+    current: int = 0
     paths: dict = field(default_factory=dict)
     heard: dict = field(default_factory=dict)
 
@@ -44,6 +47,7 @@ class Mesh:
         self.hosts = hosts
         self.owners = set()
         self.unannounced = set()
+        self.earlier = {}
         self.now = 0.0
 
     def run(self, seconds=3):
@@ -56,15 +60,25 @@ class Mesh:
                 observation = Observation(
                     uplink=host.uplink,
                     has_ipv6=host.has_ipv6,
-                    hosts=others | dict.fromkeys(self.unannounced),
+                    current=host.current,
+                    containers=host.containers,
+                    has_proxy=host.has_proxy,
+                    hosts=others | self.earlier | dict.fromkeys(self.unannounced),
                     owners=self.owners,
                     paths=host.paths,
                     heard=host.heard,
                 )
                 host.agreement.update(observation, self.now)
                 host.announcement = Announcement(
-                    limit=host.agreement.limit, mtu=host.agreement.mtu, has_ipv6=host.has_ipv6
+                    limit=host.agreement.limit,
+                    mtu=host.agreement.mtu,
+                    has_ipv6=host.has_ipv6,
+                    is_explicit=host.explicit is not None,
+                    kept=host.agreement.kept,
                 )
+                host.current = host.agreement.mtu
+                if host.has_proxy and host.containers:
+                    host.containers = host.current
             seen |= set(self.mtus) if second else set()
         return seen
 
@@ -77,19 +91,19 @@ def test_the_lowest_uplink_or_path_counts_for_all():
     mesh = Mesh({A: Host(8951), B: Host(1450), C: Host(8951)})
     assert mesh.run() == {1450}
     assert [host.agreement.find_cause() for host in mesh.hosts.values()] == [B, None, B]
-    mesh.hosts[B].paths[C] = 1230
-    assert mesh.run() == {1230}
+    mesh.hosts[B].paths[C] = 1330
+    assert mesh.run() == {1330}
 
 
 @pytest.mark.parametrize("is_owner", [False, True])
 def test_the_mtu_rises_once_a_visitor_has_left_for_good(is_owner):
-    mesh = Mesh({A: Host(8951, paths={C: 1230}), B: Host(8951), C: Host(1450)})
+    mesh = Mesh({A: Host(8951, paths={C: 1330}), B: Host(8951), C: Host(1450)})
     mesh.owners = {C} if is_owner else set()
     mesh.run()
     del mesh.hosts[C]
-    assert mesh.run(DEPARTURE_S) == {1230}
+    assert mesh.run(DEPARTURE_S) == {1330}
     if is_owner:
-        assert mesh.run(3600) == {1230}
+        assert mesh.run(3600) == {1330}
         mesh.owners = set()
     mesh.run(RISE_DELAY_S + 3)
     assert mesh.mtus == [8951, 8951]
@@ -145,8 +159,63 @@ def test_the_heartbeats_of_an_earlier_release_count_for_all():
     assert mesh.run() == {1400}
 
 
+def test_no_path_or_uplink_lowers_the_mtu_below_1280():
+    mesh = Mesh({A: Host(1390, paths={B: 1170}), B: Host(1390), C: Host(900)})
+    assert mesh.run() == {1280}
+    assert {host.announcement.limit for host in mesh.hosts.values()} == {1280, 1390}
+    mesh.hosts[D] = Host(1390, explicit=1170)
+    assert mesh.run() == {1170}
+
+
+def test_release_0_7_is_followed_until_its_upgrade():
+    mesh = Mesh({A: Host(1390, paths={B: 1170})})
+    mesh.earlier = {B: Announcement(limit=1170, mtu=1170)}
+    assert mesh.run() == {1170}
+    mesh.earlier = {}
+    assert mesh.run() == {1170}
+    mesh.hosts[B] = Host(1390, paths={A: 1170})
+    mesh.run(RISE_DELAY_S + 3)
+    assert mesh.mtus == [1280, 1280]
+
+
+@pytest.mark.parametrize("remedy", [{"has_proxy": True}, {"containers": 0}])
+def test_the_mtu_does_not_fall_under_containers_that_cannot_follow(remedy):
+    mesh = Mesh({A: Host(1450, has_proxy=False), B: Host(1450, containers=1450)})
+    mesh.run()
+    mesh.hosts[A].containers = 1450
+    mesh.hosts[C] = Host(1300)
+    mesh.run(60)
+    assert mesh.mtus == [1450, 1450, 1300]
+    mesh.hosts[A].restart()
+    mesh.run()
+    assert mesh.mtus == [1450, 1450, 1300]
+    vars(mesh.hosts[A]).update(remedy)
+    assert mesh.run() == {1300}
+
+
+def test_hosts_without_proxies_and_containers_do_not_wait_for_each_other():
+    mesh = Mesh({A: Host(1450, has_proxy=False), B: Host(1450, has_proxy=False)})
+    mesh.run()
+    mesh.hosts[C] = Host(1300)
+    mesh.run()
+    assert mesh.mtus == [1300, 1300, 1300]
+
+
+def test_the_mtu_does_not_rise_above_containers_that_cannot_follow():
+    mesh = Mesh({A: Host(1450, has_proxy=False, containers=1300, current=1300), B: Host(1450)})
+    assert mesh.run(60) == {1300}
+    mesh.hosts[A].has_proxy = True
+    assert mesh.run() == {1450}
+
+
+def test_containers_whose_network_asks_for_less_do_not_lower_the_mtu():
+    mesh = Mesh({A: Host(1450, has_proxy=False, containers=1000, current=1450), B: Host(1450)})
+    assert mesh.run(60) == {1450}
+
+
 def test_other_hosts_lower_the_mtu_only_to_a_minimum():
-    mesh = Mesh({A: Host(1450, paths={B: 18}), B: Host(1450)})
+    mesh = Mesh({A: Host(1450), B: Host(1450)})
+    mesh.earlier = {C: Announcement(limit=18, mtu=576)}
     assert mesh.run() == {576}
     mesh.hosts[B].has_ipv6 = True
     assert mesh.run() == {1280}
