@@ -37,7 +37,7 @@ from weave_cli.router.datapath.overlay.interface import (
 )
 from weave_cli.router.datapath.overlay.switch import BestChanged, NoneWorks, OverlaySwitch, SwitchEvent
 from weave_cli.router.datapath.settings import DataPathSettings
-from weave_cli.router.datapath.sleeve.connection import SleeveConnection
+from weave_cli.router.datapath.sleeve.connection import SILENCE_TIMEOUT_S, SLOW_INTERVAL_S, SleeveConnection
 from weave_cli.router.datapath.sleeve.paths import BroadcastRoutes, SleevePaths
 from weave_cli.router.datapath.vxlan.fdb import VxlanFdb
 from weave_cli.router.datapath.vxlan.paths import PeerMtuChanged, VxlanPaths
@@ -50,6 +50,7 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
+_MAX_CUT_OFF: Final = 1024
 _SWITCHED_OFF: Final = Obstacle("switched off on this host, by WEAVE_NO_FASTDP")
 
 
@@ -92,6 +93,8 @@ class OverlayConnections:
         self._mtu = mtu
         self._tasks = tasks
         self._connections: dict[int, Connection] = {}
+        #: Since when no overlay has worked, for neighbours whose last connection ended for that reason.
+        self._cut_off_at: dict[PeerName, float] = {}
         self._next_hops: frozenset[PeerName] = frozenset()
         self._keys = TunnelKeys(settings, self.kernel, self._on_event)
 
@@ -179,6 +182,8 @@ class OverlayConnections:
             obstacles[kernel_overlay], connection.fallback_code = obstacle
         tried = tuple(name for name in common if name in (kernel_overlay, SLEEVE) and name not in obstacles)
         connection.switch = OverlaySwitch(tried, obstacles)
+        # Otherwise each attempt would look like a new host that is about to work.
+        connection.changed_at = self._cut_off_at.get(features.name, connection.changed_at)
         self._connections[conn_id] = connection
         self.on_mtu_evidence()
         if tried:
@@ -207,8 +212,9 @@ class OverlayConnections:
 
     def end_connection(self, conn_id: int) -> None:
         """End a connection, if it is known. A working VXLAN path stays in use for a while."""
-        if self._connections.pop(conn_id, None) is None:
+        if (connection := self._connections.pop(conn_id, None)) is None:
             return
+        self._record_cut_off(conn_id, connection)
         lingers = self.vxlan.is_working(conn_id)
         self.vxlan.release(conn_id)
         self.sleeve.release(conn_id)
@@ -244,13 +250,12 @@ class OverlayConnections:
     def attributes(self, conn_id: int) -> dict[str, str | int | bool]:
         """For status pages: the overlay that carries frames, its MTU, and why no better one does.
 
-        If no overlay works yet, it says what sleeve is waiting for, because sleeve takes a minute to time
-        out.
+        If no overlay works, it says what sleeve is waiting for, because sleeve takes a minute to time out.
         """
         connection = self._connections.get(conn_id)
         if connection is None:
             return {}
-        best = connection.switch.best
+        best = self._find_working(conn_id, connection)
         attributes = {} if best is None else self._paths(best).attributes(conn_id)
         if best is None and (waiting_for := self.sleeve.waits_for(conn_id)):
             attributes[SLEEVE] = waiting_for
@@ -278,6 +283,21 @@ class OverlayConnections:
             for conn_id, connection in self._connections.items()
         ]
         return {VXLAN: {"Port": self._settings.vxlan_port, "Carriage": vxlan_mode}, SLEEVE: None}
+
+    def _record_cut_off(self, conn_id: int, connection: Connection) -> None:
+        """Remember a connection that ends without a working overlay, unless it had no time to find one."""
+        now = read_steady()
+        has_tried = connection.is_established or now - connection.changed_at >= SLOW_INTERVAL_S
+        if has_tried and self._find_working(conn_id, connection) is None:
+            since = max(connection.changed_at, now - SILENCE_TIMEOUT_S)
+            self._cut_off_at.setdefault(connection.neighbour.name, since)
+        if len(self._cut_off_at) > _MAX_CUT_OFF:
+            del self._cut_off_at[next(iter(self._cut_off_at))]
+
+    def _find_working(self, conn_id: int, connection: Connection) -> str | None:
+        """The overlay in use, unless that is a silent sleeve."""
+        best = connection.switch.best
+        return None if best == SLEEVE and self.sleeve.waits_for(conn_id) else best
 
     def _choose_relays(self) -> None:
         """Choose the next hops that relay frames.
@@ -362,6 +382,7 @@ class OverlayConnections:
                 self._apply_switch_event(conn_id, connection, switch.found_black_hole(overlay, reason))
             case Held(reason=reason):
                 connection.set_fallback_code(FallbackCode.NO_HEARTBEATS)
+                self.sleeve.drive(conn_id, SleeveConnection.check)
                 self.kernel.hold(conn_id)
                 self._apply_switch_event(conn_id, connection, switch.held(overlay, reason))
             case Failed(reason=reason):
@@ -404,6 +425,7 @@ class OverlayConnections:
             log.info("%s: overlay changed from %s to %s%s", connection.label, before, now, why)
         else:
             connection.is_established = True
+            self._cut_off_at.pop(connection.neighbour.name, None)
             self._on_established(conn_id)
 
     def _on_best_changed(self, conn_id: int, connection: Connection, event: BestChanged) -> None:

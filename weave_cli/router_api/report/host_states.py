@@ -69,7 +69,7 @@ GONE_AFTER_S: Final = 24 * 3600
 #: For this long, a host without a router counts as restarting (`weave stop` and `weave launch`, or a reboot).
 _RESTART_S: Final = 180
 #: Grace period for a new connection.
-_CONNECT_S: Final = 10
+CONNECT_S: Final = 10
 _MAX_DUPLICATES: Final = 10
 _MAX_NOTES: Final = 4
 
@@ -356,7 +356,7 @@ def _assess(evidence: _Evidence, router: Router) -> Host:
     attempt = evidence.connection or evidence.target
     seconds = attempt.get("Seconds") if attempt else None
     host = replace(host, path=f"via {evidence.relay}" if evidence.relay else "", seconds=seconds)
-    if seconds is not None and seconds < _CONNECT_S:
+    if seconds is not None and seconds < CONNECT_S:
         return replace(host, state=HostState.CONNECTING)
     if (
         not attempt
@@ -385,7 +385,9 @@ def _assess_connected(host: Host, connection: LocalConnection, router: Router) -
     port = router["Port"]
     host = replace(host, seconds=connection.get("Seconds"))
     if "name" not in attributes:
-        if (host.seconds or 0) < _CONNECT_S:
+        if connection["State"] == "established":
+            host = replace(host, seconds=None)  # the connection's age says nothing about its silence
+        elif (host.seconds or 0) < CONNECT_S:
             return replace(host, state=HostState.CONNECTING)
         reason = f"UDP {port} and {port + 1} are blocked"
         return replace(host, state=HostState.NOT_RESPONDING, reason=reason, fix=advise_on_ports(port))
@@ -437,7 +439,7 @@ def _assess_absent(host: Host, evidence: _Evidence, router: Router) -> Host:
         fix = "# wait, or run 'weave launch --resume' there"
     elif host.owned:
         reason = reason or ("not connected" if evidence.absent_s is None else "it does not try to connect")
-    elif not failure.message and (seconds or 0) < _CONNECT_S:
+    elif not failure.message and (seconds or 0) < CONNECT_S:
         return replace(host, state=HostState.CONNECTING, seconds=seconds)
     if (seconds or 0) >= GONE_AFTER_S:
         state = HostState.GONE

@@ -31,7 +31,7 @@ from weave_cli.router_api.report.connections import (
     find_slowdown,
     is_self,
 )
-from weave_cli.router_api.report.host_states import Host, HostState, list_hosts
+from weave_cli.router_api.report.host_states import CONNECT_S, Host, HostState, list_hosts
 from weave_cli.router_api.report.mtu import is_at_minimum
 from weave_cli.router_api.report.report_states import KERNEL_OVERLAYS
 from weave_cli.router_api.report.reports import FallbackCode, LocalConnection, Report, Router
@@ -75,7 +75,7 @@ def check_connections(router: Router, *, mtu: int | None, underlay_mtu: int) -> 
             yield ok("connections.state", f"{connection['Address']} is this host")
         elif connection.get("HasLeft"):
             yield _explain_departure(connection["Address"], router)
-        elif connection["State"] == "established":
+        elif connection["State"] == "established" or _is_cut_off(connection, router):
             yield from _check_established(connection, router)
         elif connection["State"] == "pending":
             label = _find_nickname(connection) or connection["Address"]
@@ -121,6 +121,14 @@ def _check_old_password(router: Router) -> Iterator[Finding]:
 def _find_nickname(connection: LocalConnection) -> str:
     peer = find_peer(connection)
     return peer["NickName"] if peer else ""
+
+
+def _is_cut_off(connection: LocalConnection, router: Router) -> bool:
+    """Whether a pending connection should have an overlay by now, and no other host relays instead."""
+    peer = find_peer(connection)
+    if connection["State"] != "pending" or peer is None or connection.get("Seconds", 0) < CONNECT_S:
+        return False
+    return not any(route["Dest"] == peer["Name"] != route["Via"] for route in router["UnicastRoutes"])
 
 
 def _is_slowed_by_mismatch(connection: LocalConnection, router: Router) -> bool:

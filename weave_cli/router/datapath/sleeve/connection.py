@@ -39,6 +39,7 @@ from weave_cli.router.datapath.forwarder.sleeve_packets import (
 )
 from weave_cli.router.datapath.overlay.heartbeat_pace import Latency
 from weave_cli.router.datapath.overlay.interface import SLEEVE, ControlReady, Established, Failed, Neighbour
+from weave_cli.router.datapath.sleeve.echo_check import EchoCheck
 from weave_cli.router.datapath.sleeve.path_mtu import PathMtuSearch
 
 log = logging.getLogger(__name__)
@@ -58,6 +59,9 @@ FAST_INTERVAL_S: Final = 0.5
 SLOW_INTERVAL_S: Final = 10.0
 SILENCE_TIMEOUT_S: Final = 60.0
 FRAGMENTATION_TEST_INTERVAL_S: Final = 300.0
+#: Heartbeat intervals until the next one is overdue. Without echoes to confirm it, two may be lost.
+_OVERDUE_INTERVALS: Final = 1.1
+_OVERDUE_INTERVALS_WITHOUT_ECHO: Final = 3.1
 
 
 def sleeve_features() -> Mapping[str, str]:
@@ -132,6 +136,12 @@ class SleeveConnection:
         )
         self._has_echo = has_echo
         self._echoed_at = float("-inf")
+        self._check = EchoCheck()
+        #: When the neighbour's next heartbeat is overdue; None at first, and after that time.
+        self._overdue_at: float | None = None
+        #: The size of the short fragmentation test that awaits its acknowledgement.
+        self._retest_mtu: int | None = None
+        self._has_passed_full_test = False
         self._slowdown = 1.0
         self._sent_at = 0.0
         self._has_started = False
@@ -157,6 +167,8 @@ class SleeveConnection:
         if self._has_heard:
             deadline = now + SILENCE_TIMEOUT_S * factor
             self._deadline = deadline if factor > before else min(self._deadline, deadline)
+        if self._overdue_at is not None:
+            self._expect_heartbeat(now)
         if factor < before and self.is_working:
             self._send_heartbeat(now)
 
@@ -184,6 +196,22 @@ class SleeveConnection:
         """Seconds since the last echo reply; None if none can be expected."""
         return now - self._echoed_at if self._has_echo and self.is_working else None
 
+    def check(self, now: float) -> None:
+        """Find out whether the path is silent."""
+        if self._has_echo and self.is_working:
+            self._check.start(now)
+
+    def _expect_heartbeat(self, now: float) -> None:
+        intervals = _OVERDUE_INTERVALS if self._has_echo else _OVERDUE_INTERVALS_WITHOUT_ECHO
+        self._overdue_at = now + intervals * SLOW_INTERVAL_S * self._slowdown
+
+    def _watch_silence(self, now: float) -> None:
+        if self._overdue_at is not None and now >= self._overdue_at:
+            self._overdue_at = None
+            self.check(now)
+        if self._check.take_request(now, self._latency.stretch(FAST_INTERVAL_S * self._slowdown)):
+            self.request_echo(now)
+
     def _send_echo(self, kind: bytes) -> None:
         if self.link.address is not None:
             self._events.append(SpecialReady(encode_heartbeat(self.neighbour.uid) + kind, True))
@@ -192,8 +220,12 @@ class SleeveConnection:
         kind = frame.removeprefix(encode_heartbeat(self.neighbour.uid))
         if kind == _ECHO_REQUEST:
             self._send_echo(_ECHO_REPLY)
+            if now - self._echoed_at > SLOW_INTERVAL_S:  # the neighbour may ask because it does not hear us
+                self.check(now)
         elif kind == _ECHO_REPLY:
             self._echoed_at = now
+            self._check.on_reply()
+            self._expect_heartbeat(now)
 
     def receive_control(self, sub_tag: int, body: bytes, now: float) -> None:
         """Handle a control message from the neighbour; unknown ones are ignored."""
@@ -202,14 +234,25 @@ class SleeveConnection:
         if sub_tag == SUB_TAG_ESTABLISHED:
             self._establish(now)
         elif sub_tag == SUB_TAG_FRAGMENTS_PASS:
+            self._has_passed_full_test = True
             self._set_link(self.link._replace(fragments_pass=True))
         elif sub_tag == SUB_TAG_MTU_VERIFIED and len(body) >= 2:
-            self._search.on_verified(int.from_bytes(body[:2], "big"), now)
-            self._apply_search()
+            self._on_verified(int.from_bytes(body[:2], "big"), now)
         else:
             log.info(
                 "ignored sleeve control %d of %d bytes from %s", sub_tag, len(body), self.neighbour.label
             )
+
+    def _on_verified(self, mtu: int, now: float) -> None:
+        if mtu == self._retest_mtu:
+            self._retest_mtu = None
+            if self._has_passed_full_test:
+                self._set_link(self.link._replace(fragments_pass=True))
+            else:
+                self._test_fragmentation(now)
+        else:
+            self._search.on_verified(mtu, now)
+            self._apply_search()
 
     def on_path_mtu(self, path_mtu: int, now: float) -> None:
         """Handle the path MTU that the kernel reported when it rejected a DF packet."""
@@ -242,7 +285,14 @@ class SleeveConnection:
         """When to call on_wake; None before the start and after a failure."""
         if not self._has_started or self._has_failed:
             return None
-        wakes = (self._deadline, self._next_heartbeat, self._next_fragmentation_test, self._search.next_wake)
+        wakes = (
+            self._deadline,
+            self._next_heartbeat,
+            self._next_fragmentation_test,
+            self._search.next_wake,
+            self._overdue_at,
+            self._check.next_wake,
+        )
         return min(wake for wake in wakes if wake is not None)
 
     def on_wake(self, now: float) -> None:
@@ -255,7 +305,8 @@ class SleeveConnection:
         if self._next_heartbeat is not None and now >= self._next_heartbeat:
             self._send_heartbeat(now)
         if self._next_fragmentation_test is not None and now >= self._next_fragmentation_test:
-            self._test_fragmentation(now)
+            self._test_fragmentation(now, is_routine=True)
+        self._watch_silence(now)
         self._search.on_wake(now)
         self._apply_search()
 
@@ -265,7 +316,9 @@ class SleeveConnection:
 
     @property
     def waits_for(self) -> str:
-        """What the path is waiting for, for status output; empty once it is established or has failed."""
+        """What the path is waiting for, for status output; empty while it works, or once it has failed."""
+        if self.is_silent:
+            return f"waiting for {self._awaited()}"
         if self._is_established or self._has_failed:
             return ""
         if self._has_heard:
@@ -275,6 +328,12 @@ class SleeveConnection:
     @property
     def is_working(self) -> bool:
         return self._is_established and not self._has_failed
+
+    @property
+    def is_silent(self) -> bool:
+        """Whether a path that has not timed out yet carries nothing."""
+        is_overdue = self._overdue_at is None
+        return self.is_working and (self._check.has_failed if self._has_echo else is_overdue)
 
     @property
     def _interval_s(self) -> float:
@@ -310,6 +369,7 @@ class SleeveConnection:
             self._has_heard = True
             self._events.append(ControlReady(SUB_TAG_ESTABLISHED, b""))
         self._deadline = now + SILENCE_TIMEOUT_S * self._slowdown
+        self._expect_heartbeat(now)
         if self._slowdown > 1 and now - self._sent_at > SLOW_INTERVAL_S:
             # A NAT may expire the flow between infrequent heartbeats, but lets a reply through.
             self._send_heartbeat(now)
@@ -322,15 +382,27 @@ class SleeveConnection:
         if self._is_established:
             return
         self._is_established = True
+        if self._overdue_at is None:  # the other direction may never work
+            self._expect_heartbeat(now)
         self._search.round_trip_s = self._latency.seconds
         self._next_heartbeat = now + self._interval_s
         self._events.append(Established())
         self.measure(now)
 
-    def _test_fragmentation(self, now: float) -> None:
+    def _test_fragmentation(self, now: float, *, is_routine: bool = False) -> None:
+        """Repeated in full, this would be half of an idle path's traffic, so a few fragments stand in for it.
+
+        They are acknowledged like a test of the MTU. Go routers, which have no echo, get the full test.
+        """
+        length = 2 * self.link.mtu + ETHERNET_HEADER_LEN
+        if is_routine and self._has_echo and length < FRAGMENTATION_TEST_LEN:
+            self._retest_mtu = length - ETHERNET_HEADER_LEN
+        else:
+            length = FRAGMENTATION_TEST_LEN
+            self._has_passed_full_test = False
         self._next_fragmentation_test = now + FRAGMENTATION_TEST_INTERVAL_S * self._slowdown
         self._set_link(self.link._replace(fragments_pass=False))
-        self._events.append(SpecialReady(zero_frame(FRAGMENTATION_TEST_LEN), False))
+        self._events.append(SpecialReady(zero_frame(length), False))
 
     def _apply_search(self) -> None:
         search = self._search

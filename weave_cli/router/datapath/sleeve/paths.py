@@ -171,7 +171,7 @@ class SleevePaths(Paths[SleeveConnection]):
             self._update_tap_entries(path.settings.name)
 
     def waits_for(self, conn_id: int) -> str:
-        """What the path is waiting for before it first works; empty if nothing."""
+        """What the path is waiting for; empty if it works."""
         return self.overlays[conn_id].waits_for if conn_id in self.overlays else ""
 
     def set_vxlan_mode(self, conn_id: int, vxlan_mode: VxlanMode) -> None:
