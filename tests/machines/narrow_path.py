@@ -21,7 +21,7 @@ _TESTS: Final = Path(__file__).parents[1]
 _FILES: Final = ("*.py", "bench/*.py", "interop/*.py", "kernel/namespaces.py", "machines/wireguard/hosts.py")
 #: 0.7.0 lowered the MTU of all containers to that of the path.
 _RELEASE: Final = "516f65ce"
-_COMMAND: Final = "python -m tests.bench.bench_narrow_path /opt/release --encrypted-only --megabytes=3"
+_COMMAND: Final = "python -m tests.bench.bench_narrow_path /opt/release --encrypted-only --megabytes=1"
 
 
 def main() -> int:

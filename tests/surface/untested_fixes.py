@@ -28,4 +28,5 @@ UNTESTED = {
     "connections.state: advice.fix": _PASSES_ON,
     "status: fix=fix, seconds=seconds": _PASSES_ON,
     "status: nat.fix": _PASSES_ON,
+    "status: kept.fix": _PASSES_ON,
 }

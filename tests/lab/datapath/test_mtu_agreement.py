@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from contextlib import contextmanager
 from itertools import product
 from pathlib import Path
 
@@ -12,32 +11,14 @@ import pytest
 from tests.advice import covers
 from tests.lab.checks import until, wait_for_ping
 from tests.lab.datapath.traffic import Endpoint, check_sizes, check_sizes_from_host, find_endpoint
+from tests.lab.datapath.vpn import learn_path, narrow_tunnel
 from tests.lab.doctor.test_fixes import find_fix
 from tests.lab.operations import at_once, connections, list_problems, networks, report, start, write_password
 from tests.lab.other_builds import OTHER, install_release
 from tests.lab.queries import enter
 
-#: Like Tailscale: a device of 1280 bytes, which only a rule and a table of its own lead to.
-_TUNNEL = """set -e
-ip link add vpn0 mtu 1280 type vxlan id 52 dstport 41641 local {own.ip} remote {other.ip}
-ip address add 100.64.0.{own.number}/32 dev vpn0
-ip link set vpn0 up
-ip route add 100.64.0.{other.number} dev vpn0 table 52
-ip rule add pref 5270 lookup 52
-"""
 _LIMIT_S = 120
 _GUIDE = Path(__file__).parents[3] / "docs/guides/vpn.md"
-
-
-@contextmanager
-def _tunnel(one, two):
-    try:
-        for own, other in ((one, two), (two, one)):
-            own.run(_TUNNEL.format(own=own, other=other))
-        yield
-    finally:
-        for host in (one, two):
-            host.sh("ip rule del pref 5270; ip link del vpn0")
 
 
 def _launch(host, options="", variables=""):
@@ -80,13 +61,6 @@ def _show_status(host):
         return terminal.wait_for("finished 0", within_s=60)
 
 
-def _learn_path(one, two):
-    """Path MTU discovery costs a packet in each direction."""
-    for source, target in ((one, two), (two, one)):
-        command = f"sh -c 'ping -qc1 -W1 -M do -s 1252 {target.address}; ip route get {target.address}'"
-        until(lambda: " mtu " in source.run(command), 60, "the container knows the path's MTU")  # noqa: B023
-
-
 def _list_cases():
     in_ci = {(9001, 1500, False, False), (1500, 9001, True, False)}
     for (*uplinks, has_tunnel), step, has_password in product(
@@ -106,7 +80,7 @@ def test_two_hosts_exchange_datagrams_of_every_size(
     lab.set_mtu(second, second_mtu)
     options = [write_password(host, "corr3ct-h0rse") if has_password else "" for host in two_hosts]
     agreed = 1280 if has_tunnel else min(first_mtu, second_mtu) - (110 if has_password else 50)
-    with _tunnel(first, second):
+    with narrow_tunnel(first, second):
         _launch(first, options[0])
         first.run("weave network create shop")
         early = _start(first, "early")
@@ -116,7 +90,7 @@ def test_two_hosts_exchange_datagrams_of_every_size(
         _wait_for_container(first, "early", agreed)
         _wait_for_container(second, "late", agreed)
         if has_tunnel:
-            _learn_path(early, late)
+            learn_path(early, late)
         check_sizes(early, late)
         for host in two_hosts:
             assert host.run("sort -u /sys/class/net/weave{,br-*}/mtu") == str(agreed)
@@ -196,7 +170,7 @@ def test_an_explicit_mtu_wins_and_a_mismatch_is_named(lab, two_hosts):
 @pytest.mark.night
 def test_ipv6_networks_keep_their_minimum_in_a_tunnel(two_hosts):
     first, second = two_hosts
-    with _tunnel(first, second):
+    with narrow_tunnel(first, second):
         _launch(first)
         _launch(second, "100.64.0.1")
         _wait_for_mesh(two_hosts, 1280)
@@ -230,7 +204,7 @@ def test_a_narrow_host_does_not_disturb_the_containers_of_a_host_without_a_proxy
 def test_a_narrow_host_leaves_1280_bytes_to_the_local_networks_of_others(two_hosts, options):
     first, second = two_hosts
     passwords = [write_password(host, "corr3ct-h0rse") for host in two_hosts]
-    with _tunnel(first, second):
+    with narrow_tunnel(first, second):
         _launch(first, passwords[0])
         first.run(f"docker network create {options} --driver weave shop")
         old = _start(first, "old")
@@ -247,7 +221,7 @@ def test_release_0_7_is_followed_below_1280_until_its_upgrade(two_hosts):
     new, old = two_hosts
     try:
         install_release(old, "516f65ce")
-        with _tunnel(new, old):
+        with narrow_tunnel(new, old):
             _launch(new)
             new.run("docker network create --ipv6 --subnet fd00:7::/64 --driver weave shop")
             _start(new, "six")
@@ -263,7 +237,7 @@ def test_release_0_7_is_followed_below_1280_until_its_upgrade(two_hosts):
             _wait_for_mesh(two_hosts, 1280)
             _wait_for_container(new, "near", 1280)
             _wait_for_container(old, "far", 1280)
-            _learn_path(*ends)
+            learn_path(*ends)
             check_sizes(*ends)
             new.run("docker restart six")
     finally:
@@ -287,7 +261,7 @@ def test_the_commands_of_the_vpn_guide(two_hosts):
     first, second = two_hosts
     named = {host.name: host for host in two_hosts}
     inviting, restricting = re.findall(r"^(host\d)\$ (.*)", _GUIDE.read_text(), re.MULTILINE)
-    with _tunnel(first, second):
+    with narrow_tunnel(first, second):
         first.run("weave launch --encrypt", timeout=_LIMIT_S)
         second.run(named[inviting[0]].run(inviting[1]), timeout=_LIMIT_S)
         _wait_for_mesh(two_hosts, 1280, "sleeve")
@@ -304,7 +278,7 @@ def test_the_commands_of_the_vpn_guide(two_hosts):
             "no further address is being dialled",
         )
         _wait_for_mesh(two_hosts, 1280, "sleeve")
-        _learn_path(*ends)
+        learn_path(*ends)
         check_sizes(*ends)
 
 

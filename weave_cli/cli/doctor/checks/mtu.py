@@ -19,6 +19,7 @@ from weave_cli.router_api.report.mtu import (
 
 def check_agreement(mtu: MtuReport, slowed: Container[str]) -> Iterator[Finding]:
     """`slowed`: the names of the peers whose connections have left the kernel for lost large packets."""
+    yield from _check_low_mtu(mtu)
     if larger := find_larger_containers(mtu):
         if mtu["Kept"] <= mtu["Value"]:  # otherwise the check of containers names each one
             yield (warning if mtu["Kept"] or slowed else note)(
@@ -28,7 +29,6 @@ def check_agreement(mtu: MtuReport, slowed: Container[str]) -> Iterator[Finding]
                 fix=larger.fix,
             )
         return  # the hosts differ until that is fixed
-    yield from _check_low_mtu(mtu)
     if mtu["LoweredFor"]:
         yield ok(
             "connections.agreed-mtu",
@@ -47,7 +47,7 @@ def check_agreement(mtu: MtuReport, slowed: Container[str]) -> Iterator[Finding]
 
 def _check_low_mtu(mtu: MtuReport) -> Iterator[Finding]:
     value = mtu["Value"]
-    if mtu.get("Kept"):
+    if 0 < mtu.get("Kept", 0) < mtu["Wanted"]:
         message = f"containers on this host hold the MTU of all hosts at {value} instead of {mtu['Wanted']}"
         yield note("connections.held-mtu", message, fix=ADJUST_CONTAINERS)
     elif value < MIN_IPV6_MTU and mtu["LoweredFor"]:
@@ -62,7 +62,7 @@ def _check_low_mtu(mtu: MtuReport) -> Iterator[Finding]:
             "connections.narrow-path",
             f"a path to another host has room for {mtu['Narrowest']} bytes of a container's packet",
             why="TCP adapts, and UDP after losing one datagram; QUIC needs 1228 bytes on that path",
-            fix=f"# with WireGuard, this carries all sizes, but slows TCP: WEAVE_MTU={value} weave relaunch",
+            fix=f"# WireGuard in a VPN can fragment, slowly. On both hosts: WEAVE_MTU={value} weave relaunch",
         )
 
 

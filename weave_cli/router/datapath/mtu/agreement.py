@@ -108,6 +108,12 @@ class MtuAgreement:
         """The hosts that allow less than our default route."""
         return {name: host for name, host in self._hosts.items() if min(host) < self._uplink}
 
+    def list_narrow_paths(self) -> dict[PeerName, int]:
+        """The paths that allow less than the MTU. With WEAVE_MTU, the operator wants that size on all."""
+        if self._explicit is not None:
+            return {}
+        return {name: max(host.path, _MIN_MTU) for name, host in self._hosts.items() if host.path < self.mtu}
+
     def find_cause(self) -> PeerName | None:
         """The host for which the MTU is lower than our default route allows."""
         if self._explicit is not None or self.wanted >= self._uplink:

@@ -14,14 +14,17 @@ from weave_cli.base.names import PeerName, format_peer_name
 from weave_cli.daemon.tasks import time_to_tick, wait_for_event
 from weave_cli.host.devices.bridge import read_bridge, read_network_mtu
 from weave_cli.host.devices.bridge_ports import find_container_mtu
+from weave_cli.host.devices.tunnel_routes import set_tunnel_routes
+from weave_cli.host.devices.wireguard import Tunnel
 from weave_cli.host.netlink.route_mtu import read_route_mtu
 from weave_cli.host.netlink.routes import read_underlay_mtu
 from weave_cli.net.addresses import is_ipv6
-from weave_cli.net.overlays import IPV6_OVERHEAD
+from weave_cli.net.overlays import IPV6_OVERHEAD, VXLAN_OVERHEAD
 from weave_cli.router.context import RouterContext
 from weave_cli.router.datapath.datapath import DataPath
 from weave_cli.router.datapath.mtu.agreement import MtuAgreement, Observation, decode_limits, encode_limits
 from weave_cli.router.datapath.mtu.channel import Announcement, MtuChannel
+from weave_cli.router.datapath.vxlan.wireguard import tunnel_address
 from weave_cli.router_api.report.mtu import MtuReport, PeerMtu
 
 log = logging.getLogger(__name__)
@@ -63,6 +66,9 @@ class MtuService:
         self._seen: Observation | None = None
         #: The largest MTU of running containers at the last reading; 0 if there were none.
         self._container_mtu = 0
+        #: The routes that were last set in the tunnel; None while those of an earlier run may exist.
+        self._tunnel_routes: dict[str, int] | None = None
+        self._routed_tunnel: Tunnel | None = None
 
     async def choose_initial(self) -> int:
         """Return the MTU to start with. Raises HostError."""
@@ -139,6 +145,20 @@ class MtuService:
             log.info("changing the MTU from %d to %d%s", before, mtu, reason)
             self._container_mtu = max(before, self._container_mtu)
             await self._datapath.set_mtu(mtu)
+        if tunnel := self._datapath.upkeep.network.tunnel:
+            await self._route_narrow_paths(tunnel)
+
+    async def _route_narrow_paths(self, tunnel: Tunnel) -> None:
+        paths = self._agreement.list_narrow_paths()
+        routes = {tunnel_address(name): mtu + VXLAN_OVERHEAD for name, mtu in paths.items()}
+        # Each repair of the host's network describes the tunnel again. It may have lost its routes.
+        if routes != self._tunnel_routes or (routes and tunnel is not self._routed_tunnel):
+            await asyncio.to_thread(set_tunnel_routes, tunnel.index, routes)
+            if routes and routes != self._tunnel_routes:
+                limits = ", ".join(f"{mtu} bytes to {self._label(name)}" for name, mtu in paths.items())
+                log.info("limiting packets in WireGuard: %s", limits)
+            self._tunnel_routes = routes
+            self._routed_tunnel = tunnel
 
     def _decide(self, underlay_mtu: int, current: int) -> Observation:
         node = self._context.node

@@ -48,6 +48,7 @@ class PathMtuMonitor:
         self._unacknowledged: Counter[HeartbeatKind] = Counter()
         self._fragments_pass = False
         self._carried_at: float | None = None
+        self._arrived_at = 0.0
         self._good_since: float | None = None
         self._trusted_at: float | None = None
         self._probation_s = MIN_PROBATION_S
@@ -74,6 +75,7 @@ class PathMtuMonitor:
         """Record that a large heartbeat was acknowledged. FULL_SIZE also proves that LARGE would arrive."""
         self._unacknowledged[HeartbeatKind.LARGE] = 0
         self._fragments_pass = True
+        self._arrived_at = now
         if kind is HeartbeatKind.FULL_SIZE:
             self._unacknowledged[kind] = 0
             self._carried_at = now
@@ -118,10 +120,12 @@ class PathMtuMonitor:
         return self._unacknowledged[kind] > 1
 
     def _is_due(self, now: float) -> bool:
-        if self._carried_at is None or self._unacknowledged[HeartbeatKind.FULL_SIZE] or self.loses_large:
+        kind = HeartbeatKind.LARGE if self.has_lower_mtu else HeartbeatKind.FULL_SIZE
+        has_arrived = self._fragments_pass if self.has_lower_mtu else self._carried_at is not None
+        if not has_arrived or self._unacknowledged[kind] or self.loses_large:
             return True
-        # On a healthy path, a large heartbeat accompanies every second small one.
-        return now - self._carried_at >= 1.5 * self.heartbeat_interval_s
+        # While they arrive, whole or in fragments, a large heartbeat accompanies every second small one.
+        return now - self._arrived_at >= 1.5 * self.heartbeat_interval_s
 
     def _declare_black_hole(self, now: float) -> None:
         was_stable = self._trusted_at is None or now - self._trusted_at >= STABLE_S

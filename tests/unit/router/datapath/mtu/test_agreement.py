@@ -167,6 +167,13 @@ def test_no_path_or_uplink_lowers_the_mtu_below_1280():
     assert mesh.run() == {1170}
 
 
+def test_only_paths_below_a_derived_mtu_are_limited():
+    mesh = Mesh({A: Host(1390, paths={B: 1390, C: 1170}), B: Host(1390, explicit=1280, paths={C: 1170})})
+    mesh.hosts[C] = Host(1390, paths={A: 1280})
+    mesh.run()
+    assert [host.agreement.list_narrow_paths() for host in mesh.hosts.values()] == [{C: 1170}, {}, {}]
+
+
 def test_release_0_7_is_followed_until_its_upgrade():
     mesh = Mesh({A: Host(1390, paths={B: 1170})})
     mesh.earlier = {B: Announcement(limit=1170, mtu=1170)}
