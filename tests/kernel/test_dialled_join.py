@@ -147,6 +147,7 @@ def test_dialling_ends_with_the_invitation(home: Router, router: Make) -> None:
     assert list_targets(home) == []
 
 
+@pytest.mark.night
 def test_server_is_replaced_next_to_an_earlier_release(home: Router, router: Make, tmp_path: Path) -> None:
     with tarfile.open(fileobj=io.BytesIO(read_git("archive", _WITHOUT_DIAL, "weave_cli"))) as archive:
         archive.extractall(tmp_path / "release")

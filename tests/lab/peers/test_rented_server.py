@@ -20,6 +20,7 @@ from tests.lab.host_snapshot import take_snapshot
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.needs import CACHE
 from tests.lab.operations import at_once, list_problems, start, wait_for_connections
+from tests.lab.other_builds import install_release_environment
 from tests.lab.peers.test_nat import wait_until_ok
 from tests.lab.systemd import boot_with_systemd
 
@@ -130,6 +131,15 @@ def test_join_is_repeated_once_udp_is_open(lab: Lab, three_hosts: tuple[LabHost,
     home.run("weave stop")
     second.run("weave stop && weave launch --resume", timeout=120)
     wait_for_connections(second, 1, timeout=120)
+
+
+@pytest.mark.night
+def test_router_of_an_earlier_release_must_be_relaunched(host: LabHost) -> None:
+    release = install_release_environment(host, "516f65ce")  # 0.7.0 ignores the address
+    host.run(f"{release} launch-router --encrypt", timeout=180)
+    assert "which has no --dial" in host.sh("weave invite --dial $HOST2").stderr
+    assert host.run("weave invite ls") == ""
+    host.run("weave relaunch && weave invite --dial $HOST2", timeout=180)
 
 
 def _install_shop(host: LabHost, *, is_server: bool) -> None:
