@@ -71,3 +71,14 @@ def test_lan_keeps_its_multicast_when_docker_restarts(host):
         assert find_network(host, "neighbour") == "shop"
     finally:
         host.replace()
+
+
+@pytest.mark.night
+@on_engines("28.5")
+def test_lan_keeps_its_multicast_after_a_reboot(host):
+    host.run(f"weave launch && weave network create shop && {_CREATE_LAN}", timeout=300)
+    host.run("docker run -d --init --restart=always --name assistant --net=lan --net=shop busybox sleep 1d")
+    host.power_off()
+    host.boot()
+    until(lambda: host.run("docker exec assistant echo up"), 180, "the container runs")
+    assert find_network(host, "assistant") == "lan"

@@ -265,13 +265,12 @@ def test_does_nothing_without_weavedns() -> None:
         await host.wait_for_first_sync()  # that comparison began with weaveDNS
         host.router.domain = None
         await until(lambda: host.monitor.contact and host.monitor.contact.domain is None)
+        host.router.requests.clear()
         host.start(host.container("a"))
         host.registrar.resync()
         await asyncio.sleep(0.05)
         assert host.router.names == set()
-        assert not any(
-            request.startswith(("PUT /name", "PUT /container")) for request in host.router.requests
-        )
+        assert not any(request.startswith("PUT") for request in host.router.requests)
 
     with_host(scenario)
 
