@@ -63,6 +63,12 @@ def test_the_shortcut_leads_into_wireguard(machine: Machine) -> None:
     _run_scenario(machine, "shortcut")
 
 
+@pytest.mark.timeout(3600)
+@pytest.mark.parametrize("row", [Row(userland=DEBIAN_12, kernel="bookworm", firewall="none")], ids=str)
+def test_a_stall_and_a_new_address_are_only_delays(machine: Machine) -> None:
+    _run_scenario(machine, "stalling")
+
+
 def _run_scenario(machine: Machine, scenario: str) -> None:
     command = f"cd /run/scenarios && python -m tests.machines.wireguard.{scenario}"
     sys.stdout.write(f"{machine.run(command, timeout=3600)}\n")
