@@ -103,7 +103,8 @@ def _find_network(client: Docker, name_or_id: str, drivers: Collection[str]) -> 
 def list_stopped(client: Docker, network_id: str) -> tuple[str, ...]:
     """Names of the stopped containers that need the network."""
     rows = list_container_rows(client, all=True)
-    stopped = [row for row in rows if row.get("State") in STOPPED_STATUSES]
+    # After a crash, Docker can list a removed container without a name.
+    stopped = [row for row in rows if row.get("State") in STOPPED_STATUSES and row.get("Names")]
     members = [
         row for row in stopped if network_id in (endpoint.network_id for endpoint in read_endpoints(row))
     ]

@@ -113,7 +113,8 @@ class Observer:
             inspected = [
                 docker.read(f"/containers/{row['Id']}/json")
                 for row in rows
-                if not _OWN_CONTAINERS.intersection(row["Names"])
+                # After a crash, Docker can list a removed container without a name.
+                if row["Names"] and not _OWN_CONTAINERS.intersection(row["Names"])
             ]
             containers = [self._container(details, networks, endpoints) for details in inspected]
             # `inspect` waits for a starting container, whose endpoint is then missing from the first list.
