@@ -9,7 +9,9 @@ from weave_cli.attach.smaller_mtus import find_smaller_mtus
 from weave_cli.base.durations import describe_duration
 from weave_cli.base.escaping import quote_argument
 from weave_cli.base.host_port import host_of
+from weave_cli.cli.doctor.checks.moved_hosts import check_moved_hosts
 from weave_cli.cli.doctor.checks.mtu import check_agreement, explain_smaller
+from weave_cli.cli.doctor.checks.outages import check_outages
 from weave_cli.cli.doctor.checks.shortcut import check_shortcut
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, failure, note, ok, warning
@@ -45,7 +47,9 @@ def check_mesh(context: CheckContext) -> Iterator[Finding]:
         mtu = read_network_mtu(bridge.mtu) if (bridge := read_bridge()) else None
         yield from check_connections(context.report["Router"], mtu=mtu, underlay_mtu=read_underlay_mtu())
         yield from check_absent_hosts(context.report)
+        yield from check_moved_hosts(context.report)
         yield from check_relayed_hosts(context.report)
+        yield from check_outages(context.report["Router"])
         if shortcut := context.report["Router"].get("Shortcut"):
             yield from check_shortcut(shortcut)
         if context.client is not None:
