@@ -5,6 +5,7 @@ from __future__ import annotations
 import ast
 import json
 import re
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -61,15 +62,10 @@ def test_every_command_supports_json(name: str) -> None:
     assert {"-o", "--output"} in [set(parameter.opts) for parameter in weave.params]
 
 
-@pytest.mark.parametrize("code", [*Code, *NoticeCode], ids=repr)
-def test_every_code_is_used(code: Code | NoticeCode) -> None:
-    used = re.compile(rf"\b{type(code).__name__}\.{code.name}\b")
-    users = [
-        path
-        for path in _PACKAGE.rglob("*.py")
-        if path.name != "error_codes.py" and used.search(path.read_text())
-    ]
-    assert users
+def test_every_code_is_used() -> None:
+    users = "\n".join(text for module, text in _read_sources().items() if module != "base/error_codes.py")
+    used = set(re.findall(r"\b(?:Notice)?Code\.\w+", users))
+    assert {f"{type(code).__name__}.{code.name}" for code in (*Code, *NoticeCode)} - used == set()
 
 
 def test_codes_and_statuses_have_distinct_meanings() -> None:
@@ -102,12 +98,16 @@ def _kinds_in_code() -> set[str]:
     return kinds
 
 
+@cache
+def _read_sources() -> dict[str, str]:
+    return {str(path.relative_to(_PACKAGE)): path.read_text() for path in sorted(_PACKAGE.rglob("*.py"))}
+
+
 def _nodes(containing: str) -> list[tuple[str, ast.AST]]:
     """Return the syntax nodes of all modules that contain a text; parsing every module takes seconds."""
-    sources = {str(path.relative_to(_PACKAGE)): path.read_text() for path in sorted(_PACKAGE.rglob("*.py"))}
     nodes = [
         (module, node)
-        for module, source in sources.items()
+        for module, source in _read_sources().items()
         if containing in source
         for node in ast.walk(ast.parse(source))
     ]

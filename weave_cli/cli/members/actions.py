@@ -63,7 +63,12 @@ def _create(
     )
     remark = f"valid for {_count(uses, 'host')}, for {_count(lifetime_s // size, unit)}"
     text = invitation["token"] if is_quiet else f"weave launch --join {invitation['token']}  # {remark}"
-    get_output().emit("Invitations", {"invitations": [invitation]}, text=f"{text}\n")
+    _emit([invitation], f"{text}\n")
+
+
+def _emit(invitations: list[members.InvitationData], text: str) -> None:
+    rows = [{**row, "dial": row.get("dial")} for row in invitations]  # earlier routers omit the key
+    get_output().emit("Invitations", {"invitations": rows}, text=text)
 
 
 def _count(number: int, noun: str) -> str:
@@ -81,7 +86,7 @@ def list_invitations() -> None:
         text = format_list(headings, cells)
     else:
         text = "".join(f"{' '.join(row)}\n" for row in cells)
-    get_output().emit("Invitations", {"invitations": rows}, text=text)
+    _emit(rows, text)
 
 
 def revoke(*, host: str, force: bool, dry_run: bool) -> None:
