@@ -1,23 +1,35 @@
 """Status and doctor never advise an MTU that IPv6 cannot have."""
 
+import pytest
+
 from tests.fakes.mesh_reports import mesh_report
 from tests.unit.cli.doctor.checks.support import list_problems
 from weave_cli.cli.doctor.checks.connections import check_connections
 from weave_cli.router_api.report.advice import advise_on_slowdown
 from weave_cli.router_api.report.host_states import HostState, list_hosts
+from weave_cli.router_api.report.mtu import MtuReport
 from weave_cli.router_api.report.reports import FallbackCode
 
 
-def make_report(mtu, *, has_ipv6):
+def make_report(mtu, *, has_ipv6, is_explicit=False):
     """Two hosts whose path allows an MTU of 1230."""
     report = mesh_report(2)
     report["Router"]["Connections"][0]["Attrs"] = {"name": "vxlan", "mtu": mtu, "path_mtu": 1230}
-    report["Router"]["Mtu"] = {"Value": mtu, "HasIpv6": has_ipv6, "LoweredFor": "", "Mismatches": []}
+    report["Router"]["Mtu"] = MtuReport(
+        Value=mtu,
+        IsExplicit=is_explicit,
+        Uplink=1450,
+        HasIpv6=has_ipv6,
+        LoweredFor="",
+        KeptBy=[],
+        Mismatches=[],
+    )
     return report
 
 
-def test_fragments_at_the_minimum_are_only_a_note():
-    report = make_report(1280, has_ipv6=True)
+@pytest.mark.parametrize(("has_ipv6", "is_explicit"), [(True, True), (True, False), (False, False)])
+def test_fragments_at_the_minimum_are_only_a_note(has_ipv6, is_explicit):
+    report = make_report(1280, has_ipv6=has_ipv6, is_explicit=is_explicit)
     (host,) = list_hosts(report)
     assert (host.state, host.fix) == (HostState.OK, "")
     assert "are fragmented" in host.note
@@ -32,8 +44,8 @@ def test_a_higher_mtu_is_lowered_only_to_the_minimum():
     assert [fix.split()[0] for fix in fixes] == 3 * ["WEAVE_MTU=1280"]
 
 
-def test_without_ipv6_the_mtu_of_the_path_is_advised():
-    (host,) = list_hosts(make_report(1280, has_ipv6=False))
+def test_with_an_explicit_mtu_and_no_ipv6_that_of_the_path_is_advised():
+    (host,) = list_hosts(make_report(1280, has_ipv6=False, is_explicit=True))
     assert (host.state, host.fix.split()[0]) == (HostState.SLOW, "WEAVE_MTU=1230")
 
 
