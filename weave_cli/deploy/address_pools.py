@@ -37,6 +37,8 @@ _BUILT_IN: Final = (
     Pool(IPv4Network("192.168.0.0/16"), 20),
 )
 _LAST_RESORT: Final = Pool(IPv4Network("10.0.0.0/8"), 20)
+#: Enough for all of the built-in pools.
+_NEXT_BRIDGES: Final = 32
 
 
 class Conflict(NamedTuple):
@@ -95,11 +97,7 @@ def read_conflict(client: Docker, address_range: str) -> Conflict | None:
 
 def find_conflict(info: Mapping[str, Any], address_range: str, routes: Iterable[str]) -> Conflict | None:
     """Predict the bridge's subnet: Docker takes the first one for which the host has no route."""
-    pools = [
-        Pool(_parse(row["Base"]), row["Size"])
-        for row in info.get("DefaultAddressPools") or ()
-        if ":" not in row["Base"]
-    ]
+    pools = _read_pools(info)
     ours = _parse(address_range)
     used = list(map(_parse, routes))
     subnet = _find_free(pools or _BUILT_IN, used)
@@ -115,6 +113,21 @@ def find_conflict(info: Mapping[str, Any], address_range: str, routes: Iterable[
         if other
         else "ip route  # all private subnets are in use: free one for Docker",
     )
+
+
+def list_next_subnets(info: Mapping[str, Any], routes: Iterable[str]) -> list[IPv4Network]:
+    """Predict the subnets of Docker's next bridges. Docker does not avoid those of weave networks."""
+    pools = _read_pools(info) or _BUILT_IN
+    used = list(map(_parse, routes))
+    subnets: list[IPv4Network] = []
+    while len(subnets) < _NEXT_BRIDGES and (subnet := _find_free(pools, [*used, *subnets])):
+        subnets.append(subnet)
+    return subnets
+
+
+def _read_pools(info: Mapping[str, Any]) -> list[Pool]:
+    rows = info.get("DefaultAddressPools") or ()
+    return [Pool(_parse(row["Base"]), row["Size"]) for row in rows if ":" not in row["Base"]]
 
 
 def _find_free(pools: Iterable[Pool], used: Sequence[IPv4Network]) -> IPv4Network | None:

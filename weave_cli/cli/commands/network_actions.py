@@ -32,15 +32,18 @@ from weave_cli.cli.commands.network_hosts import (
     wait_for_hosts,
     warn_if_ip_range_is_ignored,
 )
+from weave_cli.cli.doctor.checks.subnets import check_subnets, list_host_routes
+from weave_cli.cli.doctor.peer_facts import read_peers
 from weave_cli.cli.framework.output_options import get_output
 from weave_cli.cli.framework.session import docker_session
 from weave_cli.cli.output.console import format_list
 from weave_cli.deploy.router_call import call_router
 from weave_cli.deploy.services import format_log_command
+from weave_cli.deploy.status import read_report
 from weave_cli.engine.attachments import list_driver_networks
-from weave_cli.engine.client import Docker, read_engine_facts
+from weave_cli.engine.client import Docker, open_docker, read_engine_facts
 from weave_cli.engine.docker_network import DockerNetwork
-from weave_cli.net.addresses import is_ipv6, parse_subnet
+from weave_cli.net.addresses import is_ipv6, parse_cidr, parse_subnet
 from weave_cli.net.container_isolation import ISOLATE_CONTAINERS
 from weave_cli.net.ip_ranges import format_ip_ranges, parse_ip_ranges
 from weave_cli.net.ipv6 import parse_subnet6
@@ -149,6 +152,9 @@ def _create(name: str, request: NetworkRequest) -> None:
         wait_for_hosts(name)
     if created.definition.ip_ranges:
         warn_if_ip_range_is_ignored(name)
+    # A subnet that the router chooses, or one inside the range, has been compared with the routes already.
+    if request.subnet and created.definition.allocated_from:
+        _warn_of_overlaps(created)
     default_subnet = call_router(lambda api: api.default_subnet(), settings)
     if parse_subnet(created.definition.subnet).network.overlaps(default_subnet.network):
         # Docker saves the network in the container's settings before it rejects the connection, and then
@@ -160,6 +166,19 @@ def _create(name: str, request: NetworkRequest) -> None:
         )
     text = "".join(f"{cidr}\n" for cidr in _list_subnets(created))
     get_output().emit("Networks", {"networks": [created.as_data()]}, text=text)
+
+
+def _warn_of_overlaps(network: NetworkEntry) -> None:
+    settings = read_settings()
+    with suppress(DockerError, RouterError):  # the network has been created
+        if ipam := read_report(settings).get("IPAM"):
+            routes = list_host_routes(read_peers(settings))
+            for finding in check_subnets(open_docker(settings), [network], parse_cidr(ipam["Range"]), routes):
+                advice = finding.fix.removeprefix("# ")
+                get_output().notice(
+                    f"WARNING: {finding.message}: {finding.why}.\nTo fix it, {advice}.",
+                    NoticeCode.RANGE_OVERLAP,
+                )
 
 
 def _list_subnets(entry: NetworkEntry) -> list[str]:

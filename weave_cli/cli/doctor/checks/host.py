@@ -10,18 +10,17 @@ from typing import Final
 
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError, UsageError
-from weave_cli.base.escaping import quote_word
 from weave_cli.base.host_port import host_of
 from weave_cli.base.names import DEFAULT_RANGE, find_network_id
 from weave_cli.base.settings import MIN_KERNEL_VERSION, is_older
+from weave_cli.cli.doctor.checks.subnets import advise_on_removal, check_subnets, list_host_routes
 from weave_cli.cli.doctor.context import CheckContext, DockerRequiredError
 from weave_cli.cli.doctor.daemon_commands import format_log, format_restart
-from weave_cli.cli.doctor.findings import Finding, as_comment, failure, note, ok, warning
+from weave_cli.cli.doctor.findings import Finding, Verdict, as_comment, failure, note, ok, warning
 from weave_cli.deploy import flags
 from weave_cli.host.devices.bridge_ports import ISOLATED_PORTS_ADVICE, NO_ISOLATED_PORTS
 from weave_cli.host.firewall.kernel_modules import MissingModulesError
 from weave_cli.host.netlink.interfaces import find_dns_address
-from weave_cli.host.netlink.routes import is_default_route, list_routes
 from weave_cli.host.system.listeners import find_listener, find_owner
 from weave_cli.host.system.modules import advise_on_modules
 from weave_cli.host.system.user_namespace import PASS_TUN_ADVICE, is_in_user_namespace
@@ -30,7 +29,6 @@ from weave_cli.net.addresses import Cidr, is_in_subnets, parse_cidr
 from weave_cli.router_api.report.advice import START_OVER, advise_on_wireguard
 from weave_cli.router_api.sync import RouterClient
 
-_THIS_HOST: Final = "this host"
 #: Suggested in place of a range that overlaps with a route.
 _OTHER_RANGES: Final = (
     *(f"10.{second}.0.0/12" for second in range(64, 256, 16)),
@@ -154,26 +152,24 @@ def check_ranges(context: CheckContext) -> Iterable[Finding]:
     all_clear = (
         f"the range {ip_range} overlaps with no route of this host{f' and {checked}' if checked else ''}"
     )
-    return list(_find_overlaps(context, ip_range)) or [ok("ranges.routes", all_clear)]
+    findings = list(_find_overlaps(context, ip_range))
+    if all(finding.verdict is Verdict.NOTE for finding in findings):
+        findings.insert(0, ok("ranges.routes", all_clear))
+    return findings
 
 
 def _find_overlaps(context: CheckContext, ip_range: Cidr) -> Iterator[Finding]:
-    routes = [(_THIS_HOST, *route) for route in list_routes()]
-    routes += (
-        (peer.nickname, route, device)
-        for peer in context.peers
-        for route, device in peer.overlaps
-        if not is_default_route(route)  # releases before 0.8.0 report those of a VPN
-    )
+    routes = list_host_routes(context.peers)
     change = _advise_on_range(context, [ip_range, *(route for _, route, _ in routes)])
     for host, route, device in routes:
         if route.network.overlaps(ip_range.network):
+            bridge = find_network_id(device)
             yield (warning if context.is_launched else failure)(
                 "ranges.routes",
                 f"the range {ip_range} overlaps with the route {route} of {host} ({device})",
                 why="containers may be unable to reach the machines on that route, and the host to reach"
                 " containers",
-                fix=_advise_on_removal(host, device) or change,
+                fix=advise_on_removal(host, bridge) if bridge else change,
             )
     for connection in context.connections:
         name = connection["Address"]
@@ -186,30 +182,9 @@ def _find_overlaps(context: CheckContext, ip_range: Cidr) -> Iterator[Finding]:
                     why="containers cannot reach that host, and weave expose would disconnect the mesh",
                     fix=change,
                 )
-    # Networks with a subnet outside the range, which overlapped with no route when they were created.
-    for shared in RouterClient(context.settings.http_address).list_networks() if context.ipam else ():
-        name = shared.name
-        subnet = parse_cidr(shared.definition.subnet)
-        for host, route, device in routes:
-            if route.network.overlaps(subnet.network) and not subnet.network.overlaps(ip_range.network):
-                yield warning(
-                    "ranges.routes",
-                    f"network {name} ({subnet}) overlaps with the route {route} of {host} ({device})",
-                    why="its containers cannot reach the machines behind that route",
-                    fix=_advise_on_removal(host, device)
-                    or f"# remove its containers, run 'weave network rm {name}', and create it again",
-                )
-
-
-def _advise_on_removal(host: str, device: str) -> str:
-    """Return advice on removing a conflicting route.
-
-    Empty unless the route is a Docker network's. Deleting any other route could cut the host off.
-    """
-    if not (network := find_network_id(device)):
-        return ""
-    where = "" if host == _THIS_HOST else f"on {quote_word(host)}, "
-    return f"# {where}create that network again with another --subnet, after: docker network rm {network}"
+    if context.ipam:
+        networks = RouterClient(context.settings.http_address).list_networks()
+        yield from check_subnets(context.client, networks, ip_range, routes)
 
 
 def _advise_on_range(context: CheckContext, taken: Sequence[Cidr]) -> str:

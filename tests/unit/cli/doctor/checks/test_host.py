@@ -9,7 +9,7 @@ from tests.fakes.mesh_reports import mesh_report
 from tests.fakes.router_http import CannedRouterApi
 from tests.unit.cli.doctor.checks.support import list_problems, make_context, stub
 from weave_cli.base.errors import HostError
-from weave_cli.cli.doctor.checks import host
+from weave_cli.cli.doctor.checks import host, subnets
 from weave_cli.cli.doctor.checks.host import check_kernel, check_ports, check_ranges
 from weave_cli.cli.doctor.peer_facts import PeerFacts
 from weave_cli.host.netlink import interfaces
@@ -86,7 +86,7 @@ def test_ranges(
     api: CannedRouterApi, mocker: MockerFixture, route: str, report: object, expected: list[str]
 ) -> None:
     api.answers["GET /network"] = (200, "[]")
-    mocker.patch.object(host, "list_routes", return_value=[(parse_cidr(route), "br-0123456789ab")])
+    mocker.patch.object(subnets, "list_routes", return_value=[(parse_cidr(route), "br-0123456789ab")])
     (finding,) = check_ranges(make_context(report=report))
     assert list_problems([finding]) == expected
     command, _, remark = finding.fix.partition("#")
@@ -100,8 +100,8 @@ def test_route_that_overlaps_with_a_shared_network_is_found(
     row = {"key": "", "version": 1, "options": {}, "internal": False, "hosts": [], "removed": False}
     rows = [{**row, "name": "a", "subnet": "10.33.1.0/24"}, {**row, "name": "b", "subnet": "10.49.1.0/24"}]
     api.answers["GET /network"] = (200, json.dumps(rows))
-    mocker.patch.object(host, "list_routes", return_value=[])
-    assert list_problems(check_ranges(make_context())) == []
+    mocker.patch.object(subnets, "list_routes", return_value=[])
+    assert list_problems(check_ranges(make_context(client=None))) == []
     peer = PeerFacts(name="", nickname="host2", skew_s=0, overlaps=((parse_cidr("10.49.0.0/16"), "tun0"),))
-    (finding,) = check_ranges(make_context(peers=[peer]))
+    (finding,) = check_ranges(make_context(client=None, peers=[peer]))
     assert finding.message == "network b (10.49.1.0/24) overlaps with the route 10.49.0.0/16 of host2 (tun0)"

@@ -1,0 +1,124 @@
+"""Compares the subnets of shared networks with the hosts' routes, Docker's bridges and its address pools.
+
+A host has no route to such a subnet, so Docker regards it as free.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from ipaddress import IPv4Network
+from typing import Final, NamedTuple
+
+from weave_cli.base.escaping import quote_word
+from weave_cli.base.names import DOCKER_BRIDGE, DOCKER_GATEWAY_BRIDGE, find_network_id
+from weave_cli.cli.doctor.findings import Finding, note, warning
+from weave_cli.cli.doctor.peer_facts import PeerFacts
+from weave_cli.deploy.address_pools import list_next_subnets
+from weave_cli.engine.client import Docker, read_info
+from weave_cli.engine.gateway_settings import NAME_OPTION
+from weave_cli.engine.lookup import list_network_rows
+from weave_cli.host.netlink.routes import is_default_route, list_routes
+from weave_cli.net.addresses import Cidr, parse_cidr
+from weave_cli.router_api.shared_networks import NetworkEntry
+
+_THIS_HOST: Final = "this host"
+
+
+class HostRoute(NamedTuple):
+    host: str
+    destination: Cidr
+    device: str
+
+
+def list_host_routes(peers: Iterable[PeerFacts]) -> list[HostRoute]:
+    """Return all routes of this host, and those of the peers that overlap with weave's subnets."""
+    routes = [HostRoute(_THIS_HOST, *route) for route in list_routes()]
+    routes += (
+        HostRoute(peer.nickname, route, device)
+        for peer in peers
+        for route, device in peer.overlaps
+        if not is_default_route(route)  # releases before 0.8.0 report those of a VPN
+    )
+    return routes
+
+
+def check_subnets(
+    client: Docker | None, networks: Iterable[NetworkEntry], ip_range: Cidr, routes: Sequence[HostRoute]
+) -> Iterator[Finding]:
+    """Check the networks outside the address range, which has a check of its own."""
+    subnets = [(network, parse_cidr(network.definition.subnet)) for network in networks]
+    outside = [
+        (network, subnet) for network, subnet in subnets if not subnet.network.overlaps(ip_range.network)
+    ]
+    bridges: Mapping[str, str] = {}
+    upcoming: Sequence[IPv4Network] = ()
+    if client and outside:
+        bridges = _map_bridges(client)
+        local = (str(route.destination) for route in routes if route.host == _THIS_HOST)
+        upcoming = list_next_subnets(read_info(client), local)
+    for network, subnet in outside:
+        for route in routes:
+            if route.destination.network.overlaps(subnet.network):
+                yield _explain_route(network, route, bridges if route.host == _THIS_HOST else {})
+        if taken := next(filter(IPv4Network(str(subnet)).overlaps, upcoming), None):
+            yield note(
+                "ranges.pools",
+                f"network {network.name} ({subnet}) overlaps with Docker's address pools,"
+                f" so a new bridge on this host may get {taken}",
+                why="no container could then be on both networks",
+                fix=f"# {_advise_on_recreation(network)}, or set Docker's default-address-pools on all hosts",
+            )
+
+
+def _map_bridges(client: Docker) -> dict[str, str]:
+    """Return the names of Docker's bridge networks, by device."""
+    return {
+        (row.get("Options") or {}).get(NAME_OPTION) or f"br-{row['Id'][:12]}": row["Name"]
+        for row in list_network_rows(client)
+        if row["Driver"] == "bridge"
+    }
+
+
+def _explain_route(network: NetworkEntry, route: HostRoute, bridges: Mapping[str, str]) -> Finding:
+    host, destination, device = route
+    subject = f"network {network.name} ({network.definition.subnet}) overlaps with"
+    recreate = _advise_on_recreation(network)
+    bridge = bridges.get(device) or find_network_id(device)
+    if device == DOCKER_GATEWAY_BRIDGE:
+        seen = f"{device} ({destination}) on {host}"
+        why = "its containers cannot start there"
+        if network.definition.is_internal:  # its own containers do not join that bridge
+            why = "containers there cannot start on both it and a weave network that is not internal"
+        fix = (
+            f"# {_format_place(host)}stop the containers on {device}, run 'docker network rm {device}'"
+            f" and start them again; or {recreate}"
+        )
+    elif device == DOCKER_BRIDGE:
+        seen = f"Docker's default bridge ({destination}) on {host}"
+        why = "its containers there may not reach weaveDNS or the host, and cannot also join that bridge"
+        fix = f"# {recreate}"
+    elif bridge:
+        seen = f"Docker's network {bridge} ({destination}) on {host}"
+        why = "a container that is on both cannot start"
+        fix = f"{advise_on_removal(host, bridge)}; or {recreate}"
+    else:
+        seen = f"the route {destination} of {host} ({device})"
+        why = "its containers cannot reach the machines behind that route"
+        fix = f"# {recreate}"
+    return warning("ranges.routes", f"{subject} {seen}", why=why, fix=fix)
+
+
+def advise_on_removal(host: str, docker_network: str) -> str:
+    """Return advice on removing a Docker network's route. Deleting any other could cut the host off."""
+    return (
+        f"# {_format_place(host)}create that network again with another --subnet,"
+        f" after: docker network rm {docker_network}"
+    )
+
+
+def _advise_on_recreation(network: NetworkEntry) -> str:
+    return f"run 'weave network rm {network.name}' once it is unused, and create it without --subnet"
+
+
+def _format_place(host: str) -> str:
+    return "" if host == _THIS_HOST else f"on {quote_word(host)}, "
