@@ -6,9 +6,11 @@ In a container with its own process IDs, sockets are visible but their processes
 from __future__ import annotations
 
 import os
+import struct
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
+from ipaddress import IPv4Address, IPv6Address, ip_address
 from pathlib import Path
 from typing import Final, Literal
 
@@ -73,6 +75,16 @@ def read_sockets(protocol: str, proc: Path = _PROC) -> Iterator[list[str]]:
     for table in (protocol, f"{protocol}6"):
         with suppress(OSError):  # IPv6 is off
             yield from map(str.split, (proc / "thread-self" / "net" / table).read_text().splitlines()[1:])
+
+
+def list_listeners(protocol: str) -> Iterator[tuple[IPv4Address | IPv6Address, int]]:
+    """Yield the address and port of each listening socket in the calling thread's namespace."""
+    for columns in read_sockets(protocol):
+        if columns[_STATE] == _LISTEN_STATES[protocol]:
+            local, _, port = columns[_LOCAL].partition(":")
+            digits = local.removeprefix(V4_MAPPED)
+            words = [int(digits[start : start + 8], 16) for start in range(0, len(digits), 8)]
+            yield ip_address(struct.pack(f"={len(words)}I", *words)), int(port, 16)
 
 
 def _listening_inodes(protocol: str, port: int, address: str | None, proc: Path) -> Iterator[str]:

@@ -20,9 +20,10 @@ from weave_cli.base.names import (
     host_link,
 )
 from weave_cli.base.plurals import format_count
-from weave_cli.cli.doctor.checks.blocked_names import check_blocked_names
+from weave_cli.cli.doctor.checks.docker_answers import check_docker_answers
 from weave_cli.cli.doctor.checks.duplicates import check_docker_ipam, check_duplicates
 from weave_cli.cli.doctor.checks.multicast import check_multicast
+from weave_cli.cli.doctor.checks.published_ports import check_published_ports
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, failure, ok, warning
 from weave_cli.deploy.proxy_beacon import find_proxy
@@ -71,8 +72,9 @@ def check_containers(context: CheckContext) -> Iterator[Finding]:
     yield from check_duplicates(context, used, reported={entry.used.cidr.address for entry in unrecorded})
     yield from check_docker_ipam(context)
     yield from _check_networks(client)
-    yield from check_blocked_names(context, with_network)
+    yield from check_docker_answers(context, with_network)
     yield from check_multicast(context, with_network)
+    yield from check_published_ports(client, with_network)
     waiting = sorted(
         container.name for container in running if container.is_proxied and _is_waiting(container.pid)
     )

@@ -11,9 +11,10 @@ from typing import Final
 from weave_cli.attach.records import map_shared_network_ids
 from weave_cli.base.host_files import on_host
 from weave_cli.base.names import DISCOVERY_DIRECTORY, DISCOVERY_SOCKET
+from weave_cli.cli.doctor.checks.unlisted import check_unlisted
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, failure, note, ok, warning
-from weave_cli.engine.facts import Facts, read_networks, read_row_name
+from weave_cli.engine.facts import Facts
 from weave_cli.engine.lookup import inspect_container, list_container_rows
 from weave_cli.router_api import endpoints
 from weave_cli.router_api.discovery import MAX_SHARED_BYTES, DiscoveryStatus, LabelConflict
@@ -41,10 +42,12 @@ def check_discovery(context: CheckContext) -> Iterator[Finding]:
             yield from problems
         else:
             yield ok("discovery.hosts", f"network {name} is served (containers: {status['containers']})")
+    if context.client:
+        prefixes = {status["networkId"]: status["labelPrefixes"] for status in networks}
+        yield from check_unlisted(context.client, prefixes)
     enabled = [status["network"] for status in networks]
     for row in list_container_rows(context.client) if context.client else ():
         yield from check_mounts(row, enabled)
-        yield from check_edge_network(row, enabled, shared)
         if _mounts_discovery(row) and (details := inspect_container(context.docker, row["Id"])):
             yield from check_selinux_label(details, is_enforcing=_is_selinux_enforcing())
 
@@ -97,18 +100,6 @@ def _describe_conflict(conflict: LabelConflict) -> Finding:
         why="Traefik drops it, and responds with 404",
         fix="# deploy the same labels on all hosts, or give one of the definitions another name",
     )
-
-
-def check_edge_network(row: Facts, enabled: Collection[str], shared: Collection[str]) -> Iterator[Finding]:
-    """Check a row of `docker ps`. This is only a note, because another host may serve its network."""
-    networks = read_networks(row).keys() & shared
-    wants_traefik = (row.get("Labels") or {}).get("traefik.enable", "").lower() == "true"
-    if wants_traefik and enabled and networks and networks.isdisjoint(enabled):
-        yield note(
-            "discovery.edge",
-            f"container {read_row_name(row)} has Traefik labels, but is not listed here:"
-            f" add it to network {' or '.join(enabled)}",
-        )
 
 
 def check_mounts(row: Facts, enabled: Collection[str]) -> Iterator[Finding]:

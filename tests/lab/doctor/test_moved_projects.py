@@ -1,0 +1,80 @@
+"""What breaks when a project moves to a weave network is named where it happens."""
+
+import pytest
+
+from tests.lab.checks import until
+from tests.lab.dns.probes import list_findings
+from tests.lab.matrix import on_engines
+from tests.lab.operations import address
+
+pytestmark = pytest.mark.timeout(900)
+
+_RUN = "docker run -d --init"
+_IDLE = "busybox sleep 1d"
+
+
+def test_hidden_ports_and_unlisted_labels(launched_host):
+    host = launched_host
+    host.run("weave network create proxy")
+    assert "not shared" not in host.sh("weave discovery enable proxy").stderr
+    try:
+        site = f"{_RUN} -l traefik.enable=true"
+        host.run(
+            f"{site} --name next --net proxy -p 8081:80 busybox sh -c 'exec httpd -fp $(hostname -i):80'"
+            f" && {site} --name web --net proxy -p 8082:80 busybox httpd -f"
+            f" && {site} --name home --net host {_IDLE} && {site} --name blog {_IDLE}"
+        )
+        until(lambda: "404" in host.sh("docker exec web wget http://next").stderr, 30, "the server listens")
+        assert host.sh("curl -s -m5 127.0.0.1:8081").status != 0
+        notes = {row["code"]: row["seen"] for row in list_findings(host, "") if row["verdict"] != "ok"}
+        assert notes["containers.published"] == (
+            "container next publishes port 80/tcp,"
+            f" but listens only on its weave address {address(host, 'next')}"
+        )
+        assert notes["discovery.host-network"].endswith(": home")
+        assert notes["discovery.edge"].endswith("outside network proxy: blog")
+
+        dropped = host.sh("weave discovery enable --label-prefix homepage. proxy").stderr
+        assert "no longer shared" in dropped and "traefik.* caddy* prometheus*" in dropped
+        restored = host.sh(dropped.partition("To share them too: ")[2])
+        assert "traefik.* caddy* prometheus* homepage.*" in restored.stdout
+        assert "shared" not in restored.stderr
+    finally:
+        host.run("weave discovery disable proxy")
+
+
+@pytest.mark.night
+@on_engines("20.10", "28.5")
+def test_overlaps_with_bridges_and_pools(two_hosts):
+    one, two = two_hosts
+    one.run("weave launch", timeout=200)
+    two.run("weave launch --wait $HOST1", timeout=200)
+
+    def create(name, subnet):
+        result = one.sh(f"weave network create --subnet {subnet} {name}", timeout=120)
+        assert result.status == 0, result
+        return result.stderr
+
+    def list_overlaps(host):
+        return [row for row in list_findings(host, "ranges.") if row["verdict"] != "ok"]
+
+    assert "overlaps" not in create("free", "10.99.0.0/24")
+    assert "Docker's address pools" in create("pooled", "172.25.0.0/24")
+    assert [(row["code"], row["verdict"]) for row in list_overlaps(one)] == [("ranges.pools", "note")]
+    one.run("weave network rm pooled")
+
+    one.run("docker network create --subnet 10.98.0.0/24 blog")
+    assert "overlaps with Docker's network blog (10.98.0.0/24) on this host" in create("shop", "10.98.0.0/24")
+    (finding,) = list_overlaps(one)
+    assert "on both cannot start" in finding["why"] and "docker network rm blog" in finding["mend"]
+    one.run(f"docker create --init --name both --net shop {_IDLE} && docker network connect blog both")
+    assert one.sh("docker start both").status != 0
+    one.run("docker rm both && docker network rm blog")
+    assert not list_overlaps(one)
+
+    two.run(f"{_RUN} --name web --net weave {_IDLE}")
+    gateway = two.run("docker network inspect -f '{{(index .IPAM.Config 0).Subnet}}' docker_gwbridge").strip()
+    assert f"overlaps with docker_gwbridge ({gateway}) on host2" in create("proxy", gateway)
+    (finding,) = list_overlaps(two)
+    assert finding["why"] == "its containers cannot start there"
+    assert two.sh(f"{_RUN} --name traefik --net proxy {_IDLE}").status != 0

@@ -1,0 +1,72 @@
+"""Checks what Docker's embedded DNS answers for the containers of this host.
+
+Docker answers for them without asking weaveDNS. Its choice among several networks differs between releases,
+so the checks query it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from functools import cache, partial
+from typing import Final
+
+from weave_cli.attach.records import PROJECT_LABEL, NameScope, list_name_scopes
+from weave_cli.cli.doctor.checks.blocked_names import find_blocked_names
+from weave_cli.cli.doctor.checks.hidden_services import find_hidden_services
+from weave_cli.cli.doctor.context import CheckContext
+from weave_cli.cli.doctor.findings import Finding
+from weave_cli.engine.facts import RunningContainer
+from weave_cli.host.netlink.netns import call_in_namespace
+from weave_cli.net.addresses import parse_address
+from weave_cli.net.roles import Role
+from weave_cli.router_api.container_records import ContainerRecord, EndpointRecord, parse_record
+from weave_cli.router_api.dns_client import InvalidNameError, InvalidResponseError, resolve_addresses
+
+_DOCKER_DNS: Final = "127.0.0.11"
+_TIMEOUT_S: Final = 2.0
+
+
+def check_docker_answers(context: CheckContext, containers: Sequence[RunningContainer]) -> Iterator[Finding]:
+    scopes = list_name_scopes(context.docker)
+    has_spokes = any(scope.isolates_containers for scope in scopes.values())
+    local = [_describe(container, scopes) for container in containers]
+    dns = context.report.get("DNS") if context.report else None
+    known = [*local, *map(parse_record, dns.get("Containers", ()) if dns else ())]
+    for container, client in zip(containers, local, strict=True):
+        resolve = cache(partial(_resolve, container.pid))
+        if has_spokes:
+            yield from find_blocked_names(client, local, known, resolve)
+        if any(endpoint.network_id in scopes for endpoint in container.endpoints):
+            yield from find_hidden_services(client, local, known, resolve)
+
+
+def _describe(container: RunningContainer, scopes: Mapping[str, NameScope]) -> ContainerRecord:
+    """Build a record that, unlike weaveDNS's, also has the networks of other drivers."""
+    endpoints = []
+    for endpoint in container.endpoints:
+        scope = scopes.get(endpoint.network_id)
+        # Docker resolves no names on its default network.
+        if endpoint.address and endpoint.network_name != "bridge":
+            endpoints.append(
+                EndpointRecord(
+                    network_id=scope.id if scope else endpoint.network_id,
+                    network_name=endpoint.network_name,
+                    addresses=(parse_address(endpoint.address),),
+                    names=(container.name, *endpoint.aliases, *endpoint.dns_names),
+                    role=scope.read_role(endpoint) if scope else Role.NONE,
+                )
+            )
+    return ContainerRecord(
+        container.id,
+        container.name,
+        service=container.compose_service,
+        project=container.labels.get(PROJECT_LABEL, ""),
+        endpoints=tuple(endpoints),
+    )
+
+
+def _resolve(pid: int, name: str) -> Sequence[str]:
+    try:
+        return call_in_namespace(pid, partial(resolve_addresses, name, _DOCKER_DNS, timeout_s=_TIMEOUT_S))
+    except (OSError, InvalidNameError, InvalidResponseError):  # it has stopped, or this is no DNS name
+        return ()
