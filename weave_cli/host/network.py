@@ -43,6 +43,7 @@ from weave_cli.host.netlink.ip_sockets import has_ipv6
 from weave_cli.host.netlink.links import Link, find_link, get_link, list_links, remove_link
 from weave_cli.host.netlink.routes import read_underlay_mtu, uses_custom_tables
 from weave_cli.host.system.identity import choose_peer_name
+from weave_cli.host.system.modules import advise_on_modules
 from weave_cli.host.system.sysctls import ensure_sysctls, read_sysctl, set_sysctls
 from weave_cli.net.addresses import Cidr, Cidr6, is_ipv6
 from weave_cli.net.ipv6 import MIN_IPV6_MTU, derive_address6, find_ipv4
@@ -263,8 +264,7 @@ def _try_ipv6_rules(facts: FirewallFacts) -> tuple[bool, str]:
     try:
         return ensure_rules(facts, ipv6=True), ""
     except MissingModulesError as error:
-        remedy = f"run '{error.command}', add them to /etc/modules-load.d, and restart the router"
-        return False, f"{error.message}; {remedy}"
+        return False, f"{error.message}; restart the router after: {advise_on_modules(error.modules)}"
     except HostError as error:
         return False, error.message
 

@@ -90,7 +90,7 @@ def test_comment_of_a_firewall_rule_is_not_expanded() -> None:
         has_bridge=False,
     )
     *_, finding = check_firewall(state)
-    assert finding.fix and "reboot" not in finding.fix
+    assert finding.fix and "$(" not in finding.fix
 
 
 def test_path_of_the_password_file_is_one_argument(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
