@@ -15,11 +15,11 @@ from weave_cli.base.settings import Settings
 from weave_cli.cli.doctor.checks.firewall import FirewallState, check_firewall
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, Verdict
-from weave_cli.cli.doctor.firewall_rules import find_blockers
 from weave_cli.engine.attachments import list_driver_networks
 from weave_cli.host.devices.bridge import read_bridge
 from weave_cli.host.firewall import iptables
 from weave_cli.host.firewall.firewalld import drops_bridged_ipv6, find_zone
+from weave_cli.host.firewall.listed_rules import find_blockers
 from weave_cli.host.firewall.nftables import list_docker_bridges
 from weave_cli.host.firewall.probe_results import Port, PortProbe
 from weave_cli.host.firewall.probes import Path, find_path, probe_bridge, probe_ports

@@ -7,7 +7,7 @@ from typing import Final
 
 from weave_cli.base.escaping import quote_word
 from weave_cli.base.names import BRIDGE
-from weave_cli.cli.doctor.firewall_rules import Blocker
+from weave_cli.host.firewall.listed_rules import Blocker
 from weave_cli.host.firewall.probe_results import DroppingChain, Port
 from weave_cli.net.networks import BRIDGE_PREFIX
 

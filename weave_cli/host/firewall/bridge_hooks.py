@@ -6,14 +6,16 @@ When in doubt, a rule counts as one that applies.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+import socket
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from functools import cached_property
 from pathlib import Path
 from typing import Final
 
 from weave_cli.base.errors import HostError
-from weave_cli.host.firewall.iptables import LEGACY, NFT, for_ipv6, list_rules
+from weave_cli.host.firewall.iptables import LEGACY, NFT, find_docker_bridges, for_ipv6, list_rules
+from weave_cli.host.firewall.listed_rules import matches_interface
 from weave_cli.host.firewall.nftables import FORWARD, PREROUTING, BaseChain, list_base_chains
 from weave_cli.host.firewall.probe_results import is_iptables_table
 from weave_cli.host.system.sysctls import read_sysctl
@@ -32,9 +34,8 @@ _EBTABLES_MODULES: Final = ("ebtable_broute", "ebtable_filter", "ebtable_nat")
 #: `iptables -S` prints addresses and interfaces first, in this order.
 _RULE: Final = re.compile(r"-A \S+(?: (?:! )?-[sd] \S+)*(?: -i (\S+)| ! -i \S+)?(?: -o (\S+))?")
 #: Docker 28 and later protect the addresses on their own bridges in the `raw` table.
-_DOCKER_RULE: Final = re.compile(
-    r"-A PREROUTING -d \S+ ! -i (lo|docker0|docker_gwbridge|br-\w{12}) .*-j DROP"
-)
+_DOCKER_RULE: Final = re.compile(r"-A PREROUTING -d \S+ ! -i (\S+) .*-j DROP")
+_DOCKER_INTERFACE: Final = re.compile(r"lo|docker0|docker_gwbridge|br-\w{12}")
 
 
 class BridgeHooks:
@@ -72,12 +73,17 @@ class BridgeHooks:
                 yield f"nftables chain {chain.family} {chain.table} {chain.name}"
         if calls_iptables:
             for (program, table), listing in self._listings.items():
-                if rule := find_foreign_rule(listing, bridge):
+                if rule := find_foreign_rule(listing, bridge, self._docker_bridges):
                     yield f"{program} -t {table} {rule}"
 
     @cached_property
     def _chains(self) -> list[BaseChain]:
         return list_base_chains()
+
+    @cached_property
+    def _docker_bridges(self) -> tuple[str, ...]:
+        rules = (rule for listing in self._listings.values() for rule in listing)
+        return find_docker_bridges(rules, (name for _, name in socket.if_nameindex()))
 
     @cached_property
     def _listings(self) -> dict[tuple[str, str], list[str]]:
@@ -101,23 +107,28 @@ def sees_frames(chain: BaseChain, *, calls_iptables: bool) -> bool:
     return chain.hook == _INET_INGRESS or (calls_iptables and chain.hook in _HOOKS)
 
 
-def find_foreign_rule(listing: Sequence[str], bridge: str) -> str:
+def find_foreign_rule(listing: Sequence[str], bridge: str, docker_bridges: Collection[str] = ()) -> str:
     """Return a line of `iptables -S` that may apply to frames in the bridge; empty if there is none."""
     if "-A FORWARD -j WEAVE-FORWARD" in listing:  # the router keeps it first, and it accepts them
         return ""
     for line in listing:
         verb, chain, rest = f"{line} ".split(" ", 2) if line.startswith(("-P ", "-A ")) else ("", "", "")
-        if chain not in _HOOKS.values() or rest.startswith("-j WEAVE") or _DOCKER_RULE.fullmatch(line):
+        if chain not in _HOOKS.values() or rest.startswith("-j WEAVE"):
+            continue
+        if _is_docker_rule(line, docker_bridges):
             continue
         if verb == "-P" and rest.strip() != "ACCEPT":
             return line
-        if (rule := _RULE.match(line)) and all(_matches(name, bridge) for name in rule.groups() if name):
+        if (rule := _RULE.match(line)) and all(
+            matches_interface(name, bridge) for name in rule.groups() if name
+        ):
             return line
     return ""
 
 
-def _matches(pattern: str, interface: str) -> bool:
-    return interface.startswith(pattern[:-1]) if pattern.endswith("+") else interface == pattern
+def _is_docker_rule(line: str, docker_bridges: Collection[str]) -> bool:
+    rule = _DOCKER_RULE.fullmatch(line)
+    return rule is not None and (rule[1] in docker_bridges or bool(_DOCKER_INTERFACE.fullmatch(rule[1])))
 
 
 def _belongs_to_iptables(chain: BaseChain) -> bool:

@@ -52,3 +52,9 @@ def test_iptables_rule_that_applies(rule: str) -> None:
 def test_nftables_chains(chain: BaseChain, without_br_netfilter: bool, with_br_netfilter: bool) -> None:
     assert sees_frames(chain, calls_iptables=False) == without_br_netfilter
     assert sees_frames(chain, calls_iptables=True) == with_br_netfilter
+
+
+def test_dockers_rule_for_a_named_bridge_is_not_foreign() -> None:
+    rule = "-A PREROUTING -d 172.19.0.2/32 ! -i br-mail -j DROP"
+    assert find_foreign_rule([rule], "weave", ("docker0", "br-mail")) == ""
+    assert find_foreign_rule([rule], "weave", ("docker0",)) == rule

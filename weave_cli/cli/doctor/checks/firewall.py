@@ -17,8 +17,8 @@ from weave_cli.cli.doctor.firewall_fixes import (
     allow_in_ufw,
     open_ports,
 )
-from weave_cli.cli.doctor.firewall_rules import Blocker, find_blockers, find_reply_blocker
 from weave_cli.host.firewall import saved_rules
+from weave_cli.host.firewall.listed_rules import Blocker, find_blockers, find_reply_blocker
 from weave_cli.host.firewall.probe_results import BlockedPort, BridgeProbe, DroppingChain, Port, PortProbe
 
 _JUMP: Final = re.compile(r"-(?:D|I|A) \S+ (?:\d+ )?-j WEAVE\S*")

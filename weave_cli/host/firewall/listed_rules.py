@@ -1,4 +1,4 @@
-"""Finds the rules in the output of `iptables -S` that drop a port by its number. No I/O.
+"""Parses the output of `iptables -S`, and finds the rules that drop a port by its number. No I/O.
 
 These are only suspects: a probe decides whether packets really get that far.
 """
@@ -88,6 +88,10 @@ def parse_rules(listing: Iterable[str]) -> Iterator[Rule]:
             found = _OPTION.findall(_FREE_TEXT.sub("", line[match.end() :]))
             options = {negation.strip() + option: value for negation, option, value in found}
             yield Rule(chain=chain, number=counts[chain], text=line, options=options)
+
+
+def matches_interface(pattern: str, interface: str) -> bool:
+    return interface.startswith(pattern[:-1]) if pattern.endswith("+") else interface == pattern
 
 
 def find_blockers(listing: Iterable[str], chain: str, ports: Iterable[Port], peer: str) -> Iterator[Blocker]:
