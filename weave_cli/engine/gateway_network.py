@@ -21,6 +21,7 @@ from weave_cli.engine.gateway_settings import (
     HostSettings,
     choose_options,
     find_creator,
+    is_isolated_by_weave,
     list_differences,
     read_options,
 )
@@ -78,11 +79,19 @@ def has_our_ipv6(bridge: Mapping[str, Any]) -> bool:
 
 
 def create_gateway(
-    client: Docker, settings: HostSettings, old: Mapping[str, Any] | None, *, with_ipv6: bool
+    client: Docker, settings: HostSettings, pools: Sequence[IPAMPool], *, with_ipv6: bool, by_weave: bool
 ) -> None:
-    """Create weave's own bridge. old: the one that it replaces, whose IPv4 subnet is kept."""
+    """Create weave's own bridge. pools: for IPv4; without any, Docker chooses. by_weave: who isolates it."""
+    options = choose_options(settings, by_weave=by_weave)
+    _create(client, pools, options, {LABEL: __version__}, with_ipv6=with_ipv6)
+
+
+def recreate_gateway(
+    client: Docker, settings: HostSettings, old: Mapping[str, Any], *, with_ipv6: bool
+) -> None:
+    """Create weave's own bridge with the IPv4 subnet and the kind of isolation of a removed one."""
     pools = list_pools(old, with_ipv6=False)
-    _create(client, pools, choose_options(settings), {LABEL: __version__}, with_ipv6=with_ipv6)
+    create_gateway(client, settings, pools, with_ipv6=with_ipv6, by_weave=is_isolated_by_weave(old))
 
 
 def copy_gateway(
@@ -141,7 +150,7 @@ def replace_if_outdated(client: Docker, bridge: Mapping[str, Any], settings: Hos
         return False
     networks.remove_network(client, bridge["Id"], name=DOCKER_GATEWAY_BRIDGE)
     try:
-        create_gateway(client, settings, bridge, with_ipv6=has_our_ipv6(bridge))
+        recreate_gateway(client, settings, bridge, with_ipv6=has_our_ipv6(bridge))
     except DockerError:
         if inspect_gateway(client) is None:  # otherwise the plugin and a command did this at once
             raise

@@ -14,7 +14,7 @@ from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, LABEL, MTU_OPTION
 
 NAME_OPTION: Final = "com.docker.network.bridge.name"
 BINDING_OPTION: Final = "com.docker.network.bridge.host_binding_ipv4"
-_ICC_OPTION: Final = "com.docker.network.bridge.enable_icc"
+ICC_OPTION: Final = "com.docker.network.bridge.enable_icc"
 _MASQUERADE_OPTION: Final = "com.docker.network.bridge.enable_ip_masquerade"
 _IPV4_OPTION: Final = "com.docker.network.enable_ipv4"
 IPV6_OPTION: Final = "com.docker.network.enable_ipv6"
@@ -22,9 +22,7 @@ IPV6_OPTION: Final = "com.docker.network.enable_ipv6"
 #: Marks a bridge that replaced the operator's to add IPv6, and that `weave reset` restores.
 REPLACED_LABEL: Final = f"{LABEL}.replaced"
 
-#: All weave networks share the bridge, so it must isolate its containers whatever the defaults say.
-_REQUIRED: Final = {NAME_OPTION: DOCKER_GATEWAY_BRIDGE, _ICC_OPTION: "false"}
-_SET_BY_DOCKER: Final = {**_REQUIRED, _MASQUERADE_OPTION: "true"}
+_SET_BY_DOCKER: Final = {NAME_OPTION: DOCKER_GATEWAY_BRIDGE, ICC_OPTION: "false", _MASQUERADE_OPTION: "true"}
 
 #: The options that affect outbound traffic or published ports, with the values that apply if they are absent.
 _BUILT_IN: Final = {
@@ -81,10 +79,23 @@ def read_options(bridge: Mapping[str, Any]) -> dict[str, str]:
     return {key: value for key, value in options.items() if key not in (_IPV4_OPTION, IPV6_OPTION)}
 
 
-def choose_options(settings: HostSettings) -> dict[str, str]:
-    """Return the options with which to create the bridge. Docker adds its defaults to them."""
+def is_isolated_by_docker(bridge: Mapping[str, Any]) -> bool:
+    return read_options(bridge).get(ICC_OPTION) == "false"
+
+
+def is_isolated_by_weave(bridge: Mapping[str, Any]) -> bool:
+    """Whether the bridge relies on the rules of host/firewall/gateway_isolation.py."""
+    return find_creator(bridge) is Creator.WEAVE and read_options(bridge).get(ICC_OPTION) == "true"
+
+
+def choose_options(settings: HostSettings, *, by_weave: bool) -> dict[str, str]:
+    """Return the options with which to create the bridge. Docker adds its defaults to them.
+
+    All weave networks share the bridge, so either weave or Docker isolates it, whatever the defaults say.
+    """
+    options = {NAME_OPTION: DOCKER_GATEWAY_BRIDGE, ICC_OPTION: "true" if by_weave else "false"}
     needs_mtu = MTU_OPTION not in settings.defaults and settings.uplink_mtu < _STANDARD_MTU
-    return {**_REQUIRED, MTU_OPTION: str(settings.uplink_mtu)} if needs_mtu else dict(_REQUIRED)
+    return {**options, MTU_OPTION: str(settings.uplink_mtu)} if needs_mtu else options
 
 
 def list_differences(bridge: Mapping[str, Any], settings: HostSettings) -> list[Difference]:

@@ -14,11 +14,13 @@ from weave_cli.engine.client import Docker, read_engine_facts
 from weave_cli.engine.facts import Facts, read_networks
 from weave_cli.engine.gateway_settings import (
     BINDING_OPTION,
+    ICC_OPTION,
     Creator,
     Difference,
     HostSettings,
     choose_options,
     find_creator,
+    is_isolated_by_weave,
     list_differences,
     parse_mtu,
     read_options,
@@ -44,6 +46,8 @@ class GatewayAdvice(NamedTuple):
 def find_advice(client: Docker, bridge: Mapping[str, Any], settings: HostSettings) -> GatewayAdvice | None:
     """None if the bridge follows the settings, or will be replaced before the next container joins it."""
     differences = list_differences(bridge, settings)
+    if _hinders_swarm(client, bridge):
+        differences.append(Difference(ICC_OPTION, "true", "false"))
     if not differences or gateway_network.is_replaceable(client, bridge):
         return None
     endpoints = bridge.get("Containers") or {}
@@ -60,6 +64,11 @@ def find_advice(client: Docker, bridge: Mapping[str, Any], settings: HostSetting
     is_too_large = mtu is not None and parse_mtu(mtu.actual) > parse_mtu(mtu.wanted)
     if is_too_large:
         effects.append("large downloads can hang")
+    if ICC_OPTION in by_option:
+        effects.append(
+            "the swarm's containers are isolated from each other only by weave,"
+            " and containers cannot reach the swarm's published ports on this host"
+        )
     # Unless Docker is configured for a lower MTU, its other bridges have the same problem.
     loses_packets = is_too_large and bool(members) and _has_mtu_setting(client, settings)
 
@@ -73,6 +82,11 @@ def find_advice(client: Docker, bridge: Mapping[str, Any], settings: HostSetting
         fix=_describe_fix(client, bridge, members, settings),
         is_harmful=is_exposed or loses_packets,
     )
+
+
+def _hinders_swarm(client: Docker, bridge: Mapping[str, Any]) -> bool:
+    """Whether the host has joined a swarm since the bridge was created."""
+    return is_isolated_by_weave(bridge) and read_engine_facts(client).is_in_swarm
 
 
 def _name(container: Facts) -> str:
@@ -126,7 +140,9 @@ def _describe_fix(
             after = [find_docker_service().restart, "weave relaunch", *after]
     if stopped:
         after.append(f"docker start {' '.join(stopped)}")
-    replace = f"docker network rm {DOCKER_GATEWAY_BRIDGE} && {_describe_creation(bridge, settings)}"
+    by_weave = is_isolated_by_weave(bridge) and not _hinders_swarm(client, bridge)
+    creation = _describe_creation(bridge, settings, by_weave=by_weave)
+    replace = f"docker network rm {DOCKER_GATEWAY_BRIDGE} && {creation}"
     return "; ".join([*before, replace, *after])
 
 
@@ -164,9 +180,9 @@ def _list_reconnections(
         yield _Reconnection(name, DOCKER_GATEWAY_BRIDGE, command)
 
 
-def _describe_creation(bridge: Mapping[str, Any], settings: HostSettings) -> str:
+def _describe_creation(bridge: Mapping[str, Any], settings: HostSettings, *, by_weave: bool) -> str:
     """Return the command for a bridge with the same subnets. Docker adds its default options."""
-    options = choose_options(settings)
+    options = choose_options(settings, by_weave=by_weave)
     labels = {LABEL: __version__}
     if find_creator(bridge) is Creator.OPERATOR:
         outdated = {difference.option for difference in list_differences(bridge, settings)}

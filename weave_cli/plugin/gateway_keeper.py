@@ -1,4 +1,4 @@
-"""Gives docker_gwbridge the operator's settings before a container joins it.
+"""Gives docker_gwbridge the operator's settings, and isolates its ports, before a container joins it.
 
 Right after `Join`, Docker connects the container to that bridge, and creates it without those settings if it
 is missing. So `Join` waits until the bridge exists, and until an outdated one that is unused was replaced.
@@ -11,25 +11,33 @@ import json
 import logging
 from collections.abc import Mapping
 from contextlib import suppress
+from functools import partial
+from ipaddress import IPv4Network
 from typing import Final, NamedTuple
 
 from weave_cli.base.clock import read_steady
-from weave_cli.base.errors import DockerError, StoreError, WeaveError
+from weave_cli.base.errors import DockerError, HostError, StoreError, WeaveError
 from weave_cli.base.json_values import Json
 from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE
+from weave_cli.deploy.new_gateway import leave_mesh_subnets, list_subnets, overlaps, should_isolate
 from weave_cli.engine import gateway_network
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.client import Docker, read_engine_facts
 from weave_cli.engine.errors import QueryError
+from weave_cli.engine.events import Event, NetworkEvent
+from weave_cli.engine.facts import Facts
 from weave_cli.engine.gateway_settings import (
     NAME_OPTION,
     Creator,
     HostSettings,
     find_creator,
+    is_isolated_by_weave,
     list_differences,
     read_options,
 )
 from weave_cli.engine.recovery import STARTS_LATER
+from weave_cli.host.changes import open_firewall_events, receive_event, receive_pending
+from weave_cli.host.firewall.gateway_isolation import ensure_isolation, remove_isolation
 from weave_cli.host.netlink.links import find_link
 from weave_cli.host.netlink.uplink import read_uplink_mtu
 from weave_cli.plugin.journal import Journal
@@ -50,10 +58,16 @@ class _Record(NamedTuple):
     is_outdated: bool = False
     """It is to be replaced once it is unused."""
     has_our_ipv6: bool = False
+    is_isolated_by_weave: bool = False
 
 
 def _encode_record(record: _Record) -> str:
-    row = {"device": record.device, "is_outdated": record.is_outdated, "has_our_ipv6": record.has_our_ipv6}
+    row = {
+        "device": record.device,
+        "is_outdated": record.is_outdated,
+        "has_our_ipv6": record.has_our_ipv6,
+        "is_isolated_by_weave": record.is_isolated_by_weave,
+    }
     return json.dumps(row)
 
 
@@ -63,6 +77,7 @@ def _decode_record(text: str) -> _Record:
         device=row.get("device").read_or(Json.text, DOCKER_GATEWAY_BRIDGE),
         is_outdated=row.get("is_outdated").is_true,
         has_our_ipv6=row.get("has_our_ipv6").is_true,
+        is_isolated_by_weave=row.get("is_isolated_by_weave").is_true,
     )
 
 
@@ -77,7 +92,12 @@ class GatewayKeeper:
     def __init__(self, docker: AsyncDockerClient, journal: Journal) -> None:
         self._docker = docker
         self._journal = journal
-        self._record = _decode_record(journal.find_fact(_JOURNAL_KEY) or "{}")
+        stored = journal.find_fact(_JOURNAL_KEY)
+        self._record = _decode_record(stored or "{}")
+        self._has_record = stored is not None
+        self._subnets: list[IPv4Network] = []
+        self._needed: set[IPv4Network] = set()
+        """The subnets of the containers that have joined since the bridge was last compared."""
         self._defaults: Mapping[str, str] | None = None
         self._verified: _Observation | None = None
         self._lock = asyncio.Lock()
@@ -85,11 +105,29 @@ class GatewayKeeper:
         """Shared by all waiting calls, and never cancelled: its thread would go on changing the bridge."""
         self._update_began = 0.0
         self._wake = asyncio.Event()
+        self._isolates = asyncio.Event()
+        """Most hosts never need `keep_isolated`, and some have no nftables."""
+        if self._record.is_isolated_by_weave:
+            self._isolates.set()
 
     def check_again(self) -> None:
         """Docker has returned, perhaps with other settings."""
         self._defaults = self._verified = None
         self._wake.set()
+
+    def on_event(self, event: Event) -> None:
+        if isinstance(event, NetworkEvent) and (event.action, event.driver) == ("create", "bridge"):
+            self._wake.set()  # a command may have recreated the bridge
+
+    async def keep_isolated(self) -> None:
+        """Restore the rules after `nft flush ruleset`. Runs forever."""
+        await self._isolates.wait()
+        with open_firewall_events() as events:
+            while True:
+                if self._record.is_isolated_by_weave:
+                    await self._isolate()
+                await receive_event(events)
+                receive_pending(events)
 
     async def run(self) -> None:
         """Record whether the bridge is outdated, so that the next boot replaces it. Runs forever."""
@@ -98,11 +136,24 @@ class GatewayKeeper:
             self._wake.clear()
             await self._check(may_change=False)
 
-    async def prepare(self) -> None:
-        """Return when a container may join the bridge. Raises WeaveError if it has to start later."""
+    async def prepare(self, cidr: str) -> None:
+        """Return when a container with this address may join the bridge. Raises WeaveError if it may not."""
+        await self._wait_for_bridge({IPv4Network(cidr, strict=False)} if cidr else set())
+        if self._record.is_isolated_by_weave:
+            await self._isolate()
+        elif not self._has_record:
+            with suppress(HostError):  # weave does not isolate a bridge on such a kernel
+                await self._isolate()
+
+    async def _isolate(self) -> None:
+        if await asyncio.to_thread(ensure_isolation):
+            log.info("added the rules that isolate the containers on %s", DOCKER_GATEWAY_BRIDGE)
+
+    async def _wait_for_bridge(self, needed: set[IPv4Network]) -> None:
         is_docker_away = self._docker.away_s() > 0
-        if not is_docker_away and self._verified == self._observe():
+        if not is_docker_away and self._verified == self._observe() and not overlaps(needed, self._subnets):
             return
+        self._needed |= needed
         if self._update is None or self._update.done():
             if is_docker_away:
                 self._defaults = None
@@ -143,48 +194,68 @@ class GatewayKeeper:
             defaults = self._defaults = await self._docker.call(gateway_network.read_bridge_defaults)
         settings = HostSettings(defaults, read_uplink_mtu())
         if may_change:
-            await self._docker.call(_update, settings, with_ipv6=self._record.has_our_ipv6)
-        record = await self._docker.call(_read_record, settings)
-        if record is None:
+            await self._update_bridge(settings)
+        bridge = await self._docker.call(gateway_network.inspect_gateway)
+        if bridge is None:
             return
+        record = await self._docker.call(_read_record, bridge, settings)
+        self._subnets = list_subnets([bridge])
         self._save(record)
+        try:
+            await (self._isolate() if record.is_isolated_by_weave else asyncio.to_thread(remove_isolation))
+        except HostError as error:
+            log.error("%s", error)
         link = find_link(record.device)
         if link is None or record.is_outdated:
             self._verified = None
         else:
             self._verified = _Observation(link.index, settings.uplink_mtu)
 
+    async def _update_bridge(self, settings: HostSettings) -> None:
+        call = self._docker.call
+        bridge = await call(gateway_network.inspect_gateway)
+        if bridge is None:
+            by_weave = await call(should_isolate, did_before=self._record.is_isolated_by_weave)
+            # First, so that no container joins without the rules if Docker stops responding.
+            self._save(self._record._replace(is_isolated_by_weave=by_weave))
+            await call(_create, settings, self._record)
+        elif await call(gateway_network.replace_if_outdated, bridge, settings):
+            log.info("recreated network %s with the settings of this host", DOCKER_GATEWAY_BRIDGE)
+        needed, self._needed = self._needed, set()
+        if subnet := await call(leave_mesh_subnets, settings, needed=None if bridge is None else needed):
+            log.info(
+                "moved network %s to %s: it overlapped with a weave network", DOCKER_GATEWAY_BRIDGE, subnet
+            )
+
     def _save(self, record: _Record) -> None:
-        if record == self._record:
+        if record == self._record and self._has_record:
             return
+        if record.is_isolated_by_weave:
+            self._isolates.set()
         if record.is_outdated:
             log.warning("%s lacks settings of this host: see 'weave doctor'", DOCKER_GATEWAY_BRIDGE)
         self._record = record
+        self._has_record = True
         try:
             self._journal.save_fact(_JOURNAL_KEY, _encode_record(record))
         except StoreError as error:
             log.error("%s", error)
 
 
-def _update(client: Docker, settings: HostSettings, *, with_ipv6: bool) -> None:
-    bridge = gateway_network.inspect_gateway(client)
-    if bridge is None:
-        try:
-            gateway_network.create_gateway(client, settings, None, with_ipv6=with_ipv6)
-        except QueryError:
-            if not with_ipv6:
-                raise
-            # The host may have lost IPv6 since the bridge was pruned.
-            gateway_network.create_gateway(client, settings, None, with_ipv6=False)
-        log.info("created network %s", DOCKER_GATEWAY_BRIDGE)
-    elif gateway_network.replace_if_outdated(client, bridge, settings):
-        log.info("recreated network %s with the settings of this host", DOCKER_GATEWAY_BRIDGE)
+def _create(client: Docker, settings: HostSettings, record: _Record) -> None:
+    create = partial(
+        gateway_network.create_gateway, client, settings, [], by_weave=record.is_isolated_by_weave
+    )
+    try:
+        create(with_ipv6=record.has_our_ipv6)
+    except QueryError:
+        if not record.has_our_ipv6:
+            raise
+        create(with_ipv6=False)  # the host may have lost IPv6 since the bridge was pruned
+    log.info("created network %s", DOCKER_GATEWAY_BRIDGE)
 
 
-def _read_record(client: Docker, settings: HostSettings) -> _Record | None:
-    bridge = gateway_network.inspect_gateway(client)
-    if bridge is None:
-        return None
+def _read_record(client: Docker, bridge: Facts, settings: HostSettings) -> _Record:
     return _Record(
         device=read_options(bridge).get(NAME_OPTION) or f"br-{bridge['Id'][:12]}",
         is_outdated=(
@@ -193,4 +264,5 @@ def _read_record(client: Docker, settings: HostSettings) -> _Record | None:
             and not read_engine_facts(client).is_in_swarm
         ),
         has_our_ipv6=gateway_network.has_our_ipv6(bridge),
+        is_isolated_by_weave=is_isolated_by_weave(bridge),
     )

@@ -26,7 +26,7 @@ from weave_cli.plugin.endpoint_roles import choose_mac, choose_role
 from weave_cli.plugin.hosts_files import HostsFiles
 from weave_cli.plugin.ipam.local_endpoints import LocalEndpoints
 from weave_cli.plugin.journal import Journal
-from weave_cli.plugin.multicast_routes import choose_route
+from weave_cli.plugin.multicast_routes import MulticastRoute, choose_route
 from weave_cli.plugin.protocol import CreateEndpointRequest, Reply
 from weave_cli.plugin.server import DEADLINE_S, CallHandler, always
 from weave_cli.plugin.veth_pairs import VethPairs
@@ -56,7 +56,8 @@ class NetworkDriver:
         on_unused: Callable[[str], None],
         check_network: Callable[[str], None],
         check_other_hosts: Callable[[str, Sequence[int]], Awaitable[None]],
-        prepare_gateway: Callable[[], Awaitable[None]],
+        prepare_gateway: Callable[[str], Awaitable[None]],
+        may_be_on_lan: Callable[[str, str], Awaitable[bool]],
     ) -> None:
         """Create the network driver with this name.
 
@@ -69,9 +70,11 @@ class NetworkDriver:
         called with the key of an isolated network that was deleted or that a container has left.
         check_network: raises UsageError if no container may join the network with this ID.
         check_other_hosts: raises UsageError if another host uses one of the addresses on that bridge.
-        prepare_gateway: awaited before Docker connects a container to its gateway bridge.
+        prepare_gateway: awaited with a container's CIDR before Docker connects it to its gateway bridge.
+        may_be_on_lan: whether the container with this network and endpoint may also be on a LAN.
         """
         self._prepare_gateway = prepare_gateway
+        self._may_be_on_lan = may_be_on_lan
         self._check_network = check_network
         self._check_other_hosts = check_other_hosts
         self._on_unused = on_unused
@@ -226,8 +229,12 @@ class NetworkDriver:
                 "cannot isolate the container: the plugin has no record of its role",
                 hint="Restart the container.",
             )
-        await self._prepare_gateway()
+        await self._prepare_gateway(self._journal.read_endpoint(request.endpoint_id).cidr)
         route = choose_route(config, allows_fallback=self._wants_multicast_route)
+        if route is MulticastRoute.FALLBACK and await self._may_be_on_lan(
+            request.network_id, request.endpoint_id
+        ):
+            route = None
         if route and self._journal.has_route(request.sandbox, route, excluding=request.endpoint_id):
             route = None  # Docker rejects a second network with the same route in a container
         self._journal.save_join(request.endpoint_id, request.sandbox, route=route)

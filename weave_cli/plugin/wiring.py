@@ -37,6 +37,7 @@ from weave_cli.plugin.ipam.last_address import StartGuesser
 from weave_cli.plugin.ipam.local_endpoints import LocalEndpoints
 from weave_cli.plugin.ipam.remote_conflicts import RemoteConflicts
 from weave_cli.plugin.journal import Journal
+from weave_cli.plugin.lan_members import LanMembers
 from weave_cli.plugin.listener import DriverSocket
 from weave_cli.plugin.network_driver import NetworkDriver
 from weave_cli.plugin.protocol import has_body
@@ -109,6 +110,7 @@ class Plugin:
         self._stopping = StoppingContainers(docker)
         self._shared = SharedNetworks(docker, router, journal, self._restarter.wake)
         self._gateway = GatewayKeeper(docker, journal)
+        self._lan_members = LanMembers(docker, journal)
         self._remote_conflicts = RemoteConflicts(router)
         self._cleaner = Cleaner(
             docker, router, journal, addresses.table, links, drivers=drivers, interval_s=RECONCILE_INTERVAL_S
@@ -163,6 +165,7 @@ class Plugin:
             check_network=self._shared.check_start,
             check_other_hosts=self._remote_conflicts.check,
             prepare_gateway=self._gateway.prepare,
+            may_be_on_lan=self._lan_members.may_include,
         ).calls()
         if name != SWARM_DRIVER:
             calls |= self._ipam.calls()
@@ -195,6 +198,7 @@ class Plugin:
             "cleanup": self._cleaner.run,
             "restarts": self._restarter.run,
             "gateway bridge": self._gateway.run,
+            "gateway isolation": self._gateway.keep_isolated,
             "engine check": self._check_engine,
         }
         if not options.managed:
@@ -232,6 +236,7 @@ class Plugin:
         self._addresses.on_event(event)
         self._shared.on_event(event)
         self._stopping.on_event(event)
+        self._gateway.on_event(event)
         if event.action == "prune":
             self._default.check_again()
 

@@ -17,7 +17,7 @@ from tests.lab.systemd import boot_with_systemd
 pytestmark = [pytest.mark.night, pytest.mark.timeout(900)]
 
 _RECORD = "/etc/docker/weave-dns-default.json"
-_BLOCKED = "192.0.2.254"
+BLOCKED = "192.0.2.254"
 #: Only the host's name server knows it.
 _WWW = "192.0.2.9"
 
@@ -37,7 +37,7 @@ def start_filter(host, options):
     host.run(
         f"docker rm -f filter; docker run -d --init --name filter --net=apps {mounts}"
         f" -p {host.ip}:53:53/udp -p {host.ip}:53:53/tcp busybox {root}/usr/sbin/dnsmasq -d --cache-size=0"
-        f" --address=/ads.example.com/{_BLOCKED} {options}"
+        f" --address=/ads.example.com/{BLOCKED} {options}"
     )
 
 
@@ -70,7 +70,7 @@ def test_containers_keep_their_resolver(home):
     clients = {"outside": "--net=apps", "inside": "--net=shop", "direct": "--net=shop --dns=10.48.0.0"}
     for name, options in clients.items():
         host.run(f"docker run -d --init --name {name} {options} busybox sleep 1d")
-        wait_for_answer(host, name, "ads.example.com", _BLOCKED)
+        wait_for_answer(host, name, "ads.example.com", BLOCKED)
         assert not look_up(host, name, "www.example.com")
     host.run("docker stop filter")
     assert not look_up(host, "outside", "www.example.com")
@@ -79,7 +79,7 @@ def test_containers_keep_their_resolver(home):
     start_filter(host, "")
     for name in clients:
         wait_for_answer(host, name, "www.example.com", _WWW)
-        assert look_up(host, name, "ads.example.com") == {_BLOCKED}
+        assert look_up(host, name, "ads.example.com") == {BLOCKED}
     assert f"name server {host.ip} forwards to weaveDNS" in host.run("docker logs weave 2>&1")
 
     record = json.loads(host.run(f"cat {_RECORD}"))
@@ -90,7 +90,7 @@ def test_containers_keep_their_resolver(home):
     assert findings["dns.lan"]["seen"].endswith(": camera, stopped")
     assert findings["dns.lan"]["verdict"] == findings["dns.upstream"]["verdict"] == "note"
     assert "restart" not in host.run(f"{findings['dns.upstream']['mend']} 2>&1")
-    assert look_up(host, "outside", "ads.example.com") == {_BLOCKED}
+    assert look_up(host, "outside", "ads.example.com") == {BLOCKED}
     assert not list_findings(host, "dns.upstream")
 
     host.run("weave dns-default disable")

@@ -8,6 +8,8 @@ from weave_cli.engine.gateway_settings import (
     HostSettings,
     choose_options,
     find_creator,
+    is_isolated_by_docker,
+    is_isolated_by_weave,
     list_differences,
 )
 
@@ -66,8 +68,14 @@ def test_differences(bridge, defaults, uplink_mtu, wanted):
 
 @pytest.mark.parametrize("defaults", [{}, {MTU: "1400"}, {MASQUERADE: "false", ICC: "true"}])
 @pytest.mark.parametrize("uplink_mtu", [1450, 1500, 9000])
-def test_a_new_bridge_isolates_its_containers_and_is_not_replaced_again(defaults, uplink_mtu):
+@pytest.mark.parametrize("by_weave", [False, True])
+def test_a_new_bridge_isolates_its_containers_and_is_not_replaced_again(defaults, uplink_mtu, by_weave):
     settings = HostSettings(defaults, uplink_mtu)
-    options = defaults | choose_options(settings)
-    assert options[ICC] == "false"
+    options = defaults | choose_options(settings, by_weave=by_weave)
+    assert is_isolated_by_weave(of_weave(options)) == by_weave
+    assert is_isolated_by_docker(of_weave(options)) != by_weave
     assert list_differences(of_weave(options), settings) == []
+
+
+def test_weave_does_not_isolate_the_operators_bridge():
+    assert not is_isolated_by_weave({"Options": {ICC: "true"}, "Labels": {}})

@@ -126,7 +126,8 @@ def with_host(
                 on_unknown_network=lambda: asyncio.sleep(0),
                 check_network=lambda _: None,
                 check_other_hosts=lambda bridge, addresses: asyncio.sleep(0),
-                prepare_gateway=lambda: asyncio.sleep(0),
+                prepare_gateway=lambda _: asyncio.sleep(0),
+                may_be_on_lan=lambda *_: asyncio.sleep(0, False),
             )
             try:
                 async with asyncio.timeout(20):

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from weave_cli.base.errors import WeaveError
+from weave_cli.base.errors import HostError, WeaveError
 from weave_cli.engine.recovery import STARTS_LATER
 from weave_cli.plugin import gateway_keeper
 from weave_cli.plugin.journal import Journal
@@ -42,9 +42,29 @@ def test_containers_wait_for_a_missing_or_outdated_bridge(tmp_path, monkeypatch,
     async def start_containers(keeper):
         for _ in range(3):
             with nullcontext() if may_start else pytest.raises(WeaveError, match=STARTS_LATER):
-                await keeper.prepare()
+                await keeper.prepare("10.32.0.1/12")
 
     with closing(Journal(str(tmp_path / "plugin.db"))) as journal:
         journal.save_fact("gateway bridge", json.dumps(record))
         asyncio.run(start_containers(gateway_keeper.GatewayKeeper(docker, journal)))
     assert docker.calls == 1
+
+
+@pytest.mark.parametrize("kernel_refuses", [False, True])
+@pytest.mark.parametrize(
+    ("record", "isolates"), [({"is_isolated_by_weave": True}, True), ({}, False), (None, True)]
+)
+def test_no_container_joins_before_the_isolation(
+    tmp_path, monkeypatch, mocker, record, isolates, kernel_refuses
+):
+    """Without a record, the bridge may be one that only weave isolates."""
+    monkeypatch.setattr(gateway_keeper, "find_link", lambda _: SimpleNamespace(index=7))
+    monkeypatch.setattr(gateway_keeper, "_STARTUP_LIMIT_S", 0.01)
+    error = HostError("refused") if kernel_refuses else None
+    ensure = mocker.patch.object(gateway_keeper, "ensure_isolation", side_effect=error)
+    with closing(Journal(str(tmp_path / "plugin.db"))) as journal:
+        if record is not None:
+            journal.save_fact("gateway bridge", json.dumps(record))
+        with pytest.raises(HostError) if record and kernel_refuses else nullcontext():
+            asyncio.run(gateway_keeper.GatewayKeeper(StartingDocker(), journal).prepare("10.32.0.1/12"))
+    assert ensure.called == isolates

@@ -38,6 +38,8 @@ FAMILIES: Final = {1: "inet", 2: "ip", 3: "arp", 5: "netdev", 7: "bridge", 10: "
 _DOCKER_TABLE: Final = "docker-bridges"
 #: That table has one chain for each bridge, named by this prefix and the bridge's name.
 DOCKER_BRIDGE_CHAIN: Final = "filter-forward-out__"
+#: See gateway_isolation.py. Its rules affect only docker_gwbridge.
+GATEWAY_TABLE: Final = "weave-gateway"
 
 NETLINK_NETFILTER = 12
 NFNLGRP_NFTABLES = 7
@@ -77,8 +79,9 @@ class BaseChain(NamedTuple):
 
 
 def list_base_chains() -> list[BaseChain]:
-    """Return this namespace's base chains, except Docker's. Empty if the kernel lacks nftables."""
-    return [chain for chain in _read_chains() if chain.hook != _NO_HOOK and chain.table != _DOCKER_TABLE]
+    """Return this namespace's base chains, except those for Docker's bridges. Empty without nftables."""
+    ignored = (_DOCKER_TABLE, GATEWAY_TABLE)
+    return [chain for chain in _read_chains() if chain.hook != _NO_HOOK and chain.table not in ignored]
 
 
 def has_docker_table(family: str) -> bool:

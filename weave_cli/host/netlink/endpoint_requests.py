@@ -42,6 +42,8 @@ _INFO_KIND = 1
 _INFO_DATA = 2
 _INFO_SLAVE_DATA = 5
 _VETH_INFO_PEER = 1
+_BR_NF_CALL_IPTABLES = 36
+_BR_NF_CALL_IP6TABLES = 37
 _IFA_ADDRESS = 1
 _IFA_LOCAL = 2
 _IFA_F_NODAD = 2
@@ -93,6 +95,13 @@ def set_port(index: int, options: Mapping[PortOption, int]) -> None:
         }
     )
     info = encode_attributes({_INFO_SLAVE_DATA | NESTED: data})
+    request(NEWLINK, _encode_link({_IFLA_LINKINFO | NESTED: info}, index))
+
+
+def filter_bridge(index: int) -> None:
+    """Make br_netfilter pass this bridge's packets to the firewall, whatever its sysctls say."""
+    data = encode_attributes({_BR_NF_CALL_IPTABLES: b"\1", _BR_NF_CALL_IP6TABLES: b"\1"})
+    info = encode_attributes({_INFO_KIND: "bridge", _INFO_DATA | NESTED: data})
     request(NEWLINK, _encode_link({_IFLA_LINKINFO | NESTED: info}, index))
 
 

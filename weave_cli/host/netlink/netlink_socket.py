@@ -19,7 +19,7 @@ import os
 import socket
 import struct
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Final
 
@@ -33,6 +33,8 @@ _ATTRIBUTE: Final = struct.Struct("=HH")
 # Message types and flags.
 _ERROR = 2
 _DONE = 3
+_BATCH_BEGIN = 16
+_BATCH_END = 17
 NEWLINK = 16
 DELLINK = 17
 GETLINK = 18
@@ -90,6 +92,20 @@ def request(kind: int, body: bytes, flags: int = 0, protocol: int = _NETLINK_ROU
         response_kind, _, response = next(split_messages(kernel.recv(MAX_DATAGRAM_SIZE)))
     _raise_error(response_kind, response)
     return response
+
+
+def request_batch(
+    protocol: int, subsystem: int, messages: Sequence[tuple[int, bytes, int]], *, commit: bool
+) -> None:
+    """Apply netfilter messages, each a type, a body and flags, all or none. Without `commit`, only check."""
+    header = bytes(2) + subsystem.to_bytes(2, "big")
+    batch = encode_request(_BATCH_BEGIN, header, 0)
+    batch += b"".join(encode_request(kind, body, flags | _ACKNOWLEDGE) for kind, body, flags in messages)
+    with open_socket(protocol) as kernel:
+        kernel.send(batch + encode_request(_BATCH_END, header, 0) if commit else batch)
+        for _ in messages:
+            response_kind, _, response = next(split_messages(kernel.recv(MAX_DATAGRAM_SIZE)))
+            _raise_error(response_kind, response)
 
 
 def list_objects(

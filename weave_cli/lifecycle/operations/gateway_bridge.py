@@ -1,4 +1,4 @@
-"""Gives Docker's gateway bridge the host's settings and IPv6 at launch, and removes IPv6 at reset.
+"""Gives Docker's gateway bridge the host's settings and IPv6 at launch, and undoes that at reset.
 
 Docker creates that bridge with IPv4 only. Its userland proxy then relays IPv6 clients of published ports, so
 they all appear to come from the bridge's own address.
@@ -8,17 +8,19 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Iterator
+from contextlib import suppress
 from datetime import timedelta
 from typing import Final, NamedTuple
 
 from weave_cli import __version__
 from weave_cli.base.docker_service import find_docker_service
-from weave_cli.base.errors import DockerError
+from weave_cli.base.errors import DockerError, HostError
 from weave_cli.base.interrupts import uninterruptible
 from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, GLOBAL_DRIVER, LABEL, MESH_DRIVER
 from weave_cli.base.plan import PlannedAction, removal
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import is_older
+from weave_cli.deploy.new_gateway import leave_mesh_subnets, should_isolate
 from weave_cli.engine import lookup, networks
 from weave_cli.engine.client import Docker, read_engine_facts
 from weave_cli.engine.errors import QueryError
@@ -31,16 +33,25 @@ from weave_cli.engine.gateway_network import (
     inspect_gateway,
     is_replaceable,
     read_bridge_defaults,
+    recreate_gateway,
     remove_probes,
     replace_if_outdated,
 )
-from weave_cli.engine.gateway_settings import REPLACED_LABEL, Creator, HostSettings, find_creator
+from weave_cli.engine.gateway_settings import (
+    REPLACED_LABEL,
+    Creator,
+    HostSettings,
+    find_creator,
+    is_isolated_by_weave,
+)
 from weave_cli.host.firewall.docker_rules import DOCKER_RULES_LOST, has_lost_docker_rules
+from weave_cli.host.firewall.gateway_isolation import list_isolation_tables, remove_isolation
 from weave_cli.host.firewall.iptables import docker_manages_ipv6
 from weave_cli.host.netlink.uplink import read_uplink_mtu
 from weave_cli.host.system.own_addresses import list_external_ipv6
 from weave_cli.host.system.sysctls import list_autoconfigured_interfaces
 from weave_cli.lifecycle.gateway_advice import find_advice
+from weave_cli.lifecycle.guest_advice import find_guest_advice
 from weave_cli.lifecycle.session import Session
 
 NO_IPV6_CONSEQUENCE: Final = (
@@ -66,6 +77,7 @@ def ensure_gateway_settings(client: Docker, reporter: Reporter) -> None:
     """Replace an outdated bridge if that is allowed; otherwise warn. The plugin creates a missing one."""
     try:
         bridge = inspect_gateway(client)
+        _warn_about_guests(bridge, reporter)
         if bridge is None:
             return
         settings = read_host_settings(client)
@@ -79,6 +91,12 @@ def ensure_gateway_settings(client: Docker, reporter: Reporter) -> None:
         reporter.notice(f"Recreated {DOCKER_GATEWAY_BRIDGE} with the settings of this host.")
     elif advice:
         reporter.notice(f"WARNING: {advice.message}: {advice.why}.\nTo change it: {advice.fix}")
+
+
+def _warn_about_guests(bridge: Facts | None, reporter: Reporter) -> None:
+    with suppress(HostError):  # the router and doctor report an unreadable firewall
+        if advice := find_guest_advice(bridge):
+            reporter.notice(f"WARNING: {advice.message}: {advice.why}.\nTo connect them: {advice.fix}")
 
 
 def needs_ipv6(client: Docker) -> bool:
@@ -163,18 +181,30 @@ def _recreate(client: Docker, old: Facts | None, settings: HostSettings, *, with
     if old is not None and find_creator(old) is Creator.OPERATOR:
         labels = {LABEL: __version__, REPLACED_LABEL: "true"} if with_ipv6 else {}
         copy_gateway(client, old, labels, with_ipv6=with_ipv6)
+    elif old is not None:
+        recreate_gateway(client, settings, old, with_ipv6=with_ipv6)
     else:
-        create_gateway(client, settings, old, with_ipv6=with_ipv6)
+        create_gateway(client, settings, [], with_ipv6=with_ipv6, by_weave=should_isolate(client))
+        leave_mesh_subnets(client, settings)
 
 
 def restore_gateway_bridge(session: Session) -> None:
-    """Undo `ensure_gateway_ipv6`, unless the bridge is in use. Raises DockerError.
+    """Undo `ensure_gateway_ipv6` and weave's isolation, unless the bridge is in use. Raises WeaveError.
 
-    A bridge without weave's IPv6 subnet stays, like one that Docker has created.
+    A bridge with neither stays, like one that Docker has created.
     """
     remove_probes(session.client, older_than=timedelta())
-    bridge = inspect_gateway(session.client)
-    if bridge is None or not _has_added_ipv6(bridge) or bridge.get("Containers"):
+    if bridge := inspect_gateway(session.client):
+        _restore_if_unused(session, bridge)
+        bridge = inspect_gateway(session.client)
+    if bridge is None or not is_isolated_by_weave(bridge):
+        remove_isolation()
+    if bridge is not None:
+        _warn_about_guests(bridge, session.reporter)
+
+
+def _restore_if_unused(session: Session, bridge: Facts) -> None:
+    if not _depends_on_weave(bridge) or bridge.get("Containers"):
         return
     if REPLACED_LABEL not in bridge["Labels"] and not is_replaceable(session.client, bridge):
         return
@@ -188,12 +218,13 @@ def restore_gateway_bridge(session: Session) -> None:
 def list_gateway_removal(client: Docker) -> Iterator[PlannedAction]:
     """List the actions of `restore_gateway_bridge`, assuming that weave's containers are disconnected."""
     bridge = inspect_gateway(client)
-    if bridge is not None and _has_added_ipv6(bridge) and not read_engine_facts(client).is_in_swarm:
+    if bridge is not None and _depends_on_weave(bridge) and not read_engine_facts(client).is_in_swarm:
         if REPLACED_LABEL in bridge["Labels"]:
             yield removal("subnet", SUBNET6, f"from network {DOCKER_GATEWAY_BRIDGE}")
         else:
             yield removal("network", DOCKER_GATEWAY_BRIDGE)
+    yield from (removal("nftables table", name) for name in list_isolation_tables())
 
 
-def _has_added_ipv6(bridge: Facts) -> bool:
-    return LABEL in (bridge.get("Labels") or {}) and has_our_ipv6(bridge)
+def _depends_on_weave(bridge: Facts) -> bool:
+    return (LABEL in (bridge.get("Labels") or {}) and has_our_ipv6(bridge)) or is_isolated_by_weave(bridge)

@@ -14,13 +14,16 @@ from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker
 from weave_cli.engine.errors import QueryError
 from weave_cli.engine.facts import Facts
+from weave_cli.engine.gateway_settings import is_isolated_by_weave
 from weave_cli.host.devices.port_guard import HAIRPIN, ISOLATED, has_flag
 from weave_cli.host.firewall.docker_rules import DOCKER_RULES_LOST, has_lost_docker_rules
+from weave_cli.host.firewall.gateway_isolation import list_isolation_tables
 from weave_cli.host.netlink.interfaces import find_interface_address
 from weave_cli.host.netlink.links import find_link, list_links
 from weave_cli.host.netlink.netns import call_in_namespace, read_guest_addresses
 from weave_cli.host.system.remote_addresses import read_remote_addresses
 from weave_cli.lifecycle.gateway_advice import find_advice
+from weave_cli.lifecycle.guest_advice import find_guest_advice
 from weave_cli.lifecycle.operations.gateway_bridge import (
     NO_IPV6_CONSEQUENCE,
     describe_fix,
@@ -42,8 +45,18 @@ def check_gateway(context: CheckContext) -> Iterator[Finding]:
         )
     else:
         yield from _check_ipv6(context.client)
-    if bridge := lookup.inspect_network(context.client, DOCKER_GATEWAY_BRIDGE):
+    bridge = lookup.inspect_network(context.client, DOCKER_GATEWAY_BRIDGE)
+    if guests := find_guest_advice(bridge):
+        yield note("gateway.guests", guests.message, why=guests.why, fix=guests.fix)
+    if bridge:
         endpoints = bridge.get("Containers") or {}
+        if endpoints and is_isolated_by_weave(bridge) and not list_isolation_tables():
+            yield warning(
+                "gateway.isolation",
+                f"the rules that isolate the containers on {DOCKER_GATEWAY_BRIDGE} are missing",
+                why="containers of different networks can reach each other; the plugin restores the rules",
+                fix="weave launch --resume",
+            )
         yield from _check_settings(context.client, bridge)
         yield from _check_published_ports(context.client, endpoints)
         yield from _check_addresses(context.client, endpoints)

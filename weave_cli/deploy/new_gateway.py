@@ -1,0 +1,66 @@
+"""Decides how a new docker_gwbridge isolates its containers, and keeps it off the mesh's subnets."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+from ipaddress import IPv4Network
+
+from docker.types import IPAMPool
+
+from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, GLOBAL_DRIVER, MESH_DRIVER
+from weave_cli.deploy.address_pools import list_next_subnets
+from weave_cli.engine import gateway_network, lookup, networks
+from weave_cli.engine.client import Docker, read_engine_facts, read_info
+from weave_cli.engine.facts import Facts
+from weave_cli.engine.gateway_settings import HostSettings, is_isolated_by_weave
+from weave_cli.host.firewall.gateway_isolation import can_isolate, filters_all_bridges
+from weave_cli.host.netlink.routes import list_routes
+
+
+def should_isolate(client: Docker, *, did_before: bool = False) -> bool:
+    """Whether weave, rather than Docker, is to isolate a new bridge. Raises DockerError.
+
+    Docker's way changes nothing on a host that filters all bridges already, and a swarm depends on it.
+    """
+    if filters_all_bridges() and not did_before:
+        return False
+    return not read_engine_facts(client).is_in_swarm and can_isolate()
+
+
+def leave_mesh_subnets(
+    client: Docker, settings: HostSettings, *, needed: Collection[IPv4Network] | None = None
+) -> IPv4Network | None:
+    """Recreate an unused bridge that overlaps with a weave network, and return its new subnet.
+
+    Docker does not avoid the subnets of other IPAM drivers. needed: only these subnets count, because the
+    operator's rules may name the subnet of a bridge that has been in use. Raises DockerError.
+    """
+    bridge = gateway_network.inspect_gateway(client)
+    if bridge is None or (needed is not None and not overlaps(list_subnets([bridge]), needed)):
+        return None
+    rows = lookup.list_network_rows(client)
+    of_mesh = list_subnets(row for row in rows if row["Driver"] in (MESH_DRIVER, GLOBAL_DRIVER))
+    if not overlaps(list_subnets([bridge]), of_mesh) or not gateway_network.is_replaceable(client, bridge):
+        return None
+    used = [*list_subnets(rows), *(route for route, _ in list_routes())]
+    subnet = next(iter(list_next_subnets(read_info(client), map(str, used))), None)
+    if subnet is not None:
+        networks.remove_network(client, bridge["Id"], name=DOCKER_GATEWAY_BRIDGE)
+        gateway_network.create_gateway(
+            client,
+            settings,
+            [IPAMPool(subnet=str(subnet))],
+            with_ipv6=gateway_network.has_our_ipv6(bridge),
+            by_weave=is_isolated_by_weave(bridge),
+        )
+    return subnet
+
+
+def list_subnets(rows: Iterable[Facts]) -> list[IPv4Network]:
+    """Return the IPv4 subnets of these Docker networks."""
+    pools = (pool for row in rows for pool in gateway_network.list_pools(row, with_ipv6=False))
+    return [IPv4Network(pool["Subnet"], strict=False) for pool in pools]
+
+
+def overlaps(subnets: Iterable[IPv4Network], others: Collection[IPv4Network]) -> bool:
+    return any(subnet.overlaps(other) for subnet in subnets for other in others)
