@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable
+from functools import partial
 from ipaddress import IPv4Network
 
 from docker.types import IPAMPool
@@ -11,6 +12,7 @@ from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, GLOBAL_DRIVER, MESH_DRIV
 from weave_cli.deploy.address_pools import list_next_subnets
 from weave_cli.engine import gateway_network, lookup, networks
 from weave_cli.engine.client import Docker, read_engine_facts, read_info
+from weave_cli.engine.errors import QueryError
 from weave_cli.engine.facts import Facts
 from weave_cli.engine.gateway_settings import HostSettings, is_isolated_by_weave
 from weave_cli.host.firewall.gateway_isolation import can_isolate, filters_all_bridges
@@ -25,6 +27,21 @@ def should_isolate(client: Docker, *, did_before: bool = False) -> bool:
     if filters_all_bridges() and not did_before:
         return False
     return not read_engine_facts(client).is_in_swarm and can_isolate()
+
+
+def create_new_gateway(client: Docker, settings: HostSettings, *, with_ipv6: bool, by_weave: bool) -> None:
+    """Create the bridge on a subnet that no weave network uses. Raises DockerError."""
+    create = partial(gateway_network.create_gateway, client, settings, with_ipv6=with_ipv6, by_weave=by_weave)
+    try:
+        create([])
+    except QueryError as error:
+        # To Docker, a VPN's routes for 0.0.0.0/1 and 128.0.0.0/1 may overlap with all of its pools.
+        subnet = _find_free_subnet(client) if "address pool" in error.message else None
+        if subnet is None:
+            raise
+        create([IPAMPool(subnet=str(subnet))])
+    else:
+        leave_mesh_subnets(client, settings)
 
 
 def leave_mesh_subnets(
@@ -42,8 +59,7 @@ def leave_mesh_subnets(
     of_mesh = list_subnets(row for row in rows if row["Driver"] in (MESH_DRIVER, GLOBAL_DRIVER))
     if not overlaps(list_subnets([bridge]), of_mesh) or not gateway_network.is_replaceable(client, bridge):
         return None
-    used = [*list_subnets(rows), *(route for route, _ in list_routes())]
-    subnet = next(iter(list_next_subnets(read_info(client), map(str, used))), None)
+    subnet = _find_free_subnet(client)
     if subnet is not None:
         networks.remove_network(client, bridge["Id"], name=DOCKER_GATEWAY_BRIDGE)
         gateway_network.create_gateway(
@@ -54,6 +70,11 @@ def leave_mesh_subnets(
             by_weave=is_isolated_by_weave(bridge),
         )
     return subnet
+
+
+def _find_free_subnet(client: Docker) -> IPv4Network | None:
+    used = [*list_subnets(lookup.list_network_rows(client)), *(route for route, _ in list_routes())]
+    return next(iter(list_next_subnets(read_info(client), map(str, used))), None)
 
 
 def list_subnets(rows: Iterable[Facts]) -> list[IPv4Network]:

@@ -19,7 +19,13 @@ from weave_cli.base.clock import read_steady
 from weave_cli.base.errors import DockerError, HostError, StoreError, WeaveError
 from weave_cli.base.json_values import Json
 from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE
-from weave_cli.deploy.new_gateway import leave_mesh_subnets, list_subnets, overlaps, should_isolate
+from weave_cli.deploy.new_gateway import (
+    create_new_gateway,
+    leave_mesh_subnets,
+    list_subnets,
+    overlaps,
+    should_isolate,
+)
 from weave_cli.engine import gateway_network
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.client import Docker, read_engine_facts
@@ -222,7 +228,7 @@ class GatewayKeeper:
         elif await call(gateway_network.replace_if_outdated, bridge, settings):
             log.info("recreated network %s with the settings of this host", DOCKER_GATEWAY_BRIDGE)
         needed, self._needed = self._needed, set()
-        if subnet := await call(leave_mesh_subnets, settings, needed=None if bridge is None else needed):
+        if subnet := await call(leave_mesh_subnets, settings, needed=needed):
             log.info(
                 "moved network %s to %s: it overlapped with a weave network", DOCKER_GATEWAY_BRIDGE, subnet
             )
@@ -243,9 +249,7 @@ class GatewayKeeper:
 
 
 def _create(client: Docker, settings: HostSettings, record: _Record) -> None:
-    create = partial(
-        gateway_network.create_gateway, client, settings, [], by_weave=record.is_isolated_by_weave
-    )
+    create = partial(create_new_gateway, client, settings, by_weave=record.is_isolated_by_weave)
     try:
         create(with_ipv6=record.has_our_ipv6)
     except QueryError:

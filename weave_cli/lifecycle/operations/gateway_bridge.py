@@ -20,7 +20,7 @@ from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, GLOBAL_DRIVER, LABEL, ME
 from weave_cli.base.plan import PlannedAction, removal
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import is_older
-from weave_cli.deploy.new_gateway import leave_mesh_subnets, should_isolate
+from weave_cli.deploy.new_gateway import create_new_gateway, should_isolate
 from weave_cli.engine import lookup, networks
 from weave_cli.engine.client import Docker, read_engine_facts
 from weave_cli.engine.errors import QueryError
@@ -28,7 +28,6 @@ from weave_cli.engine.facts import Facts
 from weave_cli.engine.gateway_network import (
     SUBNET6,
     copy_gateway,
-    create_gateway,
     has_our_ipv6,
     inspect_gateway,
     is_replaceable,
@@ -184,8 +183,7 @@ def _recreate(client: Docker, old: Facts | None, settings: HostSettings, *, with
     elif old is not None:
         recreate_gateway(client, settings, old, with_ipv6=with_ipv6)
     else:
-        create_gateway(client, settings, [], with_ipv6=with_ipv6, by_weave=should_isolate(client))
-        leave_mesh_subnets(client, settings)
+        create_new_gateway(client, settings, with_ipv6=with_ipv6, by_weave=should_isolate(client))
 
 
 def restore_gateway_bridge(session: Session) -> None:
