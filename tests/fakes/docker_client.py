@@ -53,6 +53,9 @@ class _Api:
     def info(self) -> Any:
         return self.engine.read("/info")
 
+    def events(self, *, since: int, until: str, decode: bool) -> Iterator[Any]:
+        return iter(self.engine.past_events)
+
     def containers(self, *, all: bool, filters: Mapping[str, list[str]] | None = None, limit: int = 0) -> Any:  # noqa: A002
         query = urlencode({"all": int(all), "filters": json.dumps(filters or {})})
         rows = self.engine.read(f"/containers/json?{query}")

@@ -59,6 +59,7 @@ class FakeEngine:
     """The changes that were requested, in order."""
     queries: list[str] = field(default_factory=list)
     """The list and container inspect requests, in order."""
+    past_events: list[dict[str, Any]] = field(default_factory=list)
     pings: Iterator[bool] = field(default_factory=lambda: iter(()))
     """The results of the next pings; later ones succeed."""
     start_errors: list[str] = field(default_factory=list)

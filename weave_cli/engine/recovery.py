@@ -89,8 +89,10 @@ _MESH_NOT_READY: Final = re.compile(
     )
 )
 
-#: Docker's error for `--net=container:X` while X is not running.
-_OWNER_STOPPED: Final = re.compile(r"cannot join network\b.* of a non running container")
+#: Docker's errors while a container that another one needs is not running.
+_NEEDED_STOPPED: Final = re.compile(r"\ba non running container\b|\bcontainer \S+ is not running")
+#: The settings that can be `container:X`. With `Links`, they are all that make a start depend on another.
+_SHARED_NAMESPACES: Final = ("NetworkMode", "PidMode", "IpcMode")
 
 
 class FailedContainer(NamedTuple):
@@ -102,6 +104,12 @@ class FailedContainer(NamedTuple):
     has_restart_policy: bool
     stopped_at: str
     """The end of its last run, as in RFC 3339."""
+    networks: frozenset[str]
+    """The names of its networks."""
+    is_newly_connected: bool
+    """It was connected to a network after its last run."""
+    needs: frozenset[str]
+    """The IDs or names of the containers that must be running when it starts."""
 
 
 def list_failed(client: Docker, network_ids: Collection[str]) -> Iterator[FailedContainer]:
@@ -120,15 +128,12 @@ def list_failed(client: Docker, network_ids: Collection[str]) -> Iterator[Failed
             yield _to_failed(details)
 
 
-def list_failed_by_namespace_owner(client: Docker) -> dict[str, list[FailedContainer]]:
-    """Containers with `--net=container:X` that failed because X was down, by X (an ID or a name)."""
-    by_owner: dict[str, list[FailedContainer]] = {}
+def list_failed_dependents(client: Docker) -> Iterator[FailedContainer]:
+    """Yield the containers that failed to start because one that they need was down."""
     for row in list_container_rows(client, all=True, filters={"status": ["exited"]}):
-        kind, _, owner = ((row.get("HostConfig") or {}).get("NetworkMode") or "").partition(":")
-        details = inspect_container(client, row["Id"]) if kind == "container" else None
-        if details is not None and _has_error(details, _OWNER_STOPPED):
-            by_owner.setdefault(owner, []).append(_to_failed(details))
-    return by_owner
+        details = inspect_container(client, row["Id"])
+        if details is not None and _has_error(details, _NEEDED_STOPPED):
+            yield _to_failed(details)
 
 
 def failed_without_plugin(details: Facts) -> bool:
@@ -152,19 +157,32 @@ def _has_restart_policy(details: Facts) -> bool:
 
 
 def _to_failed(details: Facts) -> FailedContainer:
+    networks = read_networks(details)
     return FailedContainer(
         id=details["Id"],
         name=details["Name"].removeprefix("/"),
         reason=str(details["State"]["Error"]),
         has_restart_policy=_has_restart_policy(details),
         stopped_at=details["State"].get("FinishedAt") or "",
+        networks=frozenset(networks),
+        is_newly_connected=not all(entry.get("NetworkID") for entry in networks.values()),
+        needs=frozenset(_list_needed(details.get("HostConfig") or {})),
     )
 
 
+def _list_needed(host_config: Facts) -> Iterator[str]:
+    for setting in _SHARED_NAMESPACES:
+        kind, _, owner = (host_config.get(setting) or "").partition(":")
+        if kind == "container":
+            yield owner
+    for link in host_config.get("Links") or ():  # as in "/db:/web/alias"
+        yield link.partition(":")[0].removeprefix("/")
+
+
 def restart_failed(client: Docker, failed: FailedContainer) -> bool:
-    """Start the container if it still has the same error; True if it was started. Raises DockerError."""
+    """Start the container if it is still as it was listed; True if it was started. Raises DockerError."""
     details = inspect_container(client, failed.id)
-    if details is None or not (failed_without_plugin(details) or _has_error(details, _OWNER_STOPPED)):
+    if details is None or details["State"]["Status"] != "exited" or _to_failed(details) != failed:
         return False
     with docker_errors(f"start container {failed.name}"), suppress(NotFound):
         client.api.start(failed.id)

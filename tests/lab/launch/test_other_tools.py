@@ -41,6 +41,7 @@ def test_a_script_stops_and_starts_all_containers(host):
     run(host, "weave launch --proxy=false && weave network create shop")
     run(host, f"docker run -d --name db --net shop busybox {_SLOW}")
     run(host, "docker run -d --init --name web --net shop busybox sleep 1d")
+    run(host, "docker run -d --init --name retired --net shop busybox sleep 1d")
     before = address(host, "db"), address(host, "web")
 
     # A signal that reloads a container does not keep the plugin running.
@@ -57,12 +58,12 @@ def test_a_script_stops_and_starts_all_containers(host):
 
     # At the same time, because Docker waits 15 s for the plugin in each.
     failed_run = "docker run -d --restart=always --name new --net shop busybox sleep 1d"
-    run(host, f"docker start db & docker start web & {failed_run}; wait")
+    run(host, f"docker start db & docker start web & docker start retired & {failed_run}; wait")
     assert list_running(host) == set()
     host.run(f"touch -d '1 hour ago' {find_state_file(host, 'web')}")
-    run(host, "docker start weave weaveplugin")
+    run(host, "docker update --restart=no retired && docker start weave weaveplugin")
     until(lambda: "db" in list_running(host), 90, "the plugin starts the container")
-    fix = find_fix(host, "failed to start while weave was not running: web")
+    fix = find_fix(host, "failed to start while weave was not running: web, retired")
     assert list_running(host) == {"weave", "weaveplugin", "db"}
     run(host, fix)
     assert "failed to start" not in host.sh("weave doctor", timeout=_LIMIT_S).stdout
@@ -86,7 +87,7 @@ def test_only_the_time_of_the_failed_start_counts(host):
     time.sleep(31)  # the plugin attributes earlier changes of the file to Docker's start
     run(host, "! docker start db && docker start weave weaveplugin")
     until(lambda: "db" in list_running(host), 90, "the plugin starts the container")
-    assert find_fix(host, "failed to start while weave was not running") == "docker start old"
+    assert find_fix(host, "failed to start while weave was not running").startswith("docker start old  #")
 
 
 @on_engines("28.5", night=("20.10",))

@@ -2,16 +2,17 @@
 
 They get their last addresses, because only one at a time requests an address (see ipam/last_address.py).
 Containers that a user stopped stay stopped, and so do those without a restart policy unless their start has
-just failed. The check runs whenever Docker or the router returns, and several times after that, because
-Docker keeps failing to start containers for a while.
+just failed (see failure_times.py). Containers that failed because they need one of these follow it. The check
+runs whenever Docker or the router returns, and several times after that, because Docker keeps failing to
+start containers for a while.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Collection, Coroutine, Mapping, Sequence
-from itertools import chain
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Sequence
+from itertools import compress
 from typing import Any, Final
 
 from weave_cli.attach.registrar.router_monitor import RouterMonitor
@@ -20,12 +21,8 @@ from weave_cli.daemon.tasks import wait_for_event
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.attachments import list_networks_using
 from weave_cli.engine.client import Docker
-from weave_cli.engine.recovery import (
-    FailedContainer,
-    list_failed,
-    list_failed_by_namespace_owner,
-    restart_failed,
-)
+from weave_cli.engine.recovery import FailedContainer, list_failed, list_failed_dependents, restart_failed
+from weave_cli.engine.start_order import list_keys, list_stages, select_dependents
 from weave_cli.plugin.recovery.failure_times import select_wanted
 
 log = logging.getLogger(__name__)
@@ -81,22 +78,19 @@ class ContainerRestarter:
                     log.info("could not list containers that failed to start: %s", error)
 
     async def _restart_failed(self) -> None:
-        containers, sharing = await self._docker.call(_list_wanted, self._drivers)
+        failed, dependents = await self._docker.call(_list_wanted, self._drivers)
         limit = asyncio.Semaphore(_MAX_PARALLEL)
-        await asyncio.gather(
-            *(
-                self._start(container, len(containers) - position, sharing, limit)
-                for position, container in enumerate(containers, 1)
+        started: set[str] = set()
+        for stage in list_stages((*failed, *dependents)):
+            due = [entry for entry in stage if entry not in dependents or not entry.needs.isdisjoint(started)]
+            results = await asyncio.gather(
+                *(self._start(entry, len(due) - position, limit) for position, entry in enumerate(due, 1))
             )
-        )
+            started |= list_keys(compress(due, results))
 
-    async def _start(
-        self,
-        failed: FailedContainer,
-        waiting: int,
-        sharing: Mapping[str, Sequence[FailedContainer]],
-        limit: asyncio.Semaphore,
-    ) -> None:
+    async def _start(self, failed: FailedContainer, waiting: int, limit: asyncio.Semaphore) -> bool:
+        """Returns whether the container was started."""
+        is_started = False
         async with limit:
             try:
                 async with self._connecting:
@@ -106,14 +100,12 @@ class ContainerRestarter:
                         await asyncio.wait((starting, connected), return_when=asyncio.FIRST_COMPLETED)
                     finally:
                         connected.cancel()
-                if await starting:
+                if is_started := await starting:
                     _log_started(failed)
                     await self._on_started(failed.id)
-                    for other in (*sharing.get(failed.id, ()), *sharing.get(failed.name, ())):
-                        if await self._docker.call(restart_failed, other):
-                            _log_started(other)
             except DockerError as error:
                 log.warning("could not start container %s: %s", failed.name, error)
+        return is_started
 
 
 def _log_started(failed: FailedContainer) -> None:
@@ -126,12 +118,9 @@ def _log_started(failed: FailedContainer) -> None:
 
 def _list_wanted(
     client: Docker, drivers: frozenset[str]
-) -> tuple[list[FailedContainer], dict[str, list[FailedContainer]]]:
-    """Return the containers to start, and by owner those that use another container's network."""
+) -> tuple[list[FailedContainer], list[FailedContainer]]:
+    """Return the containers to start: those that failed without weave, and those that need one of them."""
     failed = list(list_failed(client, [network.id for network in list_networks_using(client, drivers)]))
-    sharing = list_failed_by_namespace_owner(client) if failed else {}
-    wanted = select_wanted(client, [*failed, *chain(*sharing.values())])
-    return (
-        [container for container in failed if container in wanted],
-        {owner: [other for other in others if other in wanted] for owner, others in sharing.items()},
-    )
+    dependents = select_dependents(list_failed_dependents(client), list_keys(failed)) if failed else []
+    wanted = select_wanted(client, [*failed, *dependents])
+    return [entry for entry in failed if entry in wanted], [entry for entry in dependents if entry in wanted]

@@ -1,15 +1,15 @@
 """Decides whether a container's start failed so recently that its user still wants it to run.
 
-Docker's API has no time or event for a failed start. But Docker saves the container's state with the error,
-so the time of that file shows it. Where the file says nothing, the end of the container's last run is a lower
-bound.
+Docker's API has no time or event for a failed start. Docker saves the container's state with the error, so
+the time of that file shows it, unless something else saved it later: Docker's own start, or a change to the
+container. Docker's past events rule both out. Without such evidence the container stays down.
 """
 
 from __future__ import annotations
 
 import math
 import time
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
 from datetime import datetime
 from pathlib import Path
@@ -17,17 +17,24 @@ from typing import Final
 
 from weave_cli.base.host_files import HOST_FILES
 from weave_cli.base.names import HOST_PROC_MOUNT
+from weave_cli.base.settings import is_older
 from weave_cli.engine.client import Docker
+from weave_cli.engine.event_log import PastEvent, find_first_complete, read_event_log
 from weave_cli.engine.recovery import FailedContainer
 from weave_cli.plugin.shutdown import read_docker_ages
 
 _RECENT_S: Final = 5 * 60
+#: Failures that are further apart do not belong to one command or script.
+_SERIES_GAP_S: Final = 2 * 60
 #: Within this time of its own start, Docker saves the state of all containers.
 _DOCKER_START_S: Final = 30
+#: From this API version (Docker 28), disconnecting a stopped container saves its state without an event. But
+#: each start writes the file `hostname` before it connects the container, which shows when it began.
+_WRITES_HOSTNAME_SINCE: Final = "1.48"
 
 
 def select_wanted(client: Docker, containers: Collection[FailedContainer]) -> set[FailedContainer]:
-    """Return the containers that have a restart policy, or whose start has failed recently."""
+    """Return the containers that have a restart policy, or have just failed and not been changed since."""
     wanted = {failed for failed in containers if failed.has_restart_policy}
     if len(wanted) == len(containers):
         return wanted
@@ -36,21 +43,57 @@ def select_wanted(client: Docker, containers: Collection[FailedContainer]) -> se
     directory = Path(f"{root}{client.facts.root_directory}/containers")
     # The oldest one, because another dockerd may run in a container.
     docker_started_at = now - max(read_docker_ages(processes), default=0.0)
-    times = {failed: find_failure_time(failed, directory, docker_started_at) for failed in containers}
-    since = find_first_recent(times.values(), now)
-    return wanted | {failed for failed in containers if times[failed] >= since}
+    saved = {failed: _read_save_time(directory / failed.id / "config.v2.json") for failed in containers}
+    events = read_event_log(client)  # after the files, so that it has the event of each change that they show
+    times = {failed: find_failure_time(failed, saved[failed], events, docker_started_at) for failed in saved}
+    if not is_older(client.api_version, _WRITES_HOSTNAME_SINCE) and directory.is_dir():
+        began = {
+            failed: min(failed_at, _read_save_time(directory / failed.id / "hostname"))
+            for failed, failed_at in times.items()
+            if failed.networks  # otherwise it uses another container's file
+        }
+    else:
+        began = {}
+    # Concurrent starts fail one after the other, so a series includes both ends of each.
+    since = find_first_recent((*times.values(), *began.values()), now)
+    return wanted | {failed for failed in containers if began.get(failed, times[failed]) >= since}
 
 
-def find_failure_time(failed: FailedContainer, directory: Path, docker_started_at: float) -> float:
-    """Return the Unix time of the failed start, or an earlier one if that is unknown."""
-    saved_at = math.inf
-    with suppress(OSError):
-        saved_at = (directory / failed.id / "config.v2.json").stat().st_mtime
-        if saved_at > docker_started_at + _DOCKER_START_S:
-            return saved_at
-    with suppress(ValueError):
-        return min(saved_at, datetime.fromisoformat(failed.stopped_at).timestamp())
-    return -math.inf
+def _read_save_time(path: Path) -> float:
+    try:
+        return path.stat().st_mtime
+    except OSError:
+        return -math.inf
+
+
+def find_failure_time(
+    failed: FailedContainer, saved_at: float, events: Sequence[PastEvent], docker_started_at: float
+) -> float:
+    """Return the Unix time of the failed start, or a lower bound. It is -inf in doubt, and after a change.
+
+    saved_at: when Docker last saved the container's state; -inf if that is unknown.
+    """
+    # Docker saves all states before it starts any container.
+    starts = (event.at for event in events if event.action == "start")
+    docker_ready_at = min((docker_started_at + _DOCKER_START_S, *starts))
+    failed_at = -math.inf
+    if saved_at > max(docker_ready_at, find_first_complete(events)):
+        failed_at = saved_at
+    elif events:
+        with suppress(ValueError):
+            stopped_at = datetime.fromisoformat(failed.stopped_at).timestamp()
+            failed_at = stopped_at if stopped_at >= events[0].at else -math.inf
+    # Docker reports a change after saving it, so an earlier one was followed by another start.
+    is_changed = any(event.at >= failed_at and _is_change(event, failed) for event in events)
+    return -math.inf if is_changed or failed.is_newly_connected else failed_at
+
+
+def _is_change(event: PastEvent, failed: FailedContainer) -> bool:
+    if event.container_id != failed.id:
+        return False
+    if event.action == "disconnect":  # also reported at each stop, and after some failed starts
+        return event.network not in failed.networks
+    return event.action in ("update", "rename")
 
 
 def find_first_recent(times: Iterable[float], now: float) -> float:
@@ -58,8 +101,8 @@ def find_first_recent(times: Iterable[float], now: float) -> float:
 
     Each start without the plugin takes Docker 15 s or more, so one command can fail for a long time.
     """
-    first = now
+    first = math.inf
     for failed_at in sorted(times, reverse=True):
-        if first - failed_at <= _RECENT_S:
-            first = min(first, failed_at)
+        if now - failed_at <= _RECENT_S or first - failed_at <= _SERIES_GAP_S:
+            first = failed_at
     return first

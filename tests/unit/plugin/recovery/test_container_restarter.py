@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import Awaitable, Callable
 from datetime import UTC, datetime, timedelta
 from typing import Any, cast
@@ -20,8 +21,8 @@ pytestmark = pytest.mark.unit
 _PLUGIN_MISSING = 'could not read CA certificate "/the-weave-plugin-is-not-running"'
 
 
-def add_stopped(engine: FakeEngine, name: str, error: str, *, network: str = "mine", mode: str = "") -> None:
-    config = {"RestartPolicy": {"Name": "always"}, "NetworkMode": mode}
+def add_stopped(engine: FakeEngine, name: str, error: str, *, network: str = "mine", **settings: Any) -> None:
+    config = {"RestartPolicy": {"Name": "always"}, **settings}
     engine.add(name, is_running=False, error=error, addresses={network: ""}, host_config=config)
 
 
@@ -68,20 +69,42 @@ def test_restarts_only_containers_that_failed_without_the_plugin() -> None:
     with_restarter(scenario)
 
 
-def test_restarts_containers_that_use_the_network_of_a_failed_one() -> None:
+@pytest.mark.parametrize(
+    ("setting", "value", "error"),
+    [
+        ("NetworkMode", "container:{}", "cannot join network of a non running container: {}"),
+        ("PidMode", "container:{}", "failed to join PID namespace: container {} is not running"),
+        ("IpcMode", "container:{}", "can't join IPC of container {0}: container {0} is not running"),
+        ("Links", "/{}:/sidecar/db", "Cannot link to a non running container: /{} AS /sidecar/db"),
+    ],
+)
+def test_restarts_containers_after_the_failed_one_that_they_need(
+    setting: str, value: str, error: str
+) -> None:
     async def scenario(engine: FakeEngine, monitor: RouterMonitor, restarter: ContainerRestarter) -> None:
         monitor.contact = cast(RouterInstance, object())
+        add_stopped(engine, "member", _PLUGIN_MISSING, PidMode="container:second")
+        for name, owner in (("second", "sidecar"), ("sidecar", "stranded"), ("elsewhere", "other")):
+            settings = {setting: [value.format(owner)] if setting == "Links" else value.format(owner)}
+            add_stopped(engine, name, error.format(owner), network="host", **settings)
+        add_stopped(engine, "broken", "no such file", network="host", PidMode="container:stranded")
         add_stopped(engine, "stranded", _PLUGIN_MISSING)
-        for name, owner in (("sidecar", "stranded"), ("elsewhere", "other")):
-            add_stopped(
-                engine,
-                name,
-                f"cannot join network of a non running container: {owner}",
-                network="host",
-                mode=f"container:{owner}",
-            )
         restarter.wake()
-        await until(lambda: running(engine) == {"stranded", "sidecar"})
+        await until(lambda: "member" in running(engine))
+        assert engine.calls == [f"start {name}" for name in ("stranded", "sidecar", "second", "member")]
+
+    with_restarter(scenario)
+
+
+def test_leaves_a_container_that_is_changed_while_it_waits_for_its_turn() -> None:
+    async def scenario(engine: FakeEngine, monitor: RouterMonitor, restarter: ContainerRestarter) -> None:
+        monitor.contact = cast(RouterInstance, object())
+        for name in ("first", "retired", "last"):
+            add_stopped(engine, name, _PLUGIN_MISSING)
+        engine.on_start = lambda _: engine.containers["retired"].host_config.clear()
+        restarter.wake()
+        await until(lambda: "last" in running(engine))
+        assert running(engine) == {"first", "last"}
 
     with_restarter(scenario)
 
@@ -116,6 +139,7 @@ def test_restarts_containers_without_a_policy_only_after_a_recent_failure() -> N
         sidecar = "cannot join network of a non running container: recent"
         for name, minutes, error, mode, network in (
             ("recent", 1, _PLUGIN_MISSING, "", "mine"),
+            ("renamed", 1, _PLUGIN_MISSING, "", "mine"),
             ("old", 60, _PLUGIN_MISSING, "", "mine"),
             ("stopped", 1, "", "", "mine"),
             ("old-sidecar", 60, sidecar, "container:recent", "host"),
@@ -129,6 +153,13 @@ def test_restarts_containers_without_a_policy_only_after_a_recent_failure() -> N
                 host_config={"NetworkMode": mode},
                 finished_at=(datetime.now(UTC) - timedelta(minutes=minutes)).isoformat(),
             )
+        engine.past_events = [
+            {"Type": "container", "Action": action, "Actor": {"ID": container.id}, "timeNano": at * 1e9}
+            for action, container, at in (
+                ("start", engine.containers["old"], time.time() - 7200),
+                ("rename", engine.containers["renamed"], time.time()),
+            )
+        ]
         engine.add("new", is_running=False, is_new=True, error=_PLUGIN_MISSING, addresses={"mine": ""})
         restarter.wake()
         await until(lambda: "sidecar" in running(engine))

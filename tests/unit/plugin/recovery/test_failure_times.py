@@ -1,38 +1,68 @@
 """When the start of a container failed, and which failures count as recent."""
 
-import os
-from datetime import datetime
+import math
 
 import pytest
 
+from weave_cli.engine.event_log import MAX_EVENTS, PastEvent
 from weave_cli.engine.recovery import FailedContainer
 from weave_cli.plugin.recovery.failure_times import find_failure_time, find_first_recent
 
-_STOPPED = datetime.fromisoformat("2026-01-01T00:00:00Z").timestamp()
+_UNKNOWN = -math.inf
 _FAILED = FailedContainer(
-    "c", "db", "", has_restart_policy=False, stopped_at="2026-01-01T00:00:00.000000001Z"
+    "c",
+    "db",
+    "",
+    has_restart_policy=False,
+    stopped_at="1970-01-01T00:16:40.000000001Z",  # 1000
+    networks=frozenset({"weave"}),
+    is_newly_connected=False,
+    needs=frozenset(),
 )
+_STOP = [PastEvent(999, "kill", "c"), PastEvent(1001, "disconnect", "c", "weave")]
 
 
 @pytest.mark.parametrize(
-    ("saved_after_s", "docker_started_after_s", "expected_s"),
+    ("saved_at", "events", "docker_started_at", "expected"),
     [
-        (7200, -500, 7200),  # a backup took two hours
-        (7200, 7195, 0),  # Docker saved the file at its own start
-        (None, -500, 0),  # the plugin cannot see the file
+        pytest.param(8000, _STOP, 0, 8000, id="a long backup"),
+        pytest.param(8000, [], 7995, _UNKNOWN, id="saved by Docker's start"),
+        pytest.param(8000, [PastEvent(8001, "start", "x")], 7995, _UNKNOWN, id="saved before any start"),
+        pytest.param(
+            8000, [PastEvent(7999, "start", "x")], 7995, 8000, id="failed soon after Docker's start"
+        ),
+        pytest.param(_UNKNOWN, _STOP, 0, 1000, id="no file"),
+        pytest.param(
+            _UNKNOWN, [PastEvent(1100, "start", "x")], 1050, _UNKNOWN, id="no file, Docker restarted"
+        ),
+        pytest.param(8000, MAX_EVENTS * [PastEvent(8001, "exec_die", "x")], 0, _UNKNOWN, id="events lost"),
+        pytest.param(8000, MAX_EVENTS * [PastEvent(7999, "exec_die", "x")], 0, 8000, id="older events lost"),
     ],
 )
-def test_the_state_file_shows_when_the_start_failed(
-    tmp_path, saved_after_s, docker_started_after_s, expected_s
-):
-    if saved_after_s is not None:
-        (tmp_path / "c").mkdir()
-        (file := tmp_path / "c/config.v2.json").touch()
-        os.utime(file, (0, _STOPPED + saved_after_s))
-    assert find_failure_time(_FAILED, tmp_path, _STOPPED + docker_started_after_s) == _STOPPED + expected_s
+def test_the_state_file_shows_when_the_start_failed(saved_at, events, docker_started_at, expected):
+    assert find_failure_time(_FAILED, saved_at, events, docker_started_at) == expected
+
+
+@pytest.mark.parametrize(
+    ("event", "expected"),
+    [
+        (PastEvent(8000.1, "update", "c"), _UNKNOWN),
+        (PastEvent(8000.1, "rename", "c"), _UNKNOWN),
+        (PastEvent(8000.1, "disconnect", "c", "other"), _UNKNOWN),
+        (PastEvent(8000.1, "disconnect", "c", "weave"), 8000),  # Docker cleans up after the failure
+        (PastEvent(8000.1, "rename", "x"), 8000),
+        (PastEvent(7990, "rename", "c"), 8000),
+    ],
+)
+def test_a_later_change_is_not_a_failure(event, expected):
+    assert find_failure_time(_FAILED, 8000, [*_STOP, event], 0) == expected
+
+
+def test_a_reconnection_is_not_a_failure():
+    assert find_failure_time(_FAILED._replace(is_newly_connected=True), 8000, _STOP, 0) == _UNKNOWN
 
 
 def test_a_long_series_of_failures_counts_as_a_whole():
     series = range(8000, 9990, 30)
-    assert find_first_recent([100, 7000, *series], 10_000) == 8000
-    assert find_first_recent(series, 20_000) == 20_000
+    assert find_first_recent([100, 7800, *series, _UNKNOWN], 10_000) == 8000
+    assert find_first_recent(series, 20_000) > 20_000

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
+from itertools import chain
 from pathlib import Path
 from typing import Final
 
@@ -17,8 +18,9 @@ from weave_cli.deploy.specs import find_option
 from weave_cli.engine import lookup, networks
 from weave_cli.engine.attachments import list_networks_using
 from weave_cli.engine.client import Docker, read_engine_facts
-from weave_cli.engine.facts import OurContainer
-from weave_cli.engine.recovery import list_disconnected, list_failed, list_failed_by_namespace_owner
+from weave_cli.engine.facts import OurContainer, read_networks, read_row_name
+from weave_cli.engine.recovery import list_disconnected, list_failed, list_failed_dependents
+from weave_cli.engine.start_order import list_keys, list_stages, select_dependents
 
 _OUR_SOCKETS: Final = (f"{MESH_DRIVER}.sock", f"{GLOBAL_DRIVER}.sock")
 
@@ -101,20 +103,34 @@ def _can_correct_hosts_files(client: Docker, plugin: OurContainer) -> bool:
 
 
 def _check_failed_starts(client: Docker) -> Iterator[Finding]:
-    """Name the containers whose start failed too long ago for the plugin to repeat it."""
+    """Name the containers whose failed start the plugin does not repeat."""
     network_ids = [network.id for network in list_networks_using(client, (MESH_DRIVER, GLOBAL_DRIVER))]
     failed = [container for container in list_failed(client, network_ids) if not container.has_restart_policy]
-    if not failed:
-        return
-    by_owner = list_failed_by_namespace_owner(client)
-    sharing = [other for owner in failed for key in (owner.id, owner.name) for other in by_owner.get(key, ())]
-    names = [container.name for container in (*reversed(failed), *sharing)]
-    yield note(
-        "plugin.failed-starts",
-        f"these containers failed to start while weave was not running: {', '.join(names)}",
-        why="they have no restart policy, so they stay down",
-        fix=f"docker start {' '.join(names)}",
-    )
+    candidates = list(list_failed_dependents(client))
+    dependents = select_dependents(candidates, list_keys(failed))
+    if names := [container.name for container in chain(*list_stages((*reversed(failed), *dependents)))]:
+        yield note(
+            "plugin.failed-starts",
+            f"these containers failed to start while weave was not running: {', '.join(names)}",
+            why="without a restart policy, only a container that has just failed and is unchanged is started",
+            fix=f"docker start {' '.join(names)}  # leave out those that you no longer need",
+        )
+    others = [container for container in candidates if container not in dependents]
+    running = _list_running_keys(client, network_ids) if others else ()
+    if names := [container.name for container in select_dependents(others, running)]:
+        yield note(
+            "plugin.failed-starts",
+            f"these containers failed to start while one that they need was down: {', '.join(names)}",
+            why="that container is running now, but Docker does not try again",
+            fix=f"docker start {' '.join(names)}  # leave out those that you no longer need",
+        )
+
+
+def _list_running_keys(client: Docker, network_ids: Collection[str]) -> Iterator[str]:
+    """Yield the IDs and names of the running containers on these networks."""
+    for row in lookup.list_container_rows(client):
+        if any(entry.get("NetworkID") in network_ids for entry in read_networks(row).values()):
+            yield from (row["Id"], read_row_name(row))
 
 
 def _check_socket(context: CheckContext, path: Path, state: str, *, is_running: bool) -> Finding:

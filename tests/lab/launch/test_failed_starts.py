@@ -1,0 +1,106 @@
+"""Which failed starts the plugin repeats, and which it leaves to the operator."""
+
+import pytest
+
+from tests.lab.checks import until
+from tests.lab.doctor.test_fixes import find_fix
+from tests.lab.launch.test_other_tools import find_state_file, list_running, run
+from tests.lab.matrix import on_engines
+
+pytestmark = [pytest.mark.night, pytest.mark.timeout(900)]
+
+_RUN = "docker run -d --init"
+_SLEEP = "busybox sleep 1d"
+_DAEMONS = {"weave", "weaveplugin"}
+
+
+def _fail_to_start(host, *names):
+    """Start them at the same time, because Docker waits 15 s for the plugin in each."""
+    run(host, f"docker stop weaveplugin; for name in {' '.join(names)}; do docker start $name & done; wait")
+    assert list_running(host).isdisjoint(names)
+
+
+def _wait_until_running(host, *names):
+    until(lambda: list_running(host) >= set(names), 120, f"the plugin starts {names}")
+
+
+def _list_named(host, phrase):
+    return set(find_fix(host, phrase).partition("  #")[0].split()[2:])
+
+
+@on_engines("20.10", "28.5")
+def test_a_job_does_not_run_again_after_a_prune(host):
+    run(host, "weave launch --proxy=false")
+    run(host, "docker run --name job --net weave busybox echo ran")
+    run(host, f"{_RUN} --name web --net weave {_SLEEP} && docker stop web")
+    _fail_to_start(host, "job")
+    host.run(f"touch -d '6 minutes ago' {find_state_file(host, 'job')}")
+    run(host, "docker start weaveplugin")
+    until(lambda: run(host, "docker logs weaveplugin").count("weave exists") > 0, 60, "the plugin is back")
+    run(host, "docker network prune -f")
+    until(lambda: "connected container job" in run(host, "docker logs weaveplugin"), 60, "job is reconnected")
+
+    # The start of `web` shows that the plugin has looked at both.
+    run(host, "docker start web && docker stop web")
+    _fail_to_start(host, "web")
+    run(host, "docker start weaveplugin")
+    _wait_until_running(host, "web")
+    assert _list_named(host, "failed to start while weave was not running") == {"job"}
+    assert host.run("docker logs job") == "ran"
+
+
+@on_engines("20.10", "28.5")
+def test_containers_that_were_changed_after_the_failure_stay_down(host, engine):
+    run(host, "weave launch --proxy=false && docker network create other")
+    names = ("renamed", "connected", "disconnected", "unchanged")
+    for name in names:
+        run(host, f"{_RUN} --name {name} --net weave {_SLEEP}")
+    run(host, f"{_RUN} --name db --net weave --restart always {_SLEEP}")
+    run(host, "docker network connect other disconnected && docker network connect bridge unchanged")
+    run(host, f"docker stop db {' '.join(names)} && docker update --cpu-shares 512 unchanged")
+    _fail_to_start(host, "db", *names)
+    run(host, "docker update --restart=no db && docker stop db && docker rename db db-old")
+    run(host, "docker rename renamed other-name")
+    if engine == "28.5":  # it reports no disconnection, which must not make an old failure recent
+        host.run("touch -d '1 hour ago' $(docker inspect -f '{{.HostnamePath}}' disconnected)")
+    run(host, "docker network connect other connected && docker network disconnect other disconnected")
+    run(host, "docker start weaveplugin")
+    _wait_until_running(host, "unchanged")
+    down = _list_named(host, "failed to start while weave was not running")
+    assert down == {"db-old", "other-name", "connected", "disconnected"}
+    assert list_running(host) == {*_DAEMONS, "unchanged"}
+
+
+@on_engines("20.10", "26.1", "28.5")
+def test_containers_follow_those_that_they_need_after_docker_restarts(host):
+    run(host, "weave launch --proxy=false")
+    always = f"{_RUN} --restart always"
+    run(
+        host, f"{always} --name app --net weave --ipc shareable {_SLEEP} && docker network connect bridge app"
+    )
+    run(host, f"{always} --name db --net weave {_SLEEP}")
+    options = {
+        "net": "--net container:app",
+        "pid": "--pid container:app",
+        "ipc": "--ipc container:app",
+        "link": "--link app:server",
+        "chain": "--pid container:net",
+        "both": "--net container:db --pid container:chain",
+        "member": "--net weave --pid container:pid",
+    }
+    for name, option in options.items():
+        run(host, f"{always} --name {name} {option} {_SLEEP}")
+    run(host, f"{_RUN} --name old --pid container:db {_SLEEP}")
+    run(host, f"{_RUN} --name plain {_SLEEP} && {always} --name unrelated --pid container:plain {_SLEEP}")
+    host.restart_engine()
+    _wait_until_running(host, "app", "db", *options)
+    log = run(host, "docker logs weaveplugin")
+    assert all(log.count(f"started container {name},") == 1 for name in options), log
+    assert "could not start" not in log
+    assert list_running(host) == {*_DAEMONS, "app", "db", *options}
+
+    # Only the containers that the plugin starts are followed.
+    run(host, "docker stop db && ! docker start old && docker start db")
+    assert _list_named(host, "one that they need was down") == {"old"}
+    run(host, find_fix(host, "one that they need was down"))
+    assert "failed to start" not in host.sh("weave doctor", timeout=120).stdout
