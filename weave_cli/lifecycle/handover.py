@@ -24,6 +24,11 @@ from weave_cli.router_api.sync import RESPONSE_TIMEOUT_S, RouterClient
 _GOSSIP_GRACE_S: Final = 0.5
 #: A forced reset is also the remedy for a router that hangs.
 _FORCED_TIMEOUT_S: Final = 10.0
+#: While the original is off, no host can tell that this one is a copy. So the operator must.
+ADVICE_FOR_COPIES: Final = (
+    "On a copy of another host, a handover locks the original out. Run this there instead:"
+    " weave stop-router && weave reset --force"
+)
 
 
 class Handover:
@@ -44,6 +49,11 @@ class Handover:
             return
         if _is_connected(report):
             self._gossip_ends_at = read_steady() + _GOSSIP_GRACE_S
+            if _find_own_share(report):
+                session.reporter.notice(
+                    "Handed this host's addresses over to other hosts.\n"
+                    "If this host was a copy, run 'weave rejoin' on the original when that is back."
+                )
         else:
             _warn_if_missed(session, report, "were")
 
@@ -89,7 +99,7 @@ def _warn_if_missed(session: Session, report: Report, verb: str) -> None:
         argument = identify_owner(owner, list_owners(report["IPAM"], owner.name))
         session.reporter.notice(
             f"No other host is connected, so this host's addresses {verb} left behind.\n"
-            f"On one of the other hosts, run: weave rmpeer {argument}",
+            f"Unless this host is a copy, run on one of the other hosts: weave rmpeer {argument}",
             NoticeCode.NOT_HANDED_OVER,
         )
 
@@ -97,7 +107,8 @@ def _warn_if_missed(session: Session, report: Report, verb: str) -> None:
 def _warn(session: Session, reason: str) -> None:
     """Print the fix without the router's help, which alone knows whether there are other hosts."""
     session.reporter.notice(
-        f"{reason}\nIf the mesh has other hosts, run on one of them: weave rmpeer {_read_nickname()}",
+        f"{reason}\nIf the mesh has other hosts, and this host is not a copy, run on one of them:"
+        f" weave rmpeer {_read_nickname()}",
         NoticeCode.NOT_HANDED_OVER,
     )
 

@@ -29,7 +29,7 @@ from weave_cli.engine.docker_retry import DockerRetry
 from weave_cli.engine.facts import OurContainer, RunningContainer, read_row_name
 from weave_cli.host.devices.guest import read_guest
 from weave_cli.host.system.discovery_directory import list_discovery_directory, remove_discovery_directory
-from weave_cli.lifecycle.handover import Handover, warn_about_stopped_router
+from weave_cli.lifecycle.handover import ADVICE_FOR_COPIES, Handover, warn_about_stopped_router
 from weave_cli.lifecycle.operations import host, storage
 from weave_cli.lifecycle.operations.gateway_bridge import list_gateway_removal, restore_gateway_bridge
 from weave_cli.lifecycle.operations.swarm_plugin import (
@@ -68,7 +68,7 @@ def plan_reset(
     if not routers:
         _check_router_name(client, settings)
     if not force and settings.wants_plugin:
-        _check_unused(client, keep_config=keep_config)
+        _check_unused(client, keep_config=keep_config, hands_over=is_running and not keep_config)
     if keep_config:
         yield Step(store_peers)
     elif routers and not force:
@@ -173,16 +173,21 @@ def _list_wait_volume(client: Docker) -> Iterator[PlannedAction]:
         yield removal("volume", WAIT_VOLUME)
 
 
-def _check_unused(client: Docker, *, keep_config: bool) -> None:
+def _check_unused(client: Docker, *, keep_config: bool, hands_over: bool) -> None:
     """Raise DockerError with the containers that a reset would disconnect."""
     ours = (*networks.list_our_networks(client), *networks.list_swarm_networks(client))
     members = [(network.name, network.describe_members()) for network in ours]
     lines = [f"  network {name}: {description}" for name, description in members if description]
     if lines:
         command = "weave reset --force --keep-config" if keep_config else "weave reset --force"
+        hint = f"Remove them first, or disconnect them: {command}"
+        if hands_over:
+            hint += (
+                f"\nEither way, reset hands this host's addresses over to other hosts.\n{ADVICE_FOR_COPIES}"
+            )
         raise DockerError(
             "\n".join(["attached containers would permanently lose their network:", *lines]),
-            hint=f"Remove them first, or disconnect them: {command}",
+            hint=hint,
             code=Code.CONTAINERS_ATTACHED,
         )
 
@@ -202,7 +207,8 @@ def _check_running(router: OurContainer) -> None:
     if not router.is_running:
         raise RouterError(
             "cannot leave the cluster: the router is not running",
-            hint="Run 'weave relaunch' and try again. Or skip the handover of addresses: weave reset --force",
+            hint="Run 'weave relaunch' and try again, to hand this host's addresses over to other hosts.\n"
+            "On a copy of another host, or to skip the handover: weave reset --force",
             code=Code.ROUTER_STOPPED,
         )
 

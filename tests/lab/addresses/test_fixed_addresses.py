@@ -53,7 +53,7 @@ def test_fixed_addresses_stay_free_after_a_reboot_and_while_an_idle_host_is_off(
 
     host2.run("docker start weave")
     wait_for_connections(host2, 1, timeout=60)
-    assert host2.sh("weave reset --force", timeout=120).stderr == ""
+    assert host2.sh("weave reset --force", timeout=120).stderr.startswith("Handed this host's addresses over")
     until(lambda: list_owners(host1) == {"host1"}, 20, "host1 has all addresses")
     wait_until_ok(host1)
     host1.run("weave rmpeer host2")  # as in scripts for earlier releases

@@ -64,6 +64,39 @@ def test_cloned_host_is_refused_until_it_rejoins(
     assert "Nothing to do" in copy.sh("weave rejoin").stderr
 
 
+@pytest.mark.night
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("follows_advice", [True, False])
+def test_reset_of_a_copy_while_the_original_is_off(lab: Lab, follows_advice: bool) -> None:
+    host1, original = lab.hosts(2)
+    host1.run("weave launch --encrypt --proxy=false", timeout=120)
+    original.run(host1.run("weave invite"), timeout=120)
+    first = start(host1, "first")
+    original.run("docker run --net=weave -d --init --restart=always --name kept busybox sleep 1d")
+    original.power_off()
+    copy = copy_host(lab, original, 3)
+    try:
+        copy.boot()
+        until(lambda: "kept" in copy.run("docker ps"), 120, "the copy runs its container")
+        wait_for_connections(copy, 1, timeout=120)
+        refusal = copy.sh("weave reset").stderr
+        assert "hands this host's addresses over" in refusal
+        safe = refusal.strip().rpartition(": ")[2]
+        result = copy.sh(safe if follows_advice else "weave reset --force", timeout=180)
+        assert (
+            result.status == 0 and ("run 'weave rejoin' on the original" in result.stderr) != follows_advice
+        )
+    finally:
+        original.boot()
+        copy.replace()  # it has the source's machine ID
+    if not follows_advice:
+        until(lambda: "weave rejoin" in original.sh("weave status").stdout, 120, "the original is locked out")
+        original.run("weave rejoin", timeout=180)
+    wait_for_connections(original, 1, timeout=120)
+    start(original, "new")
+    wait_for_ping(original, "new", first, timeout=60)
+
+
 def test_removed_host_rejoins_with_its_containers(two_hosts: tuple[LabHost, LabHost]) -> None:
     host1, host2 = two_hosts
     host1.run("weave launch", timeout=120)

@@ -26,6 +26,11 @@ from weave_cli.engine.docker_retry import DockerRetry
 from weave_cli.lifecycle import reset
 from weave_cli.net.addresses import parse_cidr
 
+_HANDED_OVER = (
+    "Handed this host's addresses over to other hosts.\n"
+    "If this host was a copy, run 'weave rejoin' on the original when that is back."
+)
+
 
 def report_with_share(hosts: int, gone: tuple[str, ...] = ("host9",), **ipam: object) -> tuple[int, str]:
     """The report of host1, which owns 700 addresses."""
@@ -70,7 +75,7 @@ def test_reset_leaves_the_mesh_then_removes_networks(
         "tear down",
         "uninstall services",
     ]
-    assert reporter.notices == []
+    assert reporter.notices == [_HANDED_OVER]
     assert [network.name for network in engine.networks.values()] == ["bridge"]
     assert engine.volumes == set()
 
@@ -162,7 +167,7 @@ def test_forced_reset_hands_addresses_over(
     engine: FakeEngine, settings: Settings, api: CannedRouterApi
 ) -> None:
     engine.add_ours("weave")
-    assert apply(plan_reset, engine, settings, force=True).notices == []
+    assert apply(plan_reset, engine, settings, force=True).notices == [_HANDED_OVER]
     assert ("DELETE /peer", "") in api.asked
     assert engine.containers == {}
 
@@ -172,7 +177,7 @@ def test_reset_without_a_connection_prints_the_fix(engine, settings, api, force)
     engine.add_ours("weave")
     api.answers["GET /report"] = report_with_share(1)
     (notice,) = apply(plan_reset, engine, settings, force=force).notices
-    assert notice.endswith("On one of the other hosts, run: weave rmpeer host1")
+    assert notice.endswith("Unless this host is a copy, run on one of the other hosts: weave rmpeer host1")
 
 
 @pytest.mark.parametrize("report", [report_with_share(1, gone=()), report_with_share(1, Refusal="a copy")])
@@ -228,13 +233,25 @@ def test_reset_refuses_while_containers_are_attached_and_names_them_by_network(
         apply(plan_reset, engine, settings, force=False)
     assert caught.value.code == Code.CONTAINERS_ATTACHED
     assert caught.value.message.splitlines()[1:] == ["  network weave: web", "  network red: db (stopped)"]
+    assert "hands this host's addresses over" in str(caught.value.hint)
+    assert str(caught.value.hint).endswith("weave stop-router && weave reset --force")
     assert (api.asked, engine.calls) == ([], [])
     reporter = apply(plan_reset, engine, settings, force=True)
     assert reporter.notices == [
         "Disconnected from network weave: web.",
         "Disconnected from network red: db (stopped).",
+        _HANDED_OVER,
     ]
     assert engine.networks == {} and "disconnect abc" in engine.calls
+
+
+@pytest.mark.parametrize(("status", "keep_config"), [("exited", False), ("running", True)])
+def test_refusal_mentions_no_handover_if_there_would_be_none(engine, settings, status, keep_config):
+    engine.add_ours("weave", status=status)
+    engine.add_network("weave", "weavemesh", {"abc": "web"})
+    with pytest.raises(DockerError) as caught:
+        apply(plan_reset, engine, settings, force=False, keep_config=keep_config)
+    assert "hand" not in caught.value.hint
 
 
 def test_reset_continues_after_a_docker_restart(
@@ -253,7 +270,10 @@ def test_reset_continues_after_a_docker_restart(
 
     monkeypatch.setattr(own_containers, "stop_container", stop)
     reporter = apply(plan_reset, engine, settings, force=True)
-    assert reporter.notices == ["Cannot connect to the Docker daemon. Waiting for it to come back."]
+    assert reporter.notices == [
+        "Cannot connect to the Docker daemon. Waiting for it to come back.",
+        _HANDED_OVER,
+    ]
     assert engine.containers == {} and engine.calls[-1] == "uninstall services"
 
 

@@ -58,6 +58,8 @@ def reset() -> None:
     the plugin's networks, the bridge, interfaces and firewall rules. Refuses while a container, running or
     stopped, is attached to one of the plugin's networks, because it would permanently lose that network.
 
+    On a copy of another host, skip the handover: run 'weave stop-router', and then add --force.
+
     The image and the network docker_gwbridge remain.
 
     You need --keep-config only to change the address range, or when weave advises it. The host then
