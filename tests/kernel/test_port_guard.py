@@ -221,6 +221,8 @@ def test_the_host_does_not_route_ipv6_between_containers_on_the_gateway_bridge(u
 def test_hairpin_mode_on_ports_to_other_hosts_is_logged_and_turned_off(router: Callable[[], Router]) -> None:
     local = router()
     local.start()
+    plug(local.host, "weave", "vethwl7")
+    local.host.run("bridge link set dev vethwl7 hairpin on")
     for port, command in (
         ("weave-vxlan", "ip link set weave-vxlan type bridge_slave hairpin on"),
         ("weave-tap", "bridge link set dev weave-tap hairpin on"),
@@ -228,3 +230,4 @@ def test_hairpin_mode_on_ports_to_other_hosts_is_logged_and_turned_off(router: C
         local.host.run(command)
         wait_for_port(local.host, port, hairpin=False)
         eventually(lambda port=port: f'Hairpin mode enabled on "{port}"' in local.log(), local.log)
+    assert read_port(local.host, "vethwl7")["hairpin"]

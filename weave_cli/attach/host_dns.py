@@ -46,9 +46,11 @@ def update_resolved(root: Path, before: Set[LinkDns], wanted: Set[LinkDns]) -> b
         for link in before - wanted:
             if link.link_index in present and resolved.is_registered(link):
                 resolved.revert(link.link_index)
+                log.info("removed the name server for %s from systemd-resolved", link.domain)
         for link in wanted:
             if not resolved.is_registered(link):
                 resolved.register(link)
+                log.info("registered %s with systemd-resolved for %s", link.server, link.domain)
         return True
 
 

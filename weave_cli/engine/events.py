@@ -76,7 +76,8 @@ class EventStream:
 def read_event(message: Mapping[str, Any]) -> Event | None:
     """Parse an event; None if it concerns neither a container nor a network.
 
-    SIGKILL is also left out, because `die` follows at once.
+    SIGKILL is also left out, because `die` follows at once. So is `docker container prune`, which reports
+    each removal, and must not be mistaken for a prune of networks.
     """
     actor = message.get("Actor") or {}
     attributes = actor.get("Attributes") or {}
@@ -84,7 +85,7 @@ def read_event(message: Mapping[str, Any]) -> Event | None:
     if message.get("Type") == "container":
         status = attributes.get("exitCode") or ""
         signal = int(text) if (text := attributes.get("signal") or "").isdecimal() else 0
-        if action == "kill" and signal == SIGKILL:
+        if action == "prune" or (action == "kill" and signal == SIGKILL):
             return None
         return ContainerEvent(
             action=action,

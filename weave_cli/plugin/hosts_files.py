@@ -72,6 +72,7 @@ class HostsFiles:
         for path, content in self._read_files(since=joined_at - _MTIME_SLACK_S):
             for match in re.finditer(b"^" + re.escape(_PREFIX + field), content, re.MULTILINE):
                 _write(path, field + _PADDING, match.start(), truncates=False)
+                log.info("corrected %s in /etc/hosts of container %.12s", address, path.parent.name)
                 corrected.append(path)
         return corrected
 
@@ -83,6 +84,7 @@ class HostsFiles:
         if len(matches) == 1:
             path, content = matches[0]
             _write(path, line.sub(b"", content), 0, truncates=True)
+            log.info("removed %s from /etc/hosts of container %.12s", address, path.parent.name)
 
     def _read_files(self, *, since: float) -> Iterator[tuple[Path, bytes]]:
         assert self._directory is not None

@@ -180,6 +180,7 @@ class SharedNetworks(NetworkKeeper):
             if by_name.setdefault(network.name, network) is not network and SHARED_LABEL in network.labels:
                 try:
                     await self._docker.call(remove_network, network.id)
+                    log.warning("removed duplicate network %s (%s)", network.name, network.id[:12])
                 except DockerError as error:
                     self._warn_once(f"duplicate network {network.name}: {error.message}")
         return by_name

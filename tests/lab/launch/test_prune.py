@@ -82,7 +82,7 @@ def test_stopped_containers_keep_their_settings(host: LabHost, engine: str) -> N
 
 def test_explicitly_removed_network_is_recreated_only_at_plugin_start(launched_host: LabHost) -> None:
     host = launched_host
-    host.run("docker network rm weave")
+    host.run("docker network rm weave && docker container prune -f")
     seen = host.sh("weave doctor")
     assert "network weave is missing" in seen.stdout, seen
     assert networks(host) == {}

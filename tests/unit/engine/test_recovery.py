@@ -174,6 +174,14 @@ def test_containers_created_with_a_removed_network_id_are_lost(
     assert [container.is_lost for container in disconnected(api)] == is_lost
 
 
+def test_only_containers_that_have_lost_this_network_are_reconnected(api: FakeDockerApi) -> None:
+    networks = add_stopped(api, "1.51", "weave", {"NetworkID": "b" * 64})["NetworkSettings"]["Networks"]
+    networks["other"] = REMOVED
+    assert disconnected(api) == []
+    del networks["weave"]  # as by `docker network disconnect`
+    assert disconnected(api) == []
+
+
 @pytest.mark.parametrize(("network_id", "is_found"), [("b" * 64, True), ("", True), ("d" * 64, False)])
 def test_containers_that_failed_on_our_networks_are_found(
     api: FakeDockerApi, network_id: str, is_found: bool

@@ -76,6 +76,15 @@ async def test_networks_follow_the_routers_list(host: Host) -> None:
 
 
 @with_host
+async def test_only_duplicates_with_our_label_are_removed(host: Host) -> None:
+    await host.sync(row("shop"))
+    for network_id in ("first", "second"):
+        host.engine.add_network_row(network_id, "weave", name="shop")
+    await host.sync(row("shop"))
+    assert [network["Id"] for network in host.engine.network_rows] == ["first", "second"]
+
+
+@with_host
 async def test_foreign_network_of_the_same_name_is_kept(host: Host) -> None:
     host.engine.add_network_row("shop", "bridge")
     for entry in (row("shop"), row("shop", 2, removed=True)):

@@ -348,6 +348,7 @@ class Attacher:
                 return
             raise AttachError(error.message)
         # Stop restarts: Docker itself would not have started the container.
+        log.warning("cannot run the program of %s, stopping it: %s", container_id[:12], reason)
         with suppress(DockerError):
             await self._queries.stop(container_id)
         raise AttachError(reason, is_exec_error=True)

@@ -98,6 +98,7 @@ class _Ports:
             is_gateway = port.namespace in ours and self._find_bridge(port) == DOCKER_GATEWAY_BRIDGE
             if is_gateway and not has_flag(port, ISOLATED):
                 set_flag(port, ISOLATED, True)
+                log.info("isolated port %s of %s", port.name, DOCKER_GATEWAY_BRIDGE)
 
     def _find_bridge(self, port: Link) -> str:
         bridge = self._links.get(port.master or 0)

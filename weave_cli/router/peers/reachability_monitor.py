@@ -153,6 +153,7 @@ class ReachabilityMonitor:
         return await accepts(host, int(port), source=self._source)
 
     def _redial(self, conn_id: int, address: str) -> None:
+        log.info("the connection to %s is silent, but the host accepts new ones: dialling again", address)
         self._node.redial(conn_id, address)
         self._context.pump.run()
 
