@@ -48,6 +48,10 @@ remove a network's devices
     kernel/test_isolated_networks.py::test_isolated_networks_survive_a_router_restart_and_are_removable_when_unused
 create or replace `docker_gwbridge`
     lab/bridge/test_gateway_settings.py::test_the_bridge_of_a_swarm_is_left_alone
+move `docker_gwbridge`
+    lab/bridge/test_gateway_isolation.py::test_the_bridge_avoids_the_subnets_of_the_mesh
+add rules for `docker_gwbridge`
+    lab/bridge/test_gateway_isolation.py::test_isolation_needs_no_router_and_returns_after_a_flush
 isolate a port of `docker_gwbridge`
     kernel/test_port_guard.py::test_containers_are_isolated_on_the_gateway_bridge
 turn hairpin mode off

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import time
 from collections.abc import Sequence
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple, cast
 
 import urllib3
 from docker.errors import StreamParseError
@@ -29,9 +29,10 @@ class PastEvent(NamedTuple):
 
 def read_event_log(client: Docker) -> list[PastEvent]:
     """Return Docker's latest events, oldest first. Raises DockerError."""
+    now = cast("Any", f"{time.time():.6f}")  # the SDK's types allow only whole seconds
     try:
         with docker_errors("read Docker's past events"):
-            messages = list(client.api.events(since=1, until=f"{time.time():.6f}", decode=True))
+            messages = list(client.api.events(since=1, until=now, decode=True))
     except (StreamParseError, urllib3.exceptions.HTTPError) as error:
         raise DockerError(f"cannot read Docker's past events: {error}") from error
     events = []
