@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.advice import covers
 from tests.lab.checks import until
 from tests.lab.doctor.test_fixes import find_fix
 from tests.lab.launch.test_other_tools import find_state_file, list_running, run
@@ -36,7 +37,7 @@ def test_a_job_does_not_run_again_after_a_prune(host):
     _fail_to_start(host, "job")
     host.run(f"touch -d '6 minutes ago' {find_state_file(host, 'job')}")
     run(host, "docker start weaveplugin")
-    until(lambda: run(host, "docker logs weaveplugin").count("weave exists") > 0, 60, "the plugin is back")
+    assert _list_named(host, "failed to start while weave was not running") == {"job"}
     run(host, "docker network prune -f")
     until(lambda: "connected container job" in run(host, "docker logs weaveplugin"), 60, "job is reconnected")
 
@@ -71,6 +72,7 @@ def test_containers_that_were_changed_after_the_failure_stay_down(host, engine):
     assert list_running(host) == {*_DAEMONS, "unchanged"}
 
 
+@covers("plugin.failed-starts: one that they need was down")
 @on_engines("20.10", "26.1", "28.5")
 def test_containers_follow_those_that_they_need_after_docker_restarts(host):
     run(host, "weave launch --proxy=false")

@@ -35,7 +35,7 @@ def find_state_file(host, name):
     return host.run(f"dirname $(docker inspect -f '{{{{.HostnamePath}}}}' {name})") + "/config.v2.json"
 
 
-@covers("plugin.failed-starts")
+@covers("plugin.failed-starts: while weave was not running")
 @on_engines("28.5", night=("20.10",))
 def test_a_script_stops_and_starts_all_containers(host):
     run(host, "weave launch --proxy=false && weave network create shop")

@@ -82,7 +82,9 @@ def find_failure_time(
     elif events:
         with suppress(ValueError):
             stopped_at = datetime.fromisoformat(failed.stopped_at).timestamp()
-            failed_at = stopped_at if stopped_at >= events[0].at else -math.inf
+            is_clock_wrong = -math.inf < saved_at < stopped_at
+            if stopped_at >= events[0].at and not is_clock_wrong:
+                failed_at = stopped_at
     # Docker reports a change after saving it, so an earlier one was followed by another start.
     is_changed = any(event.at >= failed_at and _is_change(event, failed) for event in events)
     return -math.inf if is_changed or failed.is_newly_connected else failed_at

@@ -31,6 +31,7 @@ _STOP = [PastEvent(999, "kill", "c"), PastEvent(1001, "disconnect", "c", "weave"
         pytest.param(
             8000, [PastEvent(7999, "start", "x")], 7995, 8000, id="failed soon after Docker's start"
         ),
+        pytest.param(500, _STOP, 900, _UNKNOWN, id="saved before its last run ended"),
         pytest.param(_UNKNOWN, _STOP, 0, 1000, id="no file"),
         pytest.param(
             _UNKNOWN, [PastEvent(1100, "start", "x")], 1050, _UNKNOWN, id="no file, Docker restarted"
