@@ -131,6 +131,8 @@ def list_failed(client: Docker, network_ids: Collection[str]) -> Iterator[Failed
 def list_failed_dependents(client: Docker) -> Iterator[FailedContainer]:
     """Yield the containers that failed to start because one that they need was down."""
     for row in list_container_rows(client, all=True, filters={"status": ["exited"]}):
+        if (row.get("Status") or "").startswith("Exited (0)"):  # a failed start sets another exit status
+            continue
         details = inspect_container(client, row["Id"])
         if details is not None and _has_error(details, _NEEDED_STOPPED):
             yield _to_failed(details)

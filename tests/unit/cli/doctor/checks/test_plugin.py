@@ -43,6 +43,7 @@ def test_plugin(
         DIRECTORY=tmp_path,
         find_socket_state=Path.read_text,
         list_disconnected=lambda *_: [],
+        list_failed_dependents=lambda _: [],
         list_networks_using=lambda *_: [],
     )
     mocker.patch.multiple(
