@@ -45,13 +45,17 @@ from weave_cli.router_api.container_records import (
     Health,
     format_record,
 )
-from weave_cli.router_api.discovery import MAX_DETAILS_BYTES, ContainerDetails, format_details, is_port
+from weave_cli.router_api.discovery import (
+    MAX_DETAILS_BYTES,
+    PROJECT_LABEL,
+    ContainerDetails,
+    format_details,
+    is_port,
+)
 from weave_cli.router_api.sync import RouterClient
 
 if TYPE_CHECKING:
     from weave_cli.engine.client import Docker
-
-PROJECT_LABEL: Final = "com.docker.compose.project"
 
 _DRIVERS: Final = (MESH_DRIVER, GLOBAL_DRIVER, SWARM_DRIVER)
 _MAX_RECORD_BYTES: Final = 60_000

@@ -4,17 +4,14 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
-from typing import Final
 
-from weave_cli.attach.records import PROJECT_LABEL, list_name_scopes
+from weave_cli.attach.records import list_name_scopes
 from weave_cli.engine.client import Docker
 from weave_cli.engine.facts import Facts, read_networks
 from weave_cli.engine.lookup import list_container_rows, list_network_rows
 from weave_cli.router_api.compose_services import ComposeService
 from weave_cli.router_api.container_records import MAX_TEXT_LENGTH
-
-_SERVICE_LABEL: Final = "com.docker.compose.service"
-_ONE_OFF_LABEL: Final = "com.docker.compose.oneoff"
+from weave_cli.router_api.discovery import ONEOFF_LABEL, PROJECT_LABEL, SERVICE_LABEL
 
 
 def list_services(docker: Docker) -> frozenset[ComposeService]:
@@ -34,8 +31,8 @@ def derive_services(containers: Iterable[Facts], weave_ids: Mapping[str, str]) -
     projects: dict[str, dict[str, set[str]]] = defaultdict(lambda: defaultdict(set))
     for row in containers:
         labels = row.get("Labels") or {}
-        project, name = (labels.get(label, "")[:MAX_TEXT_LENGTH] for label in (PROJECT_LABEL, _SERVICE_LABEL))
-        if project and name and labels.get(_ONE_OFF_LABEL) != "True":
+        project, name = (labels.get(label, "")[:MAX_TEXT_LENGTH] for label in (PROJECT_LABEL, SERVICE_LABEL))
+        if project and name and labels.get(ONEOFF_LABEL) != "True":
             # Docker resolves no names on its default network.
             projects[project][name] |= read_networks(row).keys() - {"bridge"}
     services = set()
