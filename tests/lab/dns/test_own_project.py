@@ -60,8 +60,9 @@ def test_client_gets_its_own_service_or_nothing(launched_pair):
 
     compose(two, "shop", "stop")
     wait_for_answer(one, _APP, "redis")
-    one.run(f"docker restart weave {_APP}", timeout=120)
-    until(lambda: look_up(one, _APP, "redis.proxy") == {foreign}, 90, "the router is back")
+    one.run("docker restart weave", timeout=120)
+    until(lambda: one.sh(f"docker restart {_APP}").status == 0, 90, "the router gives the app its address")
+    until(lambda: look_up(one, _APP, "redis.proxy") == {foreign}, 90, "the other host's names are back")
     assert not look_up(one, _APP, "redis")
 
     def is_shared_after_restart():
