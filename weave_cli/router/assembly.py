@@ -1,7 +1,8 @@
 """Assembles the router from its subsystems, and defines the order in which they start and stop.
 
 Everything except the DNS loop and netlink runs in the event loop's thread. After each event the journal is
-committed before any response or message is sent, so a power failure cannot undo what others have seen.
+committed before any response or message is sent, so a power failure cannot undo what others have seen. While
+commits fail, only the messages that promise nothing about the disk are sent.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from weave_cli.base.clock import read_steady, steady_to_unix
-from weave_cli.base.errors import UsageError
+from weave_cli.base.errors import StoreError, UsageError
 from weave_cli.base.names import PeerName, format_peer_name
 from weave_cli.daemon.router_options import RouterOptions
 from weave_cli.net.addresses import split_target
@@ -141,6 +142,8 @@ class Router:
                 find_hazard=self._shared_networks.hazards.find,
             )
 
+        #: What these channels say must hold after a power failure, so it never precedes the commit.
+        self._stored_channels = {ADDRESS_CHANNEL, FOUNDING_CHANNEL, LEASE_CHANNEL, MERGE_CHANNEL}
         self.members = self._make_members()
         self.addresses = self._ipam.service if self._ipam else None
         self.names = self._dns.service if self._dns else None
@@ -201,8 +204,11 @@ class Router:
     def _make_members(self) -> MembersSubsystem | None:
         if self._context.options.password_file is None:
             return None
-        from weave_cli.router.members.subsystem import MembersSubsystem  # loads the cryptography library
+        # These load the cryptography library.
+        from weave_cli.router.members.channel import CHANNEL as MEMBER_CHANNEL
+        from weave_cli.router.members.subsystem import MembersSubsystem
 
+        self._stored_channels.add(MEMBER_CHANNEL)
         return MembersSubsystem(self._context, self._peers, self._datapath, self._ipam)
 
     def _make_inquiries(self) -> InquiryService:
@@ -297,6 +303,8 @@ class Router:
             await self._dns.start()
         await self.expose.start()
         self._shared_networks.start()
+        if self._ipam:
+            self._ipam.service.recovery.limit_wait()
         await self._peers.start(stopping)
         with contextlib.suppress(OSError):
             SENTINEL.touch()
@@ -404,10 +412,23 @@ class Router:
         if self._ipam:
             self._ipam.founding.settle(self._context.clock())
         self._peers.settle()
-        self._context.store.commit()
+        try:
+            self._context.store.commit()
+        except StoreError:
+            self._send_without_commit()
+            raise
         if self._ipam:
             self._ipam.service.deliver()
         self._peers.runner.send_all()
+
+    def _send_without_commit(self) -> None:
+        """Keep up the routes, names and listings of running containers.
+
+        A host that owns no addresses may lack the ring. If it saw our topology without the ring, it would
+        take us for a router without an allocator, and divide the range again.
+        """
+        peers = self._ipam.allocator.other_owners() if self._ipam else self._context.node.local_peer.linked
+        self._peers.runner.send_some(peers, withheld=self._stored_channels)
 
     def _is_invited(self) -> bool:
         members = self.report()["Router"].get("Members", ()) if self.members else ()

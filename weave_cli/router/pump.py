@@ -49,7 +49,7 @@ class Pump:
         self._timer_sources.append(source)
 
     def run(self) -> None:
-        """Do all pending work. While the journal cannot be written, nothing is sent."""
+        """Do all pending work. A failed write is logged and retried."""
         with suppress(StoreError):
             self.run_for_caller()
 
@@ -63,36 +63,37 @@ class Pump:
             self._run_again = True
             return
         self._is_running = True
-        has_failed = True
+        delay_s = _RETRY_S
         try:
             self._run_again = True
             while self._run_again:
                 self._run_again = False
                 self._settle()
-            has_failed = False
+            delay_s = self._find_delay()
             if self._logged_error:
                 self._logged_error = ""
                 log.info("the database can be written again")
         except StoreError as error:
+            delay_s = min(delay_s, self._find_delay())  # the mesh keeps working
             if error.message != self._logged_error:
                 self._logged_error = error.message
                 log.error("%s. %s Trying again", error.message, error.hint)
             raise
         finally:
             self._is_running = False
-            self._set_timer(_RETRY_S if has_failed else None)
+            self._set_timer(delay_s)
 
     def stop(self) -> None:
         if self._timer:
             self._timer.cancel()
 
-    def _set_timer(self, within_s: float | None) -> None:
+    def _find_delay(self) -> float:
+        wakes = [wake for source in self._timer_sources if (wake := source.next_wake()) is not None]
+        return max(0.0, min(wakes) - self._clock())
+
+    def _set_timer(self, delay_s: float) -> None:
         if self._timer:
             self._timer.cancel()
-        delay_s = within_s
-        if delay_s is None:
-            wakes = [wake for source in self._timer_sources if (wake := source.next_wake()) is not None]
-            delay_s = max(0.0, min(wakes) - self._clock())
         self._timer = asyncio.get_running_loop().call_later(delay_s, self._on_timer)
 
     def _on_timer(self) -> None:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
@@ -64,10 +65,15 @@ class AddressRecovery:
                 " addresses until another host connects, for at most %.0f s",
                 _PEER_WAIT_S,
             )
-            self._allocator.wait_for_peer(self._clock() + _PEER_WAIT_S)
+            self._allocator.wait_for_peer(math.inf)
         for entry in unrecorded:
             self._hold(entry)
         self._settle()
+
+    def limit_wait(self) -> None:
+        """Start the time limit of the wait for peers. Call this just before they can connect."""
+        if self._allocator.has_lost_data:
+            self._allocator.wait_for_peer(self._clock() + _PEER_WAIT_S)
 
     def stop(self) -> None:
         if self._timer:

@@ -18,7 +18,6 @@ from weave_cli.router.context import RouterContext
 from weave_cli.router.ipam.allocator import Allocator
 from weave_cli.router.members.records import Profile
 from weave_cli.router.members.roster import Roster
-from weave_cli.router.mesh.dial_schedule import DirectTarget
 from weave_cli.router.peers.configured_peers import resolve_targets
 from weave_cli.router.peers.subsystem import PeersSubsystem
 
@@ -53,6 +52,7 @@ class Upkeep:
         if self._allocator is not None:
             self._without_range.update(self._context.node.map_uids())
             self._without_range -= self._list_owners()
+        self._peers.monitor.revoked = self._list_revoked() if self._roster.revocations else frozenset()
         self._schedule(_STABLE_S)
 
     def stop(self) -> None:
@@ -73,11 +73,7 @@ class Upkeep:
 
     def found(self, address: str) -> None:
         """Connect to the member that has responded at this address."""
-        node = self._context.node
-        clock = self._context.clock
-        if address not in node.direct_targets():
-            asyncio.get_running_loop().call_later(_TARGET_S, self._peers.targets.forget, [address])
-        node.connect([DirectTarget(text=address, address=address)], replace=False, now=clock())
+        self._peers.targets.connect_briefly(address, _TARGET_S)
 
     def forget(self, ips: Set[str]) -> None:
         """Remove the targets at these addresses."""
@@ -96,6 +92,9 @@ class Upkeep:
 
     def _review(self, waited_s: float) -> None:
         if not self._roster.is_member:
+            return
+        if not self._peers.is_listening:  # no member has had a chance to connect
+            self._schedule(waited_s)
             return
         is_reclaiming = self._reclaim()
         is_probing = self._probe()

@@ -64,7 +64,7 @@ class Channels:
             # It would crash a Go router's allocator (docs/protocol/mesh.md#what-crashes-a-go-router).
             raise LocalProtocolError(f"empty unicast on channel {channel}")
         message = Unicast(channel=channel, source=self._local_peer.name, destination=destination, data=data)
-        return self._forward(destination, encode_unicast(message))
+        return self._forward(destination, encode_unicast(message), channel)
 
     def broadcast(self, channel: str, source: PeerName, data: GossipData) -> None:
         """Queue a broadcast from `source` for the next hops in its broadcast tree."""
@@ -146,12 +146,12 @@ class Channels:
             for connection in self._random_neighbours(message.source):
                 connection.outbox.add_raw(Tag.GOSSIP, relayed)
 
-    def _forward(self, destination: PeerName, payload: bytes) -> bool:
+    def _forward(self, destination: PeerName, payload: bytes, channel: str = "") -> bool:
         hop = self._routes.gossip.unicast.get(destination)
         connection = None if hop is None else self._local_peer.connection_to(hop)
         if connection is None:
             return False
-        connection.outbox.add_raw(Tag.UNICAST, payload)
+        connection.outbox.add_raw(Tag.UNICAST, payload, channel)
         return True
 
     def _random_neighbours(self, excluding: PeerName | None) -> list[LocalConnection]:

@@ -11,7 +11,7 @@ import logging
 import random
 import re
 from collections import deque
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 
 from weave_cli.base.clock import ToUnix, same_time
 from weave_cli.base.connection_failures import (
@@ -322,10 +322,12 @@ class MeshNode:
             self.rejections.add(connection.remote, host_of(connection.address), failure, now)
         self._membership.updates.announce_loss(now)
 
-    def send_pending(self, conn_id: int, now: float) -> list[tuple[int, bytes]]:
-        """Take all pending messages for a connection as (tag, payload)."""
+    def send_pending(
+        self, conn_id: int, now: float, withheld: Container[str] = ()
+    ) -> list[tuple[int, bytes]]:
+        """Take a connection's pending messages as (tag, payload), except those of `withheld` channels."""
         connection = self._local_peer.connection(conn_id)
-        return [] if connection is None else connection.outbox.take(now)
+        return [] if connection is None else connection.outbox.take(now, withheld)
 
     # Targets
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 import functools
 import logging
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from typing import Final
 
 from weave_cli.base.names import PeerName
@@ -36,14 +36,15 @@ class Outbox:
         self._us = us
         self._on_pending = on_pending
         self._notified = False
-        self._raw: deque[tuple[int, bytes]] = deque()
+        #: Tag, payload, and the channel if the message is our own.
+        self._raw: deque[tuple[int, bytes, str]] = deque()
         self._raw_bytes = 0
         self._dropped = 0
         #: The merged items by channel, then by tag and source.
         self._channels: dict[str, dict[tuple[int, PeerName], GossipData]] = {}
 
-    def add_raw(self, tag: int, payload: bytes) -> None:
-        """Queue an encoded message, which is neither merged nor reordered.
+    def add_raw(self, tag: int, payload: bytes, channel: str = "") -> None:
+        """Queue an encoded message, which is not merged. `channel` is empty if it is only relayed.
 
         If the neighbour stops reading, the newest messages are dropped to limit memory use.
         """
@@ -52,7 +53,7 @@ class Outbox:
             if self._dropped == 1:
                 _log.warning("Send queue of a neighbour is full; dropping unicast and relayed messages")
             return
-        self._raw.append((tag, payload))
+        self._raw.append((tag, payload, channel))
         self._raw_bytes += len(payload) + _RAW_OVERHEAD
         self._notify()
 
@@ -69,14 +70,15 @@ class Outbox:
         items[key] = items[key].merge(data) if key in items else data
         self._notify()
 
-    def take(self, now: float) -> list[tuple[int, bytes]]:
-        """Remove and return all queued messages as (tag, payload)."""
+    def take(self, now: float, withheld: Container[str] = ()) -> list[tuple[int, bytes]]:
+        """Remove and return the queued messages as (tag, payload). Those of `withheld` channels stay."""
         self._notified = False
-        messages = list(self._raw)
-        self._raw.clear()
-        self._raw_bytes = self._dropped = 0
-        channels = self._channels
-        self._channels = {}
+        messages = [(tag, payload) for tag, payload, channel in self._raw if channel not in withheld]
+        self._raw = deque(message for message in self._raw if message[2] in withheld)
+        self._raw_bytes = sum(len(payload) + _RAW_OVERHEAD for _, payload, _ in self._raw)
+        self._dropped = 0
+        channels = {name: items for name, items in self._channels.items() if name not in withheld}
+        self._channels = {name: items for name, items in self._channels.items() if name in withheld}
         for channel, items in channels.items():
             # A channel's gossip goes before its broadcasts.
             for (tag, source), data in sorted(items.items(), key=lambda item: item[0][0] != Tag.GOSSIP):

@@ -56,6 +56,8 @@ class ConfiguredPeers:
         self._refresh_resolver = refresh_resolver
         self._interval_s = interval_s
         self._unresolved: list[str] = []
+        #: Targets that the user did not choose. They expire, and are never stored.
+        self._brief: set[str] = set()
         self._task: asyncio.Task[None] | None = None
 
     def expect(self, peers: Sequence[str]) -> None:
@@ -93,6 +95,7 @@ class ConfiguredPeers:
         targets, errors = await self.resolve(peers)
         if replace:
             self._unresolved.clear()
+        self._brief.difference_update(peers)
         self._connect(targets, replace=replace)
         self._save()
         self._pump()
@@ -102,7 +105,22 @@ class ConfiguredPeers:
         """Store a target with the next commit. It is resolved and dialled later."""
         if peer not in self.wanted():
             self._unresolved.append(peer)
-            self._save()
+        self._brief.discard(peer)
+        self._save()
+
+    def connect_briefly(self, address: str, seconds: float) -> None:
+        """Dial `ip:port` as a target for a while. If it is a target already, it stays one."""
+        if address not in self.wanted():
+            self._brief.add(address)
+            asyncio.get_running_loop().call_later(seconds, self._expire, address)
+        self._unresolved = [peer for peer in self._unresolved if peer != address]
+        self._connect([DirectTarget(text=address, address=address)], replace=False)
+
+    def _expire(self, address: str) -> None:
+        if address in self._brief:
+            self._brief.remove(address)
+            self._node.forget([address], self._clock())
+            self._pump()
 
     async def retry(self, peer: str) -> None:
         """Resolve and dial this peer now, if it is a target."""
@@ -131,7 +149,7 @@ class ConfiguredPeers:
         self._node.connect(targets, replace=replace, now=self._clock())
 
     def _save(self) -> None:
-        self._store.save_targets(self.wanted())
+        self._store.save_targets([peer for peer in self.wanted() if peer not in self._brief])
 
     async def resolve(self, peers: Sequence[str]) -> tuple[list[DirectTarget], list[str]]:
         """Return the resolved targets, and an error message for each of the others."""

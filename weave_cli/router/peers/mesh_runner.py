@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Container, Iterable, Mapping
 from typing import Final
 
 from weave_cli.base.connection_failures import Failure, FailureCode
@@ -317,6 +317,13 @@ class MeshRunner:
             # For a link that is not writable, link_writable queues it again.
             if (link := self._links.get(number)) and link.writable:
                 link.send(*self._node.send_pending(number, self._clock()))
+
+    def send_some(self, peers: Container[PeerName], *, withheld: Container[str]) -> None:
+        """Send to these peers only, and nothing of the `withheld` channels. The rest waits for `send_all`."""
+        self._pending = {number: None for number in self._pending if number in self._links}
+        for link in [self._links[number] for number in self._pending]:
+            if link.writable and link.peer in peers:
+                link.send(*self._node.send_pending(link.number, self._clock(), withheld))
 
     def _pump_soon(self) -> None:
         """Run the pump once for all messages received in this iteration of the event loop."""

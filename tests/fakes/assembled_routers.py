@@ -1,0 +1,225 @@
+"""The real `assembly.Router` on loopback, without root. Only the kernel's devices and overlays are replaced.
+
+Router N listens on 127.0.0.N. Every connection works at once, and no frames flow.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import socket
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.fakes.until import until
+from weave_cli.base.names import PeerName
+from weave_cli.base.secret_files import MEMBERS_FILE, write_secret_file
+from weave_cli.host.network import HostNetwork
+from weave_cli.host.system.tcp_info import Silence
+from weave_cli.net.addresses import Cidr
+from weave_cli.net.host_keys import SEED_SIZE, HostKey
+from weave_cli.router import assembly
+from weave_cli.router.assembly import Router
+from weave_cli.router.datapath.overlay.interface import Neighbour
+from weave_cli.router.http.discovery_server import DiscoveryServer
+from weave_cli.router.options import parse_options
+from weave_cli.router.wire.intro import Features
+from weave_cli.router_api.container_records import ContainerRecord, EndpointRecord
+from weave_cli.router_api.discovery import ContainerDetails
+
+UNDERLAY_MTU = 1500
+
+
+class Host:
+    """A host whose router can be started repeatedly on the same disk."""
+
+    router: Router
+
+    def __init__(self, mesh: Mesh, number: int) -> None:
+        self.name = PeerName(0x7A0000000000 + number)
+        self.nickname = f"host{number}"
+        self.ip = f"127.0.0.{number}"
+        self.address = f"{self.ip}:{mesh.port}"
+        self.directory = mesh.directory / self.nickname
+        self.directory.mkdir()
+        self.is_running = False
+        #: Clear it to hold the start where the data path is set up, which is its slowest step.
+        self.may_finish_start = asyncio.Event()
+        self.may_finish_start.set()
+        self._mesh = mesh
+        self._number = number
+        self._neighbours: dict[int, Neighbour] = {}
+
+    async def start(self, *options: str) -> None:
+        """Start the router, and return when it is ready or held by `may_finish_start`."""
+        if (self.directory / "password").exists():
+            options += (f"--password-file={self.directory / 'password'}",)
+        common = (
+            *(f"--state-dir={self.directory}", f"--name=7a::{self._number}", f"--nickname={self.nickname}"),
+            *(f"--host={self.ip}", f"--port={self._mesh.port}"),
+            *("--http-addr=127.0.0.1:0", "--dns-listen-address=127.0.0.1:0"),
+        )
+        self.router = Router(parse_options([*common, *options]))
+        self._is_preparing = False
+        self._replace_kernel()
+        self.is_running = True
+        self._start = asyncio.create_task(self.router.start(asyncio.Event()))
+        await until(lambda: self._is_preparing or self._start.done())
+        if self.may_finish_start.is_set() or self._start.done():
+            await self._start
+
+    async def finish_start(self) -> None:
+        self.may_finish_start.set()
+        await self._start
+
+    async def stop(self) -> None:
+        self.is_running = False
+        self._start.cancel()
+        await asyncio.wait([self._start])
+        self.set_writable(True)
+        await self.router.stop()
+
+    def set_writable(self, is_writable: bool) -> None:
+        """Make SQLite refuse all writes, as on a full disk, or accept them again."""
+        self.router._context.store.query(f"PRAGMA query_only = {not is_writable}")
+
+    def use_password(self) -> None:
+        (self.directory / "password").touch(mode=0o600)
+        (self.directory / "password").write_text("correct horse")
+
+    def admit(self, other: Host) -> None:
+        """Leave both hosts as `weave launch --join` does before it starts the router."""
+        members = self.router.members
+        assert members is not None
+        roster = members._roster
+        key = HostKey(os.urandom(SEED_SIZE))
+        members._channel.publish(roster.admit(key.public, other.nickname, self.router._context.unix_time()))
+        other.use_password()
+        state = {"key": key.seed.hex(), "secret": (roster.secret or b"").hex(), "records": roster.texts()}
+        write_secret_file(other.directory / MEMBERS_FILE, state)
+
+    def reaches(self, other: Host) -> bool:
+        """Whether frames have a route to the other host."""
+        return other.name in self.router._context.node.frame_routes
+
+    def hear_nothing_from(self, other: Host) -> None:
+        """Let the kernel report that the other host does not acknowledge packets."""
+        runner = self.router._peers.runner
+        read_silence = runner.silence
+        runner.silence = lambda conn_id: (
+            Silence(seconds=5, unanswered=5, round_trip_s=0.001)
+            if runner._links[conn_id].peer == other.name
+            else read_silence(conn_id)
+        )
+
+    async def allocate(self, ident: str, subnet: Cidr | None = None) -> Cidr:
+        addresses = self.router.addresses
+        assert addresses is not None
+        cidr = await addresses.allocate(ident, subnet or addresses.default_subnet, is_container=False)
+        assert cidr is not None
+        return cidr
+
+    async def run_container(self, name: str, labels: Mapping[str, str] | None = None) -> None:
+        """Register a container on the network `shop`, as the plugin does."""
+        cidr = await self.allocate(name)
+        endpoint = EndpointRecord("shop", "shop", (cidr.address,))
+        record = ContainerRecord(os.urandom(32).hex(), name, endpoints=(endpoint,))
+        assert self.router.names is not None
+        self.router.names.add(f"{name}.weave.local.", record.id, cidr.address)
+        self.router.names.put_container(record)
+        self.router.discovery.put_container(record, ContainerDetails(labels=labels or {}))
+
+    def list_discovered(self) -> set[str]:
+        return {entry.record.name for entry in self.router.discovery._networks["shop"].containers.values()}
+
+    def list_owners(self) -> set[PeerName]:
+        assert self.router._ipam is not None
+        return set(self.router._ipam.allocator.ring.owners())
+
+    def _replace_kernel(self) -> None:
+        datapath = self.router._datapath
+        core = datapath.core
+        connections = core.connections
+        self._neighbours = {}
+        core.prepare = self._prepare
+        core.set_mtu = self._set_mtu
+        core.open = _succeed
+        datapath.shortcut.start = datapath.mac_withdrawal.start = _ignore
+        connections.start_connection = self._start_connection
+        connections.end_connection = lambda conn_id: self._neighbours.pop(conn_id, None)
+        connections.list_neighbours = lambda: list(self._neighbours.values())
+        connections.set_routes = connections.expel_host = core.forget_all_macs = _ignore
+
+    async def _prepare(self, mtu: int) -> None:
+        self._is_preparing = True
+        await self.may_finish_start.wait()
+        await self._set_mtu(mtu)
+
+    async def _set_mtu(self, mtu: int) -> None:
+        self.router._datapath.core.upkeep._network = HostNetwork(
+            mtu=mtu,
+            underlay_mtu=UNDERLAY_MTU,
+            bridge_index=0,
+            vxlan_index=0,
+            tap_index=None,
+            failed_sysctls=(),
+            rules_changed=False,
+        )
+
+    def _start_connection(self, conn_id: int, features: Features, *, remote_ip: str, **_: Any) -> None:
+        self._neighbours[conn_id] = Neighbour(
+            conn_id=conn_id,
+            uid=0,
+            name=features.name,
+            nickname=features.nickname,
+            address=remote_ip,
+            udp_port=self._mesh.port,
+        )
+        self.router._datapath.mtu.update_soon()
+        asyncio.get_running_loop().call_soon(self.router._peers.runner.overlay_established, conn_id)
+
+
+class Mesh:
+    def __init__(self, directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.directory = directory
+        with socket.create_server(("127.0.0.1", 0)) as free:
+            self.port: int = free.getsockname()[1]
+        # Restarts are made with --resume, because all routers would share this file.
+        monkeypatch.setattr(assembly, "SENTINEL", directory / "missing/sentinel")
+        monkeypatch.setattr(assembly, "DiscoveryServer", partial(DiscoveryServer, root=directory / "d"))
+        for target, replacement in {
+            "members.upkeep.is_own_address": lambda _: False,
+            "peers.configured_peers.is_own_address": lambda _: False,
+            "peers.configured_peers.lacks_family": lambda _: False,
+            "peers.transport.lacks_family": lambda _: False,
+            "ipam.address_recovery._list_in_use": list,
+            "datapath.datapath.DataPath.use_ipv6": _ignore,
+            "datapath.mtu.service.find_container_mtu": lambda _: 0,
+            "datapath.mtu.service.read_bridge": _ignore,
+            "datapath.mtu.service.read_underlay_mtu": lambda: UNDERLAY_MTU,
+            "datapath.mtu.service.read_route_mtu": lambda *_, **__: UNDERLAY_MTU,
+        }.items():
+            monkeypatch.setattr(f"weave_cli.router.{target}", replacement)
+
+    @asynccontextmanager
+    async def hosts(self, count: int) -> AsyncIterator[list[Host]]:
+        """Hosts whose routers are not started yet. An exception in any callback fails the test."""
+        errors: list[object] = []
+        asyncio.get_running_loop().set_exception_handler(lambda _, context: errors.append(context))
+        hosts = [Host(self, number) for number in range(1, count + 1)]
+        try:
+            yield hosts
+        finally:
+            await asyncio.gather(*(host.stop() for host in hosts if host.is_running))
+        assert errors == []
+
+
+async def _succeed() -> None: ...
+
+
+def _ignore(*_: object, **__: object) -> None: ...
