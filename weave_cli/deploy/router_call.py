@@ -14,7 +14,12 @@ from weave_cli.base.settings import Settings
 from weave_cli.deploy.service_units import ROUTER_UNIT
 from weave_cli.deploy.services import are_installed, find_service
 from weave_cli.engine import lookup
-from weave_cli.router_api.sync import RouterClient, RouterUnreachableError
+from weave_cli.router_api.sync import (
+    RESPONSE_TIMEOUT_S,
+    RouterClient,
+    RouterHangsError,
+    RouterUnreachableError,
+)
 
 T = TypeVar("T")
 
@@ -29,7 +34,9 @@ class RouterStoppedError(RouterError):
     code = Code.ROUTER_STOPPED
 
 
-def call_router(call: Callable[[RouterClient], T], settings: Settings) -> T:
+def call_router(
+    call: Callable[[RouterClient], T], settings: Settings, timeout_s: float = RESPONSE_TIMEOUT_S
+) -> T:
     """Return the result of `call`; raises RouterError with the state of the router's container.
 
     Waits for a router that is just starting.
@@ -37,7 +44,7 @@ def call_router(call: Callable[[RouterClient], T], settings: Settings) -> T:
     deadline = read_steady() + _START_TIMEOUT_S
     while True:
         try:
-            return call(RouterClient(settings.http_address))
+            return call(RouterClient(settings.http_address, timeout_s=timeout_s))
         except RouterUnreachableError as error:
             if read_steady() > deadline or not _is_starting(error, settings):
                 raise explain_unreachable(error, settings) from error
@@ -78,8 +85,11 @@ def explaining_unreachable(settings: Settings) -> Iterator[None]:
 
 
 def explain_unreachable(error: RouterUnreachableError, settings: Settings) -> WeaveError:
-    """Return an error that says whether the router is absent, stopped or restarting."""
+    """Return an error that says whether the router is absent, stopped, restarting or hanging."""
+    hangs = isinstance(error, RouterHangsError)
     if are_installed():
+        if hangs:
+            return RouterHangsError(error.message, hint=f"Restart it with 'systemctl restart {ROUTER_UNIT}'.")
         return RouterStoppedError(
             f"{ROUTER_UNIT} is not running, or not ready yet.",
             hint=f"See 'systemctl status {ROUTER_UNIT}'; if it was stopped, start it with 'weave relaunch'.",
@@ -103,4 +113,6 @@ def explain_unreachable(error: RouterUnreachableError, settings: Settings) -> We
         )
     if not router.is_running:
         return RouterStoppedError(f"{name} is not running.", hint="Start it with 'weave relaunch'.")
+    if hangs:
+        return RouterHangsError(error.message, hint=f"Restart it with 'docker restart {router.name}'.")
     return error

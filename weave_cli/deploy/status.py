@@ -18,6 +18,7 @@ from weave_cli.deploy.router_call import call_router
 from weave_cli.engine import lookup
 from weave_cli.router_api.report.leaks import Leaks
 from weave_cli.router_api.report.reports import Report
+from weave_cli.router_api.sync import RESPONSE_TIMEOUT_S
 
 
 class DaemonStatus(NamedTuple):
@@ -41,9 +42,9 @@ def read_daemon_status(settings: Settings) -> DaemonStatus:
     )
 
 
-def read_report(settings: Settings) -> Report:
+def read_report(settings: Settings, timeout_s: float = RESPONSE_TIMEOUT_S) -> Report:
     """Return the router's full report. Raises RouterError if it is unreachable."""
-    return call_router(lambda api: api.read_report(), settings)
+    return call_router(lambda api: api.read_report(), settings, timeout_s)
 
 
 def list_versions(settings: Settings, reporter: Reporter) -> Iterator[tuple[str, str]]:

@@ -29,12 +29,18 @@ T = TypeVar("T")
 
 _BASE_URL: Final = "http://localhost"
 RESPONSE_TIMEOUT_S: Final = 60.0
+#: For status and doctor, which must tell soon that the router hangs.
+STATUS_TIMEOUT_S: Final = 5.0
 
 
 class RouterUnreachableError(RouterError):
     """The router does not respond: it is not running, or not yet."""
 
     code = Code.ROUTER_UNREACHABLE
+
+
+class RouterHangsError(RouterUnreachableError):
+    """The router's socket is open, but no response has arrived in time."""
 
 
 def read_response(status: int, headers: Mapping[str, str], body: bytes) -> Response:
@@ -130,6 +136,11 @@ class RouterClient:
                 response = session.send(request, timeout=timeout_s, allow_redirects=False)
         except requests.RequestException as wrapped:
             error = unwrap_error(wrapped)
+            if isinstance(error, TimeoutError):
+                raise RouterHangsError(
+                    f"the router at {self._address} hangs, or is overloaded: it does not respond",
+                    hint="Restart it, or look for the cause with 'weave doctor'.",
+                ) from error
             reason = getattr(error, "strerror", None) or describe_error(error)
             raise RouterUnreachableError(
                 f"cannot connect to the router at {self._address}: {reason}",

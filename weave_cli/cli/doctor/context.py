@@ -23,7 +23,7 @@ from weave_cli.engine.managed_spec import ManagedPlugin
 from weave_cli.lifecycle.pending import read_pending
 from weave_cli.net.addresses import Cidr, parse_trusted_subnets
 from weave_cli.router_api.report.reports import Ipam, LocalConnection, Report
-from weave_cli.router_api.sync import RouterClient
+from weave_cli.router_api.sync import STATUS_TIMEOUT_S, RouterClient, RouterHangsError
 
 
 class DockerRequiredError(Exception):
@@ -47,6 +47,7 @@ class CheckContext:
     """Docker's managed plugin for swarms."""
     peers: tuple[PeerFacts, ...] = ()
     """Other hosts, with what they report about themselves."""
+    router_hangs: bool = False
     config: HostConfig = field(default_factory=HostConfig)
     config_error: StoreError | None = None
     """Why the stored configuration cannot be read."""
@@ -112,6 +113,7 @@ def read_context(settings: Settings) -> CheckContext:
     docker_error = None
     managed = None
     pending: Sequence[Pending] = ()
+    report, router_hangs = _read_report(settings)
     try:
         client = open_docker(settings)
         router = router or lookup.find_our_container(client, settings.router_container)
@@ -120,13 +122,12 @@ def read_context(settings: Settings) -> CheckContext:
         managed = lookup.find_managed(client)
         config = find_config(client, settings)  # earlier releases stored none
         with suppress(HostError):  # systemd does not respond
-            pending = read_pending(client, settings)
+            pending = () if router_hangs else read_pending(client, settings)  # it calls the router
     except StoreError as error:
         config_error = error
     except DockerError as error:
         client = None
         docker_error = error
-    report = _read_report(settings)
     return CheckContext(
         settings=settings,
         client=client,
@@ -139,6 +140,7 @@ def read_context(settings: Settings) -> CheckContext:
         config_error=config_error,
         pending=pending,
         report=report,
+        router_hangs=router_hangs,
         peers=() if report is None else tuple(read_peers(settings)),
     )
 
@@ -149,10 +151,11 @@ def _find_service(name: str) -> OurContainer | None:
     return None
 
 
-def _read_report(settings: Settings) -> Report | None:
+def _read_report(settings: Settings) -> tuple[Report | None, bool]:
+    """Return the router's report, if any, and whether the router hangs."""
     try:
-        report = RouterClient(settings.http_address).read_report()
+        report = RouterClient(settings.http_address, timeout_s=STATUS_TIMEOUT_S).read_report()
         # Another program may use the router's port.
-        return report if "Router" in report else None
-    except (RouterError, ValueError):
-        return None
+        return report if "Router" in report else None, False
+    except (RouterError, ValueError) as error:
+        return None, isinstance(error, RouterHangsError)

@@ -28,12 +28,13 @@ from weave_cli.router_api.report.report_states import (
 )
 from weave_cli.router_api.report.reports import Dns, DnsContainer, Ipam, Peer, PeerConnection, Report, Storage
 from weave_cli.router_api.responses import NoAllocatorError, NoDnsError
+from weave_cli.router_api.sync import STATUS_TIMEOUT_S
 
 
 def emit_status(page: str, settings: Settings, output: Output) -> bool:
     """Emit a page or the overview, and return whether the router is ready."""
     try:
-        report = read_report(settings)
+        report = read_report(settings, STATUS_TIMEOUT_S)
     except RouterError:
         if not page:  # the plugin and proxy may still be running
             output.emit("Status", overview(None, read_daemon_status(settings)))

@@ -12,7 +12,7 @@ import sys
 from collections.abc import Iterator
 from contextlib import suppress
 from functools import partial
-from typing import Final
+from typing import Final, NamedTuple
 
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import RouterError, WeaveError
@@ -28,15 +28,26 @@ from weave_cli.deploy.router_call import call_router
 from weave_cli.deploy.status import read_daemon_status, read_report
 from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
 from weave_cli.router_api.responses import NoAllocatorError, NoDnsError
+from weave_cli.router_api.sync import STATUS_TIMEOUT_S, RouterHangsError
 
 #: The style of each state that ends a line in the router's pages.
 _STYLES: Final = {"established": "good", "pending": "warn", "- unreachable!": "bad"}
 _STATE: Final = re.compile(f"(?:{'|'.join(_STYLES)})(?= *$)", re.MULTILINE)
 
 
+class _Overview(NamedTuple):
+    is_ready: bool
+    host_table: str
+    """Empty unless the output is a terminal."""
+    text: str
+    """The router's page, or the error."""
+    hangs: bool = False
+
+
 def emit_page(page: str, settings: Settings, output: Output) -> bool:
     """Print a page, or the overview if `page` is empty, and return whether the router is ready."""
     is_ready = True
+    hangs = False
     if page == "config":
         from weave_cli.cli.status.config_page import emit_config
 
@@ -49,14 +60,15 @@ def emit_page(page: str, settings: Settings, output: Output) -> bool:
         is_ready, text = _read_page(page, settings)
         (show_raw if is_ready else print_stderr)(text)
     else:
-        is_ready, host_table, text = _read_overview(settings)
+        is_ready, host_table, text, hangs = _read_overview(settings)
         show(host_table)
         (show if is_ready else print_wrapped)(text)
         show("\n".join([*_list_services(settings), ""]))
         if "PROBLEMS" in (headline := host_table.partition("\n")[0]):
             show(headline)  # repeated, because the top may have scrolled out of a small window
     # On a terminal, the overview has these in its host table, unless the router is down.
-    if page == "config" or (not page and (not is_ready or output.is_json or not sys.stdout.isatty())):
+    lacks_table = not is_ready or output.is_json or not sys.stdout.isatty()
+    if page == "config" or (not page and lacks_table and not hangs):  # the comparison calls the router
         for message in _describe_pending(settings):
             output.notice(f"WARNING: {message}", NoticeCode.PENDING)
     if page == "connections":
@@ -69,17 +81,16 @@ def watch(page: str, settings: Settings, *, every_s: float) -> None:
     watch_page(partial(_read_watched, page, settings), title=f"weave status {page}".strip(), every_s=every_s)
 
 
-def _read_overview(settings: Settings) -> tuple[bool, str, str]:
-    """Return whether the router is ready, the host table (on a terminal), and the router's page or error."""
+def _read_overview(settings: Settings) -> _Overview:
     try:
-        reply = call_router(lambda api: api.get_status(), settings)
+        reply = call_router(lambda api: api.get_status(), settings, STATUS_TIMEOUT_S)
     except WeaveError as error:
-        return False, "", _describe(error)
+        return _Overview(False, "", _describe(error), hangs=isinstance(error, RouterHangsError))
     host_table = ""
     if reply.is_success and sys.stdout.isatty():
         with suppress(RouterError):  # the router has just exited
             host_table = _draw("", settings)
-    return reply.is_success, host_table, reply.text.rstrip("\n")
+    return _Overview(reply.is_success, host_table, reply.text.rstrip("\n"))
 
 
 def _list_services(settings: Settings) -> Iterator[str]:
@@ -100,10 +111,10 @@ def _read_page(page: str, settings: Settings) -> tuple[bool, str]:
     if page == "members":
         from weave_cli.cli.members.table import format_members
 
-        return True, format_members(read_report(settings))
+        return True, format_members(read_report(settings, STATUS_TIMEOUT_S))
     if page == "topology" or (page in ("connections", "dns") and sys.stdout.isatty()):
         return True, _draw(page, settings)
-    reply = call_router(lambda api: api.get_status([page]), settings)
+    reply = call_router(lambda api: api.get_status([page]), settings, STATUS_TIMEOUT_S)
     if reply.status == 500 and page in ("dns", "ipam"):  # that subsystem is disabled
         raise NoDnsError if page == "dns" else NoAllocatorError
     if reply.status not in (200, 503):
@@ -118,7 +129,7 @@ def _read_page(page: str, settings: Settings) -> tuple[bool, str]:
 def _read_watched(page: str, settings: Settings) -> str:
     """Return the page or the error, so that --watch continues while the router is down."""
     if not page:
-        _, host_table, text = _read_overview(settings)
+        _, host_table, text, _ = _read_overview(settings)
         return "\n".join(filter(None, [host_table, text, *_list_services(settings)]))
     try:
         return _read_page(page, settings)[1]
@@ -138,7 +149,9 @@ def _colour_states(text: str) -> str:
 def _draw(page: str, settings: Settings) -> str:
     from weave_cli.cli.status.drawn_pages import draw_page
 
-    return draw_page(page, read_report(settings), [] if page else _describe_pending(settings))
+    return draw_page(
+        page, read_report(settings, STATUS_TIMEOUT_S), [] if page else _describe_pending(settings)
+    )
 
 
 def _describe_pending(settings: Settings) -> list[str]:
@@ -152,7 +165,7 @@ def write_picture(settings: Settings, svg: str | None, *, wants_dot: bool) -> No
     from weave_cli.cli.status.topology import read_topology
     from weave_cli.cli.status.topology_picture import draw_dot, draw_svg
 
-    topology = read_topology(read_report(settings))
+    topology = read_topology(read_report(settings, STATUS_TIMEOUT_S))
     if svg == "-":
         show_raw(draw_svg(topology))
     elif svg is not None:
@@ -172,7 +185,9 @@ def open_web_page(settings: Settings) -> None:
         show(f"http://127.0.0.1:{port}/")
         print_wrapped(f"The router is on the Docker host. Open a tunnel to it first: {tunnel}")
         return
-    if "SilentPeers" not in read_report(settings)["Router"]:  # added together with the web page
+    if (
+        "SilentPeers" not in read_report(settings, STATUS_TIMEOUT_S)["Router"]
+    ):  # added together with the web page
         raise RouterError(
             "the running router is an earlier version, which has no web page",
             hint="Upgrade it with 'weave relaunch'.",
@@ -190,7 +205,7 @@ def _warn_about_firewall(settings: Settings, output: Output) -> None:
     from weave_cli.router_api.report.connections import may_be_blocked
 
     with suppress(WeaveError):  # already reported
-        report = read_report(settings)
+        report = read_report(settings, STATUS_TIMEOUT_S)
         if may_be_blocked(report["Router"]["Connections"]):
             from weave_cli.cli.doctor.firewall_facts import find_firewall_problems
 

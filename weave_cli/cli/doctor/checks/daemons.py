@@ -113,9 +113,10 @@ def _check_daemon(
             else f"{log}; {restart if container.is_service else format_start(context, component)}",
         )
     elif not is_ready:
+        cause = ": it hangs, or is overloaded" if component == "router" and context.router_hangs else ""
         yield failure(
             code,
-            f"{kind} {name} is running, but {daemon} does not respond",
+            f"{kind} {name} is running, but {daemon} does not respond{cause}",
             why="weave commands and docker run will wait for it",
             fix=f"{log}; {restart}",
         )
@@ -242,7 +243,7 @@ def check_storage(storage: Storage | None) -> Finding:
         return failure(
             code,
             message,
-            why="until it is writable, containers get no addresses and no updates are sent to other hosts",
+            why="until it is writable, this host gives no addresses to containers or other hosts",
             fix=fix,
         )
     return warning(code, message, why="containers get no addresses once the disk is full", fix=fix)

@@ -1,0 +1,31 @@
+"""A router whose process is stopped still has open sockets, but never responds."""
+
+from __future__ import annotations
+
+import json
+import re
+from typing import Final
+
+from tests.lab.checks import until
+from tests.lab.hosts import LabHost
+from tests.lab.operations import at_once
+from tests.lab.queries import find_pid
+
+_COMMANDS: Final = ("status", "status connections", "status -o json", "doctor", "doctor -o json")
+#: Less than the timeout of other requests to the router.
+_PATIENCE_S: Final = 40
+
+
+def test_status_and_doctor_say_that_it_hangs_and_how_to_restart_it(launched_host: LabHost) -> None:
+    host = launched_host
+    host.run(f"kill -STOP {find_pid(host, 'weave')}")
+    results = at_once(*(lambda c=c: host.sh(f"weave {c}", timeout=_PATIENCE_S) for c in _COMMANDS))
+    for result in results:
+        output = " ".join((result.stdout + result.stderr).split())
+        assert result.status != 0 and "hangs" in output and "docker restart weave" in output, result
+    findings = json.loads(results[-1].stdout)["data"]["findings"]
+    assert [finding["code"] for finding in findings if finding["verdict"] == "failure"] == ["daemons.router"]
+
+    (fix,) = re.findall("'(.*)'", results[0].stderr)
+    host.run(fix)
+    until(lambda: host.run("weave status"), 60, "the router responds again")
