@@ -15,6 +15,11 @@ from tests.lab.discovery.traefik import RETRY, start_site, start_traefik
 from tests.lab.hosts import LabHost
 from tests.lab.operations import address
 
+SITE_LABELS: Final = (
+    "http.routers.site.rule=Host(`discovered`)",
+    "http.routers.site.middlewares=retry",
+    RETRY,
+)
 _INTERVAL_S: Final = 0.25
 _TIMEOUT_S: Final = 30.0
 #: An event is over when both routes have worked for this long.
@@ -40,8 +45,7 @@ def deploy(server: LabHost, home: LabHost) -> None:
     token = server.run("weave invite -q")
     home.run(f"weave launch --join {token} && weave network wait shop", timeout=180)
     server.run("weave discovery enable --real-names shop")
-    labels = ("http.routers.site.rule=Host(`discovered`)", "http.routers.site.middlewares=retry", RETRY)
-    start_site(home, "site", "--net=shop --expose 80", *labels)
+    start_site(home, "site", "--net=shop --expose 80", *SITE_LABELS)
     static = {
         "routers": {"site": {"rule": "Host(`static`)", "service": "site", "middlewares": ["retry"]}},
         "middlewares": {"retry": {"retry": {"attempts": int(RETRY.partition("=")[2])}}},
