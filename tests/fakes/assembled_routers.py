@@ -83,6 +83,10 @@ class Host:
         await asyncio.wait([self._start])
         self.set_writable(True)
         await self.router.stop()
+        # The process's exit would close the connections that were just being accepted or dialled.
+        for _ in range(10):
+            await self.router._peers.stop()
+            await asyncio.sleep(0)
 
     def set_writable(self, is_writable: bool) -> None:
         """Make SQLite refuse all writes, as on a full disk, or accept them again."""

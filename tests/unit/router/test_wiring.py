@@ -16,7 +16,7 @@ from weave_cli.net.overlays import IPV6_OVERHEAD, VXLAN_OVERHEAD
 from weave_cli.router import pump
 from weave_cli.router.discovery import subsystem as discovery
 from weave_cli.router.ipam import address_recovery
-from weave_cli.router.members import upkeep
+from weave_cli.router.members import storage, upkeep
 from weave_cli.router_api.discovery_settings import NetworkSettings
 
 pytestmark = pytest.mark.timeout(60)
@@ -167,6 +167,25 @@ async def test_full_disk_keeps_routes_names_and_listings(mesh: Mesh) -> None:
         home.set_writable(True)
         await home.allocate("second")
         assert "Storage" not in home.router.report()
+
+
+async def test_unwritable_member_file_is_reported_and_matters_only_after_a_change(
+    mesh: Mesh, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def refuse(*_: object) -> None:
+        raise StoreError("cannot write members.json")
+
+    async with mesh.hosts(2) as (server, home):
+        await connect(server, home, is_encrypted=True)
+        await server.stop()
+        monkeypatch.setattr(storage, "write_secret_file", refuse)
+        await server.start("--resume")
+        await server.allocate("second")
+        assert server.router.members is not None
+        with pytest.raises(StoreError):
+            await server.router.members.invite(uses=1, lifetime_s=60, addresses=(), dial="")
+        assert server.router.report()["Storage"]["Error"] == "cannot write members.json"
+        monkeypatch.setattr(storage, "write_secret_file", lambda *_: None)
 
 
 async def test_full_disk_grants_no_addresses_until_they_are_stored(mesh: Mesh) -> None:

@@ -8,6 +8,7 @@ none if this host is not a member. `previous` is the file's content for the pass
 
 from __future__ import annotations
 
+import copy
 import logging
 import os
 from collections.abc import Sequence
@@ -44,7 +45,10 @@ class MemberFile:
         self._passwords = passwords
         self._saved: tuple[int, int] | None = None
         try:
-            saved, self._previous = _choose_mesh(read_secret_file(path, "key"), passwords)
+            document = read_secret_file(path, "key")
+            # A restored file that others can read is replaced.
+            self._on_disk = dict(document) if document and not path.stat().st_mode & 0o077 else {}
+            saved, self._previous = _choose_mesh(document, passwords)
             key = HostKey(bytes.fromhex(saved["key"]) if saved else os.urandom(SEED_SIZE))
             self.roster = Roster(key, os.urandom, bytes.fromhex(saved.get("secret", "")) or None)
             self.roster.merge(saved.get("records", ()))
@@ -71,7 +75,9 @@ class MemberFile:
             "trusted": sorted(roster.trusted) if roster.is_member else [],
             "previous": self._previous,
         }
-        write_secret_file(self._path, document)
+        if document != self._on_disk:  # a restart on a full disk must not block all commits
+            write_secret_file(self._path, document)
+            self._on_disk = copy.deepcopy(document)
 
     def before_commit(self) -> Sequence[Statement]:
         roster = self.roster

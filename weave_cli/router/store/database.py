@@ -132,14 +132,14 @@ class Store:
     def commit(self) -> None:
         """Write all queued changes or none of them. Without changes, the disk is not touched."""
         statements = list(self._queue)
-        for hook in self._hooks:
-            statements += hook.before_commit()
-        if statements:
-            try:
+        try:
+            for hook in self._hooks:
+                statements += hook.before_commit()
+            if statements:
                 self._write(statements)
-            except StoreError as error:
-                self._write_error = error.message
-                raise
+        except StoreError as error:
+            self._write_error = error.message
+            raise
         self._write_error = ""
         self._queue = []
         for hook in self._hooks:
