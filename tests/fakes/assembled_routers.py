@@ -82,11 +82,12 @@ class Host:
         self._start.cancel()
         await asyncio.wait([self._start])
         self.set_writable(True)
+        # No process exits here, which would close a connection that is accepted during the stop.
+        if server := self.router._peers.runner.transport._server:
+            asyncio.get_running_loop().remove_reader(server.sockets[0].fileno())
+        await _run_ready_callbacks()
         await self.router.stop()
-        # The process's exit would close the connections that were just being accepted or dialled.
-        for _ in range(10):
-            await self.router._peers.stop()
-            await asyncio.sleep(0)
+        await _run_ready_callbacks()
 
     def set_writable(self, is_writable: bool) -> None:
         """Make SQLite refuse all writes, as on a full disk, or accept them again."""
@@ -221,6 +222,11 @@ class Mesh:
         finally:
             await asyncio.gather(*(host.stop() for host in hosts if host.is_running))
         assert errors == []
+
+
+async def _run_ready_callbacks() -> None:
+    for _ in range(10):
+        await asyncio.sleep(0)
 
 
 async def _succeed() -> None: ...
