@@ -11,6 +11,7 @@ pytestmark = pytest.mark.timeout(900)
 
 _RUN = "docker run -d --init"
 _IDLE = "busybox sleep 1d"
+_READ_GATEWAY = "docker network inspect -f '{{(index .IPAM.Config 0).Subnet}}' docker_gwbridge"
 
 
 def test_hidden_ports_and_unlisted_labels(launched_host):
@@ -56,7 +57,8 @@ def test_overlaps_with_bridges_and_pools(two_hosts):
         return result.stderr
 
     def list_overlaps(host):
-        return [row for row in list_findings(host, "ranges.") if row["verdict"] != "ok"]
+        findings = list_findings(host, "ranges.")
+        return [row for row in findings if row["verdict"] != "ok" and "on this host" in row["seen"]]
 
     assert "overlaps" not in create("free", "10.99.0.0/24")
     assert "Docker's address pools" in create("pooled", "172.25.0.0/24")
@@ -73,8 +75,17 @@ def test_overlaps_with_bridges_and_pools(two_hosts):
     assert not list_overlaps(one)
 
     two.run(f"{_RUN} --name web --net weave {_IDLE}")
-    gateway = two.run("docker network inspect -f '{{(index .IPAM.Config 0).Subnet}}' docker_gwbridge").strip()
+    gateway = two.run(_READ_GATEWAY).strip()
     assert f"overlaps with docker_gwbridge ({gateway}) on host2" in create("proxy", gateway)
     (finding,) = list_overlaps(two)
-    assert finding["why"] == "its containers cannot start there"
+    assert "its containers cannot start there" in finding["why"]
     assert two.sh(f"{_RUN} --name traefik --net proxy {_IDLE}").status != 0
+    assert "docker network rm docker_gwbridge" in finding["mend"]
+    two.run("docker stop web && docker network rm docker_gwbridge && docker start web traefik")
+    assert "ranges.routes" not in [row["code"] for row in list_overlaps(two)]
+
+    two.run("docker rm -f web traefik")
+    moved = two.run(_READ_GATEWAY).strip()
+    warnings = two.sh(f"weave network create --subnet {moved} wiki").stderr
+    assert f"docker_gwbridge ({moved}) on this host" not in warnings
+    two.run(f"{_RUN} --net wiki {_IDLE}")

@@ -15,6 +15,7 @@ from weave_cli.cli.doctor.findings import Finding, note, warning
 from weave_cli.cli.doctor.peer_facts import PeerFacts
 from weave_cli.deploy.address_pools import list_next_subnets
 from weave_cli.engine.client import Docker, read_info
+from weave_cli.engine.gateway_network import inspect_gateway, is_replaceable
 from weave_cli.engine.gateway_settings import NAME_OPTION
 from weave_cli.engine.lookup import list_network_rows
 from weave_cli.host.netlink.routes import is_default_route, list_routes
@@ -22,6 +23,7 @@ from weave_cli.net.addresses import Cidr, parse_cidr
 from weave_cli.router_api.shared_networks import NetworkEntry
 
 _THIS_HOST: Final = "this host"
+_LOCAL_GATEWAY: Final = (_THIS_HOST, DOCKER_GATEWAY_BRIDGE)
 
 
 class HostRoute(NamedTuple):
@@ -56,6 +58,8 @@ def check_subnets(
         bridges = _map_bridges(client)
         local = (str(route.destination) for route in routes if route.host == _THIS_HOST)
         upcoming = list_next_subnets(read_info(client), local)
+        if DOCKER_GATEWAY_BRIDGE in bridges and _can_move_gateway(client):
+            routes = [route for route in routes if (route.host, route.device) != _LOCAL_GATEWAY]
     for network, subnet in outside:
         for route in routes:
             if route.destination.network.overlaps(subnet.network):
@@ -68,6 +72,12 @@ def check_subnets(
                 why="no container could then be on both networks",
                 fix=f"# {_advise_on_recreation(network)}, or set Docker's default-address-pools on all hosts",
             )
+
+
+def _can_move_gateway(client: Docker) -> bool:
+    """Whether the plugin gives the bridge another subnet as soon as a container needs that."""
+    bridge = inspect_gateway(client)
+    return bridge is not None and is_replaceable(client, bridge)
 
 
 def _map_bridges(client: Docker) -> dict[str, str]:
@@ -86,7 +96,7 @@ def _explain_route(network: NetworkEntry, route: HostRoute, bridges: Mapping[str
     bridge = bridges.get(device) or find_network_id(device)
     if device == DOCKER_GATEWAY_BRIDGE:
         seen = f"{device} ({destination}) on {host}"
-        why = "its containers cannot start there"
+        why = "its containers cannot start there, unless that bridge is unused and weave can move it"
         if network.definition.is_internal:  # its own containers do not join that bridge
             why = "containers there cannot start on both it and a weave network that is not internal"
         fix = (
