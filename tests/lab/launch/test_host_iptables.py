@@ -5,6 +5,7 @@ import subprocess
 import pytest
 
 from tests.lab import debian
+from tests.lab.checks import until
 from tests.lab.doctor.test_fixes import diagnose, find_fix
 from tests.lab.remote_docker import listening
 from weave_cli.base.names import image_name
@@ -20,15 +21,20 @@ def server(host):
     host.replace()
 
 
+def use_old_iptables(host):
+    host.run(
+        "cd /var/lib/old; for path in usr/sbin/xtables-*-multi usr/lib/*/xtables usr/lib/*/libxtables.so.12;"
+        " do mount --bind $path /$path || exit; done"
+    )
+
+
 def test_launch_warns_if_the_hosts_iptables_cannot_save_the_rules(server, two_hosts, tmp_path):
     _, laptop = two_hosts
     root = tmp_path / "root"
     debian.unpack(("iptables/bullseye", "libxtables12/bullseye"), "bullseye", root, tmp_path / "apt")
-    subprocess.run(["cp", "-a", root, server.outside("/tmp/old")], check=True)
-    server.run(
-        "cd /tmp/old; for path in usr/sbin/xtables-*-multi usr/lib/*/xtables usr/lib/*/libxtables.so.12;"
-        " do mount --bind $path /$path || exit; done"
-    )
+    subprocess.run(["cp", "-a", root, server.outside("/var/lib/old")], check=True)
+    server.at_boot = use_old_iptables
+    use_old_iptables(server)
     remote = "DOCKER_HOST=tcp://$HOST1:2375 weave"
     with listening(server, "--tls=false", "-H", "tcp://0.0.0.0:2375"):
         output = laptop.run(f"{remote} launch --encrypt 2>&1", timeout=300)
@@ -41,9 +47,14 @@ def test_launch_warns_if_the_hosts_iptables_cannot_save_the_rules(server, two_ho
 
         # `env` bypasses the fork server, which has seen the newer iptables.
         assert "iptables-save" not in server.run("env weave relaunch 2>&1", timeout=300)
-        saved = server.run("iptables-save")
-        assert _DROPS_ALL_UDP not in saved and "--dport 6783" in saved
-        assert "incompatible" not in saved
+        assert _DROPS_ALL_UDP not in server.run("iptables-save")
+
+    server.power_off()
+    server.boot()
+    until(lambda: "WEAVE-NOTRACK" in server.run("iptables-save"), 120, "the raw table is saved as well")
+    saved = server.run("iptables-save")
+    assert "v1.8.7" in saved and "incompatible" not in saved
+    assert _DROPS_ALL_UDP not in saved and "--dport 6783" in saved
 
 
 def test_the_image_gets_an_iptables_that_is_only_on_the_path(server):

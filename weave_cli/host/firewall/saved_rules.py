@@ -21,7 +21,7 @@ CONSEQUENCE: Final = (
     "rules that are saved with it and restored at boot can block this host's traffic, such as DNS"
 )
 REMEDY: Final = (
-    "Install weave on this host, and run 'weave relaunch' there."
+    "Install weave on this host, run 'weave relaunch' there, and reboot."
     " Until then, save without weave's rules: iptables-save | grep -v WEAVE"
 )
 
