@@ -55,9 +55,19 @@ def is_usable(server: str) -> bool:
 
 def list_replaced(state: DockerDns, address: str) -> list[str]:
     """Return the user's own name servers for containers. address: of weaveDNS."""
+    if _was_listed(state, address):
+        return []
     former = json.loads(_find_former(state.text or "", state.record, address) or "null") or []
     servers = (str(ipaddress.ip_address(server)) for server in former if is_usable(server))
     return [server for server in dict.fromkeys(servers) if server != address]
+
+
+def _was_listed(state: DockerDns, address: str) -> bool:
+    """Whether weaveDNS was the first server before `enable`, so that it has replaced nothing."""
+    servers = daemon_json.read_servers(state.text or "")
+    if state.record is None:
+        return servers[:1] == [address]
+    return state.record.was_listed and servers[:1] == state.record.servers[:1]
 
 
 def plan_enable(
@@ -128,6 +138,7 @@ def plan_enable(
         uptime_s=files.read_uptime(),
         options=options,
         upstream=upstream,
+        was_listed=_was_listed(state, address),
     )
 
     def enable() -> None:

@@ -41,6 +41,8 @@ class Record(NamedTuple):
     """The value of `dns-opts` that was added, if any."""
     upstream: tuple[str, ...] = ()
     """The servers to which weaveDNS forwards instead of the host's. The router reads this key."""
+    was_listed: bool = False
+    """The user had put weaveDNS first, so the other servers in `former` were only fallbacks."""
 
 
 def read_boot_id() -> str:
@@ -92,6 +94,7 @@ def _parse_record(data: bytes) -> Record:
         uptime_s=stored["uptime_s"],
         options=stored.get("options"),
         upstream=tuple(Json(stored).get("upstream", []).texts()),
+        was_listed=Json(stored).get("was_listed").is_true,
     )
     for servers in (json.dumps(record.servers), json.dumps(record.chosen), record.former or "null"):
         daemon_json.read_servers(f'{{"dns": {servers}}}')
@@ -111,6 +114,7 @@ def _format_record(record: Record) -> str:
         "uptime_s": record.uptime_s,
         "options": record.options,
         "upstream": record.upstream,
+        "was_listed": record.was_listed,
     }
     return json.dumps(stored, indent=2) + "\n"
 

@@ -285,3 +285,12 @@ def test_doctor_follows_a_change_of_the_resolver(host: DockerHost) -> None:
     host.restart_docker()
     assert "bypass 192.0.2.2" in host.run("disable")["notices"][0]
     assert json.loads(host.config.read_text()) == {"dns": ["192.0.2.2"]}
+
+
+@pytest.mark.parametrize("option", ["--no-fallback", "--fallback=192.0.2.2"])
+def test_a_fallback_that_the_user_listed_is_not_an_upstream(host: DockerHost, option: str) -> None:
+    host.config.write_text(json.dumps({"dns": [_WEAVE, "192.0.2.1"]}))
+    for options in ((option,), (), ("--fallback=192.0.2.3",), ()):
+        host.run("enable", *options)
+        assert _read_upstream() == []
+        assert not list(check_upstream(read_docker_dns(read_settings({})), _WEAVE, [], lambda _: True))
