@@ -39,7 +39,7 @@ def create_new_gateway(client: Docker, settings: HostSettings, *, with_ipv6: boo
         subnet = _find_free_subnet(client) if "address pool" in error.message else None
         if subnet is None:
             raise
-        create([IPAMPool(subnet=str(subnet))])
+        create([_make_pool(subnet)])
     else:
         leave_mesh_subnets(client, settings)
 
@@ -65,11 +65,16 @@ def leave_mesh_subnets(
         gateway_network.create_gateway(
             client,
             settings,
-            [IPAMPool(subnet=str(subnet))],
+            [_make_pool(subnet)],
             with_ipv6=gateway_network.has_our_ipv6(bridge),
             by_weave=is_isolated_by_weave(bridge),
         )
     return subnet
+
+
+def _make_pool(subnet: IPv4Network) -> IPAMPool:
+    """Without an explicit gateway, `docker network inspect` may show none."""
+    return IPAMPool(subnet=str(subnet), gateway=str(subnet.network_address + 1))
 
 
 def _find_free_subnet(client: Docker) -> IPv4Network | None:

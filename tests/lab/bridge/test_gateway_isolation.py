@@ -101,6 +101,9 @@ def test_a_later_swarm_gets_dockers_isolation(home):
     (finding,) = list_findings(home, "gateway.settings")
     assert (finding["verdict"], "enable_icc=false" in finding["seen"]) == ("note", True)
     assert "--opt=com.docker.network.bridge.enable_icc=false" in finding["mend"]
+    home.run("docker rm -f web")
+    assert "nothing isolates its containers" in home.run("weave reset --force 2>&1", timeout=120)
+    assert list_findings(home, "gateway.settings")
 
 
 @on_engines("20.10", "28.5")
@@ -111,6 +114,7 @@ def test_the_bridge_avoids_the_subnets_of_the_mesh(home):
     home.run("weave launch && weave network create --subnet 172.18.0.0/16 proxy", timeout=300)
     start(home, "web")
     assert read_subnet() == "172.19.0.0/16"
+    assert '"Gateway": "172.19.0.1"' in home.run("docker network inspect docker_gwbridge")
     start(home, "traefik", "--net=proxy")
     wait_for_ping(home, "traefik", "$HOST1")
 

@@ -197,6 +197,11 @@ def restore_gateway_bridge(session: Session) -> None:
         bridge = inspect_gateway(session.client)
     if bridge is None or not is_isolated_by_weave(bridge):
         remove_isolation()
+    elif read_engine_facts(session.client).is_in_swarm:
+        session.reporter.notice(
+            f"WARNING: the swarm uses weave's {DOCKER_GATEWAY_BRIDGE}. After the next boot, nothing isolates"
+            " its containers from each other.\nFor the commands that change it, run: weave doctor"
+        )
     if bridge is not None:
         _warn_about_guests(bridge, session.reporter)
 
