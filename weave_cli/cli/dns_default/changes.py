@@ -63,11 +63,12 @@ def list_replaced(state: DockerDns, address: str) -> list[str]:
 
 
 def _was_listed(state: DockerDns, address: str) -> bool:
-    """Whether weaveDNS was the first server before `enable`, so that it has replaced nothing."""
+    """Whether weaveDNS is the first server and has replaced none, so that the others are only fallbacks."""
     servers = daemon_json.read_servers(state.text or "")
     if state.record is None:
         return servers[:1] == [address]
-    return state.record.was_listed and servers[:1] == state.record.servers[:1]
+    has_replaced = not state.record.was_listed and bool(json.loads(state.record.former or "null"))
+    return not has_replaced and servers[:1] == state.record.servers[:1]
 
 
 def plan_enable(

@@ -42,7 +42,7 @@ class Record(NamedTuple):
     upstream: tuple[str, ...] = ()
     """The servers to which weaveDNS forwards instead of the host's. The router reads this key."""
     was_listed: bool = False
-    """The user had put weaveDNS first, so the other servers in `former` were only fallbacks."""
+    """The servers in `former` were only fallbacks, which the user had listed after weaveDNS."""
 
 
 def read_boot_id() -> str:

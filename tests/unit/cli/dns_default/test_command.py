@@ -294,3 +294,11 @@ def test_a_fallback_that_the_user_listed_is_not_an_upstream(host: DockerHost, op
         host.run("enable", *options)
         assert _read_upstream() == []
         assert not list(check_upstream(read_docker_dns(read_settings({})), _WEAVE, [], lambda _: True))
+
+
+def test_a_fallback_that_the_user_edited_is_not_an_upstream(host: DockerHost) -> None:
+    host.run("enable")
+    host.config.write_text(json.dumps({"dns": [_WEAVE, "192.0.2.1"]}))
+    for options in ((), ("--fallback=192.0.2.3",), ()):
+        host.run("enable", *options)
+        assert _read_upstream() == []
