@@ -344,6 +344,15 @@ def list_discovery() -> Call[list[DiscoveryStatus] | None]:
     )
 
 
+def list_discovery_subscriptions() -> Call[dict[str, list[str]]]:
+    """The label prefixes that any host reads from this one, by network ID; empty before 0.8.0."""
+    return Call(
+        method="GET",
+        path="/discovery-subscriptions",
+        read=lambda response: {} if response.status == 404 else dict(responses.read_json(response)),
+    )
+
+
 def enable_discovery(
     name: str, network_id: str, prefixes: Iterable[str], *, has_real_names: bool
 ) -> Call[None]:

@@ -45,6 +45,18 @@ def test_hidden_ports_and_unlisted_labels(launched_host):
 
 
 @pytest.mark.night
+def test_unlisted_labels_are_noted_on_a_host_without_discovery(launched_pair):
+    one, two = launched_pair
+    two.run(f"{_RUN} -l traefik.enable=true --name home --net host {_IDLE}")
+    assert not list_findings(two, "discovery.")
+    one.run("weave discovery enable weave")
+    try:
+        until(lambda: list_findings(two, "discovery.host-network"), 60, "doctor notes the container")
+    finally:
+        one.run("weave discovery disable weave")
+
+
+@pytest.mark.night
 @on_engines("20.10", "28.5")
 def test_overlaps_with_bridges_and_pools(two_hosts):
     one, two = two_hosts

@@ -141,6 +141,9 @@ class DiscoverySubsystem(Gossiper):
     def list_sidecars(self) -> list[ContainerRecord]:
         return self._publisher.list_sidecars()
 
+    def list_subscriptions(self) -> dict[str, list[str]]:
+        return self._publisher.list_subscriptions()
+
     async def enable(self, name: str, settings: NetworkSettings) -> None:
         """Serve a network, or change its settings. Raises UsageError, HostError and StoreError."""
         check_name(name)

@@ -23,12 +23,16 @@ class DiscoveryRoutes:
     def routes(self) -> list[web.RouteDef]:
         return [
             web.get("/discovery", self.list_networks, allow_head=False),
+            web.get("/discovery-subscriptions", self.list_subscriptions, allow_head=False),
             web.put("/discovery/{name}", self.enable),
             web.delete("/discovery/{name}", self.disable),
         ]
 
     async def list_networks(self, _request: web.Request) -> web.Response:
         return json_response(self._discovery.list_networks())
+
+    async def list_subscriptions(self, _request: web.Request) -> web.Response:
+        return json_response(self._discovery.list_subscriptions())
 
     async def enable(self, request: web.Request) -> web.Response:
         form = await read_form(request)

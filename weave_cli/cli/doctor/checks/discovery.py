@@ -27,7 +27,8 @@ SELINUX_REMEDY: Final = "--security-opt label=disable, or 'security_opt: [label=
 def check_discovery(context: CheckContext) -> Iterator[Finding]:
     if not context.router_runs:
         return
-    networks = RouterClient(context.settings.http_address).send(endpoints.list_discovery()) or []
+    api = RouterClient(context.settings.http_address)
+    networks = api.send(endpoints.list_discovery()) or []
     shared = map_shared_network_ids(context.client) if context.client and networks else {}
     for status in networks:
         name = status["network"]
@@ -44,6 +45,7 @@ def check_discovery(context: CheckContext) -> Iterator[Finding]:
             yield ok("discovery.hosts", f"network {name} is served (containers: {status['containers']})")
     if context.client:
         prefixes = {status["networkId"]: status["labelPrefixes"] for status in networks}
+        prefixes |= api.send(endpoints.list_discovery_subscriptions())
         yield from check_unlisted(context.client, prefixes)
     enabled = [status["network"] for status in networks]
     for row in list_container_rows(context.client) if context.client else ():
