@@ -14,6 +14,7 @@ from weave_cli.base.names import DEFAULT_RANGE
 from weave_cli.deploy import flags
 from weave_cli.deploy.config_migration import find_config, use_stored_name
 from weave_cli.deploy.host_config import list_ignored
+from weave_cli.deploy.host_state import HostState
 from weave_cli.deploy.launch_options import COMPONENTS, Component, LaunchOptions
 from weave_cli.deploy.observation import find_component, observe
 from weave_cli.engine.docker_retry import DockerRetry
@@ -32,78 +33,16 @@ from weave_cli.net.addresses import parse_cidr
 
 
 class Change:
-    """A checked plan.
-
-    The constructor only recovers from an earlier change, and raises WeaveError to refuse the command.
-    """
+    """A checked plan. Only `apply` changes the host."""
 
     def __init__(
-        self,
-        session: Session,
-        options: LaunchOptions,
-        make_goal: Callable[[goals.LaunchRequest], Goal],
-        *,
-        may_rename_router: bool = False,
+        self, session: Session, request: goals.LaunchRequest, goal: Goal, unrestored: Snapshot | None
     ) -> None:
-        client = session.client
-        reporter = session.reporter
-        config = find_config(client, session.settings)
-        for message in list_ignored():
-            reporter.notice(f"WARNING: {message}.", NoticeCode.IGNORED)
-        if not may_rename_router or goals.keeps_stored_options(config, options, "router"):
-            session = replace(session, settings=use_stored_name(session.settings, config))
         self.session = session
-        self.state = observe(client, session.settings, config, session.components)
-        interrupted = recovery.find_transaction(session, self.state)
-        unrestored = self._recover(interrupted)
-        state = self.state
-        enrolment = Enrolment(client, session.settings, options, reporter)
-        self._request = goals.LaunchRequest(
-            options, session.settings, state, enrolment, reporter, interrupted
-        )
-        goal = self._omit_unsupported_proxy(make_goal(self._request))
-        config = goal.config
-        checks.check_values(config, goal.run)
-        for name in plan_change(goal, state).created:
-            if name in goal.run:
-                checks.check_name(state, name, is_service=goal.is_service(name))
-                config = checks.check_daemon(
-                    client, session.host, session.settings, reporter, name, config, state
-                )
-        self.goal = replace(goal, config=config)
-        self.plan = plan_change(self.goal, state, unrestored)
-
-    def _recover(self, transaction: Transaction | None) -> Snapshot | None:
-        """Finish or undo an earlier change. Returns its snapshot if that could not be fully restored."""
-        session = self.session
-        if transaction is None or transaction.phase is Phase.STARTING:
-            return None
-        if session.is_dry_run:
-            session.reporter.notice("An earlier change is incomplete, and would be finished or undone first.")
-            return None
-        with uninterruptible(INCOMPLETE):
-            error = recovery.recover(session, transaction)
-        config = find_config(session.client, session.settings)
-        self.state = observe(session.client, session.settings, config, session.components)
-        if error is None:
-            return None
-        if self.state.staged:
-            raise error
-        # This command's options may be what the daemon needs.
-        session.reporter.notice(f"WARNING: an earlier change is incomplete: {error.message}")
-        return transaction.before if transaction.phase is Phase.SWITCHING else None
-
-    def _omit_unsupported_proxy(self, goal: Goal) -> Goal:
-        if "proxy" not in goal.run or not (obstacle := find_proxy_obstacle(self.session.client)):
-            return goal
-        remedy = "Use 'docker run --net=weave' or 'weave attach' on this host."
-        if goal.run | goal.kept == {"proxy"} or self._request.options.proxy:
-            raise HostError(obstacle, hint=remedy, code=Code.START_FAILED)
-        self.session.reporter.notice(
-            f"Launching without the proxy: {obstacle}.\n{remedy}", NoticeCode.PROXY_ABSENT
-        )
-        config = replace(goal.config, disabled=goal.config.disabled | {"proxy"})
-        return replace(goal, config=config, run=goal.run - {"proxy"})
+        self.state = request.state
+        self._request = request
+        self.goal = goal
+        self.plan = plan_change(goal, self.state, unrestored)
 
     def apply(self) -> dict[Component, str]:
         """Execute the plan, and return the container IDs or unit names of the goal's daemons."""
@@ -163,25 +102,97 @@ class Change:
         return failure is None
 
 
+def _recover_and_plan(
+    session: Session,
+    options: LaunchOptions,
+    make_goal: Callable[[goals.LaunchRequest], Goal],
+    *,
+    may_rename_router: bool = False,
+) -> Change:
+    """Finish or undo an earlier change, then plan this one. Raises WeaveError to refuse the command."""
+    config = find_config(session.client, session.settings)
+    for message in list_ignored():
+        session.reporter.notice(f"WARNING: {message}.", NoticeCode.IGNORED)
+    if not may_rename_router or goals.keeps_stored_options(config, options, "router"):
+        session = replace(session, settings=use_stored_name(session.settings, config))
+    state = observe(session.client, session.settings, config, session.components)
+    interrupted = recovery.find_transaction(session, state)
+    state, unrestored = _recover(session, state, interrupted)
+    enrolment = Enrolment(session.client, session.settings, options, session.reporter)
+    request = goals.LaunchRequest(options, session.settings, state, enrolment, session.reporter, interrupted)
+    goal = _omit_unsupported_proxy(session, options, make_goal(request))
+    return Change(session, request, _check_goal(session, state, goal), unrestored)
+
+
+def _recover(
+    session: Session, state: HostState, transaction: Transaction | None
+) -> tuple[HostState, Snapshot | None]:
+    """Return the state after the recovery, and the earlier snapshot if that could not be fully restored."""
+    if transaction is None or transaction.phase is Phase.STARTING:
+        return state, None
+    if session.is_dry_run:
+        session.reporter.notice("An earlier change is incomplete, and would be finished or undone first.")
+        return state, None
+    with uninterruptible(INCOMPLETE):
+        error = recovery.recover(session, transaction)
+    config = find_config(session.client, session.settings)
+    state = observe(session.client, session.settings, config, session.components)
+    if error is None:
+        return state, None
+    if state.staged:
+        raise error
+    # This command's options may be what the daemon needs.
+    session.reporter.notice(f"WARNING: an earlier change is incomplete: {error.message}")
+    return state, transaction.before if transaction.phase is Phase.SWITCHING else None
+
+
+def _omit_unsupported_proxy(session: Session, options: LaunchOptions, goal: Goal) -> Goal:
+    if "proxy" not in goal.run or not (obstacle := find_proxy_obstacle(session.client)):
+        return goal
+    remedy = "Use 'docker run --net=weave' or 'weave attach' on this host."
+    if goal.run | goal.kept == {"proxy"} or options.proxy:
+        raise HostError(obstacle, hint=remedy, code=Code.START_FAILED)
+    session.reporter.notice(f"Launching without the proxy: {obstacle}.\n{remedy}", NoticeCode.PROXY_ABSENT)
+    config = replace(goal.config, disabled=goal.config.disabled | {"proxy"})
+    return replace(goal, config=config, run=goal.run - {"proxy"})
+
+
+def _check_goal(session: Session, state: HostState, goal: Goal) -> Goal:
+    """Raise WeaveError if a new daemon cannot start. Returns the goal with the proxy's defaults."""
+    config = goal.config
+    checks.check_values(config, goal.run)
+    for name in plan_change(goal, state).created:
+        if name in goal.run:
+            checks.check_name(state, name, is_service=goal.is_service(name))
+            config = checks.check_daemon(
+                session.client, session.host, session.settings, session.reporter, name, config, state
+            )
+    return replace(goal, config=config)
+
+
 def prepare_launch(session: Session, options: LaunchOptions, only: Component | None = None) -> Change:
     session = replace(session, components=["proxy"] if only == "proxy" else COMPONENTS)
     make_goal = partial(goals.make_launch_goal, only=only)
-    return Change(session, options, make_goal, may_rename_router=only in (None, "router"))
+    return _recover_and_plan(session, options, make_goal, may_rename_router=only in (None, "router"))
 
 
 def prepare_managed(session: Session, options: LaunchOptions) -> Change:
     checks.check_swarm(session.client)
-    return Change(replace(session, components=()), options, goals.make_managed_goal)
+    return _recover_and_plan(replace(session, components=()), options, goals.make_managed_goal)
 
 
 def prepare_relaunch(
     session: Session, options: LaunchOptions, recreate: Collection[Component] = (), *, force: bool = False
 ) -> Change:
-    return Change(session, options, partial(goals.make_relaunch_goal, recreate=recreate, force=force))
+    return _recover_and_plan(
+        session, options, partial(goals.make_relaunch_goal, recreate=recreate, force=force)
+    )
 
 
 def prepare_services(session: Session, *, as_services: bool) -> Change:
-    return Change(session, LaunchOptions(), partial(goals.make_service_goal, as_services=as_services))
+    return _recover_and_plan(
+        session, LaunchOptions(), partial(goals.make_service_goal, as_services=as_services)
+    )
 
 
 def prepare_stop(session: Session, only: Component | None = None) -> list[Step]:

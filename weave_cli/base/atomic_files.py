@@ -1,0 +1,38 @@
+"""Replaces files such that neither a reader nor a power failure sees a part of the new content."""
+
+from __future__ import annotations
+
+import os
+from contextlib import suppress
+from pathlib import Path
+
+
+def replace_file(path: Path, content: bytes, *, mode: int) -> None:
+    """Write a file atomically and durably, whatever the umask. Raises OSError.
+
+    Each file must have one writer at a time. The temporary name is fixed, so that the next write removes what
+    a killed process has left.
+    """
+    temporary = path.with_name(f".{path.name}.new")
+    temporary.unlink(missing_ok=True)  # a router may have left a symbolic link to one of the host's files
+    try:
+        with open(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
+            file.write(content)
+            file.flush()
+            os.fchmod(file.fileno(), mode)
+            os.fsync(file.fileno())
+        temporary.replace(path)
+    except BaseException:
+        with suppress(OSError):
+            temporary.unlink()
+        raise
+    sync_path(path.parent)
+
+
+def sync_path(path: Path) -> None:
+    """Write a file or a directory's entries to the disk. Raises OSError."""
+    descriptor = os.open(path, os.O_RDONLY)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)
