@@ -94,6 +94,7 @@ def with_host(
     *,
     grace_s: float = 0,
     limit_s: float = 10,
+    prepare_gateway: Callable[[str], Awaitable[None]] = lambda _: asyncio.sleep(0),
 ) -> None:
     """Run a scenario. limit_s: the allocation timeout. grace_s: the plugin's startup grace period."""
 
@@ -126,7 +127,7 @@ def with_host(
                 on_unknown_network=lambda: asyncio.sleep(0),
                 check_network=lambda _: None,
                 check_other_hosts=lambda bridge, addresses: asyncio.sleep(0),
-                prepare_gateway=lambda _: asyncio.sleep(0),
+                prepare_gateway=prepare_gateway,
                 may_be_on_lan=lambda *_: asyncio.sleep(0, False),
             )
             try:

@@ -31,6 +31,20 @@ def test_multicast_route_depends_on_the_network_option(tmp_path: Path) -> None:
     with_host(tmp_path, scenario)
 
 
+def test_join_waits_for_the_gateway_bridge_and_fails_with_it(tmp_path: Path) -> None:
+    """Otherwise Docker would create `docker_gwbridge` with its own settings, which isolate less."""
+
+    async def prepare_gateway(_: str) -> None:
+        await asyncio.sleep(0)
+        raise HostError("cannot prepare the gateway")
+
+    async def scenario(host: Host) -> None:
+        with pytest.raises(HostError, match="cannot prepare the gateway"):
+            await host.connect("n1", "e1", "s1")
+
+    with_host(tmp_path, scenario, prepare_gateway=prepare_gateway)
+
+
 def test_container_gets_only_one_multicast_route(tmp_path: Path) -> None:
     async def scenario(host: Host) -> None:
         for network in ("n1", "n2"):
