@@ -102,6 +102,7 @@ def running_docker(directory: Path) -> Iterator[FakeDockerApi]:
             status, document = _route(api, self.command, self.path)
             body = document if isinstance(document, bytes) else json.dumps(document).encode()
             self.send_response(status)
+            self.send_header("Api-Version", api.versions[1])
             self.send_header("Content-Length", str(len(body)))
             if not api.keeps_connections:
                 self.send_header("Connection", "close")

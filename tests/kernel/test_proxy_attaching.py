@@ -65,6 +65,10 @@ class WaitingContainer:
         for path in ("/version", "/v1.41/version"):
             docker.responses[path] = {"ApiVersion": "1.41", "Version": "24.0.0"}
 
+    def was_requested(self, path: str) -> bool:
+        """Whether the attacher has asked for it. The registrar uses the version in the body of /version."""
+        return any(line.endswith(path) and "/v1.41/" not in line for line in self.docker.requests)
+
     def has_exited(self) -> bool:
         return self.process.poll() is not None
 
@@ -202,7 +206,7 @@ def test_start_succeeds_if_the_container_is_restarted_immediately(waiting: Waiti
     async def scenario(attacher: Attacher, _router: FakeRouterApi, _: ProxyRegistrar) -> None:
         with attacher.client_start(container) as before:
             attacher.on_start(_ID)
-            await until(lambda: f"GET /containers/{_ID}/json" in waiting.docker.requests)
+            await until(lambda: waiting.was_requested(f"/containers/{_ID}/json"))
             waiting.details["State"] = running
             attacher.on_end(_ID, 137)
             attacher.on_start(_ID)
@@ -282,10 +286,10 @@ def test_container_found_by_a_scan_is_never_killed(waiting: WaitingContainer) ->
 
     async def scenario(attacher: Attacher, _router: FakeRouterApi, _: ProxyRegistrar) -> None:
         await attacher.attach_all()
-        await until(lambda: f"GET /containers/{_ID}/json" in waiting.docker.requests)
+        await until(lambda: waiting.was_requested(f"/containers/{_ID}/json"))
         await asyncio.sleep(0.3)
         assert not waiting.has_exited()
-        assert f"GET /containers/{'e' * 64}/json" not in waiting.docker.requests
+        assert not waiting.was_requested(f"/containers/{'e' * 64}/json")
 
     _with_attacher(waiting, scenario)
 
@@ -368,7 +372,7 @@ def test_failed_inspect_is_retried(waiting: WaitingContainer) -> None:
 
     async def scenario(attacher: Attacher, _router: FakeRouterApi, _: ProxyRegistrar) -> None:
         attacher.on_start(_ID)
-        await until(lambda: f"GET {path}" in waiting.docker.requests)
+        await until(lambda: waiting.was_requested(path))
         del waiting.docker.statuses[path]
         await until(lambda: is_entrypoint_released(waiting.process.pid))
 

@@ -42,7 +42,7 @@ def _container(name: str, state: str, network: str = "default") -> dict[str, obj
 
 
 _DOCKER = {
-    "GET /containers/json?all=1": (
+    "GET /v1.44/containers/json?all=1": (
         200,
         json.dumps(
             [
@@ -53,7 +53,7 @@ _DOCKER = {
             ]
         ),
     ),
-    "GET /networks": (
+    "GET /v1.44/networks": (
         200,
         json.dumps([{"Name": "weave", "Driver": "weavemesh"}, {"Name": "bridge", "Driver": "bridge"}]),
     ),

@@ -22,10 +22,11 @@ from docker.errors import create_api_error_from_http_exception
 
 from weave_cli.base.http_session import SocketAdapter, confine_session
 from weave_cli.base.settings import Settings
+from weave_cli.engine.api_version import VERSION_HEADER, add_version, learn_version
 from weave_cli.engine.errors import UnexpectedResponseError, unreachable
 from weave_cli.engine.transport import connect, request_headers, request_path
 
-#: The SDK requires an API version. The adapter omits this one, so that the engine uses its newest.
+#: The SDK requires an API version. The adapter replaces this one with the engine's.
 _NEWEST_VERSION: Final = "999.0"
 _EMPTY_CONFIG: Final = Path(__file__).with_name("sdk_config")
 _ENVIRONMENT_LOCK: Final = threading.Lock()
@@ -104,10 +105,24 @@ class _EngineAdapter(SocketAdapter):
 
     def __init__(self, settings: Settings) -> None:
         super().__init__(partial(connect, settings), reuses_connections=settings.endpoint.is_ssh)
+        self._settings = settings
         self._prefix = request_path(settings)
 
+    def send(self, request: requests.PreparedRequest, *args: Any, **options: Any) -> requests.Response:
+        """Send a request, and once more if the engine has rejected the version that we assumed."""
+        target = self.request_url(request, None)
+        response = super().send(request, *args, **options)
+        learn_version(self._settings, response.headers.get(VERSION_HEADER))
+        is_repeatable = request.body is None or isinstance(request.body, str | bytes)
+        is_rejected = response.status_code == HTTPStatus.BAD_REQUEST
+        if is_rejected and is_repeatable and self.request_url(request, None) != target:
+            response.close()
+            return super().send(request, *args, **options)
+        return response
+
     def request_url(self, request: requests.PreparedRequest, proxies: Any) -> str:
-        return self._prefix + request.path_url.removeprefix(f"/v{_NEWEST_VERSION}")
+        path = request.path_url.removeprefix(f"/v{_NEWEST_VERSION}")
+        return self._prefix + (path if path == request.path_url else add_version(self._settings, path))
 
 
 @cache

@@ -1,6 +1,7 @@
 """Sends requests to Docker whose caller needs the socket itself.
 
 The SDK exposes sockets only through private fields, and loses output that arrives together with the headers.
+These requests follow one of the SDK, from whose response the API version is known.
 """
 
 from __future__ import annotations

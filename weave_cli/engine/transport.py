@@ -15,6 +15,7 @@ from weave_cli.base.docker_endpoint import TlsFiles
 from weave_cli.base.host_files import on_host, real_host_path
 from weave_cli.base.settings import Settings, host_root
 from weave_cli.base.unix_connection import connect_unix
+from weave_cli.engine.api_version import add_version
 from weave_cli.engine.ssh_transport import connect_by_ssh
 
 _SOCKET_TIMEOUT_S: Final = 60.0
@@ -46,9 +47,8 @@ def request_path(settings: Settings) -> str:
 
 
 def request_target(settings: Settings, path: str) -> str:
-    """Return a path of Docker's API with the engine's prefix and DOCKER_API_VERSION, if that is set."""
-    version = "" if settings.api_version is None else f"/v{settings.api_version}"
-    return f"{request_path(settings)}{version}{path}"
+    """Return a path of Docker's API with the engine's prefix and the API version."""
+    return request_path(settings) + add_version(settings, path)
 
 
 def request_headers(settings: Settings) -> dict[str, str]:

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import closing
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -14,6 +15,8 @@ import pytest
 from tests.fakes.docker_api import FakeDockerApi, running_docker
 from tests.fakes.until import until
 from weave_cli.base.errors import DockerError
+from weave_cli.base.settings import Settings
+from weave_cli.cli.framework.completion_queries import query_docker
 from weave_cli.daemon.tasks import cancel
 from weave_cli.engine import async_client
 from weave_cli.engine.async_client import AsyncDockerClient
@@ -52,9 +55,33 @@ def test_every_client_uses_the_engines_api_version(
     assert read_info(settings) == {"ServerVersion": version}
     with pytest.raises(DockerError, match="page not found"):
         open_stream(settings, "/containers/web/attach")
-    assert {path.split("/")[1] for path in api.requests if path.split("/")[1].startswith("v1.")} == {
-        f"v{versions[1]}"
-    }
+    assert {path.split("/")[1] for path in api.requests} == {"_ping", "version", f"v{versions[1]}"}
+
+
+@pytest.mark.parametrize("query", [read_info, partial(query_docker, path="/info")], ids=["sdk", "completion"])
+@pytest.mark.parametrize(
+    ("versions", "sent"),
+    [(_NEWEST, "1.44 1.52"), (_OLDEST, "1.44 1.41 1.41"), (("1.50", "1.60"), "1.44 1.60 1.60")],
+)
+def test_only_an_engine_that_rejects_the_guess_costs_a_request(
+    api: FakeDockerApi, query: Callable[[Settings], object], versions: tuple[str, str], sent: str
+) -> None:
+    _set_version(api, versions, "any")
+    assert query(api.settings()) == query(api.settings()) == {"ServerVersion": "any"}
+    assert api.requests == [f"GET /v{version}/info" for version in sent.split()]
+
+
+def test_a_process_follows_a_change_of_the_engine(api: FakeDockerApi) -> None:
+    for versions in (_OLDEST, _NEWEST, _OLDEST):
+        _set_version(api, versions, "any")
+        assert find_running(api.settings(), "web") is not None
+
+
+def test_a_request_that_fails_for_another_reason_is_not_repeated(api: FakeDockerApi) -> None:
+    read_info(api.settings())
+    api.responses["/info"], api.statuses["/info"] = {"message": "bad request"}, 400
+    assert read_info(api.settings()) == {}
+    assert len(api.requests) == 2
 
 
 def test_unsupported_api_version_is_reported_with_dockers_message(api: FakeDockerApi) -> None:

@@ -61,7 +61,7 @@ def test_response_of_a_proxy_in_front_of_docker(
     status: int, body: str, reason: str, monkeypatch: pytest.MonkeyPatch, capsys: Capture
 ) -> None:
     paths = ("/containers/weave/json", "/containers/weaveplugin/json")
-    with serving({f"GET {path}": (status, body) for path in paths}) as engine:
+    with serving({f"GET /v1.44{path}": (status, body) for path in paths}) as engine:
         monkeypatch.setenv("DOCKER_HOST", f"tcp://{engine.address}")
         assert run(["-o", "json", "status"]) == 1
     error = json.loads(capsys.readouterr().out)["error"]

@@ -19,7 +19,7 @@ def server_context(certificates: Path) -> ssl.SSLContext:
     return context
 
 
-_RESPONSES = {"GET /info": (200, '{"b": 2}'), "GET /v1.41/info": (200, '{"b": 1}')}
+_RESPONSES = {"GET /v1.44/info": (200, '{"b": 2}'), "GET /v1.41/info": (200, '{"b": 1}')}
 
 
 def test_call_over_tcp() -> None:
