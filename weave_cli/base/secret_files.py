@@ -6,13 +6,13 @@ They are not part of the database, which the user is told to move away if it is 
 from __future__ import annotations
 
 import json
-import os
 import stat
 from collections.abc import Mapping
 from hashlib import sha256
 from pathlib import Path
 from typing import Any, Final
 
+from weave_cli.base.atomic_files import replace_file
 from weave_cli.base.errors import StoreError
 from weave_cli.base.json_values import Json
 
@@ -76,23 +76,12 @@ def write_secret_file(path: Path, document: Mapping[str, Any], *, indent: int | 
 
 def write_private_file(path: Path, content: bytes | None) -> None:
     """Replace a file that only root can read, or remove it for None. Raises StoreError."""
-    new = path.with_suffix(".new")
     try:
         if content is None:
             path.unlink(missing_ok=True)
             return
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        new.unlink(missing_ok=True)  # the router can write here, and might have left a symbolic link
-        with open(os.open(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
-            file.write(content)
-            file.flush()
-            os.fsync(file.fileno())
-        new.replace(path)
-        directory = os.open(path.parent, os.O_RDONLY)
-        try:
-            os.fsync(directory)
-        finally:
-            os.close(directory)
+        replace_file(path, content, mode=0o600)
     except OSError as error:
         raise StoreError(
             f"cannot write {path}: {error.strerror or error}", hint="Check that its disk has free space."

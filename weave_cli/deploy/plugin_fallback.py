@@ -13,6 +13,7 @@ from pathlib import Path
 from socketserver import ThreadingUnixStreamServer
 from typing import Final
 
+from weave_cli.base.atomic_files import replace_file
 from weave_cli.base.host_files import on_host
 from weave_cli.base.names import ABSENCE_FILE, GLOBAL_DRIVER, MESH_DRIVER, PLUGIN_SOCKET_DIRECTORY
 from weave_cli.base.reporter import Reporter
@@ -31,9 +32,7 @@ def install_failfast_spec(reporter: Reporter) -> None:
         for driver in (MESH_DRIVER, GLOBAL_DRIVER):
             path = directory / f"{driver}.json"
             if not path.exists():
-                temporary = path.with_suffix(".new")
-                temporary.write_text(_format_spec(driver))
-                temporary.replace(path)
+                replace_file(path, _format_spec(driver).encode(), mode=0o644)
     except OSError as error:
         reporter.notice(
             f"WARNING: cannot write to {directory}: {error.strerror}. Do not leave the plugin"

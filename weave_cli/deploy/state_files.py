@@ -6,13 +6,13 @@ kept next to the stored configuration. It is deleted before either starts, and i
 
 from __future__ import annotations
 
-import os
 import shutil
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
+from weave_cli.base.atomic_files import sync_path
 from weave_cli.base.errors import StoreError
 from weave_cli.base.host_files import on_host, real_host_path
 from weave_cli.base.interrupts import undone_by
@@ -149,14 +149,6 @@ def clear_state(directory: Path, keep: Collection[str] = ()) -> None:
     for path in _list_state(directory):
         if path.name not in keep:
             path.unlink()
-
-
-def sync_path(path: Path) -> None:
-    descriptor = os.open(path, os.O_RDONLY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
 
 
 def _list_state(directory: Path) -> Iterator[Path]:

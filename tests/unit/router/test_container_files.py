@@ -57,7 +57,7 @@ def test_another_launch_neither_resumes_nor_keeps_the_password(options, monkeypa
 def test_a_copy_that_cannot_be_written_does_not_stop_the_router(options, caplog):
     restore_files(options)
     _COPY.unlink()
-    _COPY.with_suffix(".new").mkdir()
+    _COPY.with_name(f".{_COPY.name}.new").mkdir()
     save_files(options)
     assert "would need 'weave relaunch'" in caplog.text
 

@@ -18,6 +18,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from weave_cli.base.atomic_files import replace_file
 from weave_cli.base.host_files import HOST_FILES, follow_links
 from weave_cli.base.json_values import Json
 from weave_cli.base.names import STATE_DIRECTORY
@@ -97,11 +98,7 @@ def publish_copies(root: Path = HOST_FILES, published: Path = _COPIES, *, is_fir
             text = read_host_file(path, root)
             copy = _copy_of(path, Path(f"/proc/self/fd/{directory}"))
             if text is not None and (is_first or _read(copy) != text):
-                temporary = copy.with_suffix(".new")
-                temporary.unlink(missing_ok=True)
-                with temporary.open("x") as file:
-                    file.write(text)
-                temporary.replace(copy)
+                replace_file(copy, text.encode(), mode=0o644)
             elif text is None and path == DNS_DEFAULT_RECORD:
                 copy.unlink(missing_ok=True)
     finally:

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import os
 import time
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
+from weave_cli.base.atomic_files import replace_file
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_files import on_host
@@ -45,12 +45,7 @@ def write_units(units: Mapping[str, str]) -> None:
         if read_unit(name) == text:
             continue
         path.parent.mkdir(parents=True, exist_ok=True)
-        new = path.with_name(f".{path.name}.new")
-        with new.open("w") as file:
-            file.write(text)
-            file.flush()
-            os.fsync(file.fileno())
-        new.replace(path)
+        replace_file(path, text.encode(), mode=0o644)
 
 
 def remove_units(*names: str) -> None:

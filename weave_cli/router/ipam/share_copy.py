@@ -10,11 +10,11 @@ from __future__ import annotations
 
 import json
 import logging
-import os
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+from weave_cli.base.atomic_files import replace_file
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import Range
@@ -60,28 +60,13 @@ def write_copy(path: Path, copy: ShareCopy) -> None:
         "seeds": ring.seeds,
         "entries": [(entry.token, entry.peer, entry.version, entry.free) for entry in ring.entries],
     }
-    temporary = path.with_suffix(".tmp")
     try:
-        with temporary.open("w") as file:
-            json.dump(saved, file)
-            file.flush()
-            os.fsync(file.fileno())
-        temporary.replace(path)
-        _sync_directory(path.parent)
+        replace_file(path, json.dumps(saved).encode(), mode=0o644)
     except OSError as error:
         log.warning("cannot write %s: %s", path, error.strerror)
-        remove_copy(temporary)
         remove_copy(path)
 
 
 def remove_copy(path: Path) -> None:
     with suppress(OSError):
         path.unlink()
-
-
-def _sync_directory(path: Path) -> None:
-    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)

@@ -80,7 +80,7 @@ def test_the_ring_of_a_former_name_is_not_restored(tmp_path: Path) -> None:
 def test_a_copy_that_cannot_be_updated_is_removed(tmp_path: Path) -> None:
     path = tmp_path / "weave.db"
     save(path, has_granted=False)
-    (tmp_path / "share.tmp").mkdir()
+    (tmp_path / ".share.json.new").mkdir()
     save(path, has_granted=True)
     assert not (tmp_path / "share.json").exists()
     assert load_share(path) == [LOWER]

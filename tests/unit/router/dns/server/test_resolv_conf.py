@@ -208,7 +208,7 @@ def test_symlinks_from_the_router_cannot_redirect_plugin_writes(tmp_path: Path) 
     for directory in (etc, left, elsewhere):
         directory.mkdir()
     (etc / "hosts").write_text("10.0.0.2 host2")
-    (left / "hosts.new").symlink_to(elsewhere / "file")
+    (left / ".hosts.new").symlink_to(elsewhere / "file")
     publish_copies(tmp_path, left)
     assert (left / "hosts").read_text() == "10.0.0.2 host2"
     (tmp_path / "link").symlink_to(elsewhere)
