@@ -48,6 +48,7 @@ def hide(lab: Lab) -> Iterator[Hide]:
             undo.callback(home.sh, f"iptables -w -D {rule}")
 
     with ExitStack() as undo:
+        on_switch("ip neighbour flush all")  # a host that an earlier test has replaced has a new MAC address
         on_switch("sysctl -qw net.ipv4.ip_forward=1 net.ipv4.conf.{all,br0}.send_redirects=0")
         undo.callback(on_switch, "sysctl -qw net.ipv4.ip_forward=0 net.ipv4.conf.{all,br0}.send_redirects=1")
         for rule in ("POSTROUTING -t nat -j MASQUERADE", "INPUT -j DROP"):
@@ -131,6 +132,30 @@ def test_join_is_repeated_once_udp_is_open(lab: Lab, three_hosts: tuple[LabHost,
     home.run("weave stop")
     second.run("weave stop && weave launch --resume", timeout=120)
     wait_for_connections(second, 1, timeout=120)
+
+
+@pytest.mark.night
+def test_server_is_reinstalled_at_the_same_address(two_hosts: tuple[LabHost, LabHost], hide: Hide) -> None:
+    server, home = two_hosts
+    hide(home, server)
+    home.run("weave launch --encrypt", timeout=120)
+    address = start(home, "db")
+    used = home.run(f"weave invite --dial {server.ip}")
+    server.run(used, timeout=180)
+    server.replace()
+    home.run(f"weave revoke {server.name}")
+
+    refused = server.sh(used, timeout=180)
+    assert "did not reach this host" in refused.stderr and "Open TCP port 6783" in refused.stderr
+    assert server.run("docker ps -aq") == ""
+
+    launch = home.run(f"weave invite --dial {server.ip}")
+    home.run("docker restart weave", timeout=120)
+    server.run(launch, timeout=180)
+    start(server, "client")
+    wait_for_ping(server, "client", address)
+    assert home.run("weave status targets") == server.ip
+    wait_until_ok(home, 2)
 
 
 @pytest.mark.night
