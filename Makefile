@@ -6,6 +6,7 @@ SHELL := /bin/bash
 PYTHON ?= python3
 VENV ?= .venv
 ENGINE ?=
+FULL ?=
 SECONDS ?= 600
 WORKERS ?= 6
 NIGHT_WORKERS ?= 4
@@ -28,6 +29,7 @@ RUNNABLE := $(VENV)/.runnable
 INSTALLED := $(VENV)/.installed
 PYTEST := $(RUN) -m pytest $(PYTEST_FLAGS)
 ON_ENGINE := $(if $(ENGINE),--engine $(ENGINE))
+SHORT := $(if $(FULL),,--short)
 STEP_FLAGS := --no-print-directory --keep-going
 # With this variable set, every `weave` command in the tests would recompile its modules.
 unexport PYTHONDONTWRITEBYTECODE
@@ -119,31 +121,31 @@ quick: bytecode ## run lint, types, unit and surface tests; needs neither root n
 
 # Real hosts come last and two at a time, because real timeouts expire on an overloaded machine.
 .PHONY: test
-test: bytecode ## run quick, the simulations and, as root, the main scenarios on real Docker hosts
+test: bytecode ## run quick, the simulations and, as root, the main scenarios on real Docker hosts; FULL=1 for all seeds and scenarios
 	@$(PYTHON) tests/lab/needs.py demo >/dev/null || true # `smoke` reports a failure
 	$(MAKE) $(STEP_FLAGS) --jobs 2 check unprivileged TIERS='tests/unit tests/surface tests/sim'
 	@$(MAKE) $(STEP_FLAGS) smoke
 
 .PHONY: test-like-29 test-rest test-typical test-all
 test-like-29: bytecode needs ## run the main scenarios on Docker 28.5 with containerd's image store and live-restore; root
-	@$(MAKE) $(STEP_FLAGS) smoke ENGINE=like-29
-test-rest: bytecode needs ## run the kernel and lab tests that test leaves out; root
+	@$(MAKE) $(STEP_FLAGS) smoke ENGINE=like-29 FULL=1
+test-rest: bytecode needs ## run the kernel and lab tests that test FULL=1 leaves out; root
 	$(PYTEST) -n $(WORKERS) --dist loadgroup --reruns $(RETRIES) -m 'not night and not smoke' \
 	    tests/lab tests/kernel $(ON_ENGINE)
 test-typical: venv needs ## run the README and the tutorial on two emulated machines with WireGuard; root
 	$(PYTEST) -m 'not night' tests/machines/test_typical_hosts.py
 test-all: needs ## run test, test-like-29, test-typical and test-rest, as CI does; root
-	$(MAKE) $(STEP_FLAGS) --jobs 1 test test-like-29 test-typical test-rest
+	$(MAKE) $(STEP_FLAGS) --jobs 1 test test-like-29 test-typical test-rest FULL=1
 
 # Steps of `quick` and `test`. Each is one command, to which make passes on a SIGTERM.
 .PHONY: bytecode unprivileged smoke
 bytecode: venv
 	$(RUN) -m compileall -q weave_cli
 unprivileged:
-	$(PYTEST) -q -n auto --maxprocesses 8 --dist worksteal -m 'not night' $(TIERS)
+	$(PYTEST) -q -n auto --maxprocesses 8 --dist worksteal -m 'not night' $(SHORT) $(TIERS)
 smoke:
 	@if reason=$$($(PYTHON) tests/lab/needs.py demo); then \
-	    exec $(PYTEST) -q -n 2 --dist loadgroup -m smoke tests/lab $(ON_ENGINE); fi; \
+	    exec $(PYTEST) -q -n 2 --dist loadgroup -m smoke $(SHORT) tests/lab $(ON_ENGINE); fi; \
 	    echo "Left out the real-host tests: $$reason"; [ -n "$$reason" ] && [ -z "$${CI:-}" ]
 
 .PHONY: demo

@@ -24,6 +24,7 @@ from hypothesis import HealthCheck, settings
 from tests.isolation import isolate_run
 from tests.lab import needs
 from tests.lab.engines import DEFAULT, VERSIONS
+from tests.short_run import THINNING, shorten
 from tests.smoke import SMOKE_TESTS
 from tests.sweeper import sweeping
 
@@ -38,7 +39,10 @@ settings.load_profile("weave")
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    """Add options for the lab's Docker engine and for the simulation seeds."""
+    """Add options for the lab's Docker engine, the simulation seeds and a short run."""
+    parser.addoption(
+        "--short", action="store_true", help="fewer seeds, examples and scenarios, as in make test"
+    )
     parser.addoption(
         "--engine",
         default=DEFAULT,
@@ -92,6 +96,10 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     if _is_default_run(config):
         config.hook.pytest_deselected(items=[item for item in items if not _runs_by_default(item)])
         items[:] = filter(_runs_by_default, items)
+    if _is_short_run(config):
+        kept = shorten(items)
+        config.hook.pytest_deselected(items=[*{*items}.difference(kept)])
+        items[:] = kept
 
 
 def pytest_collection_finish() -> None:
@@ -142,6 +150,16 @@ def cleanup_on_sigterm() -> Iterator[None]:
     with sweeping():
         yield
     signal.signal(signal.SIGTERM, previous)
+
+
+@pytest.fixture
+def thinning(pytestconfig: pytest.Config) -> int:
+    """The factor by which a test should reduce its interruption points or rounds; 1 except in a short run."""
+    return THINNING if _is_short_run(pytestconfig) else 1
+
+
+def _is_short_run(config: pytest.Config) -> bool:
+    return config.getoption("--short") or _is_default_run(config)
 
 
 def _is_default_run(config: pytest.Config) -> bool:

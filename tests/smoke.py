@@ -1,4 +1,4 @@
-"""The real-host tests that `make test` runs. They get the marker `smoke`.
+"""The real-host tests that `make test FULL=1` runs. They get the marker `smoke`.
 
 A test belongs here only if it runs on any supported engine, needs no package beyond the lab's own, downloads
 nothing, and waits for state instead of assuming a speed.
@@ -51,3 +51,11 @@ SMOKE_TESTS: Final = {
     "test_shared_networks.py": ("test_a_network_is_the_same_on_all_hosts_and_isolated",),
     "test_traffic.py": ("test_the_largest_datagram_and_100_megabytes_arrive_as_sent",),
 }
+
+#: Those that `make test` runs without FULL=1.
+SHORT_SMOKE_TESTS: Final = (
+    "test_the_example_of_the_readme",
+    "test_a_network_is_the_same_on_all_hosts_and_isolated",
+    "test_containers_on_two_hosts_connect_with_every_address_form",
+    "test_names_are_the_same_through_the_proxy_and_the_plugin",
+)

@@ -204,7 +204,9 @@ def test_mesh_survives_faults(sim_seed: int) -> None:
 
 
 @pytest.mark.timeout(1800)  # 200 routers in one process decode the ring after each grant of a reserve
-@pytest.mark.parametrize("count", [40, pytest.param(200, marks=pytest.mark.night)])
+@pytest.mark.parametrize(
+    "count", [pytest.param(40, marks=pytest.mark.full), pytest.param(200, marks=pytest.mark.night)]
+)
 def test_sparsely_connected_routers_agree(count: int) -> None:
     rng = random.Random(1)
     seeds = tuple(peer_name(number) for number in range(1, 9))

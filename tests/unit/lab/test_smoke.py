@@ -2,7 +2,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.smoke import SMOKE_TESTS
+from tests.smoke import SHORT_SMOKE_TESTS, SMOKE_TESTS
 
 
 def test_no_listed_test_has_been_renamed_or_removed() -> None:
@@ -10,3 +10,4 @@ def test_no_listed_test_has_been_renamed_or_removed() -> None:
         (path,) = (Path(__file__).parents[2] / "lab").rglob(file)
         source = path.read_text()
         assert [name for name in names if f"def {name}(" not in source] == []
+    assert {*SHORT_SMOKE_TESTS} <= {name for names in SMOKE_TESTS.values() for name in names}

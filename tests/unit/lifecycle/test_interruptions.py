@@ -51,6 +51,13 @@ _CHANGES = {
 }
 
 
+@pytest.fixture
+def positions(request, thinning):
+    """Like `itertools.count`. A short run skips most positions, and each test skips different ones."""
+    skipped = random.Random(request.node.name).randrange(thinning)
+    return lambda first, stride: itertools.count(first + stride * skipped, stride * thinning)
+
+
 def take_snapshot(machine):
     """Everything that must be entirely old or entirely new."""
     running = {
@@ -99,7 +106,9 @@ def check_finished(machine):
 
 @pytest.mark.parametrize(("fault", "first"), _CASES)
 @pytest.mark.parametrize("name", _CHANGES)
-def test_an_interrupted_change_leaves_the_old_or_the_new_configuration(machine, name, fault, first):
+def test_an_interrupted_change_leaves_the_old_or_the_new_configuration(
+    machine, positions, name, fault, first
+):
     *preparations, command = _CHANGES[name]
 
     def prepare():
@@ -114,7 +123,7 @@ def test_an_interrupted_change_leaves_the_old_or_the_new_configuration(machine, 
         command(machine)
     new = take_snapshot(machine)
     assert (new == old) == name.startswith("bad")
-    for position in itertools.count(first, len(_FAULTS)):
+    for position in positions(first, len(_FAULTS)):
         prepare()
         if (where := interrupt(machine, command, fault, position)) is None:
             break
@@ -128,8 +137,8 @@ def test_an_interrupted_change_leaves_the_old_or_the_new_configuration(machine, 
 
 @pytest.mark.parametrize(("fault", "first"), _CASES)
 @pytest.mark.parametrize("before", ["new host", "stopped", "stopped by Docker", "stopped services"])
-def test_an_interrupted_launch_is_finished_by_a_relaunch(machine, before, fault, first):
-    for position in itertools.count(first, len(_FAULTS)):
+def test_an_interrupted_launch_is_finished_by_a_relaunch(machine, positions, before, fault, first):
+    for position in positions(first, len(_FAULTS)):
         machine.wipe()
         if before != "new host":
             machine.launch(password="old")
@@ -177,7 +186,7 @@ def test_interruptions_in_a_row(machine, seed):
     check_finished(machine)
 
 
-def interrupt_everywhere(machine, name, fault, stride, variables=()):
+def interrupt_everywhere(machine, name, fault, points, variables=()):
     """Yield after each interruption of a change, then check that recovery leaves the old or the new state."""
     *preparations, command = _CHANGES[name]
 
@@ -193,7 +202,7 @@ def interrupt_everywhere(machine, name, fault, stride, variables=()):
     with suppress(WeaveError):
         command(machine)
     new = take_snapshot(machine)
-    for position in itertools.count(stride // 2, stride):
+    for position in points:
         prepare()
         if (where := interrupt(machine, command, fault, position)) is None:
             return
@@ -203,24 +212,27 @@ def interrupt_everywhere(machine, name, fault, stride, variables=()):
         assert machine.list_pending() == [], where
 
 
-some_positions = pytest.mark.parametrize("stride", [11, pytest.param(2, marks=pytest.mark.night)])
+@pytest.fixture(params=[11, pytest.param(2, marks=pytest.mark.night)])
+def points(request, thinning):
+    """The positions at which the slower tests interrupt a command."""
+    return itertools.count(request.param // 2, request.param * min(thinning, 3))
+
+
 main_changes = pytest.mark.parametrize(
     "name", ["options", "managed plugin", "install", "uninstall", "service options"]
 )
 
 
-@some_positions
 @main_changes
-def test_recovery_is_interrupted_too(machine, name, stride):
-    for position in interrupt_everywhere(machine, name, "reboot", stride):
+def test_recovery_is_interrupted_too(machine, name, points):
+    for position in interrupt_everywhere(machine, name, "reboot", points):
         for offset, fault in enumerate(_FAULTS):
             interrupt(machine, Machine.run_recovery_job, fault, position * (offset + 2) % 17)
 
 
-@some_positions
 @main_changes
-def test_the_disk_stays_full(machine, name, stride):
-    for _ in interrupt_everywhere(machine, name, "kill", stride):
+def test_the_disk_stays_full(machine, name, points):
+    for _ in interrupt_everywhere(machine, name, "kill", points):
         machine.is_disk_full = True
         machine.run_recovery_job()
         with suppress(WeaveError):
@@ -228,7 +240,6 @@ def test_the_disk_stays_full(machine, name, stride):
         machine.is_disk_full = False
 
 
-@some_positions
 @pytest.mark.parametrize(
     ("fault", "policy"),
     [
@@ -238,28 +249,26 @@ def test_the_disk_stays_full(machine, name, stride):
         ("live restore", "no"),
     ],
 )
-def test_docker_restarts_during_a_change(machine, fault, policy, stride):
+def test_docker_restarts_during_a_change(machine, fault, policy, points):
     variables = dict.fromkeys(DOCKER_ARGS.values(), f"--restart={policy}")
-    for _ in interrupt_everywhere(machine, "options", fault, stride, variables):
+    for _ in interrupt_everywhere(machine, "options", fault, points, variables):
         machine.run_recovery_job()
         assert {item.host_config["RestartPolicy"]["Name"] for item in machine.engine.containers.values()} == {
             policy
         }
 
 
-@some_positions
-def test_stopped_containers_are_pruned_before_recovery(machine, stride):
-    for _ in interrupt_everywhere(machine, "options", "kill", stride):
+def test_stopped_containers_are_pruned_before_recovery(machine, points):
+    for _ in interrupt_everywhere(machine, "options", "kill", points):
         for name, container in list(machine.engine.containers.items()):
             if not container.is_running:
                 del machine.engine.containers[name]
 
 
-@some_positions
 @main_changes
-def test_a_change_without_a_record_is_recovered(machine, monkeypatch, name, stride):
+def test_a_change_without_a_record_is_recovered(machine, monkeypatch, name, points):
     """As after 0.5.0. tests/lab/launch/test_recovery.py runs that release itself."""
-    for _ in interrupt_everywhere(machine, name, "kill", stride):
+    for _ in interrupt_everywhere(machine, name, "kill", points):
         record.close()
         with monkeypatch.context() as patch:
             patch.setattr(recovery_job, "is_legacy", recovery_job.exists)
