@@ -10,6 +10,8 @@ them. They have to be connected to the new network of that name.
 
 from __future__ import annotations
 
+import hashlib
+import json
 import re
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
@@ -110,6 +112,7 @@ class FailedContainer(NamedTuple):
     """It was connected to a network after its last run."""
     needs: frozenset[str]
     """The IDs or names of the containers that must be running when it starts."""
+    fingerprint: str = ""
 
 
 def list_failed(client: Docker, network_ids: Collection[str]) -> Iterator[FailedContainer]:
@@ -169,7 +172,15 @@ def _to_failed(details: Facts) -> FailedContainer:
         networks=frozenset(networks),
         is_newly_connected=not all(entry.get("NetworkID") for entry in networks.values()),
         needs=frozenset(_list_needed(details.get("HostConfig") or {})),
+        fingerprint=take_fingerprint(details),
     )
+
+
+def take_fingerprint(details: Facts) -> str:
+    """Return a value that changes when the container starts, is updated or renamed, or changes networks."""
+    settings = [details.get(key) for key in ("Id", "Name", "HostConfig")]
+    text = json.dumps([*settings, details["State"].get("StartedAt"), sorted(read_networks(details))])
+    return hashlib.sha256(text.encode()).hexdigest()[:16]
 
 
 def _list_needed(host_config: Facts) -> Iterator[str]:

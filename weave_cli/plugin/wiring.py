@@ -43,6 +43,7 @@ from weave_cli.plugin.network_driver import NetworkDriver
 from weave_cli.plugin.protocol import has_body
 from weave_cli.plugin.recovery.cleanup import Cleaner
 from weave_cli.plugin.recovery.container_restarter import ContainerRestarter
+from weave_cli.plugin.recovery.fingerprints import read_fingerprints, save_fingerprints
 from weave_cli.plugin.registrar import PluginRegistrar
 from weave_cli.plugin.server import CallHandler, DriverServer, always
 from weave_cli.plugin.shared_networks import SharedNetworks
@@ -67,7 +68,7 @@ class Plugin:
 
         sockets: already listening, by path. Raises StoreError if the journal is unusable.
         """
-        drivers = (SWARM_DRIVER,) if options.managed else (MESH_DRIVER, GLOBAL_DRIVER)
+        drivers = self._drivers = (SWARM_DRIVER,) if options.managed else (MESH_DRIVER, GLOBAL_DRIVER)
         self._options = options
         self._settings = settings
         self._sockets = sockets
@@ -106,6 +107,7 @@ class Plugin:
             drivers=drivers,
             wait_until_connected=self._wait_until_connected,
             on_started=self._starts.verify,
+            fingerprints=read_fingerprints(journal),
         )
         self._stopping = StoppingContainers(docker)
         self._shared = SharedNetworks(docker, router, journal, self._restarter.wake)
@@ -133,7 +135,10 @@ class Plugin:
                 self._tasks.add(supervise("shared networks", self._shared.run))
             await stop.wait()
             log.info("stopping")
-            await drain_endpoints(self._journal, partial(is_docker_ending, self._docker, self._settings))
+            await asyncio.gather(
+                save_fingerprints(self._docker, self._journal, self._drivers),
+                drain_endpoints(self._journal, partial(is_docker_ending, self._docker, self._settings)),
+            )
             if self._is_container and self._docker.away_s() == 0:
                 await outlast_stopping_containers(self._journal, self._stopping.is_stop_in_progress)
         finally:

@@ -7,6 +7,7 @@ from tests.lab.checks import until
 from tests.lab.doctor.test_fixes import find_fix
 from tests.lab.launch.test_other_tools import find_state_file, list_running, run
 from tests.lab.matrix import on_engines
+from weave_cli.engine.event_log import MAX_EVENTS
 
 pytestmark = [pytest.mark.night, pytest.mark.timeout(900)]
 
@@ -70,6 +71,22 @@ def test_containers_that_were_changed_after_the_failure_stay_down(host, engine):
     down = _list_named(host, "failed to start while weave was not running")
     assert down == {"db-old", "other-name", "connected", "disconnected"}
     assert list_running(host) == {*_DAEMONS, "unchanged"}
+
+
+@on_engines("20.10", "28.5")
+def test_a_backup_on_a_busy_host_gets_its_containers_back(host):
+    run(host, "weave launch --proxy=false")
+    run(host, f"{_RUN} --name db --net weave {_SLEEP}")
+    run(host, f"{_RUN} --name retired --net weave --restart always {_SLEEP}")
+    run(host, "docker stop $(docker ps -q) && docker start weave")
+    _fail_to_start(host, "db", "retired")
+    run(host, "docker update --restart=no retired")
+    tag = "curl -sf --unix-socket /run/docker.sock -X POST http://docker/images/busybox/tag?repo=busybox"
+    run(host, f"for _ in $(seq {MAX_EVENTS}); do {tag} || exit; done")
+    assert "retired" not in run(host, "docker events --since 1 --until 0s")
+    run(host, "docker start weaveplugin")
+    _wait_until_running(host, "db")
+    assert _list_named(host, "failed to start while weave was not running") == {"retired"}
 
 
 @covers("plugin.failed-starts: one that they need was down")

@@ -44,6 +44,7 @@ class ContainerRestarter:
         drivers: Collection[str],
         wait_until_connected: Callable[[str, int], Coroutine[Any, Any, None]],
         on_started: Callable[[str], Awaitable[None]],
+        fingerprints: Collection[str] = (),
         pauses_s: Sequence[float] = _PAUSES_S,
     ) -> None:
         """Create a restarter, which is idle until it is woken.
@@ -56,6 +57,7 @@ class ContainerRestarter:
         self._drivers = frozenset(drivers)
         self._wait_until_connected = wait_until_connected
         self._on_started = on_started
+        self._fingerprints = fingerprints
         self._pauses_s = pauses_s
         self._connecting = asyncio.Lock()
         self._wake = asyncio.Event()
@@ -78,7 +80,7 @@ class ContainerRestarter:
                     log.info("could not list containers that failed to start: %s", error)
 
     async def _restart_failed(self) -> None:
-        failed, dependents = await self._docker.call(_list_wanted, self._drivers)
+        failed, dependents = await self._docker.call(_list_wanted, self._drivers, self._fingerprints)
         limit = asyncio.Semaphore(_MAX_PARALLEL)
         started: set[str] = set()
         for stage in list_stages((*failed, *dependents)):
@@ -117,10 +119,10 @@ def _log_started(failed: FailedContainer) -> None:
 
 
 def _list_wanted(
-    client: Docker, drivers: frozenset[str]
+    client: Docker, drivers: frozenset[str], fingerprints: Collection[str]
 ) -> tuple[list[FailedContainer], list[FailedContainer]]:
     """Return the containers to start: those that failed without weave, and those that need one of them."""
     failed = list(list_failed(client, [network.id for network in list_networks_using(client, drivers)]))
     dependents = select_dependents(list_failed_dependents(client), list_keys(failed)) if failed else []
-    wanted = select_wanted(client, [*failed, *dependents])
+    wanted = select_wanted(client, [*failed, *dependents], fingerprints)
     return [entry for entry in failed if entry in wanted], [entry for entry in dependents if entry in wanted]

@@ -2,7 +2,8 @@
 
 Docker's API has no time or event for a failed start. Docker saves the container's state with the error, so
 the time of that file shows it, unless something else saved it later: Docker's own start, or a change to the
-container. Docker's past events rule both out. Without such evidence the container stays down.
+container. Docker's past events rule both out, or its start time and a fingerprint (see fingerprints.py).
+Without such evidence the container stays down.
 """
 
 from __future__ import annotations
@@ -33,7 +34,9 @@ _DOCKER_START_S: Final = 30
 _WRITES_HOSTNAME_SINCE: Final = "1.48"
 
 
-def select_wanted(client: Docker, containers: Collection[FailedContainer]) -> set[FailedContainer]:
+def select_wanted(
+    client: Docker, containers: Collection[FailedContainer], fingerprints: Collection[str]
+) -> set[FailedContainer]:
     """Return the containers that have a restart policy, or have just failed and not been changed since."""
     wanted = {failed for failed in containers if failed.has_restart_policy}
     if len(wanted) == len(containers):
@@ -45,7 +48,10 @@ def select_wanted(client: Docker, containers: Collection[FailedContainer]) -> se
     docker_started_at = now - max(read_docker_ages(processes), default=0.0)
     saved = {failed: _read_save_time(directory / failed.id / "config.v2.json") for failed in containers}
     events = read_event_log(client)  # after the files, so that it has the event of each change that they show
-    times = {failed: find_failure_time(failed, saved[failed], events, docker_started_at) for failed in saved}
+    times = {
+        failed: find_failure_time(failed, saved[failed], events, docker_started_at, fingerprints)
+        for failed in saved
+    }
     if not is_older(client.api_version, _WRITES_HOSTNAME_SINCE) and directory.is_dir():
         began = {
             failed: min(failed_at, _read_save_time(directory / failed.id / "hostname"))
@@ -67,17 +73,23 @@ def _read_save_time(path: Path) -> float:
 
 
 def find_failure_time(
-    failed: FailedContainer, saved_at: float, events: Sequence[PastEvent], docker_started_at: float
+    failed: FailedContainer,
+    saved_at: float,
+    events: Sequence[PastEvent],
+    docker_started_at: float,
+    fingerprints: Collection[str] = (),
 ) -> float:
     """Return the Unix time of the failed start, or a lower bound. It is -inf in doubt, and after a change.
 
     saved_at: when Docker last saved the container's state; -inf if that is unknown.
+    fingerprints: those of the containers when the plugin last stopped.
     """
     # Docker saves all states before it starts any container.
     starts = (event.at for event in events if event.action == "start")
     docker_ready_at = min((docker_started_at + _DOCKER_START_S, *starts))
     failed_at = -math.inf
-    if saved_at > max(docker_ready_at, find_first_complete(events)):
+    shows_changes = failed.fingerprint in fingerprints or saved_at > find_first_complete(events)
+    if saved_at > docker_ready_at and shows_changes:
         failed_at = saved_at
     elif events:
         with suppress(ValueError):

@@ -59,6 +59,14 @@ def test_a_later_change_is_not_a_failure(event, expected):
     assert find_failure_time(_FAILED, 8000, [*_STOP, event], 0) == expected
 
 
+@pytest.mark.parametrize(("fingerprint", "expected"), [("same", 8000), ("changed", _UNKNOWN)])
+def test_a_fingerprint_replaces_lost_events(fingerprint, expected):
+    failed = _FAILED._replace(fingerprint=fingerprint)
+    events = MAX_EVENTS * [PastEvent(8001, "exec_die", "x")]
+    assert find_failure_time(failed, 8000, events, 0, {"same"}) == expected
+    assert find_failure_time(failed, 8000, events, 7995, {"same"}) == _UNKNOWN
+
+
 def test_a_reconnection_is_not_a_failure():
     assert find_failure_time(_FAILED._replace(is_newly_connected=True), 8000, _STOP, 0) == _UNKNOWN
 
