@@ -7,8 +7,8 @@ from contextlib import suppress
 from pathlib import Path
 
 
-def replace_file(path: Path, content: bytes, *, mode: int) -> None:
-    """Write a file atomically and durably, whatever the umask. Raises OSError.
+def replace_file(path: Path, content: bytes, *, mode: int, owner: tuple[int, int] | None = None) -> None:
+    """Write a file atomically and durably, whatever the umask. owner: user and group ID. Raises OSError.
 
     Each file must have one writer at a time. The temporary name is fixed, so that the next write removes what
     a killed process has left.
@@ -19,6 +19,9 @@ def replace_file(path: Path, content: bytes, *, mode: int) -> None:
         with open(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
             file.write(content)
             file.flush()
+            own = os.fstat(file.fileno())
+            if owner and owner != (own.st_uid, own.st_gid):
+                os.fchown(file.fileno(), *owner)
             os.fchmod(file.fileno(), mode)
             os.fsync(file.fileno())
         temporary.replace(path)

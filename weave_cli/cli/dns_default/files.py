@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import json
-import os
 import stat
-import tempfile
 import time
 from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from weave_cli.base.atomic_files import replace_file
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_files import on_host, read_small_file, real_host_path
 from weave_cli.base.json_values import Json
@@ -140,24 +139,11 @@ def write(path: str, text: str | None) -> None:
 
 
 def _replace(file: Path, data: bytes) -> None:
-    descriptor, temporary = tempfile.mkstemp(prefix=f".{file.name}.", dir=file.parent)
-    try:
-        with open(descriptor, "wb") as stream:
-            stream.write(data)
-            stream.flush()
-            mode = _NEW_FILE_MODE
-            with suppress(FileNotFoundError):
-                before = file.stat()
-                own = os.fstat(descriptor)
-                mode = stat.S_IMODE(before.st_mode)
-                if (before.st_uid, before.st_gid) != (own.st_uid, own.st_gid):
-                    os.fchown(descriptor, before.st_uid, before.st_gid)
-            os.fchmod(descriptor, mode)
-            os.fsync(descriptor)
-        os.replace(temporary, file)
-    except BaseException:
-        os.unlink(temporary)
-        raise
+    mode, owner = _NEW_FILE_MODE, None
+    with suppress(FileNotFoundError):
+        before = file.stat()
+        mode, owner = stat.S_IMODE(before.st_mode), (before.st_uid, before.st_gid)
+    replace_file(file, data, mode=mode, owner=owner)
 
 
 def _read(path: str) -> bytes | None:

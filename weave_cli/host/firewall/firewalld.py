@@ -14,6 +14,7 @@ from contextlib import suppress
 from typing import Final
 from xml.etree import ElementTree
 
+from weave_cli.base.atomic_files import replace_file
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_files import on_host
@@ -144,9 +145,7 @@ def _edit_zone(zone: str, *, added: Sequence[str] = (), removed: Sequence[str] =
     for name in added:
         ElementTree.SubElement(root, "interface", name=name)
     ElementTree.indent(root)
-    new = path.with_name(f".{path.name}.new")  # replace the file atomically
-    new.write_bytes(ElementTree.tostring(root, encoding="utf-8", xml_declaration=True) + b"\n")
-    new.replace(path)
+    replace_file(path, ElementTree.tostring(root, encoding="utf-8", xml_declaration=True) + b"\n", mode=0o644)
     if removed and shipped.exists():
         ours, theirs = (ElementTree.canonicalize(from_file=file, strip_text=True) for file in (path, shipped))
         if ours == theirs:
