@@ -412,6 +412,8 @@ class Router:
         if self._ipam:
             self._ipam.founding.settle(self._context.clock())
         self._peers.settle()
+        if self._dns and self._ipam:
+            self._dns.services.drop_removed_hosts(self._ipam.allocator.ring.owners)
         try:
             self._context.store.commit()
         except StoreError:

@@ -54,7 +54,7 @@ class DnsSubsystem:
         self.on_stop: list[Callable[[], None]] = []
         self.records = records = RecordReplicator(context.name, context.node)
         records.restore(take_record_snapshot(store, context.unix_time()), clock())
-        self._services = StoredServices(store, records.table, context.node.is_known, context.unix_time)
+        self.services = StoredServices(store, records.table, context.node.is_known, context.unix_time)
         self.resolver = NameResolver(self.registry, names, records.table)
         self.is_complete = names.is_complete
         follows_bridge = options.dns_follows_bridge
@@ -94,7 +94,7 @@ class DnsSubsystem:
         missing = () if self._names.is_complete() else self._names.list_missing()
         save_name_snapshot(store, self.registry.entries(), now, missing)
         save_record_snapshot(store, self.records.export(), now)
-        self._services.save()
+        self.services.save()
 
     async def stop(self) -> None:
         for callback in self.on_stop:

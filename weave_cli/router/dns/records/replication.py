@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Iterable, Mapping
+from dataclasses import replace
 from itertools import islice
 from typing import Final, NamedTuple, Protocol
 
@@ -179,6 +180,9 @@ class RecordReplicator(Gossiper):
     def on_unicast(self, source: PeerName, data: bytes, now: float) -> None:
         message = decode_message(data)
         if isinstance(message, Update):
+            if message.since == 0 and message.services is None:
+                # An earlier release, which would never withdraw the list from before a downgrade.
+                message = replace(message, services=frozenset())
             self._apply(source, message, now)
         elif isinstance(message, RecordRequest):
             response = self._make_confirmation() if message.have == self._stamp else self._get_snapshot()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import Final, NamedTuple
 
 from weave_cli.base.errors import UsageError
@@ -60,6 +60,18 @@ class StoredServices:
                 for name, host in hosts.items()
             }
             self._store.save_text(_KEY, json.dumps(rows))
+
+    def drop_removed_hosts(self, list_owners: Callable[[], Collection[PeerName]]) -> None:
+        """Drop the services of absent hosts that own no addresses, as after `weave reset` or `weave rmpeer`.
+
+        list_owners: returns the owners of addresses; none while the ring is unknown.
+        """
+        absent = [name for name in self._table.services.by_host if not self._is_known(name)]
+        if absent and (owners := list_owners()):
+            for name in absent:
+                if name not in owners:
+                    log.info("dropping the Compose services of %s, which has left", format_peer_name(name))
+                    self._table.put_services(name, frozenset())
 
     def _find_absence(self, name: PeerName) -> int:
         if self._is_known(name):

@@ -102,6 +102,18 @@ def test_stopped_service_on_a_bridge(names, network, answer):
     assert shared_services(services) == {ComposeService("shop", "app", ("id-proxy",))}
 
 
+@pytest.mark.parametrize(("owners", "kept"), [([], {US, OTHER}), ([OTHER], {US, OTHER}), ([THIRD], {US})])
+def test_services_of_a_removed_host_are_dropped(owners, kept):
+    table = RecordTable()
+    texts = {}
+    store = SimpleNamespace(find_text=texts.get, save_text=texts.__setitem__)
+    stored = StoredServices(store, table, US.__eq__, lambda: 1)
+    for origin in (US, OTHER):
+        table.put_services(origin, _LISTED)
+    stored.drop_removed_hosts(lambda: owners)
+    assert table.services.by_host.keys() == kept
+
+
 def test_services_of_an_absent_host_survive_restarts_for_a_month():
     texts = {}
 
