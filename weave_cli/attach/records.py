@@ -47,6 +47,7 @@ from weave_cli.router_api.container_records import (
 )
 from weave_cli.router_api.discovery import (
     MAX_DETAILS_BYTES,
+    ONEOFF_LABEL,
     PROJECT_LABEL,
     ContainerDetails,
     format_details,
@@ -126,6 +127,14 @@ def read_network_owner(container: RunningContainer) -> str:
     return owner if kind == "container" else ""
 
 
+def read_project(labels: Mapping[str, str]) -> str:
+    """The Compose project that created a container; empty if there is none.
+
+    Images that Compose has built carry the project's label too, and pass it on to `docker run`.
+    """
+    return labels.get(PROJECT_LABEL, "")[:MAX_TEXT_LENGTH] if ONEOFF_LABEL in labels else ""
+
+
 def make_record(container: RunningContainer, scopes: Mapping[str, NameScope]) -> ContainerRecord | None:
     """Build a container's record for weaveDNS; None if the container is on no weave network.
 
@@ -145,7 +154,7 @@ def make_record(container: RunningContainer, scopes: Mapping[str, NameScope]) ->
         id=container.id,
         name=container.name[:MAX_TEXT_LENGTH],
         service=(container.service or container.compose_service)[:MAX_TEXT_LENGTH],
-        project=container.labels.get(PROJECT_LABEL, "")[:MAX_TEXT_LENGTH],
+        project=read_project(container.labels),
         health=Health(container.health or Health.NONE),
         endpoints=tuple(records[:MAX_ENDPOINTS]),
     )

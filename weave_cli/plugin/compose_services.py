@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 
-from weave_cli.attach.records import list_name_scopes
+from weave_cli.attach.records import list_name_scopes, read_project
 from weave_cli.engine.client import Docker
 from weave_cli.engine.facts import Facts, read_networks
 from weave_cli.engine.lookup import list_container_rows, list_network_rows
@@ -31,7 +31,8 @@ def derive_services(containers: Iterable[Facts], weave_ids: Mapping[str, str]) -
     projects: dict[str, dict[str, set[str]]] = defaultdict(lambda: defaultdict(set))
     for row in containers:
         labels = row.get("Labels") or {}
-        project, name = (labels.get(label, "")[:MAX_TEXT_LENGTH] for label in (PROJECT_LABEL, SERVICE_LABEL))
+        project = read_project(labels)
+        name = labels.get(SERVICE_LABEL, "")[:MAX_TEXT_LENGTH]
         if project and name and labels.get(ONEOFF_LABEL) != "True":
             # Docker resolves no names on its default network.
             projects[project][name] |= read_networks(row).keys() - {"bridge"}

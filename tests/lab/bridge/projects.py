@@ -60,7 +60,7 @@ serve one --expose 80 -l traefik.enable=true; retry curl -fs -o /dev/null -H Hos
 curl -s -m 10 -H Host:home.example.com 127.0.0.1:8081"""
 _SERVICE = """service() {
     run -d -l com.docker.compose.project=$1 -l com.docker.compose.service=$2 --network-alias $2 "${@:3}" \
-        busybox sh -c "echo $1 >/index.html; exec httpd -f" >&2
+        -l com.docker.compose.oneoff=False busybox sh -c "echo $1 >/index.html; exec httpd -f" >&2
 }
 """
 #: The app waits until both services are known, and then prints whose it reaches.

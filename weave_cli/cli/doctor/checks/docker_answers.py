@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from functools import cache, partial
 from typing import Final
 
-from weave_cli.attach.records import NameScope, list_name_scopes
+from weave_cli.attach.records import NameScope, list_name_scopes, read_project
 from weave_cli.cli.doctor.checks.blocked_names import find_blocked_names
 from weave_cli.cli.doctor.checks.hidden_services import find_hidden_services
 from weave_cli.cli.doctor.context import CheckContext
@@ -20,7 +20,6 @@ from weave_cli.host.netlink.netns import call_in_namespace
 from weave_cli.net.addresses import parse_address
 from weave_cli.net.roles import Role
 from weave_cli.router_api.container_records import ContainerRecord, EndpointRecord, parse_record
-from weave_cli.router_api.discovery import PROJECT_LABEL
 from weave_cli.router_api.dns_client import InvalidNameError, InvalidResponseError, resolve_addresses
 
 _DOCKER_DNS: Final = "127.0.0.11"
@@ -61,7 +60,7 @@ def _describe(container: RunningContainer, scopes: Mapping[str, NameScope]) -> C
         container.id,
         container.name,
         service=container.compose_service,
-        project=container.labels.get(PROJECT_LABEL, ""),
+        project=read_project(container.labels),
         endpoints=tuple(endpoints),
     )
 

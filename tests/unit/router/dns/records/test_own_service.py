@@ -7,6 +7,7 @@ import pytest
 from tests.fakes.records import make_record
 from tests.unit.router.dns.records.test_resolver import Names
 from tests.unit.router.dns.registry_harness import OTHER, THIRD, US
+from weave_cli.attach.records import read_project
 from weave_cli.base.errors import UsageError
 from weave_cli.cli.doctor.checks.hidden_services import find_hidden_services
 from weave_cli.net.addresses import parse_cidr
@@ -16,6 +17,7 @@ from weave_cli.router.dns.records.stored_services import MAX_ABSENCE_S, StoredSe
 from weave_cli.router.dns.records.table import RecordTable
 from weave_cli.router.dns.registry.resolution import UNKNOWN_CLIENT, Client
 from weave_cli.router_api.compose_services import ComposeService, parse_services
+from weave_cli.router_api.discovery import ONEOFF_LABEL, PROJECT_LABEL, SERVICE_LABEL
 
 _OWN = "10.32.0.1"
 _FOREIGN = "10.32.0.2"
@@ -91,7 +93,7 @@ def test_own_service_on_an_earlier_release(names, name, listed):
 def test_stopped_service_on_a_bridge(names, network, answer):
     rows = [
         {
-            "Labels": {"com.docker.compose.project": "shop", "com.docker.compose.service": service},
+            "Labels": {PROJECT_LABEL: "shop", SERVICE_LABEL: service, ONEOFF_LABEL: "False"},
             "NetworkSettings": {"Networks": {name: {} for name in networks}},
         }
         for service, *networks in (("app", "default", "proxy"), ("redis", network))
@@ -112,6 +114,14 @@ def test_services_of_a_removed_host_are_dropped(owners, kept):
         table.put_services(origin, _LISTED)
     stored.drop_removed_hosts(lambda: owners)
     assert table.services.by_host.keys() == kept
+
+
+def test_labels_of_an_image_that_compose_built_make_no_project():
+    labels = {PROJECT_LABEL: "shop", SERVICE_LABEL: "web"}
+    row = {"Labels": labels, "NetworkSettings": {"Networks": {"proxy": {}}}}
+    assert not derive_services([row], {"proxy": "id-proxy"})
+    assert not read_project(labels)
+    assert read_project({**labels, ONEOFF_LABEL: "True"}) == "shop"
 
 
 def test_services_of_an_absent_host_survive_restarts_for_a_month():
