@@ -99,6 +99,13 @@ def running_docker(directory: Path) -> Iterator[FakeDockerApi]:
 
         def _respond(self) -> None:
             api.requests.append(f"{self.command} {self.path}")
+            if "//" in self.path.partition("?")[0]:  # Docker redirects before it looks at the version
+                self.send_response(301)
+                self.send_header("Location", self.path.replace("//", "/", 1))
+                self.send_header("Content-Length", "0")
+                self.send_header("Connection", "close")
+                self.end_headers()
+                return
             status, document = _route(api, self.command, self.path)
             body = document if isinstance(document, bytes) else json.dumps(document).encode()
             self.send_response(status)

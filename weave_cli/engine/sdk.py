@@ -7,6 +7,7 @@ and need paramiko for ssh.
 from __future__ import annotations
 
 import os
+import re
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -113,6 +114,10 @@ class _EngineAdapter(SocketAdapter):
         target = self.request_url(request, None)
         response = super().send(request, *args, **options)
         learn_version(self._settings, response.headers.get(VERSION_HEADER))
+        if response.is_redirect and request.path_url.startswith(f"/v{_NEWEST_VERSION}/"):
+            # Docker redirects before it checks the version, so the new path must not fix our guess.
+            location = response.headers["Location"]
+            response.headers["Location"] = re.sub(r"^/v[0-9.]+/", f"/v{_NEWEST_VERSION}/", location)
         is_repeatable = request.body is None or isinstance(request.body, str | bytes)
         is_rejected = response.status_code == HTTPStatus.BAD_REQUEST
         if is_rejected and is_repeatable and self.request_url(request, None) != target:

@@ -77,6 +77,11 @@ def test_a_process_follows_a_change_of_the_engine(api: FakeDockerApi) -> None:
         assert find_running(api.settings(), "web") is not None
 
 
+def test_a_redirected_first_request_is_repeated(api: FakeDockerApi) -> None:
+    _set_version(api, _OLDEST, "20.10.24")
+    assert find_running(api.settings(), "/web") is not None  # the name as `docker inspect` prints it
+
+
 def test_a_request_that_fails_for_another_reason_is_not_repeated(api: FakeDockerApi) -> None:
     read_info(api.settings())
     api.responses["/info"], api.statuses["/info"] = {"message": "bad request"}, 400
