@@ -41,7 +41,7 @@ def redeem(router: Router, token: Token) -> None:
     client.finish()
     password_option(router, bytes.fromhex(grant["password"]).decode())
     state = {"key": client.key.seed.hex(), "secret": grant["secret"], "records": grant["records"]}
-    write_secret_file(router.state / MEMBERS_FILE, state)
+    write_secret_file(router.state / MEMBERS_FILE, {**state, "is_dialled": token.dial is not None})
 
 
 def start(router: Router, *arguments: str) -> None:

@@ -188,6 +188,12 @@ def test_server_that_ran_alone_does_not_divide_the_range(home: Router, router: M
     assert [status for status, _ in responses] == [200, 200]
 
 
+def test_renamed_host_does_not_wait_for_its_former_self(home: Router) -> None:
+    home.stop()
+    start(home, "--name=02:00:00:00:00:77")  # its old key admits the new one, like an inviter
+    assert home.ask("POST", "/ip/c", timeout_s=20)[0] == 200
+
+
 @pytest.mark.night
 def test_server_with_addresses_of_its_own_is_told_to_reset(home: Router, router: Make) -> None:
     server = router()

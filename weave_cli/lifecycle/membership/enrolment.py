@@ -307,6 +307,7 @@ class Enrolment:
             "records": sorted({*grant["records"], *own.get("records", ())}),
             # So that the join can be repeated if this command is killed before the router starts.
             "trusted": [self._token.inviter],
+            "is_dialled": self._token.dial is not None,
         }
         return replace(config, password=bytes.fromhex(grant["password"]))
 

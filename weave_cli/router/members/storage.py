@@ -4,6 +4,7 @@ The file has `key` (the seed), `records`, `secret`, `invitations`, the peer `nam
 and `check`, a digest of the password. `trusted` is for `weave launch --join`: the keys of this mesh, or
 none if this host is not a member. `previous` is the file's content for the password before.
 `old_check` is the digest of the old password during a change, so that a rollback keeps the key.
+`is_dialled` is true if the key was admitted by `weave invite --dial`, and may otherwise be absent.
 """
 
 from __future__ import annotations
@@ -55,6 +56,7 @@ class MemberFile:
             self.invitations = Invitations(map(_decode_invitation, saved.get("invitations", ())))
         except (ValueError, TypeError, KeyError, RemoteProtocolError) as error:
             raise describe_damage(path) from error
+        self.is_dialled = saved.get("is_dialled") is True
         if saved.get("name", name) != name:
             # This may be a copy of another host, which keeps its key and its invitations.
             log.info("the peer name has changed, so this host gets a new key")
@@ -62,6 +64,7 @@ class MemberFile:
             self.roster.admit(new_key.public, nickname, now)
             self.roster.key = new_key
             self.invitations = Invitations(())
+            self.is_dialled = False
 
     def write(self, roster: Roster) -> None:
         document = {
@@ -74,6 +77,7 @@ class MemberFile:
             "invitations": [*map(_encode_invitation, self.invitations.all.values())],
             "trusted": sorted(roster.trusted) if roster.is_member else [],
             "previous": self._previous,
+            **({"is_dialled": True} if self.is_dialled else {}),
         }
         if document != self._on_disk:  # a restart on a full disk must not block all commits
             write_secret_file(self._path, document)

@@ -104,7 +104,7 @@ class MembersSubsystem:
             profiles = (self._roster.profiles.get(admission.signer) for admission in admissions)
             inviters = {profile.name for profile in profiles if profile}
             self._founding.assume_met(self._roster.list_names(inviters))
-            if not options.peers:
+            if file.is_dialled and not options.peers:
                 self._founding.wait_for_inviters(inviters)
 
     def settle(self) -> None:
