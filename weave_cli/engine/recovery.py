@@ -31,6 +31,7 @@ from weave_cli.base.names import (
 )
 from weave_cli.base.settings import is_older
 from weave_cli.engine.client import Docker, docker_errors
+from weave_cli.engine.errors import QueryError
 from weave_cli.engine.facts import MAC_OPTION, STOPPED_STATUSES, Facts, read_networks
 from weave_cli.engine.lookup import inspect_container, list_container_rows, list_network_rows
 from weave_cli.engine.sdk import send_request
@@ -136,7 +137,10 @@ def list_failed_dependents(client: Docker) -> Iterator[FailedContainer]:
     for row in list_container_rows(client, all=True, filters={"status": ["exited"]}):
         if (row.get("Status") or "").startswith("Exited (0)"):  # a failed start sets another exit status
             continue
-        details = inspect_container(client, row["Id"])
+        try:
+            details = inspect_container(client, row["Id"])
+        except QueryError:  # its files are damaged, which must not keep other containers down
+            continue
         if details is not None and _has_error(details, _NEEDED_STOPPED):
             yield _to_failed(details)
 

@@ -17,6 +17,7 @@ from weave_cli.engine.recovery import (
     failed_without_plugin,
     list_disconnected,
     list_failed,
+    list_failed_dependents,
 )
 from weave_cli.router_api.aio import ROUTER_NOT_RUNNING
 
@@ -191,3 +192,13 @@ def test_containers_that_failed_on_our_networks_are_found(
     with closing(open_docker(api.settings())) as client:
         names = [container.name for container in list_failed(client, ["b" * 64])]
     assert names == (["db"] if is_found else [])
+
+
+def test_a_container_that_docker_cannot_inspect_hides_no_others(api: FakeDockerApi) -> None:
+    sidecar = add_stopped(api, "1.51", "container:app", {})
+    sidecar.update(failed_container("cannot join network of a non running container: app"))
+    api.responses["/containers/json"] = [{"Id": "damaged", "Status": "Exited (1) 2 years ago"}, sidecar]
+    api.responses["/containers/damaged/json"] = {"message": "stat overlay2/e384: no such file or directory"}
+    api.statuses["/containers/damaged/json"] = 500
+    with closing(open_docker(api.settings())) as client:
+        assert [container.name for container in list_failed_dependents(client)] == ["db"]
