@@ -13,7 +13,7 @@ from typing import Any, Final
 from weave_cli.base.names import GLOBAL_DRIVER
 from weave_cli.net.addresses import format_address, is_address6
 from weave_cli.router.discovery.messages import ListedContainer, Listing
-from weave_cli.router.discovery.traefik_labels import Definitions, list_services
+from weave_cli.router.discovery.traefik_labels import Definitions, has_traefik_labels, list_services
 from weave_cli.router_api.container_records import ContainerRecord, Health
 from weave_cli.router_api.discovery import ONEOFF_LABEL, ContainerDetails
 
@@ -86,8 +86,16 @@ def _select_containers(listings: _Listings, held: _Listings) -> Iterator[tuple[s
         yield host, [*listing.containers, *last]
     if held:
         definitions = Definitions((record.name, details.labels) for record, details in serving)
+        # Other proxies have no service names: equal labels make a replica.
+        labelled = {frozenset(details.labels.items()) for _, details in serving if details.labels}
         for host, listing in held:
-            yield host, [entry for entry in listing.containers if _is_needed(entry, served, definitions)]
+            unique = (entry for entry in listing.containers if not _has_replica(entry, labelled))
+            yield host, [entry for entry in unique if _is_needed(entry, served, definitions)]
+
+
+def _has_replica(container: ListedContainer, labelled: set[frozenset[tuple[str, str]]]) -> bool:
+    labels = container.details.labels
+    return frozenset(labels.items()) in labelled and not has_traefik_labels(labels)
 
 
 def _is_needed(container: ListedContainer, served: set[str], definitions: Definitions) -> bool:
@@ -97,7 +105,11 @@ def _is_needed(container: ListedContainer, served: set[str], definitions: Defini
     """
     name = container.record.name
     labels = container.details.labels
-    has_substitute = _list_services(container) <= served or definitions.contradict(name, labels)
+    has_substitute = (
+        _list_services(container) <= served
+        or definitions.contradict(name, labels)
+        or definitions.take_over(name, labels)
+    )
     return not (has_substitute and definitions.include(name, labels))
 
 

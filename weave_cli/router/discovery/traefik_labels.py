@@ -16,6 +16,8 @@ _MAX_REPORTED: Final = 20
 
 #: The options of each object, by kind and name, such as ("http.routers", "api").
 _Objects = dict[tuple[str, str], dict[str, str]]
+#: A router's kind, and the options that decide which requests it admits.
+_Route = tuple[str, frozenset[tuple[str, str]]]
 
 
 def _read_objects(labels: Mapping[str, str]) -> _Objects:
@@ -46,24 +48,39 @@ class Definitions:
         self._objects: _Objects = {}
         for name, labels in containers:
             self._objects |= _read_definitions(name, labels)
-        # Middlewares are used by name, while a router that was only renamed is the same route.
-        self._routes = {
-            (kind, frozenset(options.items()))
-            for (kind, _), options in self._objects.items()
-            if kind.endswith(".routers")
-        }
+        # Middlewares are used by name, while routers with other names can stand in for each other.
+        self._routes = _list_routes(self._objects)
 
     def include(self, name: str, labels: Mapping[str, str]) -> bool:
         """Whether no route or middleware would be missing without this other container."""
         return all(
-            (kind, key) in self._objects or (kind, frozenset(options.items())) in self._routes
+            (kind, key) in self._objects or _describe_route(kind, options) in self._routes
             for (kind, key), options in _read_definitions(name, labels).items()
         )
+
+    def take_over(self, name: str, labels: Mapping[str, str]) -> bool:
+        """Whether this other container has routes, and each has an equal one or a standby here."""
+        routes = _list_routes(_read_definitions(name, labels))
+        return bool(routes) and routes <= self._routes
 
     def contradict(self, name: str, labels: Mapping[str, str]) -> bool:
         """Whether this other container defines one of them differently, so that Traefik would drop it."""
         definitions = _read_definitions(name, labels)
         return any(self._objects.get(key, options) != options for key, options in definitions.items())
+
+
+def has_traefik_labels(labels: Mapping[str, str]) -> bool:
+    return any(label.lower().startswith("traefik.") for label in labels)
+
+
+def _list_routes(objects: _Objects) -> set[_Route]:
+    return {
+        _describe_route(kind, options) for (kind, _), options in objects.items() if kind.endswith(".routers")
+    }
+
+
+def _describe_route(kind: str, options: Mapping[str, str]) -> _Route:
+    return kind, frozenset(item for item in options.items() if item[0] not in ("priority", "service"))
 
 
 def _read_definitions(name: str, labels: Mapping[str, str]) -> _Objects:

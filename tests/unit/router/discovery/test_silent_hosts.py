@@ -14,6 +14,7 @@ from weave_cli.router_api.discovery import ONEOFF_LABEL, ContainerDetails
 SERVICE = {"traefik.http.services.api.loadbalancer.server.port": "80"}
 ROUTE = {"traefik.http.routers.api.rule": "Host(`a`)"}
 SITE = SERVICE | ROUTE
+STANDBY = {"traefik.http.routers.standby.rule": "Host(`a`)", "traefik.http.routers.standby.priority": "1"}
 AUTH = {"traefik.http.middlewares.auth.basicauth.users": "user:hash"}
 ADMIN = {
     "traefik.http.routers.admin.rule": "Host(`a`) && PathPrefix(`/admin`)",
@@ -88,6 +89,12 @@ def list_names(silent, running=(), stopping=()):
         pytest.param(
             SITE, SITE | {"traefik.http.routers.api.middlewares": "auth"}, False, id="changed route"
         ),
+        pytest.param(SITE, STANDBY, False, id="standby"),
+        pytest.param(SITE | {"traefik.http.routers.api.middlewares": "a"}, STANDBY, True, id="open standby"),
+        pytest.param({"caddy": "a"}, {"caddy": "a"}, False, id="replica for another proxy"),
+        pytest.param({"caddy": "a"}, {"caddy": "b"}, True, id="other site of another proxy"),
+        pytest.param({"traefik.enable": "true"}, {"traefik.enable": "true"}, True, id="routed by name"),
+        pytest.param({}, {}, True, id="no labels"),
         pytest.param(ROUTE, ROUTE, False, id="same route to another service"),
         pytest.param(ROUTE | ADMIN, ROUTE, True, id="the same, without the password"),
     ],
