@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator, Sequence
 from typing import Final, NamedTuple, TypeVar
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.names import EXTERN_OWNER, PeerName
 from weave_cli.net.roles import Role
 from weave_cli.router.dns.records.own_service import OwnService, find_own_service, is_service_name
 from weave_cli.router.dns.records.table import Member, RecordTable, fold_relative
@@ -163,7 +163,12 @@ class NameResolver:
     def _find_entries(self, name: str, own: OwnService | None) -> Sequence[NameEntry]:
         entries = self._names.find(name)
         if own:
-            entries = [e for e in entries if own.admits(self._records.find_record(e.origin, e.container_id))]
+            entries = [
+                entry
+                for entry in entries
+                if entry.container_id == EXTERN_OWNER  # the operator's, not another project's
+                or own.admits(self._records.find_record(entry.origin, entry.container_id))
+            ]
         return self._without_ambiguous_entries(entries)
 
     def _find_wildcard(self, name: str) -> Sequence[NameEntry]:

@@ -15,6 +15,7 @@ from weave_cli.plugin.compose_services import derive_services
 from weave_cli.router.dns.records.messages import shared_services
 from weave_cli.router.dns.records.stored_services import MAX_ABSENCE_S, StoredServices
 from weave_cli.router.dns.records.table import RecordTable
+from weave_cli.router.dns.registry.entries import NameEntry
 from weave_cli.router.dns.registry.resolution import UNKNOWN_CLIENT, Client
 from weave_cli.router_api.compose_services import ComposeService, parse_services
 from weave_cli.router_api.discovery import ONEOFF_LABEL, PROJECT_LABEL, SERVICE_LABEL
@@ -62,6 +63,15 @@ def test_own_service_or_nothing(names, name):
     names.table.put_services(OTHER, frozenset())
     assert names.ask(app, name) == "NXDOMAIN"
     assert names.ask(start(names, container("shop", "later", "10.32.0.8", "shop", "proxy")), name) == _FOREIGN
+
+
+def test_a_name_that_the_operator_added_still_resolves(names):
+    names.table.put_services(OTHER, _LISTED)
+    address = parse_cidr("192.0.2.7/32").address
+    names.harness.gossip(
+        NameEntry(container_id="weave:extern", origin=OTHER, address=address, hostname="redis.weave.local.")
+    )
+    assert names.ask(start(names, _APP), "redis.weave.local") == "192.0.2.7"
 
 
 def test_other_lookups_are_unchanged(names):
