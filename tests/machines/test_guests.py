@@ -11,8 +11,8 @@ from tests.machines.checks import SETTLE_S
 from tests.machines.machine import booted
 from tests.machines.matrix import DEBIAN_UNSTABLE, Row
 
-#: Docker before 27.3 loads the module for any network.
-_ROW = Row(userland=DEBIAN_UNSTABLE, kernel="bookworm", firewall="none")
+#: Docker before 27.3 loads the module for any network. Debian's 28.5 needs Linux 6.6 for `docker cp`.
+_ROW = Row(userland=DEBIAN_UNSTABLE, kernel="trixie", firewall="none")
 _RUN = "docker run -d --init --restart=always"
 
 
