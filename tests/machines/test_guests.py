@@ -25,7 +25,9 @@ def check_guests(machine):
 def test_guests_stay_connected(lab):
     with booted(lab, _ROW) as (machine,):
         hosts = {"host1": machine, "host2": lab.host(2)}
+        machine.run("docker create --name tools busybox sh && docker cp tools:/bin/busybox /usr/bin/")
         machine.run(ADD_GUESTS)
+        check_guests(machine)
         assert "-P FORWARD DROP" in machine.run("iptables -S FORWARD")
         transcript = ""
         for name, command in demo.read_example("--encrypt", machine.ip):
