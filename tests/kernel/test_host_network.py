@@ -100,10 +100,10 @@ def test_the_mtu_follows_the_underlay(host: Host) -> None:
 
 def test_without_a_default_route_the_smallest_uplink_mtu_is_used(host: Host) -> None:
     host.run("ip route del default")
-    host.run("ip link set eth0 mtu 1300")
+    host.run("ip link set eth0 mtu 1400")
     host.run("ip link add docker0 mtu 1200 type bridge")
     host.run("ip link set docker0 up")
-    assert ensure(host).mtu == 1250
+    assert ensure(host).mtu == 1350
 
 
 def test_the_operators_mtu_wins_and_may_change(host: Host) -> None:
