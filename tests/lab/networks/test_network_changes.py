@@ -57,7 +57,7 @@ def test_create_and_rm_return_when_all_hosts_have_followed(launched_pair: Pair) 
         try:
             until(lambda: networks(host1), 30, "the first host has the network")
         finally:
-            host2.run(f"sleep 3; kill -CONT {plugin}")
+            host2.run(f"sleep 1; kill -CONT {plugin}")  # after 3 s, its router would count it as absent
 
     host2.run(f"kill -STOP {plugin}")  # otherwise it could be in time by chance
     at_once(create, resume_later)
