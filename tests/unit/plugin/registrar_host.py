@@ -60,6 +60,17 @@ class Host:
 
     async def wait_for_first_sync(self) -> None:
         await until(lambda: "list containers" in self.engine.queries)
+        await self.wait_for_queue()
+
+    async def wait_for_queue(self) -> None:
+        """Wait until the registrar has finished all work that is queued now."""
+        is_done = asyncio.Event()
+
+        async def finish() -> None:
+            is_done.set()
+
+        self.registrar._queue.put_nowait(finish)
+        await is_done.wait()
 
     async def wait_for_names(self, container: FakeContainer, *names: str) -> None:
         await until(lambda: self.router.fqdns(container.id) == sorted(names))

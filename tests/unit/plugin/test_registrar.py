@@ -265,10 +265,13 @@ def test_does_nothing_without_weavedns() -> None:
         await host.wait_for_first_sync()  # that comparison began with weaveDNS
         host.router.domain = None
         await until(lambda: host.monitor.contact and host.monitor.contact.domain is None)
+        await host.wait_for_queue()
         host.router.requests.clear()
         host.start(host.container("a"))
         host.registrar.resync()
-        await asyncio.sleep(0.05)
+        await host.wait_for_queue()
+        await asyncio.sleep(0.1)  # a started container is inspected after a delay
+        await host.wait_for_queue()
         assert host.router.names == set()
         assert not any(request.startswith("PUT") for request in host.router.requests)
 
