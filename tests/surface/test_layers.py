@@ -100,6 +100,7 @@ PURE = (
     "weave_cli.attach.addresses.messages",
     "weave_cli.attach.addresses.states",
     "weave_cli.attach.addresses.table",
+    "weave_cli.base.backoff",
     "weave_cli.base.connection_failures",
     "weave_cli.base.durations",
     "weave_cli.base.error_codes",

@@ -11,6 +11,7 @@ import threading
 from collections.abc import Callable
 from typing import Concatenate, Final, ParamSpec, TypeVar
 
+from weave_cli.base.backoff import Backoff
 from weave_cli.base.errors import DockerError
 from weave_cli.base.settings import Settings
 from weave_cli.daemon.tasks import in_thread
@@ -53,7 +54,7 @@ class AsyncDockerClient:
         Events before `on_subscribed` are lost, so that callback should trigger a full resync.
         """
         loop = asyncio.get_running_loop()
-        delay_s = _MIN_BACKOFF_S
+        backoff = Backoff(_MIN_BACKOFF_S, _MAX_BACKOFF_S, _BACKOFF_FACTOR)
         while True:
             started = loop.time()
             try:
@@ -61,10 +62,9 @@ class AsyncDockerClient:
                 log.warning("Docker closed its event stream")
             except DockerError as error:
                 log.warning("%s", error)
-            if loop.time() - started > delay_s:
-                delay_s = _MIN_BACKOFF_S
-            await asyncio.sleep(delay_s)
-            delay_s = min(delay_s * _BACKOFF_FACTOR, _MAX_BACKOFF_S)
+            if loop.time() - started > backoff.delay_s:
+                backoff.reset()
+            await asyncio.sleep(backoff.take())
 
     async def _follow_once(
         self, on_subscribed: Callable[[], None], on_event: Callable[[Event], None]

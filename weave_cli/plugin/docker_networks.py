@@ -10,6 +10,7 @@ import logging
 from collections.abc import Sequence
 from typing import Final
 
+from weave_cli.base.backoff import Backoff
 from weave_cli.base.errors import DockerError, RouterError
 from weave_cli.base.names import MESH_DRIVER, MULTICAST_OPTION
 from weave_cli.engine.async_client import AsyncDockerClient
@@ -98,7 +99,7 @@ class DefaultNetwork(NetworkKeeper):
                 raise
 
     async def _ensure(self, *, may_create: bool) -> None:
-        delay_s = _RETRY_S
+        backoff = Backoff(_RETRY_S, _MAX_RETRY_S)
         last_message = ""
         while True:
             try:
@@ -108,8 +109,7 @@ class DefaultNetwork(NetworkKeeper):
                 if error.message != last_message:
                     last_message = error.message
                     log.warning("cannot create network %s yet: %s", self._name, last_message)
-            await asyncio.sleep(delay_s)
-            delay_s = min(delay_s * 2, _MAX_RETRY_S)
+            await asyncio.sleep(backoff.take())
 
     async def _ensure_once(self, *, may_create: bool) -> None:
         networks = await self._docker.call(list_driver_networks)

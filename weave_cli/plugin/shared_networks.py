@@ -9,6 +9,7 @@ from collections import defaultdict
 from collections.abc import Callable, Sequence
 from typing import Final
 
+from weave_cli.base.backoff import Backoff
 from weave_cli.base.errors import DockerError, RouterError, StoreError, UsageError
 from weave_cli.base.names import SHARED_LABEL
 from weave_cli.daemon.tasks import wait_for_event
@@ -107,17 +108,17 @@ class SharedNetworks(NetworkKeeper):
 
     async def run(self) -> None:
         """Compare after each change, and retry failures, forever."""
-        retry_s = _RETRY_S
+        backoff = Backoff(_RETRY_S, _MAX_RETRY_S)
         while True:
             self._wake.clear()
             if self._debounce:
                 self._debounce.cancel()
                 self._debounce = None
             if await self._sync_and_report():
-                retry_s = _RETRY_S
+                backoff.reset()
                 await self._wake.wait()
-            elif not await wait_for_event(self._wake, retry_s):
-                retry_s = min(2 * retry_s, _MAX_RETRY_S)
+            elif not await wait_for_event(self._wake, backoff.delay_s):
+                backoff.grow()
 
     async def _sync_and_report(self) -> bool:
         """Returns False if it has to be retried."""

@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Final
 
+from weave_cli.base.backoff import Backoff
 from weave_cli.base.errors import DockerError, WeaveError
 from weave_cli.base.settings import Settings
 from weave_cli.daemon.tasks import in_thread
@@ -37,14 +38,15 @@ _MAX_RETRY_S: Final = 15.0
 async def keep_mtus(settings: Settings) -> None:
     """Check all containers now, and again whenever one is connected or a bridge changes."""
     keeper = _MtuKeeper(settings)
-    retry_s: float | None = None
+    backoff = Backoff(_MIN_RETRY_S, _MAX_RETRY_S)
     with open_device_events() as events:
         while True:
             await in_thread(keeper.lower_all, "MTU of containers")
             if await in_thread(keeper.raise_all, "MTU of containers"):
+                backoff.reset()
                 retry_s = None
             else:
-                retry_s = _MIN_RETRY_S if retry_s is None else min(2 * retry_s, _MAX_RETRY_S)
+                retry_s = backoff.take()
             await asyncio.sleep(_MIN_INTERVAL_S)
             with suppress(TimeoutError):
                 async with asyncio.timeout(retry_s):

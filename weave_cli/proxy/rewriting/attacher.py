@@ -24,6 +24,7 @@ from typing import Final
 
 from weave_cli.attach.addresses.attempt import AttachAttempt
 from weave_cli.attach.container import AttachOptions, attach, roll_back
+from weave_cli.base.backoff import Backoff
 from weave_cli.base.clock import read_steady
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import DockerError, HostError, RouterError, WeaveError
@@ -217,7 +218,7 @@ class Attacher:
 
     async def _run_job(self, container_id: str, *, is_new: bool) -> None:
         job = self._jobs[container_id]
-        delay_s = _MIN_BACKOFF_S
+        backoff = Backoff(_MIN_BACKOFF_S, _MAX_BACKOFF_S, _BACKOFF_FACTOR)
         while True:
             container = None
             try:
@@ -249,9 +250,8 @@ class Attacher:
                     raise AttachError(reason) from None
                 log.warning("cannot attach %s yet: %s", container_id[:12], reason)
                 job.last_error = reason
-            await wait_for_event(job.retry, delay_s)
+            await wait_for_event(job.retry, backoff.take())
             job.retry.clear()
-            delay_s = min(delay_s * _BACKOFF_FACTOR, _MAX_BACKOFF_S)
 
     async def _attach(self, container: ProxiedContainer) -> None:
         """Attach a container, unless it is already attached. Raises WeaveError."""

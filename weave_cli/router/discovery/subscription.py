@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Set
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final
 
+from weave_cli.base.backoff import Backoff
 from weave_cli.base.names import PeerName
 from weave_cli.router.discovery.messages import Listing, Subscribe, Topic, Unchanged
 from weave_cli.router.mesh.failure_detector import RESTART_S
@@ -23,7 +24,7 @@ _HOLD_S: Final = 60.0 + _RENEW_S
 class _Schedule:
     uid: int
     due_at: float
-    interval_s: float = _FIRST_RETRY_S
+    backoff: Backoff = field(default_factory=lambda: Backoff(_FIRST_RETRY_S, _RENEW_S))
 
 
 class Subscription:
@@ -58,8 +59,7 @@ class Subscription:
         self._schedules = {peer: kept.get(peer) or _Schedule(uid, now) for peer, uid in uids.items()}
         for peer, schedule in self._schedules.items():
             if now >= schedule.due_at:
-                schedule.due_at = now + schedule.interval_s
-                schedule.interval_s = min(2 * schedule.interval_s, _RENEW_S)
+                schedule.due_at = now + schedule.backoff.take()
                 yield peer, Subscribe(self.topic, self.listings[peer].digest if peer in self.listings else "")
 
     def settle(self, silent: Set[PeerName], now: float) -> None:

@@ -9,6 +9,7 @@ from collections.abc import Set
 from contextlib import suppress
 from typing import Final
 
+from weave_cli.base.backoff import Backoff
 from weave_cli.base.errors import WeaveError
 from weave_cli.base.host_port import host_of, join_host_port
 from weave_cli.base.names import PeerName, format_peer_name
@@ -41,6 +42,7 @@ class Upkeep:
         self._allocator = allocator
         self._tasks = Tasks("cannot forget a revoked host")
         self._timer: asyncio.TimerHandle | None = None
+        self._backoff = Backoff(_STABLE_S, _MAX_INTERVAL_S)
         self._is_stopped = False
         #: Hosts that had no addresses when they were last in the mesh.
         self._without_range: set[PeerName] = set()
@@ -53,7 +55,8 @@ class Upkeep:
             self._without_range.update(self._context.node.map_uids())
             self._without_range -= self._list_owners()
         self._peers.monitor.revoked = self._list_revoked() if self._roster.revocations else frozenset()
-        self._schedule(_STABLE_S)
+        self._backoff.reset()
+        self._schedule()
 
     def stop(self) -> None:
         self._is_stopped = True
@@ -84,22 +87,25 @@ class Upkeep:
 
         self._tasks.start(resolve_and_forget())
 
-    def _schedule(self, delay_s: float) -> None:
+    def _schedule(self) -> None:
         if self._timer:
             self._timer.cancel()
         if not self._is_stopped and (self._roster.admissions or self._roster.revocations):
-            self._timer = asyncio.get_running_loop().call_later(delay_s, self._review, delay_s)
+            self._timer = asyncio.get_running_loop().call_later(self._backoff.delay_s, self._review)
 
-    def _review(self, waited_s: float) -> None:
+    def _review(self) -> None:
         if not self._roster.is_member:
             return
         if not self._peers.is_listening:  # no member has had a chance to connect
-            self._schedule(waited_s)
+            self._schedule()
             return
+        self._backoff.grow()
+        self._schedule()  # first, so that an error does not end the reviews
+        timer = self._timer
         is_reclaiming = self._reclaim()
         is_probing = self._probe()
-        if is_reclaiming or is_probing:
-            self._schedule(min(2 * waited_s, _MAX_INTERVAL_S))
+        if timer and not (is_reclaiming or is_probing):
+            timer.cancel()
         self._context.pump.run()
 
     def _list_owners(self) -> set[PeerName]:

@@ -20,6 +20,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
+from weave_cli.base.backoff import Backoff
 from weave_cli.base.connection_failures import DIAL_FAILURES, PASSWORD_FAILURES, Failure
 from weave_cli.base.host_port import split_host_port
 from weave_cli.base.names import PeerName
@@ -121,7 +122,9 @@ class _Target:
     next_try: float | None
     since: float
     state: _State = _State.WAITING
-    interval_s: float = FIRST_INTERVAL_S
+    backoff: Backoff = field(
+        default_factory=lambda: Backoff(FIRST_INTERVAL_S, MAX_INTERVAL_S, INTERVAL_GROWTH)
+    )
     tried_at: float = 0.0
     lost_at: float | None = None
     error: Failure | None = None
@@ -282,7 +285,7 @@ class Targets:
             target = self._targets.get(address)
             if target is not None and target.is_idle:
                 target.next_try = now
-                target.interval_s = FIRST_INTERVAL_S
+                target.backoff.reset()
                 target.given_up = target.is_unusable = False
 
     def try_soon(self, address: str, now: float) -> None:
@@ -350,7 +353,7 @@ class Targets:
             target.state = _State.WAITING
             target.error = failure
             target.next_try = target.lost_at = now
-            target.interval_s = FIRST_INTERVAL_S
+            target.backoff.reset()
         else:
             self._back_off(target, failure, now)
 
@@ -366,14 +369,15 @@ class Targets:
         if target.given_up:
             target.next_try = None
             return
+        backoff = target.backoff
         if failure.is_merging:
-            target.interval_s = min(target.interval_s, MAX_MERGE_INTERVAL_S)
+            backoff.shorten(MAX_MERGE_INTERVAL_S)
         if failure.code in DIAL_FAILURES and target.address in self.urgent and not target.is_replacement:
-            target.interval_s = min(target.interval_s, MAX_URGENT_INTERVAL_S)
-        target.next_try = now + target.interval_s / 2 + self._rng.uniform(0, target.interval_s)
+            backoff.shorten(MAX_URGENT_INTERVAL_S)
+        target.next_try = now + backoff.delay_s / 2 + self._rng.uniform(0, backoff.delay_s)
         if target.lost_at is None or now - target.lost_at > FAST_RETRY_S:
-            longest_s = MAX_PASSWORD_INTERVAL_S if failure.code in PASSWORD_FAILURES else MAX_INTERVAL_S
-            target.interval_s = min(target.interval_s * INTERVAL_GROWTH, longest_s)
+            backoff.max_s = MAX_PASSWORD_INTERVAL_S if failure.code in PASSWORD_FAILURES else MAX_INTERVAL_S
+            backoff.grow()
 
     def statuses(self) -> tuple[TargetStatus, ...]:
         """Targets that are waiting or being dialled, for `weave status connections`."""

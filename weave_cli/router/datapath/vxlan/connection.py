@@ -22,6 +22,7 @@ from collections import deque
 from dataclasses import dataclass
 from typing import Final
 
+from weave_cli.base.backoff import Backoff
 from weave_cli.base.names import PeerName
 from weave_cli.router.datapath.overlay.heartbeat_pace import MAX_INTERVAL_S, MIN_INTERVAL_S, Latency
 from weave_cli.router.datapath.overlay.interface import (
@@ -109,7 +110,7 @@ class VxlanConnection:
         self._number = 0
         #: Number and send time of each heartbeat since the last acknowledgement.
         self._unacknowledged: deque[tuple[int, float]] = deque(maxlen=32)
-        self._first_interval_s = FIRST_INTERVAL_S
+        self._first_intervals = Backoff(FIRST_INTERVAL_S, MAX_FIRST_INTERVAL_S)
         #: Intervals for a working path: our preferred one, our announced one, and the neighbour's.
         self._wanted_s = self._ours_s = self._theirs_s = MIN_INTERVAL_S
         self._not_held_before = 0.0
@@ -324,8 +325,7 @@ class VxlanConnection:
         elif self._established_at is not None:
             interval_s = RETRY_INTERVAL_S
         else:
-            interval_s = self._first_interval_s
-            self._first_interval_s = min(2 * interval_s, MAX_FIRST_INTERVAL_S)
+            interval_s = self._first_intervals.take()
         self._next_heartbeat = now + self._latency.stretch(interval_s)
 
     def _send_large(self, now: float) -> None:

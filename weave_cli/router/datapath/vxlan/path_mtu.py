@@ -16,6 +16,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import Final
 
+from weave_cli.base.backoff import Backoff
 from weave_cli.net.overlays import VXLAN_OVERHEAD
 from weave_cli.router.datapath.overlay.interface import ControlReady, Neighbour, PathMtuChanged
 from weave_cli.router.datapath.vxlan.heartbeat import SUB_TAG_LOSES_LARGE, HeartbeatKind
@@ -51,7 +52,7 @@ class PathMtuMonitor:
         self._arrived_at = 0.0
         self._good_since: float | None = None
         self._trusted_at: float | None = None
-        self._probation_s = MIN_PROBATION_S
+        self._probation = Backoff(MIN_PROBATION_S, MAX_PROBATION_S)
 
     @property
     def suspects_black_hole(self) -> bool:
@@ -84,7 +85,7 @@ class PathMtuMonitor:
             return
         if self._good_since is None:
             self._good_since = now
-        elif now - self._good_since >= self._probation_s:
+        elif now - self._good_since >= self._probation.delay_s:
             self.loses_large = False
             self._trusted_at = now
 
@@ -129,7 +130,10 @@ class PathMtuMonitor:
 
     def _declare_black_hole(self, now: float) -> None:
         was_stable = self._trusted_at is None or now - self._trusted_at >= STABLE_S
-        self._probation_s = MIN_PROBATION_S if was_stable else min(2 * self._probation_s, MAX_PROBATION_S)
+        if was_stable:
+            self._probation.reset()
+        else:
+            self._probation.grow()
         self.loses_large = True
         self._good_since = None
 
