@@ -110,3 +110,10 @@ def served_engine(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[F
     with running_docker(tmp_path) as served:
         monkeypatch.setenv("DOCKER_HOST", f"unix://{served.path}")
         yield served.engine
+
+
+@pytest.fixture
+def quick_restarts(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Restart failed background tasks within milliseconds."""
+    monkeypatch.setattr("weave_cli.daemon.supervision._FIRST_DELAY_S", 0.001)
+    monkeypatch.setattr("weave_cli.daemon.supervision._MAX_DELAY_S", 0.005)

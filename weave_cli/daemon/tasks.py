@@ -1,4 +1,4 @@
-"""Helpers for asyncio: background tasks, timeouts, and threads for calls that may block."""
+"""Helpers for asyncio: short tasks, timeouts, and threads for calls that may block."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import asyncio
 import logging
 import math
 import threading
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from functools import partial
 from typing import Any, Final, TypeVar
@@ -18,7 +18,6 @@ log = logging.getLogger(__name__)
 
 T = TypeVar("T")
 
-_RESTART_DELAY_S: Final = 5.0
 _MIN_ALIGNED_DELAY_S: Final = 8.0
 #: Keeps processes that share a clock from waking at the same time.
 _PHASE_S: Final = read_steady()
@@ -38,7 +37,10 @@ async def run_until(event: asyncio.Event, work: Coroutine[object, object, None])
 
 
 class Tasks:
-    """Keeps references to background tasks until they finish, and logs their failures."""
+    """Keeps references to short tasks until they finish, and logs their failures.
+
+    A task that must go on after a failure needs `supervise` instead.
+    """
 
     def __init__(self, failure: str) -> None:
         """Create an empty set of tasks.
@@ -55,6 +57,10 @@ class Tasks:
         task.add_done_callback(self._on_done)
         return task
 
+    def cancel(self) -> None:
+        for task in self._running:
+            task.cancel()
+
     async def wait(self) -> None:
         """Wait until all current tasks have finished, successfully or not."""
         await asyncio.gather(*self._running, return_exceptions=True)
@@ -62,23 +68,8 @@ class Tasks:
     def _on_done(self, task: asyncio.Task[None]) -> None:
         self._running.discard(task)
         if not task.cancelled() and (error := task.exception()) is not None:
-            log.error("%s: %s", self._failure, error)
-
-
-def supervise(name: str, run: Callable[[], Awaitable[None]]) -> asyncio.Task[None]:
-    """Start a task that restarts after any error, so that a bug cannot block Docker or containers forever."""
-
-    async def repeat() -> None:
-        while True:
-            try:
-                await run()
-            except WeaveError as error:
-                log.error("%s: %s", name, error)
-            except Exception:
-                log.exception("%s failed; restarting it in %.0f s", name, _RESTART_DELAY_S)
-            await asyncio.sleep(_RESTART_DELAY_S)
-
-    return asyncio.create_task(repeat(), name=name)
+            is_expected = isinstance(error, WeaveError | OSError)
+            log.error("%s: %s", self._failure, error, exc_info=None if is_expected else error)
 
 
 async def cancel(*tasks: asyncio.Task[Any]) -> None:

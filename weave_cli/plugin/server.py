@@ -21,6 +21,7 @@ from aiohttp.http import HttpProcessingError
 from weave_cli.base.errors import WeaveError
 from weave_cli.base.escaping import escape_line
 from weave_cli.base.json_values import Json, JsonError, JsonSyntaxError
+from weave_cli.daemon.supervision import supervise
 from weave_cli.daemon.unix_sockets import keep_socket
 from weave_cli.plugin.listener import BACKLOG, DriverSocket, listen
 from weave_cli.plugin.protocol import BadRequestError
@@ -88,7 +89,7 @@ class DriverServer:
         """Start serving. Raises HostError if another process listens on the path, or it is not writable."""
         await self._runner.setup()
         await self._accept_on(self._socket or listen(self.path))
-        self._keeper = asyncio.create_task(keep_socket(self.path, self._listen_again))
+        self._keeper = supervise("driver socket", lambda: keep_socket(self.path, self._listen_again))
         log.info("Listening on %s", self.path)
 
     async def _accept_on(self, listener: DriverSocket) -> None:

@@ -19,7 +19,8 @@ from weave_cli.base.host_files import HOST_FILES
 from weave_cli.base.names import GLOBAL_DRIVER, HOST_PROC_MOUNT, LEAKS_CALL, MESH_DRIVER, SWARM_DRIVER
 from weave_cli.base.settings import Settings
 from weave_cli.daemon.plugin_options import PluginOptions
-from weave_cli.daemon.tasks import cancel, supervise
+from weave_cli.daemon.supervision import supervise
+from weave_cli.daemon.tasks import Tasks, cancel
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.client import read_engine_facts
 from weave_cli.engine.events import Event
@@ -50,7 +51,8 @@ from weave_cli.plugin.shared_networks import SharedNetworks
 from weave_cli.plugin.shutdown import drain_endpoints, is_docker_ending, outlast_stopping_containers
 from weave_cli.plugin.stopping_containers import StoppingContainers
 from weave_cli.plugin.veth_pairs import VethPairs
-from weave_cli.router_api.aio import AsyncRouterClient, keep_daemon_registered
+from weave_cli.router_api.aio import AsyncRouterClient
+from weave_cli.router_api.presence import keep_daemon_registered, report_failing_tasks
 
 log = logging.getLogger(__name__)
 
@@ -74,6 +76,7 @@ class Plugin:
         self._sockets = sockets
         self._servers: list[DriverServer] = []
         self._tasks: set[asyncio.Task[None]] = set()
+        self._removals = Tasks("cannot remove the devices of a network")
         self._subscribed = asyncio.Event()
         journal = self._journal = Journal(options.journal)
         docker = self._docker = AsyncDockerClient(settings)
@@ -185,6 +188,7 @@ class Plugin:
     async def close(self) -> None:
         for server in self._servers:
             server.unlink()  # before anything that takes time
+        self._removals.cancel()
         await cancel(*self._tasks)
         for server in self._servers:
             await server.stop()
@@ -211,6 +215,7 @@ class Plugin:
             tasks["registration"] = partial(
                 keep_daemon_registered, options.http_address, "plugin", _describe(options)
             )
+            tasks["task report"] = partial(report_failing_tasks, options.http_address, "plugin")
             tasks["router socket"] = partial(keep_router_linked, options.http_address, root)
             tasks["systemd-resolved"] = partial(keep_resolved_current, options.http_address, root)
         if HOST_FILES.is_dir():  # done here on behalf of the router's container
@@ -258,9 +263,7 @@ class Plugin:
 
     def _drop_isolated_network_later(self, key: str) -> None:
         """Remove the network's devices once they are unused. If that fails, the router removes them later."""
-        task = asyncio.get_running_loop().create_task(self._drop_isolated_network(key))
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
+        self._removals.start(self._drop_isolated_network(key))
 
     async def _drop_isolated_network(self, key: str) -> None:
         await asyncio.sleep(_REMOVAL_DELAY_S)

@@ -15,7 +15,8 @@ from weave_cli.base.host_files import on_host
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.daemon.program import run_daemon
 from weave_cli.daemon.proxy_options import ProxyOptions
-from weave_cli.daemon.tasks import cancel, in_thread, supervise
+from weave_cli.daemon.supervision import supervise
+from weave_cli.daemon.tasks import cancel, in_thread
 from weave_cli.host.system.run_directory import keep_router_linked
 from weave_cli.net.proxy_listeners import parse_listen_address
 from weave_cli.proxy.http.exchange import Rewriter
@@ -26,7 +27,7 @@ from weave_cli.proxy.mtu_keeper import keep_mtus
 from weave_cli.proxy.options import read_options
 from weave_cli.proxy.rewriting.hostname import HostnameRule
 from weave_cli.proxy.wrapper import install_wrapper
-from weave_cli.router_api.aio import keep_daemon_registered
+from weave_cli.router_api.presence import keep_daemon_registered, report_failing_tasks
 
 log = logging.getLogger(__name__)
 
@@ -56,18 +57,20 @@ async def _serve(options: ProxyOptions, stop: asyncio.Event) -> None:
         log.info("listening on %s", ", ".join(map(str, places)))
         parameters = [("address", address) for address in addresses]
         tasks = [
-            asyncio.create_task(beacon.serve(partial(announce, addresses))),
+            supervise("beacon", partial(beacon.serve, partial(announce, addresses))),
             supervise("MTU of containers", partial(keep_mtus, settings)),
             supervise("router's socket", partial(keep_router_linked, options.http_address, on_host("/"))),
             supervise("systemd-resolved", partial(keep_resolved_current, options.http_address, on_host("/"))),
             supervise("presence", partial(keep_daemon_registered, options.http_address, "proxy", parameters)),
+            supervise("task report", partial(report_failing_tasks, options.http_address, "proxy")),
         ]
         rewriter = await in_thread(partial(_load_rewriter, options, settings), "load")
         stack.push_async_callback(rewriter.close)
         server = ProxyServer(listeners, settings.docker_socket, rewriter, tls=context)
         server.start()
         stack.push_async_callback(server.stop)
-        stack.push_async_callback(cancel, supervise("attaching", rewriter.run), *tasks)
+        stack.push_async_callback(cancel, *tasks)
+        rewriter.start()
         await stop.wait()
         log.info("stopping")
 

@@ -7,7 +7,7 @@ router. No request is sent twice: the router may have allocated or released an a
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine, Iterable
+from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from typing import Any, Concatenate, Final, ParamSpec, Self, TypeVar
 from weakref import WeakSet
@@ -16,7 +16,7 @@ import aiohttp
 from aiohttp.connector import Connection
 from yarl import URL
 
-from weave_cli.base.errors import RouterError, describe_error
+from weave_cli.base.errors import describe_error
 from weave_cli.base.host_port import join_host_port, parse_host_port
 from weave_cli.net.addresses import Cidr
 from weave_cli.router_api import endpoints
@@ -37,9 +37,6 @@ _TIMEOUT: Final = aiohttp.ClientTimeout(sock_connect=CONNECT_TIMEOUT_S)
 _RESPONSE_TIMEOUT_S: Final = 5.0
 _BACKLOG_RETRY_S: Final = 0.01
 _STATUS_TIMEOUT_S: Final = 1.0
-_REGISTER_RETRY_S: Final = 1.0
-#: Routers of 0.2.0 and earlier do not support registration.
-_UNSUPPORTED_RETRY_S: Final = 60.0
 
 
 def _method(
@@ -165,18 +162,3 @@ async def _send_once(
         raise
     except (aiohttp.ClientOSError, aiohttp.ServerDisconnectedError) as error:
         raise aiohttp.ClientConnectionError(describe_error(error)) from error
-
-
-async def keep_daemon_registered(http_address: str, daemon: str, facts: Iterable[tuple[str, str]]) -> None:
-    """Keep the daemon, `plugin` or `proxy`, listed in the router's report. Runs until cancelled."""
-    call = endpoints.register_daemon(daemon, tuple(facts))
-    async with AsyncRouterClient(http_address) as router:
-        while True:
-            delay_s = _REGISTER_RETRY_S
-            try:
-                await router.send(call)
-            except RouterUnreachableError:
-                pass
-            except RouterError:
-                delay_s = _UNSUPPORTED_RETRY_S
-            await asyncio.sleep(delay_s)

@@ -233,6 +233,12 @@ def register_daemon(daemon: str, details: Form) -> Call[None]:
     return Call(method="PUT", path=path, form=details, is_blocking=True, read=responses.check)
 
 
+def put_failing_tasks(daemon: str, errors: Iterable[tuple[str, str]]) -> Call[None]:
+    """Replace the list of a registered daemon's tasks that keep failing. Each is a name and an error."""
+    path = _path("daemon", daemon, "failing-tasks")
+    return Call(method="PUT", path=path, form=tuple(errors), read=responses.check)
+
+
 def expose(cidr: Cidr, *, masquerades: bool) -> Call[None]:
     """Give the host a persistent address on the network; with `masquerades`, also add NAT rules."""
     form = _flags(skipNAT=not masquerades)

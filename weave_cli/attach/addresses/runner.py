@@ -34,7 +34,7 @@ from weave_cli.base.errors import DockerError, HostError, RouterError, StoreErro
 from weave_cli.base.host_files import HOST_FILES
 from weave_cli.base.lock import owner_lock
 from weave_cli.daemon.log_reporter import LogReporter
-from weave_cli.daemon.tasks import cancel, in_thread
+from weave_cli.daemon.tasks import Tasks, cancel, in_thread
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.events import Event
 from weave_cli.engine.lookup import inspect_container
@@ -84,6 +84,7 @@ class AddressRunner:
             self.table.load(ipam.store)
         self._core = AddressController(self.table, timing, serves_docker=ipam is not None, now=read_steady())
         self._replies: dict[GrantRequest, asyncio.Future[Cidr]] = {}
+        self._running = Tasks("cannot process the addresses of containers")
         self._tasks: dict[asyncio.Task[None], Call | None] = {}
         self._timer: asyncio.TimerHandle | None = None
         self._is_closed = False
@@ -217,7 +218,7 @@ class AddressRunner:
             future.set_exception(result)
 
     def _start(self, work: Coroutine[object, object, None], call: Call | None = None) -> None:
-        task = asyncio.create_task(work)
+        task = self._running.start(work)
         self._tasks[task] = call
         task.add_done_callback(self._tasks.pop)
 

@@ -129,6 +129,9 @@ class Registrar(ABC):
             except DockerError as error:
                 log.warning("%s", error)
                 self._compare_later()  # the comparison finds whatever was missed
+            except Exception:
+                self._compare_later()
+                raise
 
     @property
     def _domain(self) -> str | None:

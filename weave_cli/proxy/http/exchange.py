@@ -132,8 +132,8 @@ class Rewriter:
         """Return an exchange if this call should be rewritten. Must not block."""
         return None
 
-    async def run(self) -> None:
-        """Do background work, such as following Docker's events. Restarted if it returns.
+    def start(self) -> None:
+        """Start background work, such as following Docker's events.
 
         Requests may arrive before it is ready.
         """

@@ -20,6 +20,7 @@ from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_files import on_host, real_host_path
 from weave_cli.base.names import PROXY_BEACON, PROXY_DIRECTORY
+from weave_cli.daemon.supervision import supervise
 from weave_cli.daemon.tasks import cancel
 from weave_cli.daemon.unix_sockets import keep_socket
 from weave_cli.host.system.listeners import find_listener
@@ -57,14 +58,15 @@ class Listener:
 
     async def serve(self, on_client: Callable[[socket.socket], None]) -> None:
         """Accept clients, forever."""
-        accepting = asyncio.create_task(self._accept(on_client))
+        accept = partial(supervise, f"clients of {self.place}", partial(self._accept, on_client))
+        accepting = accept()
 
         async def listen_again() -> None:
             nonlocal accepting
             await cancel(accepting)
             self.close()
             self._open()
-            accepting = asyncio.create_task(self._accept(on_client))
+            accepting = accept()
 
         try:
             await (accepting if self._file is None else keep_socket(str(self._file), listen_again))

@@ -14,6 +14,7 @@ from typing import Final
 from weave_cli.base.errors import DockerError, describe_error
 from weave_cli.base.host_port import join_host_port
 from weave_cli.daemon.descriptors import find_capacity
+from weave_cli.daemon.supervision import supervise
 from weave_cli.daemon.tasks import cancel
 from weave_cli.proxy.http.connection import ClientConnection, ClientTimeouts
 from weave_cli.proxy.http.exchange import Rewriter
@@ -63,7 +64,8 @@ class ProxyServer:
 
     def start(self) -> None:
         for listener in self._listeners:
-            self._accepting.append(asyncio.create_task(listener.serve(partial(self._on_client, listener))))
+            serve = partial(listener.serve, partial(self._on_client, listener))
+            self._accepting.append(supervise(f"socket {listener.place}", serve))
 
     async def stop(self) -> None:
         """Stop accepting, give requests in progress a grace period, then close all connections."""

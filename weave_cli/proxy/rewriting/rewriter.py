@@ -13,6 +13,8 @@ from weave_cli.attach.registrar.router_monitor import RouterMonitor
 from weave_cli.base.errors import WeaveError
 from weave_cli.base.settings import Settings
 from weave_cli.daemon.proxy_options import RewritingOptions
+from weave_cli.daemon.supervision import supervise
+from weave_cli.daemon.tasks import cancel
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.events import ContainerEvent, Event
 from weave_cli.proxy.http.exchange import Exchange, Rewriter, Target
@@ -49,6 +51,7 @@ class ContainerRewriter(Rewriter):
         self._monitor.add_listener(self._addresses.resync)
         self._attacher = Attacher(docker, router, settings, options, self._registrar)
         self._monitor.add_listener(self._attacher.retry_now)
+        self._tasks: list[asyncio.Task[None]] = []
         self._scan_task: asyncio.Task[None] | None = None
 
     def intercept(self, method: str, target: Target) -> Exchange | None:
@@ -69,13 +72,15 @@ class ContainerRewriter(Rewriter):
                 return Inspect(self._attacher)
         return None
 
-    async def run(self) -> None:
-        async with asyncio.TaskGroup() as group:
-            group.create_task(self._registrar.run())
-            group.create_task(self._monitor.run())
-            group.create_task(self._docker.follow_events(self.on_subscribed, self.on_event))
+    def start(self) -> None:
+        self._tasks = [
+            supervise("DNS names", self._registrar.run),
+            supervise("router monitor", self._monitor.run),
+            supervise("events", lambda: self._docker.follow_events(self.on_subscribed, self.on_event)),
+        ]
 
     async def close(self) -> None:
+        await cancel(*self._tasks)
         if self._scan_task is not None:
             self._scan_task.cancel()
         await self._attacher.close()
@@ -88,7 +93,7 @@ class ContainerRewriter(Rewriter):
         self._registrar.resync()
         if self._scan_task is not None:
             self._scan_task.cancel()
-        self._scan_task = asyncio.get_running_loop().create_task(self._scan())
+        self._scan_task = supervise("container scan", self._scan)
 
     async def _scan(self) -> None:
         """Attach all running containers, retrying until they can be listed."""
@@ -97,8 +102,6 @@ class ContainerRewriter(Rewriter):
                 return await self._attacher.attach_all()
             except WeaveError as error:
                 log.warning("container scan failed, retrying in %.0f s: %s", _SCAN_RETRY_S, error)
-            except Exception:
-                log.exception("container scan failed, retrying in %.0f s", _SCAN_RETRY_S)
             await asyncio.sleep(_SCAN_RETRY_S)
 
     def on_event(self, event: Event) -> None:

@@ -11,6 +11,7 @@ import random
 from collections.abc import Callable, Collection, Mapping
 
 from weave_cli.base.names import PeerName
+from weave_cli.daemon.supervision import supervise
 from weave_cli.daemon.tasks import Tasks
 from weave_cli.host.network import HostNetwork, release_ports
 from weave_cli.net.networks import AUTOMATIC, Network
@@ -113,17 +114,15 @@ class DataPath:
         self.connections.vxlan.open()
         await self.connections.sleeve.open(self.mtu)
         await self.isolated_networks.open()
+        list_silent = self.connections.vxlan.list_silent_tunnels
+        reset = self.connections.kernel.reset_peers
         self._repair_tasks = (
-            self._tasks.start(self.upkeep.repair_forever(self.connections.resume)),
-            self._tasks.start(follow_guest_mtus(lambda: self.mtu)),
-            self._tasks.start(keep_ports_guarded()),
-            self._tasks.start(self.isolated_networks.repair_forever()),
-            self._tasks.start(self._traffic.run()),
-            self._tasks.start(
-                reset_silent_peers(
-                    self.connections.vxlan.list_silent_tunnels, self.connections.kernel.reset_peers
-                )
-            ),
+            supervise("host network", lambda: self.upkeep.repair_forever(self.connections.resume)),
+            supervise("MTU of uplinks", lambda: follow_guest_mtus(lambda: self.mtu)),
+            supervise("bridge ports", keep_ports_guarded),
+            supervise("isolated networks", self.isolated_networks.repair_forever),
+            supervise("VXLAN traffic", self._traffic.run),
+            supervise("silent WireGuard peers", lambda: reset_silent_peers(list_silent, reset)),
         )
 
     async def set_mtu(self, mtu: int) -> None:
@@ -148,7 +147,7 @@ class DataPath:
         for task in self._repair_tasks:
             task.cancel()
         self.connections.clear()
-        await self._tasks.wait()
+        await asyncio.gather(*self._repair_tasks, self._tasks.wait(), return_exceptions=True)
         self.connections.vxlan.close()
         await self.connections.kernel.close()
         await self.connections.sleeve.close()

@@ -193,9 +193,6 @@ class HostUpkeep:
             if str(error) != self._last_error:
                 log.error("%s", error)
             self._last_error = str(error)
-        except Exception:
-            # A bug in weave or a library must not stop the repair loop.
-            log.exception("cannot check the host's network")
 
     async def repair(self, on_recreated: Callable[[HostNetwork], Awaitable[None]]) -> None:
         """Restore missing rules and devices: other programs flush chains and delete devices."""

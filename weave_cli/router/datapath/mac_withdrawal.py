@@ -13,7 +13,7 @@ from contextlib import suppress
 from typing import Final
 
 from weave_cli.base.names import PeerName
-from weave_cli.daemon.tasks import Tasks
+from weave_cli.daemon.supervision import supervise
 from weave_cli.host.changes import receive_event, receive_pending
 from weave_cli.host.devices.fdb import RemovedEntry, open_fdb_events, read_removed
 from weave_cli.host.netlink.interfaces import is_running
@@ -41,12 +41,11 @@ class MacWithdrawal:
         self._forget = forget
         self._flush = flush
         self.channel = WithdrawalChannel(forget)
-        self._tasks = Tasks("cannot announce the MAC addresses of stopped containers")
         self._running: asyncio.Task[None] | None = None
 
     def start(self) -> None:
         """Follow the kernel's events until `stop`."""
-        self._running = self._tasks.start(self._run())
+        self._running = supervise("MAC addresses of stopped containers", self._run)
 
     def stop(self) -> None:
         if self._running is not None:

@@ -6,7 +6,8 @@ import asyncio
 import random
 from typing import Final
 
-from weave_cli.daemon.tasks import cancel, supervise
+from weave_cli.daemon.supervision import supervise
+from weave_cli.daemon.tasks import cancel
 from weave_cli.host.system.own_addresses import list_external_addresses
 from weave_cli.net.addresses import is_ipv6
 from weave_cli.net.ipv6 import Ipv6Subnets

@@ -17,7 +17,8 @@ from weave_cli.base.clock import read_steady
 from weave_cli.base.errors import HostError, StoreError, UsageError
 from weave_cli.base.escaping import escape_line
 from weave_cli.base.names import BRIDGE, DISCOVERY_DIRECTORY, PeerName, format_peer_name
-from weave_cli.daemon.tasks import cancel, supervise, time_to_tick, wait_for_event
+from weave_cli.daemon.supervision import supervise
+from weave_cli.daemon.tasks import cancel, time_to_tick, wait_for_event
 from weave_cli.host.devices.veth import is_link_present
 from weave_cli.host.system.discovery_directory import find_settings_directory
 from weave_cli.host.system.socket_handover import is_handover_served

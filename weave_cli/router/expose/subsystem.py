@@ -12,7 +12,8 @@ from typing import Any, Final
 from weave_cli.base.clock import read_steady
 from weave_cli.base.errors import HostError, StoreError, UsageError, WeaveError
 from weave_cli.base.names import BRIDGE, EXPOSE_OWNER, IPV6_OPTION, MTU_OPTION
-from weave_cli.daemon.tasks import cancel, supervise, time_to_tick
+from weave_cli.daemon.supervision import supervise
+from weave_cli.daemon.tasks import cancel, time_to_tick
 from weave_cli.host.devices.exposure_link import ExposureLink, ensure_exposure_link, remove_exposure_links
 from weave_cli.host.firewall.rules import IsolatedExposure
 from weave_cli.host.netlink.links import find_link, remove_link

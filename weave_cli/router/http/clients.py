@@ -1,21 +1,23 @@
-"""Tracks the API's clients for the report: running daemons, and programs whose changes were refused."""
+"""Tracks the API's clients for the report: running daemons, their failing tasks, and refused programs."""
 
 from __future__ import annotations
 
 import asyncio
 import logging
+from itertools import chain
 from typing import Any, Final
 
 from aiohttp import web
 from multidict import MultiMapping
 
 from weave_cli.base.clock import read_steady
-from weave_cli.base.escaping import escape_line
+from weave_cli.base.escaping import escape_line, redact_passwords
 from weave_cli.base.host_port import join_host_port
+from weave_cli.daemon.supervision import list_failing_tasks
 from weave_cli.host.system.tcp_owner import find_tcp_owner
 from weave_cli.router.http.parameters import list_values, read_form, text_response
 from weave_cli.router_api.report.advice import advise_on_refused_change
-from weave_cli.router_api.report.reports import Plugin, Proxy, RefusedProgram, Report
+from weave_cli.router_api.report.reports import FailingTask, Plugin, Proxy, RefusedProgram, Report
 
 log = logging.getLogger(__name__)
 
@@ -23,6 +25,7 @@ _DAEMONS: Final = ("plugin", "proxy")
 #: Any local user can invent program names, so their number and length are limited.
 _MAX_PROGRAMS: Final = 16
 _MAX_LENGTH: Final = 120
+_MAX_ERROR_LENGTH: Final = 300
 #: A program stays in the report for this long after its last refusal.
 _RETENTION_S: Final = 24 * 3600.0
 
@@ -37,11 +40,13 @@ class ApiClients:
     def __init__(self) -> None:
         self.refusals = RefusalLog()
         self._daemons: dict[str, MultiMapping[Any]] = {}
+        self._failing_tasks: dict[str, list[FailingTask]] = {}
         self._open_requests: set[asyncio.Event] = set()
 
     def routes(self) -> list[web.RouteDef]:
         return [
             web.put("/daemon/{name}", self._register),
+            web.put("/daemon/{name}/failing-tasks", self._put_failing_tasks),
             web.get("/proxyaddrs", self._proxy_addresses, allow_head=False),
         ]
 
@@ -55,6 +60,9 @@ class ApiClients:
             report["Plugin"] = _describe_plugin(plugin, report)
         if refused := self.refusals.list_programs():
             report["RefusedPrograms"] = refused
+        own = [_describe_task("router", entry.task, entry.error) for entry in list_failing_tasks()]
+        if failing := [*own, *chain(*self._failing_tasks.values())]:
+            report["FailingTasks"] = failing
 
     async def on_shutdown(self, _application: web.Application) -> None:
         """Finish open registrations, which would delay the shutdown."""
@@ -72,6 +80,7 @@ class ApiClients:
         details = await read_form(request)
         finished = asyncio.Event()
         self._daemons[name] = details
+        self._failing_tasks.pop(name, None)
         self._open_requests.add(finished)
         try:
             await finished.wait()
@@ -79,12 +88,26 @@ class ApiClients:
             self._open_requests.discard(finished)
             if self._daemons.get(name) is details:  # otherwise a restarted daemon has registered
                 del self._daemons[name]
+                self._failing_tasks.pop(name, None)
+        return web.Response(status=204)
+
+    async def _put_failing_tasks(self, request: web.Request) -> web.Response:
+        name = request.match_info["name"]
+        errors = await read_form(request)
+        if name not in self._daemons:
+            raise web.HTTPNotFound
+        self._failing_tasks[name] = [_describe_task(name, task, str(error)) for task, error in errors.items()]
         return web.Response(status=204)
 
     async def _proxy_addresses(self, _request: web.Request) -> web.Response:
         if (proxy := self._daemons.get("proxy")) is None:
             raise web.HTTPNotFound
         return text_response("".join(f"{address}\n" for address in list_values(proxy, "address")))
+
+
+def _describe_task(daemon: str, task: str, error: str) -> FailingTask:
+    text = escape_line(redact_passwords(error)[:_MAX_ERROR_LENGTH])
+    return {"Daemon": daemon, "Task": escape_line(task[:_MAX_LENGTH]), "Error": text}
 
 
 def _describe_plugin(details: MultiMapping[Any], report: Report) -> Plugin:

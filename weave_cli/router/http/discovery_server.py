@@ -18,6 +18,7 @@ from aiohttp import web
 from weave_cli.base.errors import HostError
 from weave_cli.base.names import DISCOVERY_DIRECTORY, DISCOVERY_MOUNT, DISCOVERY_SOCKET
 from weave_cli.daemon.descriptors import ACCEPT_BATCH, restore_backlog
+from weave_cli.daemon.supervision import supervise
 from weave_cli.daemon.tasks import cancel
 from weave_cli.daemon.unix_sockets import keep_socket
 from weave_cli.host.system.discovery_directory import ensure_directory
@@ -63,7 +64,7 @@ class DiscoveryServer:
     async def start(self) -> None:
         """Start listening. Raises HostError, and then keeps trying until `stop` is called."""
         await self._runner.setup()
-        self._keeper = asyncio.create_task(keep_socket(str(self._path), self._listen))
+        self._keeper = supervise("discovery socket", lambda: keep_socket(str(self._path), self._listen))
         await self._listen()
 
     async def _listen(self) -> None:

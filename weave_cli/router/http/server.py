@@ -22,6 +22,7 @@ from weave_cli.base.control_socket import TcpChanges
 from weave_cli.base.errors import HostError, WeaveError
 from weave_cli.base.host_port import parse_host_port
 from weave_cli.daemon.descriptors import ACCEPT_BATCH, restore_backlog
+from weave_cli.daemon.supervision import supervise
 from weave_cli.daemon.tasks import cancel
 from weave_cli.daemon.unix_sockets import keep_socket
 from weave_cli.host.netlink.ip_sockets import bind_missing_address
@@ -199,7 +200,7 @@ class ApiServer:
             await self._listen_on_port()
         else:
             await self._listen_on_path()
-            self._keeper = asyncio.create_task(keep_socket(self._path, self._listen_on_path))
+            self._keeper = supervise("control socket", partial(keep_socket, self._path, self._listen_on_path))
         purpose = "status requests" if self._is_read_only else "control messages"
         log.info("Listening for HTTP %s on %s", purpose, self._address)
 

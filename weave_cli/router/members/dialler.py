@@ -10,7 +10,8 @@ from typing import Final
 
 from weave_cli.base.errors import RemoteProtocolError, describe_error
 from weave_cli.base.host_port import host_of, parse_host_port
-from weave_cli.daemon.tasks import Tasks, supervise, wait_for_event
+from weave_cli.daemon.supervision import supervise
+from weave_cli.daemon.tasks import Tasks, wait_for_event
 from weave_cli.net.join_messages import frame_join_message, parse_join_message
 from weave_cli.net.join_token import JOIN_HEADER, MAX_JOIN_REQUEST
 from weave_cli.router.context import RouterContext

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from weave_cli.base.json_values import Json, JsonError
 from weave_cli.base.names import PeerName
-from weave_cli.daemon.tasks import supervise
+from weave_cli.daemon.supervision import supervise
 from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.networks.host_reports import HostReports
 from weave_cli.router.peers.inquiry_messages import FACTS

@@ -17,6 +17,7 @@ from typing import Final
 
 from weave_cli.base.errors import UsageError
 from weave_cli.base.host_port import host_of, join_host_port
+from weave_cli.daemon.supervision import supervise
 from weave_cli.daemon.tasks import in_thread, time_to_tick
 from weave_cli.host.system.own_addresses import is_own_address, lacks_family
 from weave_cli.host.system.peer_lookup import resolve_peer
@@ -75,7 +76,7 @@ class ConfiguredPeers:
         self._connect(targets, replace=False)
         self._unresolved.clear()
         self._save()
-        self._task = asyncio.create_task(self._resolve_periodically())
+        self._task = supervise("lookup of peers", self._resolve_periodically)
 
     def restore(self, peers: Sequence[str]) -> None:
         """Load the stored targets, or use `peers` if none were ever stored.
@@ -88,7 +89,7 @@ class ConfiguredPeers:
     async def resume(self) -> None:
         """Connect to the targets that `restore` loaded."""
         await self._resolve_pending()
-        self._task = asyncio.create_task(self._resolve_periodically())
+        self._task = supervise("lookup of peers", self._resolve_periodically)
 
     async def connect(self, peers: Sequence[str], *, replace: bool) -> Sequence[str]:
         """Add peers or replace all of them. Returns an error message for each that does not resolve."""

@@ -10,7 +10,8 @@ import logging
 from collections.abc import Callable
 from typing import Final
 
-from weave_cli.daemon.tasks import supervise, time_to_tick
+from weave_cli.daemon.supervision import supervise
+from weave_cli.daemon.tasks import time_to_tick
 from weave_cli.host.system.own_addresses import is_missing_address
 
 log = logging.getLogger(__name__)

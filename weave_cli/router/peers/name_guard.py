@@ -18,6 +18,7 @@ from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.escaping import escape_line
 from weave_cli.base.host_port import join_host_port
 from weave_cli.base.names import PeerName
+from weave_cli.daemon.supervision import supervise
 from weave_cli.daemon.tasks import time_to_tick, wait_for_event
 from weave_cli.host.system.own_addresses import find_source, is_own_address, list_external_addresses
 from weave_cli.router.mesh.name_conflicts import (
@@ -87,7 +88,7 @@ class NameGuard:
             await wait_for_event(self._probes_done, _PROBE_TIMEOUT_S)
         if self.refusal() is None:
             self._history.forget_former()
-        self._task = asyncio.create_task(self._probe_periodically(dial))
+        self._task = supervise("name conflicts", lambda: self._probe_periodically(dial))
 
     def stop(self) -> None:
         if self._task:

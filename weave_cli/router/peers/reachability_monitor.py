@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable, Iterator, Set
 from weave_cli.base.connection_failures import Failure, FailureCode
 from weave_cli.base.host_port import split_host_port
 from weave_cli.base.names import PeerName, format_peer_name
+from weave_cli.daemon.tasks import Tasks
 from weave_cli.router.context import RouterContext
 from weave_cli.router.datapath.datapath import DataPath
 from weave_cli.router.datapath.sleeve.connection import SleeveConnection
@@ -59,6 +60,7 @@ class ReachabilityMonitor:
         self._reported: frozenset[PeerName] = frozenset()
         self._connections: dict[PeerName, LocalConnection] = {}
         self._version = -1
+        self._tasks = Tasks("cannot probe a disconnected host")
         self._probes: dict[PeerName, asyncio.Task[None]] = {}
         self._timer: asyncio.Handle | None = None
         self._is_stopped = False
@@ -75,7 +77,7 @@ class ReachabilityMonitor:
         for name in self._probes.keys() & self._connections.keys():
             self._probes.pop(name).cancel()
         for name in (before.keys() & self.followed) - self._connections.keys() - self._reported:
-            self._probes[name] = asyncio.create_task(self._probe(before[name]))
+            self._probes[name] = self._tasks.start(self._probe(before[name]))
         self._start_timer()
 
     def stop(self) -> None:
@@ -83,8 +85,7 @@ class ReachabilityMonitor:
         self._redialer.stop()
         if self._timer:
             self._timer.cancel()
-        for task in self._probes.values():
-            task.cancel()
+        self._tasks.cancel()
 
     def _start_timer(self) -> None:
         self._timer = self._timer or asyncio.get_running_loop().call_soon(self._check)

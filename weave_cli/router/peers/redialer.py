@@ -53,22 +53,20 @@ class Redialer:
         self._redial = redial
         self._stalls: dict[int, _Stall] = {}
         self._tasks = Tasks("cannot redial a silent connection")
-        self._running: dict[int, asyncio.Task[None]] = {}
 
     def update(self, silences_s: Mapping[int, float], unreachable: Set[int]) -> None:
         """Take the silence of each stalled connection. `unreachable` ones have no echoes either."""
         for conn_id in silences_s.keys() - self._stalls.keys():
             if self._list_addresses(conn_id):
                 self._stalls[conn_id] = _Stall()
-                self._running[conn_id] = self._tasks.start(self._follow(conn_id))
+                self._tasks.start(self._follow(conn_id))
         for conn_id, stall in self._stalls.items():
             stall.is_ongoing = conn_id in silences_s
             stall.is_unreachable = conn_id in unreachable
             stall.is_long |= silences_s.get(conn_id, 0) >= _LONG_STALL_S
 
     def stop(self) -> None:
-        for task in self._running.values():
-            task.cancel()
+        self._tasks.cancel()
 
     async def _follow(self, conn_id: int) -> None:
         stall = self._stalls[conn_id]
@@ -78,7 +76,7 @@ class Redialer:
                 await asyncio.sleep(_PROBE_GAP_S)
             await self._try_once(conn_id, stall)  # a long stall may have ended between two probes
         finally:
-            del self._stalls[conn_id], self._running[conn_id]
+            del self._stalls[conn_id]
 
     async def _try_once(self, conn_id: int, stall: _Stall) -> None:
         for address in self._list_addresses(conn_id):

@@ -17,6 +17,7 @@ from weave_cli.base.host_port import host_of, split_host_port
 from weave_cli.base.names import UNKNOWN_PEER, PeerName
 from weave_cli.daemon.descriptors import ACCEPT_BATCH, find_capacity, restore_backlog
 from weave_cli.daemon.rate_limited_log import RateLimitedLog
+from weave_cli.daemon.tasks import Tasks
 from weave_cli.host.netlink.ip_sockets import bind_missing_address, family_of, has_ipv6
 from weave_cli.host.system.listeners import describe_bind_error
 from weave_cli.host.system.own_addresses import is_missing_address, lacks_family
@@ -50,7 +51,7 @@ class Transport:
         self._links: set[PeerLink] = set()
         self._is_stopping = False
         self._next_number = 1
-        self._dials: set[asyncio.Task[None]] = set()
+        self._dials = Tasks("cannot dial a peer")
         self._refusals = RateLimitedLog(log, logging.WARNING)
 
     async def listen(self, ipv6_error: str = "") -> None:
@@ -81,9 +82,7 @@ class Transport:
         """Connect to `ip:port`. Calls on_failure(address, failure) if no link was created."""
         if self._is_stopping:
             return
-        task = asyncio.get_running_loop().create_task(self._dial(address, on_failure))
-        self._dials.add(task)
-        task.add_done_callback(self._dials.discard)
+        self._dials.start(self._dial(address, on_failure))
 
     def old_password_users(self) -> list[PeerName] | None:
         """Neighbours that have only our previous password; None if no previous password is configured."""
@@ -97,8 +96,7 @@ class Transport:
     async def stop(self) -> None:
         """Close the listener and all links, and stop dialling."""
         self._is_stopping = True
-        for task in list(self._dials):
-            task.cancel()
+        self._dials.cancel()
         if self._server:
             self._server.close()
         for link in list(self._links):

@@ -410,6 +410,16 @@ class RefusedProgram(TypedDict):
     Count: int
 
 
+class FailingTask(TypedDict):
+    """A background task that fails again whenever it is restarted."""
+
+    Daemon: str
+    """`router`, `plugin` or `proxy`."""
+    Task: str
+    Error: str
+    """The latest one."""
+
+
 class Storage(TypedDict):
     """A disk that is full or nearly full, or an unwritable database. The plugin's journal shares the disk."""
 
@@ -445,6 +455,8 @@ class Report(TypedDict):
     """The versions that differ from this router's, by peer name; present only if there are any."""
     RefusedPrograms: NotRequired[list[RefusedProgram]]
     """The programs whose changes the router refused; present only if there are any."""
+    FailingTasks: NotRequired[list[FailingTask]]
+    """The background tasks that keep failing; present only if there are any."""
     Storage: NotRequired[Storage]
     """The storage problem; present only while the router's disk is full or nearly full."""
 

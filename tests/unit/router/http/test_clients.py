@@ -8,7 +8,10 @@ from typing import Any
 
 from tests.fakes.api_router import ApiRouter, running
 from tests.fakes.until import until
-from weave_cli.router_api.aio import keep_daemon_registered
+from weave_cli.base.escaping import escape_line
+from weave_cli.daemon.supervision import supervise
+from weave_cli.daemon.tasks import cancel
+from weave_cli.router_api.presence import keep_daemon_registered, report_failing_tasks
 
 PLUGIN = [
     ("socket", "/run/docker/plugins/weave.sock"),
@@ -74,3 +77,36 @@ async def test_report_has_plugin_and_proxy_as_long_as_they_run(tmp_path: Path) -
     )
     tasks[1].cancel()
     await until(lambda: all(task.done() for task in tasks))
+
+
+async def test_report_lists_the_failing_tasks_of_all_daemons(tmp_path, quick_restarts, monkeypatch):
+    """Router and plugin share this process, so each of them has the task."""
+    monkeypatch.setattr("weave_cli.router_api.presence._REPORT_INTERVAL_S", 0.01)
+
+    async def fail():
+        raise OSError("a\x1b[2J\nb")
+
+    router = ApiRouter(tmp_path / "weave.db")
+    async with running(router) as request:
+
+        async def wait_for(*daemons):
+            expected = [{"Daemon": name, "Task": "work", "Error": error} for name in daemons]
+            while True:
+                response = await request("GET", "/report", headers={"Accept": "application/json"})
+                if (await response.json()).get("FailingTasks", []) == expected:
+                    return
+                await asyncio.sleep(0.01)
+
+        error = escape_line("OSError: a\x1b[2J\nb")
+        address = f"127.0.0.1:{router.server.port}"
+        reporting = asyncio.create_task(report_failing_tasks(address, "plugin"))
+        registration = asyncio.create_task(keep_daemon_registered(address, "plugin", PLUGIN))
+        failing = supervise("work", fail)
+        await wait_for("router", "plugin")
+        await cancel(failing)
+        await wait_for()
+        failing = supervise("work", fail)
+        await wait_for("router", "plugin")
+        await cancel(registration)
+        await wait_for("router")
+        await cancel(failing, reporting)

@@ -176,3 +176,20 @@ async def test_names_of_unconnected_peers_are_resolved_again(resolver: dict[str,
     peers.stop()
     assert node.wanted == {"host1": "10.0.0.7", "host2": "10.0.0.2"}, "the last address that was known"
     assert store.saved == ["host1", "host2"]
+
+
+async def test_lookups_continue_after_a_lack_of_threads(resolver, quick_restarts, monkeypatch, caplog):
+    node = FakeNode()
+    peers = make_peers(node, FakeStore(["late"]))
+    peers.restore([])
+    await peers.resume()
+
+    def refuse(*_):
+        raise RuntimeError("can't start new thread")
+
+    with monkeypatch.context() as patch:
+        patch.setattr("weave_cli.router.peers.configured_peers.in_thread", refuse)
+        await until(lambda: "RuntimeError: can't start new thread" in caplog.text)
+    resolver["late"] = "10.0.0.2"
+    await until(lambda: "late" in node.wanted)
+    peers.stop()

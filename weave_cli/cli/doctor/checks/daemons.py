@@ -7,6 +7,7 @@ from collections.abc import Container, Iterator, Sequence
 from weave_cli.base.plurals import format_count
 from weave_cli.cli.doctor.checks.listen_address import check_listen_address
 from weave_cli.cli.doctor.checks.reserves import check_reserves
+from weave_cli.cli.doctor.checks.tasks import check_tasks
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.daemon_commands import format_log, format_restart, format_start
 from weave_cli.cli.doctor.findings import Finding, as_comment, failure, note, ok, warning
@@ -80,6 +81,7 @@ def check_daemons(context: CheckContext) -> Iterator[Finding]:
         yield from check_listen_address(context.report)
         yield from check_reserves(context.report)
         yield check_storage(context.report.get("Storage"))
+        yield from check_tasks(context)
 
 
 def _check_daemon(

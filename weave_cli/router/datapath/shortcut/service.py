@@ -8,12 +8,14 @@ import socket
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, ExitStack, suppress
+from functools import partial
 from typing import Final, TypeVar
 
 from weave_cli.base.errors import HostError
 from weave_cli.base.escaping import escape_line
 from weave_cli.base.names import VXLAN_DEVICE
-from weave_cli.daemon.tasks import cancel, supervise, time_to_tick
+from weave_cli.daemon.supervision import supervise
+from weave_cli.daemon.tasks import cancel, time_to_tick
 from weave_cli.host.changes import open_firewall_events, receive_event, receive_pending
 from weave_cli.host.devices.bridge_ports import open_device_events, read_changed
 from weave_cli.host.devices.container_links import is_index_present
@@ -66,9 +68,9 @@ class Shortcut:
         self._thread.submit(clear_all_ports)
         if self._is_enabled:
             self._tasks = [
-                supervise("shortcut", lambda: self._follow(open_fdb_events(), finds_devices=False)),
-                supervise("shortcut", lambda: self._follow(open_device_events(), finds_devices=True)),
-                supervise("shortcut", self._follow_firewall),
+                supervise("shortcut entries", lambda: self._follow(open_fdb_events(), finds_devices=False)),
+                supervise("shortcut devices", lambda: self._follow(open_device_events(), finds_devices=True)),
+                supervise("shortcut firewall", self._follow_firewall),
             ]
 
     async def stop(self) -> None:
@@ -122,7 +124,9 @@ class Shortcut:
                 with suppress(OSError):  # the bridge is gone
                     if network := find_network(socket.if_indextoname(link.master)):
                         self._networks[link.index] = network
-                        self._samplers[link.index] = asyncio.create_task(self._run(link.index, network))
+                        self._samplers[link.index] = supervise(
+                            f"shortcut around {network.bridge}", partial(self._run, link.index, network)
+                        )
 
     async def _run(self, vxlan: int, network: Network) -> None:
         """Add the flows of a VXLAN device until it is removed."""

@@ -16,7 +16,9 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
 
+from weave_cli.base.backoff import Backoff
 from weave_cli.base.names import PeerName, format_peer_name
+from weave_cli.daemon.supervision import supervise
 from weave_cli.daemon.tasks import cancel
 from weave_cli.net.addresses import Cidr
 from weave_cli.router.datapath.forwarder.message_codec import decode_message, encode_message
@@ -72,7 +74,7 @@ class SleeveProcess:
     async def start(self, tap: int, udp: socket.socket) -> None:
         """Start the process with these descriptors, and restart it whenever it dies."""
         await self._spawn(tap, udp)
-        self._supervisor = asyncio.get_running_loop().create_task(self._supervise(tap, udp))
+        self._supervisor = supervise("sleeve process", lambda: self._keep_running(tap, udp))
 
     async def stop(self) -> None:
         """Stop the process, and kill it if it does not exit in time."""
@@ -136,9 +138,9 @@ class SleeveProcess:
         asyncio.get_running_loop().add_reader(ours, self._on_readable)
         self._on_start()
 
-    async def _supervise(self, tap: int, udp: socket.socket) -> None:
+    async def _keep_running(self, tap: int, udp: socket.socket) -> None:
         loop = asyncio.get_running_loop()
-        backoff_s = _MIN_BACKOFF_S
+        backoff = Backoff(_MIN_BACKOFF_S, _MAX_BACKOFF_S)
         started_at = loop.time()
         while True:
             if self._process is not None:
@@ -149,9 +151,8 @@ class SleeveProcess:
                 log.error("%s: restarting it", reason)
                 self._on_end(reason)
             if loop.time() - started_at > _STABLE_S:
-                backoff_s = _MIN_BACKOFF_S
-            await asyncio.sleep(backoff_s)
-            backoff_s = min(2 * backoff_s, _MAX_BACKOFF_S)
+                backoff.reset()
+            await asyncio.sleep(backoff.take())
             started_at = loop.time()
             try:
                 await self._spawn(tap, udp)
@@ -169,7 +170,7 @@ class SleeveProcess:
             except OSError:
                 packet = b""
             if not packet:
-                # The process has exited; `_supervise` cleans up.
+                # The process has exited; `_keep_running` cleans up.
                 asyncio.get_running_loop().remove_reader(self._control)
                 return
             try:

@@ -13,6 +13,7 @@ from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Final
 
 from weave_cli.base.errors import HostError
+from weave_cli.daemon.supervision import supervise
 from weave_cli.daemon.tasks import cancel
 from weave_cli.host.netlink.interfaces import find_dns_address
 
@@ -53,13 +54,16 @@ class DnsAddressFollower:
         self._find_address = find_address
         self._poll_interval_s = poll_interval_s
         self._is_serving = False
+        #: The address to which queries for the former ones are redirected.
+        self._redirected_to = ""
         self._last_error = ""
         self._task: asyncio.Task[None] | None = None
 
     async def start(self) -> None:
         """Start serving and watching the bridge. Raises HostError if weaveDNS cannot listen."""
         await self._serve(self._find_address(self._bridge) or self._server.listen_address)
-        self._task = asyncio.create_task(self._follow())
+        await self._redirect_former()
+        self._task = supervise("address of weaveDNS", self._follow)
 
     async def stop(self) -> None:
         if self._task is not None:
@@ -71,12 +75,15 @@ class DnsAddressFollower:
             await asyncio.sleep(self._poll_interval_s)
             address = self._find_address(self._bridge)
             # If the bridge has no address, stay on the current one: Docker may be restarting.
-            if address is None or (address == self._server.listen_address and self._is_serving):
+            if address is None:
                 continue
             try:
-                await asyncio.to_thread(self._server.stop)
-                self._is_serving = False
-                await self._serve(address)
+                if address != self._server.listen_address or not self._is_serving:
+                    await asyncio.to_thread(self._server.stop)
+                    self._is_serving = False
+                    await self._serve(address)
+                if address != self._redirected_to:
+                    await self._redirect_former()
                 self._last_error = ""
             except HostError as error:
                 if str(error) != self._last_error:
@@ -87,6 +94,10 @@ class DnsAddressFollower:
         self._server.listen_address = address
         await asyncio.to_thread(self._server.start)
         self._is_serving = True
+
+    async def _redirect_former(self) -> None:
+        address = self._server.listen_address
+        self._redirected_to = ""
         known = (self._store.find_text(_KEY) or "").split()
         former = [old for old in known if old != address][-_MAX_FORMER:]
         if known != [*former, address]:
@@ -97,3 +108,4 @@ class DnsAddressFollower:
         if redirected:
             log.info("redirecting queries sent to former weaveDNS addresses: %s", ", ".join(redirected))
         await self._redirect(address, redirected)
+        self._redirected_to = address

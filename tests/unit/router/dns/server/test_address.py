@@ -4,7 +4,7 @@ import asyncio
 from typing import Any, cast
 
 from tests.fakes.until import until
-from weave_cli.base.errors import HostError
+from weave_cli.base.errors import HostError, StoreError
 from weave_cli.router.dns.server.address import DnsAddressFollower
 
 
@@ -67,4 +67,26 @@ async def test_weavedns_follows_the_bridge_and_redirects_from_former_addresses()
     bridge_address[0] = None
     await asyncio.sleep(0.05)
     assert server.listen_address == "172.30.0.1"
+    await follower.stop()
+
+
+async def test_move_is_completed_after_a_store_error(quick_restarts, mocker, caplog):
+    server, store = FakeServer(), FakeStore()
+    bridge_address = ["172.17.0.1"]
+    redirect = mocker.AsyncMock()
+    follower = DnsAddressFollower(
+        server,
+        "docker0",
+        store,
+        redirect=redirect,
+        find_address=lambda _: bridge_address[0],
+        poll_interval_s=0.01,
+    )
+    await follower.start()
+    mocker.patch.object(store, "find_text", side_effect=[StoreError("cannot read"), store.text])
+    bridge_address[0] = "172.30.0.1"
+    await until(lambda: redirect.await_count == 2)
+    redirect.assert_awaited_with("172.30.0.1", ("172.17.0.1",))
+    assert server.log == ["172.17.0.1", "stop", "172.30.0.1"]
+    assert "Traceback" in caplog.text
     await follower.stop()
