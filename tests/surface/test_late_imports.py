@@ -38,6 +38,7 @@ _PROGRAMS = {
     "lifecycle.change lifecycle.reset": {*_HEAVY, "asyncio"} - {"click", *_CLIENTS},
     "cli.framework.completion_queries": {*_HEAVY, "asyncio"},
     "cli.status.pages": {"rich", "webbrowser", "weave_cli.cli.status.topology"},
+    "cli.status.pending": {"rich", "weave_cli.host.devices.bridge", "weave_cli.host.firewall"},
     "attach.container": {*_HEAVY, "asyncio"} - _CLIENTS,
     # `weave status connections` runs it when a host is not connected.
     "cli.doctor.firewall_facts": set(_HEAVY) - {"click", *_CLIENTS},

@@ -18,13 +18,9 @@ from weave_cli.base.errors import DockerError, WeaveError
 from weave_cli.base.settings import Settings
 from weave_cli.daemon.tasks import in_thread
 from weave_cli.host.changes import receive_event, receive_pending
-from weave_cli.host.devices.bridge_ports import (
-    is_container_port,
-    list_guests,
-    open_device_events,
-    read_changed,
-)
+from weave_cli.host.devices.bridge_ports import open_device_events, read_changed
 from weave_cli.host.devices.guest_mtu import find_larger_mtus, lower_mtu, raise_mtu
+from weave_cli.host.devices.port_mtus import is_container_port, list_guests
 
 log = logging.getLogger(__name__)
 

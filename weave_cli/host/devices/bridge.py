@@ -10,6 +10,7 @@ from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import START_HINT, HostError
 from weave_cli.base.names import BRIDGE
 from weave_cli.host.devices.arp import announce
+from weave_cli.host.devices.port_mtus import MTU_ALIAS
 from weave_cli.host.netlink.links import (
     Link,
     add_address,
@@ -30,8 +31,6 @@ from weave_cli.net.networks import AUTOMATIC, Network
 _GO_DATAPATH = "datapath"
 _GO_PREFIX = "vethwe-"
 
-#: The alias of the bridge `weave` is this, followed by the MTU of new containers on all networks.
-_MTU_ALIAS = "container MTU "
 
 _RESET_HINT = (
     "It conflicts with this weave. Remove it with that installation's `weave reset`, then launch again."
@@ -65,20 +64,9 @@ def ensure_bridge(mac: str, mtu: int, network: Network = AUTOMATIC, *, device_mt
         with kernel_errors(f"create the bridge {name}"):
             create_link(name, "bridge", address=mac, mtu=mtu - 1)
     link = get_link(name)
-    alias = f"{_MTU_ALIAS}{mtu}" if network.is_automatic else key or None
+    alias = f"{MTU_ALIAS}{mtu}" if network.is_automatic else key or None
     set_link(link, f"set up the bridge {name}", mac=mac, mtu=device_mtu or mtu, alias=alias, up=True)
     return get_link(name)
-
-
-def read_network_mtu(bridge_mtu: int) -> int:
-    """Return the MTU for new containers on a bridge that has this one.
-
-    The two differ while the bridge keeps a former MTU for running containers.
-    """
-    with suppress(HostError, ValueError):  # routers before 0.7.0 set no alias
-        _, number = get_link(BRIDGE).alias.split(_MTU_ALIAS)
-        return min(bridge_mtu, int(number))
-    return bridge_mtu
 
 
 def _conflict(description: str) -> HostError:

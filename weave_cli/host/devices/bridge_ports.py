@@ -16,22 +16,15 @@ from typing import Final
 
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
-from weave_cli.base.names import BRIDGE, HOST_LINK_PREFIX, TUNNEL_DEVICE
+from weave_cli.base.names import BRIDGE, TUNNEL_DEVICE
 from weave_cli.base.settings import MIN_KERNEL_VERSION
-from weave_cli.host.devices.bridge import get_bridge, read_network_mtu
+from weave_cli.host.devices.bridge import get_bridge
 from weave_cli.host.devices.port_guard import ISOLATED, guard_port, has_flag
+from weave_cli.host.devices.port_mtus import is_container_port
 from weave_cli.host.firewall.iptables import has_br_netfilter
 from weave_cli.host.netlink.endpoint_requests import PortOption, set_port
 from weave_cli.host.netlink.interfaces import read_mtu, set_mtu
-from weave_cli.host.netlink.links import (
-    Link,
-    dump_links,
-    find_link,
-    get_link,
-    kernel_errors,
-    list_links,
-    parse_link,
-)
+from weave_cli.host.netlink.links import Link, find_link, get_link, kernel_errors, list_links, parse_link
 from weave_cli.host.netlink.netlink_socket import NEWLINK, open_events, split_messages
 from weave_cli.net.networks import find_network
 from weave_cli.net.overlays import VXLAN_OVERHEAD
@@ -42,8 +35,6 @@ _MDB_RTR_TYPE_PERM: Final = 2  # from linux/if_bridge.h
 _MAX_MTU: Final = 65_000
 #: A virtual machine on a TAP device sends packets of this size, whatever the device's MTU on the host.
 _ETHERNET_MTU: Final = 1500
-#: The ports of containers that the plugin and `weave attach` have connected.
-_CONTAINER_PORTS: Final = ("vethwl", HOST_LINK_PREFIX)
 
 NO_ISOLATED_PORTS: Final = "this kernel has no isolated bridge ports"
 ISOLATED_PORTS_ADVICE: Final = f"Use Linux {MIN_KERNEL_VERSION} or newer."
@@ -94,11 +85,6 @@ def find_port_mtu(bridge: str, mtu: int) -> int:
     )
 
 
-def is_container_port(name: str) -> bool:
-    """Whether weave created this port for a container, with the MTU that the bridge had then."""
-    return name.startswith(_CONTAINER_PORTS)
-
-
 def find_container_mtu(mtu: int, bridge: Link | None = None) -> int:
     """Return `mtu`, or more if one of our containers on this or any bridge has more. Raises HostError."""
     ports = (link for link in list_links() if link.is_guest and is_container_port(link.name))
@@ -122,13 +108,6 @@ def find_tunnel_mtu(mtu: int, limit: int) -> int:
     WireGuard pads packets up to this size, so with more, full-size packets would not fit a narrower path.
     """
     return min(find_container_mtu(mtu) + VXLAN_OVERHEAD, limit)
-
-
-def list_guests() -> list[tuple[Link, int]]:
-    """Return each guest port of our bridges, with the MTU of its network. Raises OSError."""
-    devices = dump_links()
-    mtus = {link.index: read_network_mtu(link.mtu) for link in devices if find_network(link.name)}
-    return [(device, mtus[device.master]) for device in devices if device.is_guest and device.master in mtus]
 
 
 def open_device_events() -> AbstractContextManager[socket.socket]:

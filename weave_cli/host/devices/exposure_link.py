@@ -14,9 +14,10 @@ from typing import TYPE_CHECKING, Final
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
 from weave_cli.host.devices.arp import announce
-from weave_cli.host.devices.bridge import get_bridge, read_network_mtu
+from weave_cli.host.devices.bridge import get_bridge
 from weave_cli.host.devices.exposure_filters import DROP_ALL, OWN_HOP_LIMIT, TO_NETWORK, make_host_filter
 from weave_cli.host.devices.port_guard import guard_port
+from weave_cli.host.devices.port_mtus import read_network_mtu
 from weave_cli.host.devices.tc_bpf import EGRESS, INGRESS, attach_program
 from weave_cli.host.firewall.conntrack import remove_unmasqueraded
 from weave_cli.host.netlink.iproute import call_iproute

@@ -13,7 +13,7 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from weave_cli.host.devices.bridge_ports import list_guests
+from weave_cli.host.devices.port_mtus import list_guests
 from weave_cli.host.netlink.interfaces import read_mtu, set_mtu
 from weave_cli.host.netlink.links import Link
 from weave_cli.host.netlink.netlink_socket import encode_attributes, read_attributes, read_number, request

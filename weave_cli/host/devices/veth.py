@@ -10,8 +10,9 @@ from typing import Final, NamedTuple
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
 from weave_cli.base.names import BRIDGE, GUEST_LINK, TAP_DEVICE, make_local_mac
-from weave_cli.host.devices.bridge import bridge_not_found, read_network_mtu
+from weave_cli.host.devices.bridge import bridge_not_found
 from weave_cli.host.devices.port_guard import guard_foreign_port, guard_port
+from weave_cli.host.devices.port_mtus import read_network_mtu
 from weave_cli.host.devices.shortcut import clear_all_ports
 from weave_cli.host.netlink import links
 from weave_cli.host.netlink.endpoint_requests import create_pair

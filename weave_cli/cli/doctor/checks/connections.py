@@ -15,7 +15,8 @@ from weave_cli.cli.doctor.checks.outages import check_outages
 from weave_cli.cli.doctor.checks.shortcut import check_shortcut
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, failure, note, ok, warning
-from weave_cli.host.devices.bridge import read_bridge, read_network_mtu
+from weave_cli.host.devices.bridge import read_bridge
+from weave_cli.host.devices.port_mtus import read_network_mtu
 from weave_cli.host.netlink.routes import read_underlay_mtu
 from weave_cli.net.overlays import IPV6_OVERHEAD, VXLAN_OVERHEAD, WIREGUARD_OVERHEAD
 from weave_cli.router_api.report.advice import (

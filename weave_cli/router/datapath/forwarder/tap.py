@@ -12,7 +12,7 @@ from contextlib import suppress
 from typing import Final
 
 from weave_cli.base.names import BRIDGE
-from weave_cli.host.devices.bridge import read_network_mtu
+from weave_cli.host.devices.port_mtus import read_network_mtu
 from weave_cli.host.netlink.interfaces import read_mtu
 from weave_cli.router.datapath.forwarder.checksum_offload import (
     NO_OFFLOAD,

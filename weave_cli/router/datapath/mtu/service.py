@@ -12,8 +12,9 @@ from weave_cli.base.errors import HostError
 from weave_cli.base.escaping import escape_line
 from weave_cli.base.names import PeerName, format_peer_name
 from weave_cli.daemon.tasks import time_to_tick, wait_for_event
-from weave_cli.host.devices.bridge import read_bridge, read_network_mtu
+from weave_cli.host.devices.bridge import read_bridge
 from weave_cli.host.devices.bridge_ports import find_container_mtu
+from weave_cli.host.devices.port_mtus import read_network_mtu
 from weave_cli.host.devices.tunnel_routes import set_tunnel_routes
 from weave_cli.host.devices.wireguard import Tunnel
 from weave_cli.host.netlink.route_mtu import read_route_mtu

@@ -15,8 +15,8 @@ from typing import Final, NamedTuple
 
 from weave_cli.base.clock import read_steady
 from weave_cli.base.names import HOST_LINK_PREFIX
-from weave_cli.host.devices.bridge import read_network_mtu
 from weave_cli.host.devices.port_guard import ISOLATED, has_flag, is_guarded
+from weave_cli.host.devices.port_mtus import read_network_mtu
 from weave_cli.host.devices.shortcut import add_flow, choose_handle, clear_port, prepare_port, remove_flow
 from weave_cli.host.netlink.links import parse_link
 from weave_cli.host.netlink.netlink_socket import (
