@@ -22,7 +22,9 @@ PLUGIN = [
 PROXY = [("address", "tcp://0.0.0.0:12375"), ("address", "unix:///var/run/weave/weave.sock")]
 
 
-async def test_report_has_plugin_and_proxy_as_long_as_they_run(tmp_path: Path) -> None:
+async def test_report_has_plugin_and_proxy_as_long_as_they_run(tmp_path: Path, monkeypatch) -> None:
+    # If the shutdown waited for the proxy's open registration, the test would hang.
+    monkeypatch.setattr("weave_cli.router.http.server._SHUTDOWN_TIMEOUT_S", 3600)
     router = ApiRouter(tmp_path / "weave.db")
     async with running(router) as request:
 
@@ -71,10 +73,6 @@ async def test_report_has_plugin_and_proxy_as_long_as_they_run(tmp_path: Path) -
         assert (await request("PUT", "/daemon/other")).status == 404
         tasks[0].cancel()
         await wait_for("Proxy")
-        stopping = asyncio.get_running_loop().time()
-    assert asyncio.get_running_loop().time() - stopping < 0.45, (
-        "an open registration must not delay the shutdown"
-    )
     tasks[1].cancel()
     await until(lambda: all(task.done() for task in tasks))
 
