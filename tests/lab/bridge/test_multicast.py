@@ -19,7 +19,6 @@ _PAGE = Path(__file__).parents[3] / "docs/reference/bridge-differences.md"
 _DATAGRAMS = f"python -I {Path(__file__).with_name('datagrams.py')}"
 #: It creates no gateway bridge, and knows no default multicast route.
 _OLD_RELEASE = "05063b79"
-_GUIDE = _PAGE.parents[1] / "guides/compose.md"
 _SETTING = "-Djgroups.bind_addr=$$(hostname -i)"
 _JAVA = "/usr/lib/jvm/java-17-openjdk"
 #: Runs Debian's Java in place of an image that has it.
@@ -109,7 +108,7 @@ def test_jgroups_forms_a_cluster(launched_pair, image_cache, tmp_path):
     debian.unpack(["libjgroups-java", "openjdk-17-jre-headless"], "bookworm", root, tmp_path / "apt")
     (java,) = (f"/{path.relative_to(root)}" for path in root.glob(f"{_JAVA[1:]}-*"))
     (example,) = re.findall(r"```yaml\n(.*?)```", _PAGE.read_text(), re.DOTALL)
-    assert _SETTING in _GUIDE.read_text()
+    assert _SETTING in example
     example = example.replace("-jar app.jar", "org.jgroups.demos.ViewDemo")
     one.run("weave network create shop")
     until(lambda: "shop" in networks(two), 30, "both hosts have the network")
