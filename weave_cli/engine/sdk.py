@@ -121,7 +121,7 @@ class _EngineAdapter(SocketAdapter):
         is_repeatable = request.body is None or isinstance(request.body, str | bytes)
         is_rejected = response.status_code == HTTPStatus.BAD_REQUEST
         if is_rejected and is_repeatable and self.request_url(request, None) != target:
-            response.close()
+            response.raw.drain_conn()  # closing it unread would end an ssh connection
             return super().send(request, *args, **options)
         return response
 

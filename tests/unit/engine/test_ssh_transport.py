@@ -140,3 +140,11 @@ def test_command_matches_the_docker_cli(address: str, arguments: list[str]) -> N
 def test_invalid_address_is_refused(address: str) -> None:
     with pytest.raises(ValueError):
         ssh_command(address)
+
+
+def test_rejected_api_version_needs_no_second_login(api, settings, tmp_path, monkeypatch):
+    monkeypatch.setattr("weave_cli.engine.api_version._newest", {})
+    api.versions = ("1.12", "1.41")
+    assert read_info(settings) == {"ServerVersion": "28.5.2"}
+    assert api.requests[-2:] == ["GET /v1.44/info", "GET /v1.41/info"]
+    assert len((tmp_path / "log").read_text().splitlines()) == 1
