@@ -13,6 +13,7 @@ import pytest
 
 from tests.fakes.until import until
 from weave_cli.base.errors import HostError
+from weave_cli.daemon.supervision import supervise
 from weave_cli.host.firewall.rules import Exposure, FirewallFacts
 from weave_cli.host.network import HostNetwork, HostNetworkConfig
 from weave_cli.net.addresses import parse_cidr
@@ -93,13 +94,13 @@ def test_repair_loop_survives_a_bug(
     async def scenario() -> None:
         upkeep = make_upkeep()
         await upkeep.prepare()
-        task = asyncio.create_task(upkeep.repair_forever(ignore_recreation))
+        task = supervise("host network", lambda: upkeep.repair_forever(ignore_recreation))
         await until(lambda: len(checks) > 3 or task.done())
         assert not task.done()
         task.cancel()
 
     asyncio.run(scenario())
-    assert "cannot check the host's network" in caplog.text
+    assert "ValueError: unexpected attribute" in caplog.text
 
 
 @pytest.mark.parametrize("is_legacy", [False, True], ids=["announced", "legacy"])

@@ -215,7 +215,7 @@ async def test_nothing_is_dialled_after_stop() -> None:
         await until(lambda: host2.runner.terminations)
         host1.node.on_wake(clock() + 3600)
         host1.pump()
-        assert not host1.transport._dials
+        assert not host1.transport._dials._running
         assert host1.links == []
 
 

@@ -220,7 +220,7 @@ async def test_failed_dial_reports_the_reason(address: str, reason: str, code: F
     failures: list[tuple[str, Failure]] = []
     listener = Transport(FakeRunner(), US, clock, 1)
     listener.dial(address, lambda *failure: failures.append(failure))
-    await until(lambda: failures and not listener._dials)
+    await listener._dials.wait()
     ((dialled, failure),) = failures
     assert dialled == address
     assert failure.message.startswith(reason)
