@@ -73,7 +73,7 @@ async def _run_once(run: Callable[[], Awaitable[object]]) -> BaseException | Non
     try:
         await run()
     except (Exception, asyncio.CancelledError) as error:
-        # A task that awaits a cancelled future gets CancelledError too, although nobody wants it to end.
+        # Awaiting a cancelled future also raises CancelledError, although this task was not cancelled.
         if (task := asyncio.current_task()) is None or not task.cancelling():
             return error
         if isinstance(error, Exception):
