@@ -36,6 +36,8 @@ _RETRY_S: Final = 2.0
 _MAX_RETRY_S: Final = 30.0
 #: Delay after a container's event, so that a burst takes one comparison, and a restart keeps its network.
 _DEBOUNCE_S: Final = 2.0
+#: On a busy host, `start` comes seconds after `connect`.
+_MEMBER_ACTIONS: Final = ("start", "die", "destroy", "rename")
 #: Journal key of the networks that refuse new containers, which must also hold while Docker starts.
 _REFUSING_KEY: Final = "outdated networks"
 
@@ -78,8 +80,9 @@ class SharedNetworks(NetworkKeeper):
             if event.action not in ("connect", "disconnect"):
                 self._wake.set()
             elif event.network_id in self._watched_ids:
+                self._watched_ids.add(event.container_id)
                 self._wake_later()
-        elif event.action in ("die", "destroy", "rename") and event.container_id in self._watched_ids:
+        elif event.action in _MEMBER_ACTIONS and event.container_id in self._watched_ids:
             self._wake_later()
 
     def _wake_later(self) -> None:

@@ -16,6 +16,8 @@ from tests.fakes.router_api import FakeRouterApi, running_router
 from tests.fakes.until import until
 from weave_cli.base.errors import DockerError, UsageError
 from weave_cli.daemon.tasks import cancel
+from weave_cli.engine.events import ContainerEvent
+from weave_cli.plugin import shared_networks
 from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.shared_networks import SharedNetworks
 from weave_cli.router_api.aio import AsyncRouterClient
@@ -128,4 +130,27 @@ async def test_a_router_of_an_earlier_release_is_polled(host: Host) -> None:
     host.router.answers["GET /network"] = (200, json.dumps([row("shop")]))
     tasks = [asyncio.create_task(host.shared.watch()), asyncio.create_task(host.shared.run())]
     await until(host.names)
+    await cancel(*tasks)
+
+
+@with_host
+async def test_a_container_that_starts_slowly_is_reported(host: Host) -> None:
+    name = "name-of-shop"  # as the fake calls the network of `member_of="shop"`
+    host.router.answers["POST /network-watch"] = (404, "")
+    host.router.answers["GET /network"] = (200, json.dumps([row(name)]))
+    host.router.answers["PUT /network-copies"] = (204, "")
+
+    def list_reports() -> list[str]:
+        return [body for request, body in host.router.asked if request == "PUT /network-copies"]
+
+    await host.sync(row(name))
+    web = host.engine.add_container("web", member_of="shop", address="10.33.1.2", is_being_started=True)
+    tasks = [asyncio.create_task(host.shared.watch()), asyncio.create_task(host.shared.run())]
+    await until(list_reports)
+    assert "10.33.1.2" not in list_reports()[-1]
+
+    web.status = "running"
+    with patch.object(shared_networks, "_DEBOUNCE_S", 0):
+        host.shared.on_event(ContainerEvent("start", web.id))
+    await asyncio.wait_for(until(lambda: "10.33.1.2" in list_reports()[-1]), 30)
     await cancel(*tasks)
