@@ -17,6 +17,7 @@ from tests.lab.hosts import LabHost
 from tests.lab.matrix import on_engines
 from tests.lab.operations import address, networks, start
 
+_RENAMING: Final = "    networks: {default: {driver_opts: {com.docker.network.endpoint.ifname: eth0}}}\n"
 _PAGE: Final = Path(__file__).parents[3] / "docs/reference/compose.md"
 _RUN_WEB: Final = (
     "docker run -d --init --name web --net=weave --network-alias shop.example.com -p 8080:80"
@@ -118,7 +119,7 @@ def test_alertmanager_forms_a_cluster(
     root = image_cache / "alertmanager"  # hosts can see that directory
     debian.unpack(["prometheus-alertmanager"], debian.find_release(), root, tmp_path / "apt")
     section = _PAGE.read_text().partition("\n## Programs that advertise")[2].partition("\n## ")[0]
-    service, renaming = re.findall(r"```yaml\n(.*?)```", section, re.DOTALL)
+    (service,) = re.findall(r"```yaml\n(.*?)```", section, re.DOTALL)
     one.run("weave network create shop")
     until(lambda: "shop" in networks(two), 30, "both hosts have the network")
 
@@ -131,7 +132,7 @@ def test_alertmanager_forms_a_cluster(
             host.run("docker compose -p alerts -f - -f /tmp/override.yaml up -d", stdin=text)
         return {read_eth0(host, "alertmanager") for host in launched_pair}
 
-    renamed = deploy(re.sub(r".*advertise-address.*\n", "", service) + renaming)
+    renamed = deploy(re.sub(r".*advertise-address.*\n", "", service) + _RENAMING)
     assert read_eth0(one, "alertmanager") in one.run("weave ps alertmanager")
     assert not until(lambda: list_members(one), 60, "Alertmanager responds") & renamed
     assert "alertmanager has tried" in until(lambda: read_notes(one), 90, "doctor names the cause")[0]
