@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import socket
 import time
+import uuid
 from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path
@@ -16,12 +17,11 @@ import dns.rcode
 import dns.rrset
 import pytest
 
-from tests.fakes.dns_upstream import Behaviour, fake_upstream
+from tests.fakes.dns_upstream import Behaviour, FakeUpstream, fake_upstream
 from tests.fakes.names import FakeNames
 from tests.unit.router.dns.server.loopback import TIMEOUT_S, addresses, ask, client, serving
 from weave_cli.router.dns.registry.resolution import Resolution
 from weave_cli.router.dns.server import upstream as dns_upstream
-from weave_cli.router.dns.server.server import DnsServer
 
 _NAME = "www.example.com."
 _OTHER_QUESTIONS = [("www.example.net.", "A", "IN"), (_NAME, "AAAA", "IN"), (_NAME, "A", "CH")]
@@ -184,21 +184,20 @@ def test_dead_first_server_delays_only_the_first_query(tmp_path: Path) -> None:
     def first(query: bytes) -> Sequence[bytes]:
         return [] if is_dead else responding_with(dns.rcode.NXDOMAIN)(query)
 
-    def timed(server: DnsServer) -> float:
-        started = time.monotonic()
-        assert ask(server, "example.com.").rcode() == dns.rcode.NXDOMAIN
-        return time.monotonic() - started
+    def reaches(upstream: FakeUpstream, label: str) -> bool:
+        assert ask(server, f"{label}.example.com.").rcode() == dns.rcode.NXDOMAIN
+        return any(label.encode() in query for query in list(upstream.by_udp))
 
     with (
         fake_upstream(first, address="127.0.0.8") as dead,
         fake_upstream(responding_with(dns.rcode.NXDOMAIN), address="127.0.0.9", port=dead.port) as good,
         serving(upstream=("127.0.0.8", "127.0.0.9"), upstream_port=dead.port, directory=tmp_path) as server,
     ):
-        assert 1 < timed(server) < 2.5
-        assert max(timed(server) for _ in range(5)) < 0.5
+        assert reaches(dead, "first")
+        assert not any(reaches(dead, "later") for _ in range(5))
         is_dead = False  # the pending probe is retransmitted and answered
         deadline = time.monotonic() + TIMEOUT_S
-        while (asked := len(good.by_udp)) and timed(server) and len(good.by_udp) > asked:
+        while reaches(good, uuid.uuid4().hex):
             assert time.monotonic() < deadline, "the first server is never asked again"
             time.sleep(0.05)
 
