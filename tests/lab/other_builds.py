@@ -1,8 +1,12 @@
 """Installs an earlier release on a lab host, next to the build under test."""
 
-import base64
+import fcntl
+import shutil
+import subprocess
+import sys
 import sysconfig
 
+from tests.lab.needs import CACHE
 from tests.releases import read_git
 
 DIRECTORY = "/var/lib/other-build"
@@ -11,8 +15,7 @@ OTHER = f"PYTHONPATH={DIRECTORY} python -m weave_cli"
 
 
 def install_release(host, commit, directory=DIRECTORY):
-    archive = base64.b64encode(read_git("archive", commit, "weave_cli")).decode()
-    host.run(f"mkdir -p {directory} && base64 -d | tar -x -C {directory}", stdin=archive)
+    host.run(f"mkdir -p {directory} && cp -a {_prepare(commit)}/weave_cli {directory}")
 
 
 def install_release_environment(host, commit):
@@ -22,3 +25,20 @@ def install_release_environment(host, commit):
     host.run(f"echo {sysconfig.get_path('purelib')} >{packages}/dependencies.pth")
     install_release(host, commit, packages)
     return f"{DIRECTORY}/bin/python -m weave_cli"
+
+
+def _prepare(commit):
+    """Return a directory with the release and its bytecode, which takes each host seconds to compile."""
+    tree = read_git("rev-parse", f"{commit}:weave_cli").decode().strip()
+    root = CACHE / "releases" / f"{tree}-{sys.implementation.cache_tag}"
+    root.parent.mkdir(parents=True, exist_ok=True)
+    with open(f"{root}.lock", "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not root.exists():
+            work = root.with_suffix(".new")
+            shutil.rmtree(work, ignore_errors=True)
+            work.mkdir()
+            subprocess.run(["tar", "-xC", work], input=read_git("archive", commit, "weave_cli"), check=True)
+            subprocess.run([sys.executable, "-m", "compileall", "-q", work], check=True)
+            work.rename(root)
+    return root
