@@ -40,9 +40,9 @@ def router(underlay: Underlay, tmp_path: Path) -> Iterator[Callable[..., Router]
     """Create routers on hosts of the underlay, and kill them after the test."""
     created: list[Router] = []
 
-    def make(state: Path | None = None) -> Router:
+    def make(state: Path | None = None, *, is_forked: bool = True) -> Router:
         host = underlay.host()
-        created.append(Router(host, state or tmp_path / f"host{host.number}"))
+        created.append(Router(host, state or tmp_path / f"host{host.number}", is_forked=is_forked))
         return created[-1]
 
     yield make

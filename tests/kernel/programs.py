@@ -5,11 +5,14 @@ from __future__ import annotations
 import contextlib
 import http.client
 import os
+import select
+import signal
 import subprocess
 import time
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
+from tests.kernel.forked_router import ForkedRouter
 from tests.kernel.namespaces import Host, call_in
 
 Response = tuple[int, str]
@@ -22,7 +25,8 @@ class Program:
         self.host = host
         self.state = state
         self.state.mkdir(exist_ok=True)
-        self._process: subprocess.Popen[bytes] | None = None
+        self._log_path = state.with_suffix(".log")
+        self._process: subprocess.Popen[bytes] | ForkedRouter | None = None
         self._shall_run = False
 
     @property
@@ -41,7 +45,7 @@ class Program:
 
     def run(self, command: Sequence[str], environment: Mapping[str, str] | None = None) -> None:
         """Start the process; its output is available from `log`."""
-        with open(self.state.with_suffix(".log"), "ab") as log:
+        with open(self._log_path, "ab") as log:
             self._process = subprocess.Popen(
                 ["ip", "netns", "exec", self.host.namespace, *command],
                 cwd=self.state,
@@ -57,11 +61,19 @@ class Program:
         assert self.is_running, self.log()
 
     def kill(self) -> None:
-        """Kill the process, as in a power failure."""
+        """Kill the process and its children, as in a power failure."""
         assert self._process
         self._shall_run = False
+        children = _open_children(self.pid) if self.is_running else []
         self._process.kill()
         self._process.wait()
+        for child in children:  # the forwarder would keep the UDP port from the next router
+            with contextlib.suppress(ProcessLookupError):
+                signal.pidfd_send_signal(child, signal.SIGKILL)
+            exit_poll = select.poll()
+            exit_poll.register(child, select.POLLIN)
+            exit_poll.poll()
+            os.close(child)
 
     def stop(self) -> int:
         """Stop the process gracefully and return its exit status."""
@@ -71,7 +83,7 @@ class Program:
         return self._process.wait(20)
 
     def log(self) -> str:
-        return self.state.with_suffix(".log").read_text(errors="replace")
+        return self._log_path.read_text(errors="replace")
 
     def ask(
         self,
@@ -93,6 +105,16 @@ class Program:
         with contextlib.suppress(OSError, http.client.HTTPException):
             return call_in(self.host.namespace, call)
         return 0, ""
+
+
+def _open_children(pid: int) -> list[int]:
+    """Return a file descriptor for each child of the main thread."""
+    descriptors = []
+    with contextlib.suppress(FileNotFoundError):
+        for child in Path(f"/proc/{pid}/task/{pid}/children").read_text().split():
+            with contextlib.suppress(ProcessLookupError):
+                descriptors.append(os.pidfd_open(int(child)))
+    return descriptors
 
 
 def eventually(condition: Callable[[], object], describe: Callable[[], str], timeout_s: float = 30) -> None:

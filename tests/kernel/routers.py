@@ -3,12 +3,20 @@
 from __future__ import annotations
 
 import sys
+from pathlib import Path
 
+from tests.kernel.forked_router import ForkedRouter
+from tests.kernel.namespaces import Host
 from tests.kernel.programs import Program
 
 
 class Router(Program):
     """A router without weaveDNS."""
+
+    def __init__(self, host: Host, state: Path, *, is_forked: bool = False) -> None:
+        """A fork starts sooner, but /proc shows the command line and environment of another process."""
+        super().__init__(host, state)
+        self.is_forked = is_forked
 
     def start(self, *options: str) -> None:
         """Start and wait until it is ready."""
@@ -24,11 +32,13 @@ class Router(Program):
 
     def _spawn(self, *options: str) -> None:
         number = self.host.number
-        self.run(
-            [
-                *(sys.executable, "-m", "weave_cli.router"),
-                *(f"--state-dir={self.state}", "--no-dns", f"--nickname=host{number}"),
-                f"--name=7a:00:00:00:00:{number:02x}",
-                *options,
-            ]
-        )
+        arguments = [
+            *(f"--state-dir={self.state}", "--no-dns", f"--nickname=host{number}"),
+            f"--name=7a:00:00:00:00:{number:02x}",
+            *options,
+        ]
+        if self.is_forked:
+            self._process = ForkedRouter(self.host.namespace, arguments, self.state, self._log_path)
+            self._shall_run = True
+        else:
+            self.run([sys.executable, "-m", "weave_cli.router", *arguments])

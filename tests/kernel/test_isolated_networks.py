@@ -208,7 +208,7 @@ def _ipv4_datagram(source: bytes, destination: bytes, data: bytes) -> bytes:
 
 
 def test_host_without_the_isolated_network_relays_it(underlay: Underlay, tmp_path: Path) -> None:
-    line = [Router(host, tmp_path / f"host{host.number}") for host in chain(underlay, 3)]
+    line = [Router(host, tmp_path / f"host{host.number}", is_forked=True) for host in chain(underlay, 3)]
     try:
         for number, one in enumerate(line):
             before = [line[number - 1].host.address] if number else []

@@ -13,7 +13,7 @@ from tests.kernel.routers import Router
 from tests.releases import read_git
 from weave_cli import __version__
 
-Make = Callable[[], Router]
+Make = Callable[..., Router]
 
 
 def wait_for_mesh(*routers: Router) -> None:
@@ -59,8 +59,8 @@ def test_unused_pairs_merge_and_store_the_result(router: Make) -> None:
 def test_unused_pair_joins_a_mesh_with_an_earlier_release(
     router: Make, commit: str, is_founder: bool
 ) -> None:
-    old, two, three, four = routers = [router() for _ in range(4)]
-    # A router imports the package from its working directory.
+    old, two, three, four = routers = [router(is_forked=False), router(), router(), router()]
+    # A router that is not forked imports the package from its working directory.
     subprocess.run(["tar", "-x", "-C", old.state], input=read_git("archive", commit, "weave_cli"), check=True)
     start_pair(*((old, two) if is_founder else (two, old)))
     assert report(old)["Version"] != __version__

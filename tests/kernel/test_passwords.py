@@ -82,8 +82,8 @@ def connect_pair(make: Callable[[], Router], *options: str) -> tuple[Router, Rou
     return one, two
 
 
-def test_same_password_connects_and_is_never_revealed(router: Callable[[], Router]) -> None:
-    one, two = connect_pair(router)
+def test_same_password_connects_and_is_never_revealed(router: Callable[..., Router]) -> None:
+    one, two = connect_pair(lambda: router(is_forked=False))
     for here, there in ((one, two), (two, one)):
         eventually(lambda: f" {sealed_overlay()} " in connections(here), lambda: logs_of(one, two))  # noqa: B023
         line = connections(here)

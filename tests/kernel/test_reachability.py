@@ -20,7 +20,7 @@ from tests.kernel.routers import Router
 
 @contextmanager
 def full_mesh(underlay: Underlay, directory: Path, *, is_encrypted: bool) -> Iterator[list[Router]]:
-    routers = [Router(underlay.host(), directory / name) for name in ("one", "two", "three")]
+    routers = [Router(underlay.host(), directory / name, is_forked=True) for name in ("one", "two", "three")]
     underlay.disable_gso()
     with ExitStack() as stack:
         for router in routers:

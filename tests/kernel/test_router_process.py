@@ -25,7 +25,7 @@ def small_disk(tmp_path: Path) -> Iterator[Path]:
 
 
 def test_addresses_survive_a_kill_and_a_graceful_stop(router: Callable[..., Router]) -> None:
-    host1 = router()
+    host1 = router(is_forked=False)
     host1.start()
     responses = [host1.ask("POST", f"/ip/c{number}") for number in range(3)]
     host1.kill()
@@ -119,7 +119,7 @@ def read_exposures(router: Router) -> tuple[list[str], list[str]]:
 
 
 def test_forwarder_drops_all_privileges(router: Callable[..., Router]) -> None:
-    host1 = router()
+    host1 = router(is_forked=False)
     host1.start()
     (child,) = Path(f"/proc/{host1.pid}/task/{host1.pid}/children").read_text().split()
     eventually(lambda: read_privileges(int(child))["Uid"] == ["65528"] * 4, host1.log)
