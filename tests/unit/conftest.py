@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import shutil
 import signal
 import subprocess
@@ -17,6 +18,8 @@ from tests.isolation import isolate_tier
 from tests.prerequisites import require_program
 from weave_cli.base import interrupts
 from weave_cli.deploy.image import installation
+
+_directory_numbers = itertools.count()
 
 
 @pytest.fixture(autouse=True, scope="package")
@@ -34,6 +37,12 @@ def iptables_for_the_image(tmp_path_factory: pytest.TempPathFactory) -> Iterator
             shutil.copy(str(shutil.which("true")), directory / "iptables")
             monkeypatch.setattr(installation, "SYSTEM_PATH", str(directory))
         yield
+
+
+@pytest.fixture
+def tmp_path(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Like pytest's, which lists all earlier directories to number the next. Every test here needs one."""
+    return tmp_path_factory.mktemp(f"test{next(_directory_numbers)}", numbered=False)
 
 
 @pytest.fixture(autouse=True)
