@@ -52,7 +52,7 @@ $(RUNNABLE): pyproject.toml
 	@touch $@
 
 $(INSTALLED): $(RUNNABLE)
-	$(RUN) -m pip install --quiet --disable-pip-version-check -e '.[dev]'
+	$(RUN) -m pip install --quiet --disable-pip-version-check --no-compile -e '.[dev]'
 	@touch $@
 
 .PHONY: needs
@@ -138,7 +138,8 @@ test-all: needs ## run test, test-like-29, test-typical and test-rest, as CI doe
 	$(MAKE) $(STEP_FLAGS) --jobs 1 test test-like-29 test-typical test-rest FULL=1
 
 # Steps of `quick` and `test`. Each is one command, to which make passes on a SIGTERM.
-.PHONY: bytecode unprivileged smoke
+.PHONY: runnable bytecode unprivileged smoke
+runnable: $(RUNNABLE)
 bytecode: venv
 	$(RUN) -m compileall -q weave_cli
 unprivileged:
