@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+
 import pytest
 
 from tests.lab.checks import assert_refused, until, wait_for_ping
@@ -54,8 +56,9 @@ def assert_clean(host: LabHost, count: int) -> None:
     until(lambda: [_is_up(other) for other in list_hosts(report(host))] == healthy, 60, "all hosts are ok")
     assert "unreachable" not in host.run("weave status ipam")
     assert list_problems(host, "daemons", "containers", "connections.absent", "connections.state") == []
-    page = host.run(PAGE)
-    assert ("host3" in page) == (count == 3), page
+    page = json.loads(host.run(PAGE))
+    page["notes"] = [note for note in page["notes"] if "in the last 24 h" not in note]  # past outages
+    assert ("host3" in str(page)) == (count == 3), page
 
 
 @pytest.mark.timeout(600)
