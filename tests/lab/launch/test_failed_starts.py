@@ -78,6 +78,8 @@ def test_a_backup_on_a_busy_host_gets_its_containers_back(host):
     run(host, "weave launch --proxy=false")
     run(host, f"{_RUN} --name db --net weave {_SLEEP}")
     run(host, f"{_RUN} --name retired --net weave --restart always {_SLEEP}")
+    # Without events, a failure right after Docker's start looks like an old one that Docker has saved again.
+    until(lambda: int(host.run("ps -o etimes= $(cat /run/docker.pid)")) > 30, 60, "Docker has run for 30 s")
     run(host, "docker stop $(docker ps -q) && docker start weave")
     _fail_to_start(host, "db", "retired")
     run(host, "docker update --restart=no retired")
