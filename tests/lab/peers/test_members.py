@@ -212,7 +212,8 @@ def test_each_bad_token_has_its_own_error_and_a_pasted_one_works(lab: Lab, famil
     def refuse(text: str, message: str, variables: str = "") -> None:
         result = two.sh(f"{variables} weave launch --join {text}")
         assert_refused(result, message)
-        assert len(result.stderr.splitlines()) <= 2 and text[10:30] not in result.stderr, result
+        lines = 3 if "cannot reach the inviter" in result.stderr else 2  # the third suggests --dial
+        assert len(result.stderr.splitlines()) <= lines and text[10:30] not in result.stderr, result
 
     refuse(expired, "the token has expired")
     refuse(removed["token"], "invitation was removed")
