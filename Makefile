@@ -52,7 +52,7 @@ $(RUNNABLE): pyproject.toml
 	@touch $@
 
 $(INSTALLED): $(RUNNABLE)
-	$(RUN) -m pip install --quiet --disable-pip-version-check --no-compile -e '.[dev]'
+	$(RUN) -m pip install --quiet --disable-pip-version-check -e '.[dev]'
 	@touch $@
 
 .PHONY: needs
