@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 
@@ -38,7 +39,7 @@ def unprivileged(underlay, router, monkeypatch):
         underlay.run_in(namespace, "ip link set lo up")
         with monkeypatch.context() as patch:
             patch.setattr(underlay, "namespace", lambda _: namespace)
-            created = router()
+            created = router(is_forked=False)  # a fork does not call `run`
         run = created.run
         entry = ["nsenter", "--user", "--preserve-credentials", f"--target={owner.pid}"]
         created.run = lambda arguments: run([*entry, *arguments])
@@ -48,6 +49,7 @@ def unprivileged(underlay, router, monkeypatch):
 def test_frames_take_the_shortcut(unprivileged, router):
     peer = router()
     unprivileged.start()
+    assert Path(f"/proc/{unprivileged.pid}/uid_map").read_text().split() == ["0", "0", "1"]
     peer.start(unprivileged.host.address)
     peer.host.container()
     wait_for_shortcut(unprivileged, unprivileged.host.container(), "10.32.2.1")
