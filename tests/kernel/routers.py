@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import os
 import sys
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from tests.kernel.forked_router import ForkedRouter
 from tests.kernel.namespaces import Host
 from tests.kernel.programs import Program
+
+_COMMAND = [sys.executable, "-m", "weave_cli.router"]
 
 
 class Router(Program):
@@ -16,7 +20,16 @@ class Router(Program):
     def __init__(self, host: Host, state: Path, *, is_forked: bool = False) -> None:
         """A fork starts sooner, but /proc shows the command line and environment of another process."""
         super().__init__(host, state)
-        self.is_forked = is_forked
+        self._is_forked = is_forked and not os.environ.get("WEAVE_LAB_NO_FORK")
+
+    def run(self, command: Sequence[str], environment: Mapping[str, str] | None = None) -> None:
+        """Only the plain command is forked, since a fork would ignore a test's changes to it."""
+        program, arguments = command[: len(_COMMAND)], command[len(_COMMAND) :]
+        if self._is_forked and program == _COMMAND and not environment:
+            self._process = ForkedRouter(self.host.namespace, arguments, self.state, self._log_path)
+            self._shall_run = True
+        else:
+            super().run(command, environment)
 
     def start(self, *options: str) -> None:
         """Start and wait until it is ready."""
@@ -37,8 +50,4 @@ class Router(Program):
             f"--name=7a:00:00:00:00:{number:02x}",
             *options,
         ]
-        if self.is_forked:
-            self._process = ForkedRouter(self.host.namespace, arguments, self.state, self._log_path)
-            self._shall_run = True
-        else:
-            self.run([sys.executable, "-m", "weave_cli.router", *arguments])
+        self.run([*_COMMAND, *arguments])

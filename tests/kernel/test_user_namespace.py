@@ -39,7 +39,7 @@ def unprivileged(underlay, router, monkeypatch):
         underlay.run_in(namespace, "ip link set lo up")
         with monkeypatch.context() as patch:
             patch.setattr(underlay, "namespace", lambda _: namespace)
-            created = router(is_forked=False)  # a fork does not call `run`
+            created = router()
         run = created.run
         entry = ["nsenter", "--user", "--preserve-credentials", f"--target={owner.pid}"]
         created.run = lambda arguments: run([*entry, *arguments])
