@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable, Iterator
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -23,16 +24,15 @@ def underlay(cleanup_on_sigterm: None) -> Iterator[Underlay]:
 @pytest.fixture
 def launch(underlay: Underlay) -> Iterator[Callable[..., DataPathProcess]]:
     """Start a data path on a host and wait until it is ready. Stops it before the namespaces are removed."""
-    datapaths: list[DataPathProcess] = []
 
     def start(host: Host, **settings: float) -> DataPathProcess:
-        datapaths.append(DataPathProcess(host, 0x7A0000000000 + host.number, **settings))
-        datapaths[-1].wait_for("ready")
-        return datapaths[-1]
+        datapath = DataPathProcess(host, 0x7A0000000000 + host.number, **settings)
+        started.callback(datapath.stop)
+        datapath.wait_for("ready")
+        return datapath
 
-    yield start
-    for datapath in datapaths:
-        datapath.stop()
+    with ExitStack() as started:
+        yield start
 
 
 @pytest.fixture

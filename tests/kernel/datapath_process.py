@@ -6,9 +6,12 @@ The test replaces the mesh: it carries control messages from one process to anot
 from __future__ import annotations
 
 import asyncio
+import faulthandler
 import json
 import random
+import signal
 import sys
+from types import FrameType
 from typing import Any
 
 from weave_cli.base.errors import HostError
@@ -78,6 +81,16 @@ def handle_message(datapath: DataPath, command: dict[str, Any]) -> None:
             emit("attributes", conn=command["conn"], **datapath.connections.attributes(command["conn"]))
 
 
+def print_tasks(_signal: int, _frame: FrameType | None) -> None:
+    """Print what each task awaits."""
+    for task in asyncio.all_tasks():
+        sys.stderr.write(f"{task!r}\n")
+        awaited: Any = task.get_coro()
+        while frame := getattr(awaited, "cr_frame", None):
+            sys.stderr.write(f"  {frame!r}\n")
+            awaited = awaited.cr_await
+
+
 async def run(name: int, linger_s: float) -> None:
     settings = DataPathSettings(name=PeerName(name), mesh_port=6783, linger_s=linger_s, clear_sources=None)
     datapath = DataPath(settings, rng=random.Random(name))
@@ -111,5 +124,7 @@ async def run(name: int, linger_s: float) -> None:
 
 if __name__ == "__main__":
     start_logging("debug")
+    signal.signal(signal.SIGUSR1, print_tasks)
+    faulthandler.register(signal.SIGUSR1, chain=True)
     vars(host_upkeep)["UPKEEP_INTERVAL_S"] = float(sys.argv[3])
     asyncio.run(run(int(sys.argv[1], 16), float(sys.argv[2])))

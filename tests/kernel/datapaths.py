@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import json
 import queue
+import signal
 import subprocess
 import sys
 import threading
 import time
 from collections.abc import Callable, Collection
+from contextlib import suppress
+from pathlib import Path
 from typing import Any
 
 from tests.kernel.datapath_process import LINGER_S
@@ -19,6 +22,7 @@ from weave_cli.router.mesh.routes import find_routes
 
 #: Only the network capabilities of the router's container.
 _LEAST_PRIVILEGE = ("setpriv", "--bounding-set=-all,+net_admin,+net_raw")
+_STOP_S = 20
 
 
 class DataPathProcess:
@@ -84,20 +88,34 @@ class DataPathProcess:
         self._peers[conn] = second
 
     def stop(self) -> None:
-        """Stop the process cleanly, if it is still running."""
+        """Stop the process cleanly, if it is still running. If it hangs, kill it and fail."""
         assert self._process.stdin is not None and self._process.stdout is not None
-        try:
+        with suppress(BrokenPipeError):
             self._process.stdin.close()
-        except BrokenPipeError:
-            pass
-        self._process.wait(20)
-        self._reader.join()
-        self._process.stdout.close()
+        try:
+            self._process.wait(_STOP_S)
+        except subprocess.TimeoutExpired:
+            self._print_stacks()
+            raise
+        finally:
+            self._process.kill()
+            self._process.wait()
+            self._reader.join()
+            self._process.stdout.close()
 
     def kill(self) -> None:
         """Kill the process, as in a crash."""
         self._process.kill()
         self.stop()
+
+    def _print_stacks(self) -> None:
+        """Print where each thread waits in the kernel, and have the process print its threads and tasks."""
+        for thread in Path(f"/proc/{self._process.pid}/task").iterdir():
+            with suppress(OSError):
+                print(f"thread {thread.name}: {(thread / 'wchan').read_text()}", file=sys.stderr)  # noqa: T201
+        self._process.send_signal(signal.SIGUSR1)
+        with suppress(subprocess.TimeoutExpired):
+            self._process.wait(5)
 
     def _read(self) -> None:
         assert self._process.stdout is not None
