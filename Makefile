@@ -11,6 +11,7 @@ SECONDS ?= 600
 WORKERS ?= 6
 NIGHT_WORKERS ?= 4
 RETRIES ?= 0
+REST ?= tests/lab tests/kernel
 STEPS ?= 100000
 MINUTES ?= 60
 SEED ?= $(shell date +%j)
@@ -25,6 +26,7 @@ WRAPPER_DIRECTORY ?= weave_cli/proxy/wrapper
 WRAPPER_FLAGS ?=
 
 RUN := $(VENV)/bin/python
+PIP := $(VENV)/bin/pip
 RUNNABLE := $(VENV)/.runnable
 INSTALLED := $(VENV)/.installed
 PYTEST := $(RUN) -m pytest $(PYTEST_FLAGS)
@@ -41,19 +43,27 @@ help: ## list the targets
 .PHONY: venv
 venv: $(INSTALLED) ## create .venv with weave and the development tools
 
-$(RUNNABLE): pyproject.toml
+$(PIP):
 	@$(PYTHON) -c 'import ensurepip, venv' 2>/dev/null || { \
 	    [ $$EUID = 0 ] && command -v apt-get >/dev/null || { echo 'install python3-venv first' >&2; exit 1; }; \
 	    echo 'installing python3-venv'; \
 	    apt-get -q update </dev/null; \
 	    DEBIAN_FRONTEND=noninteractive apt-get -q -y --no-remove --no-install-recommends install python3-venv </dev/null; }
-	[ -x $(VENV)/bin/pip ] || $(PYTHON) -m venv $(VENV)
-	$(RUN) -m pip install --quiet --disable-pip-version-check -e .
+	$(PYTHON) -m venv $(VENV)
+
+# pip would compile on one core. Some packages have files that are not valid Python, which pip ignores too.
+define install
+	$(RUN) -m pip install --quiet --disable-pip-version-check --no-compile -e $(1)
+	$(RUN) -m compileall -qq -j 0 $(VENV)/lib || true
+endef
+
+$(RUNNABLE): pyproject.toml | $(PIP)
+	$(call install,.)
 	@touch $@
 
-$(INSTALLED): $(RUNNABLE)
-	$(RUN) -m pip install --quiet --disable-pip-version-check -e '.[dev]'
-	@touch $@
+$(INSTALLED): pyproject.toml | $(PIP)
+	$(call install,'.[dev]')
+	@touch $(RUNNABLE) $@
 
 .PHONY: needs
 needs: ## install the system packages that test-all needs; root
@@ -130,18 +140,17 @@ test: bytecode ## run quick, the simulations and, as root, the main scenarios on
 test-like-29: bytecode needs ## run the main scenarios on Docker 28.5 with containerd's image store and live-restore; root
 	@$(MAKE) $(STEP_FLAGS) smoke ENGINE=like-29 FULL=1
 test-rest: bytecode needs ## run the kernel and lab tests that test FULL=1 leaves out; root
-	$(PYTEST) -n $(WORKERS) --dist loadgroup --reruns $(RETRIES) -m 'not night and not smoke' \
-	    tests/lab tests/kernel $(ON_ENGINE)
+	$(PYTEST) -n $(WORKERS) --dist loadgroup --reruns $(RETRIES) -m 'not night and not smoke' $(REST) $(ON_ENGINE)
 test-typical: venv needs ## run the README and the tutorial on two emulated machines with WireGuard; root
 	$(PYTEST) -m 'not night' tests/machines/test_typical_hosts.py
 test-all: needs ## run test, test-like-29, test-typical and test-rest, as CI does; root
 	$(MAKE) $(STEP_FLAGS) --jobs 1 test test-like-29 test-typical test-rest FULL=1
 
 # Steps of `quick` and `test`. Each is one command, to which make passes on a SIGTERM.
-.PHONY: runnable bytecode unprivileged smoke
-runnable: $(RUNNABLE)
+.PHONY: pip bytecode unprivileged smoke
+pip: $(PIP)
 bytecode: venv
-	$(RUN) -m compileall -q weave_cli
+	$(RUN) -m compileall -q -j 0 weave_cli
 unprivileged:
 	$(PYTEST) -q -n auto --maxprocesses 8 --dist worksteal -m 'not night' $(SHORT) $(TIERS)
 smoke:

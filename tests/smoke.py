@@ -55,7 +55,6 @@ SMOKE_TESTS: Final = {
 #: Those that `make test` runs without FULL=1.
 SHORT_SMOKE_TESTS: Final = (
     "test_the_example_of_the_readme",
-    "test_a_network_is_the_same_on_all_hosts_and_isolated",
     "test_containers_on_two_hosts_connect_with_every_address_form",
     "test_names_are_the_same_through_the_proxy_and_the_plugin",
 )
