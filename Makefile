@@ -26,7 +26,6 @@ WRAPPER_DIRECTORY ?= weave_cli/proxy/wrapper
 WRAPPER_FLAGS ?=
 
 RUN := $(VENV)/bin/python
-PIP := $(VENV)/bin/pip
 RUNNABLE := $(VENV)/.runnable
 INSTALLED := $(VENV)/.installed
 PYTEST := $(RUN) -m pytest $(PYTEST_FLAGS)
@@ -43,27 +42,19 @@ help: ## list the targets
 .PHONY: venv
 venv: $(INSTALLED) ## create .venv with weave and the development tools
 
-$(PIP):
+$(RUNNABLE): pyproject.toml
 	@$(PYTHON) -c 'import ensurepip, venv' 2>/dev/null || { \
 	    [ $$EUID = 0 ] && command -v apt-get >/dev/null || { echo 'install python3-venv first' >&2; exit 1; }; \
 	    echo 'installing python3-venv'; \
 	    apt-get -q update </dev/null; \
 	    DEBIAN_FRONTEND=noninteractive apt-get -q -y --no-remove --no-install-recommends install python3-venv </dev/null; }
-	$(PYTHON) -m venv $(VENV)
-
-# pip would compile on one core. Some packages have files that are not valid Python, which pip ignores too.
-define install
-	$(RUN) -m pip install --quiet --disable-pip-version-check --no-compile -e $(1)
-	$(RUN) -m compileall -qq -j 0 $(VENV)/lib || true
-endef
-
-$(RUNNABLE): pyproject.toml | $(PIP)
-	$(call install,.)
+	[ -x $(VENV)/bin/pip ] || $(PYTHON) -m venv $(VENV)
+	$(RUN) -m pip install --quiet --disable-pip-version-check -e .
 	@touch $@
 
-$(INSTALLED): pyproject.toml | $(PIP)
-	$(call install,'.[dev]')
-	@touch $(RUNNABLE) $@
+$(INSTALLED): $(RUNNABLE)
+	$(RUN) -m pip install --quiet --disable-pip-version-check -e '.[dev]'
+	@touch $@
 
 .PHONY: needs
 needs: ## install the system packages that test-all needs; root
@@ -147,10 +138,10 @@ test-all: needs ## run test, test-like-29, test-typical and test-rest, as CI doe
 	$(MAKE) $(STEP_FLAGS) --jobs 1 test test-like-29 test-typical test-rest FULL=1
 
 # Steps of `quick` and `test`. Each is one command, to which make passes on a SIGTERM.
-.PHONY: pip bytecode unprivileged smoke
-pip: $(PIP)
+.PHONY: runnable bytecode unprivileged smoke
+runnable: $(RUNNABLE)
 bytecode: venv
-	$(RUN) -m compileall -q -j 0 weave_cli
+	$(RUN) -m compileall -q weave_cli
 unprivileged:
 	$(PYTEST) -q -n auto --maxprocesses 8 --dist worksteal -m 'not night' $(SHORT) $(TIERS)
 smoke:

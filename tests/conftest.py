@@ -13,7 +13,7 @@ import os
 import resource
 import shutil
 import signal
-from collections.abc import Generator, Iterator
+from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
 from typing import Final
@@ -64,13 +64,6 @@ def pytest_configure(config: pytest.Config) -> None:
     # A login session allows 1,024 open files. The proxy raises that limit, so its tests need more.
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(hard, 16384)), hard))
-
-
-@pytest.hookimpl(wrapper=True, optionalhook=True)
-def pytest_xdist_auto_num_workers(config: pytest.Config) -> Generator[None, int, int]:
-    """Add a worker to a short run, since its tests often wait."""
-    cores = yield
-    return cores + 1 if config.getoption("--short") else cores
 
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
