@@ -23,9 +23,8 @@ from hypothesis import HealthCheck, settings
 
 from tests.isolation import isolate_run
 from tests.lab import needs
-from tests.lab.engines import DEFAULT, VERSIONS
+from tests.lab.engines import DEFAULT, INSTALLED, VERSIONS
 from tests.short_run import THINNING, shorten
-from tests.smoke import SMOKE_TESTS
 from tests.sweeper import sweeping
 
 _HERE: Final = Path(__file__).parent
@@ -39,16 +38,20 @@ settings.load_profile("weave")
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    """Add options for the lab's Docker engine, the simulation seeds and a short run."""
+    """Add the options that select an engine, seeds and the length of a run."""
     parser.addoption(
         "--short", action="store_true", help="fewer seeds, examples and scenarios, as in make test"
     )
     parser.addoption(
         "--engine",
-        default=DEFAULT,
         metavar="VERSION|DIRECTORY",
-        help=f"Docker on the lab's hosts: {', '.join(VERSIONS)}, or a directory (default: installed)",
+        help=f"Docker on the lab's hosts: {', '.join(VERSIONS)}, {INSTALLED}, or a directory"
+        f" (default: {DEFAULT}, or {INSTALLED} if no tests are selected)",
     )
+    parser.addoption("--no-fork", action="store_true", help="start each command and router as a new process")
+    parser.addoption("--seed", type=int, default=1, help="seed of the random steps on real hosts")
+    parser.addoption("--minutes", type=float, help="duration of the random steps (default: one short round)")
+    parser.addoption("--steps-file", type=Path, help="replay the steps in this file instead of random ones")
     parser.addoption(
         "--sim-seeds",
         default="10",
@@ -61,6 +64,7 @@ def pytest_configure(config: pytest.Config) -> None:
     """Isolate the run. Parallel workers inherit that."""
     if not hasattr(config, "workerinput"):
         isolate_run()
+    config.option.engine = config.option.engine or (INSTALLED if _is_default_run(config) else DEFAULT)
     # A login session allows 1,024 open files. The proxy raises that limit, so its tests need more.
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(hard, 16384)), hard))
@@ -91,8 +95,6 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         if tier == "lab" and not item.get_closest_marker("timeout"):
             # Each command has its own limit. A whole scenario takes minutes on a slow, busy machine.
             item.add_marker(pytest.mark.timeout(900))
-        if tier == "lab" and _is_smoke_test(item):
-            item.add_marker("smoke")
     if _is_default_run(config):
         config.hook.pytest_deselected(items=[item for item in items if not _runs_by_default(item)])
         items[:] = filter(_runs_by_default, items)
@@ -106,16 +108,6 @@ def pytest_collection_finish() -> None:
     """Exclude the thousands of collected tests, which live until exit, from garbage collection."""
     gc.freeze()
     gc.set_threshold(50_000)
-
-
-def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
-    """Show the first failure of each rerun test (`--reruns`, used in CI only): it indicates a race."""
-    for report in terminalreporter.getreports("rerun"):
-        terminalreporter.section(f"FAILED AT FIRST: {report.nodeid}")
-        terminalreporter.write_line(report.longreprtext)
-        for title, text in report.sections:
-            terminalreporter.section(title, "-")
-            terminalreporter.write_line(text)
 
 
 def pytest_unconfigure(config: pytest.Config) -> None:
@@ -175,12 +167,6 @@ def _explain_omission() -> str | None:
 def _runs_by_default(item: pytest.Item) -> bool:
     markers = {marker.name for marker in item.iter_markers()}
     return "night" not in markers and not markers.isdisjoint(("smoke", *_UNPRIVILEGED))
-
-
-def _is_smoke_test(item: pytest.Function) -> bool:
-    parameters = item.callspec.params if hasattr(item, "callspec") else {}
-    is_listed = item.originalname in SMOKE_TESTS.get(item.path.name, ())
-    return is_listed and parameters.get("engine", DEFAULT) == DEFAULT and not item.get_closest_marker("night")
 
 
 def _tier(item: pytest.Item) -> str | None:

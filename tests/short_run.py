@@ -11,8 +11,6 @@ from typing import Any, Final
 import pytest
 from hypothesis import settings
 
-from tests.smoke import SHORT_SMOKE_TESTS
-
 #: A short run interrupts a command at one in this many of the usual points.
 THINNING: Final = 8
 _MAX_EXAMPLES: Final = 15
@@ -33,8 +31,6 @@ def shorten(items: Sequence[pytest.Function]) -> list[pytest.Function]:
 
 
 def _is_left_out(item: pytest.Function) -> bool:
-    if item.get_closest_marker("smoke"):
-        return item.originalname not in SHORT_SMOKE_TESTS
     return any(map(item.get_closest_marker, ("full", "night")))
 
 

@@ -36,12 +36,15 @@ def launch(underlay: Underlay) -> Iterator[Callable[..., DataPathProcess]]:
 
 
 @pytest.fixture
-def router(underlay: Underlay, tmp_path: Path) -> Iterator[Callable[..., Router]]:
+def router(
+    pytestconfig: pytest.Config, underlay: Underlay, tmp_path: Path
+) -> Iterator[Callable[..., Router]]:
     """Create routers on hosts of the underlay, and kill them after the test."""
     created: list[Router] = []
 
     def make(state: Path | None = None, *, is_forked: bool = True) -> Router:
         host = underlay.host()
+        is_forked = is_forked and not pytestconfig.getoption("--no-fork")
         created.append(Router(host, state or tmp_path / f"host{host.number}", is_forked=is_forked))
         return created[-1]
 

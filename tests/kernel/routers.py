@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import sys
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -20,7 +19,7 @@ class Router(Program):
     def __init__(self, host: Host, state: Path, *, is_forked: bool = False) -> None:
         """A fork starts sooner, but /proc shows the command line and environment of another process."""
         super().__init__(host, state)
-        self._is_forked = is_forked and not os.environ.get("WEAVE_LAB_NO_FORK")
+        self._is_forked = is_forked
 
     def run(self, command: Sequence[str], environment: Mapping[str, str] | None = None) -> None:
         """Only the plain command is forked, since a fork would ignore a test's changes to it."""

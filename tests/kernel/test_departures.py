@@ -53,6 +53,7 @@ def test_members_drop_their_inviter_and_find_each_other(
     wait_until_healthy(*others)
 
 
+@pytest.mark.refrains("stop dialling an inviter")
 def test_a_named_peer_that_left_is_no_problem_and_may_return(router: Callable[..., Router]) -> None:
     first, one, two = router(), router(), router()
     first.start()

@@ -122,6 +122,7 @@ def test_another_program_at_the_address_learns_nothing(home: Router, router: Mak
     redeem(server, token)
 
 
+@pytest.mark.refrains("dial an invited host")
 def test_dialling_ends_with_the_invitation(home: Router, router: Make) -> None:
     server = router()
     dial = server.host.address

@@ -75,6 +75,7 @@ def test_devices_are_as_configured(host: Host) -> None:
     assert "UP" in bridge["flags"] and "UP" in vxlan["flags"]  # type: ignore[operator]
 
 
+@pytest.mark.refrains("restore rules and devices")
 def test_second_call_changes_nothing(host: Host) -> None:
     first = ensure(host)
     second = ensure(host)

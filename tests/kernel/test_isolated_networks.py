@@ -227,6 +227,7 @@ def test_host_without_the_isolated_network_relays_it(underlay: Underlay, tmp_pat
             one.kill()
 
 
+@pytest.mark.refrains("remove a network's devices")
 def test_isolated_networks_survive_a_router_restart_and_are_removable_when_unused(router: Routers) -> None:
     one, two = router(), router()
     one.start()

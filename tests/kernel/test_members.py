@@ -149,6 +149,7 @@ def test_each_bad_token_has_its_own_error(router: Make, monkeypatch: pytest.Monk
         assert token.secret.hex() not in text and PASSWORD not in text and "weave1_" not in text
 
 
+@pytest.mark.refrains("reclaim a revoked host's addresses")
 def test_a_revoked_host_stays_out_and_a_member_that_was_off_returns(router: Make) -> None:
     one, two, three, four = found(router()), router(), router(), router()
     join(two, one)

@@ -119,6 +119,7 @@ def test_another_mesh_at_the_private_address_is_left_alone(
     assert status(foreign) == "OK  this host is the only one"
 
 
+@pytest.mark.refrains("dial other hosts")
 def test_no_discovery_and_host_are_respected(underlay: Underlay, router: Callable[..., Router]) -> None:
     routers = server, one, bound, hidden = router(), router(), router(), router()
     home = Home(underlay)

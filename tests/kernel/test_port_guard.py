@@ -169,6 +169,7 @@ def test_containers_of_any_docker_network_do_not_reach_the_vxlan_port(router: Ca
 
 
 @pytest.mark.parametrize("br_netfilter", [0, 1])
+@pytest.mark.refrains("isolate a port of `docker_gwbridge`")
 def test_containers_are_isolated_on_the_gateway_bridge(
     router: Callable[[], Router], br_netfilter: int
 ) -> None:
@@ -218,6 +219,7 @@ def test_the_host_does_not_route_ipv6_between_containers_on_the_gateway_bridge(u
             receiver.recv(16)
 
 
+@pytest.mark.refrains("turn hairpin mode off")
 def test_hairpin_mode_on_ports_to_other_hosts_is_logged_and_turned_off(router: Callable[[], Router]) -> None:
     local = router()
     local.start()

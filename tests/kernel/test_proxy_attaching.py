@@ -277,6 +277,7 @@ def test_unattachable_container_is_killed_so_that_its_restart_policy_applies(
     _with_attacher(waiting, scenario)
 
 
+@pytest.mark.refrains("kill or stop a container")
 def test_container_found_by_a_scan_is_never_killed(waiting: WaitingContainer) -> None:
     waiting.details["Config"]["Env"] = ["WEAVE_CIDR=nonsense"]
     waiting.docker.responses["/containers/json"] = [

@@ -77,6 +77,7 @@ def test_broken_link_is_bypassed_but_an_outage_ends_no_connection(
 
 
 @pytest.mark.night
+@pytest.mark.refrains("treat a host as unreachable")
 def test_full_queue_does_not_make_a_host_unreachable(underlay: Underlay, tmp_path: Path) -> None:
     with full_mesh(underlay, tmp_path, is_encrypted=True) as routers:
         one, two, _ = routers

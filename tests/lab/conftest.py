@@ -1,7 +1,6 @@
 """Fixtures of the lab tier: hosts that are used again and again, and are clean at the start of each test.
 
-`--engine` selects the engine. A test that runs on several uses `@every_engine` (from tests.lab.matrix) or
-parametrises the `engine` fixture itself.
+`--engine` selects the engine. A test that depends on the version uses `@on_engines` from tests.lab.matrix.
 """
 
 from __future__ import annotations
@@ -17,12 +16,17 @@ import pytest
 
 from tests.lab import engines, fork_server
 from tests.lab.hosts import Lab, LabHost
-from tests.lab.mesh import Mesh
+from tests.lab.mesh import Mesh, MeshKind
 
-#: The fixtures on which weave keeps running, and their numbers of hosts.
-_MESH_SIZES: Final = {"launched_pair": 2, "launched_host": 1}
+#: The fixtures on which weave keeps running.
+_MESHES: Final = {
+    "joined_trio": MeshKind(3, is_encrypted=True),
+    "joined_pair": MeshKind(2, is_encrypted=True),
+    "launched_pair": MeshKind(2),
+    "launched_host": MeshKind(1),
+}
 #: Fixtures that take long to set up, and that consecutive tests share.
-_SHARED: Final = (*_MESH_SIZES, "cluster")
+_SHARED: Final = (*_MESHES, "cluster")
 _HAS_FAILED: Final = pytest.StashKey[bool]()
 
 
@@ -35,16 +39,16 @@ class Labs:
         self._lab: Lab | None = None
         self._mesh: Mesh | None = None
 
-    def prepare(self, version: str, mesh_size: int) -> Lab:
-        """Return a lab with this engine, in which weave runs on the first `mesh_size` hosts only."""
+    def prepare(self, version: str, kind: MeshKind | None) -> Lab:
+        """Return a lab with this engine, in which weave runs only on the hosts of that kind of mesh."""
         engine = engines.prepare(version)
         if self._lab is None or self._lab.engine != engine:
             self.close()
             self._lab = Lab(engine, image_cache=self._image_cache)
             self._lab.variables = self._variables
-        if self._mesh is None or len(self._mesh.hosts) != mesh_size:
+        if self._mesh is None or self._mesh.kind != kind:
             self.clean()
-            self._mesh = Mesh(self._lab, mesh_size) if mesh_size else None
+            self._mesh = Mesh(self._lab, kind) if kind else None
         return self._lab
 
     def clean(self, *, may_keep_mesh: bool = False) -> None:
@@ -82,7 +86,6 @@ def _find_group(item: pytest.Item) -> tuple[str, str]:
     if not isinstance(item, pytest.Function) or not item.path.is_relative_to(Path(__file__).parent):
         return "", ""
     engine = str(item.callspec.params.get("engine", "")) if hasattr(item, "callspec") else ""
-    engine = _choose_engine(item.config, engine)
     shared = next((name for name in _SHARED if name in item.fixturenames), "")
     return "" if engine == item.config.getoption("--engine") else engine, shared
 
@@ -111,29 +114,24 @@ def image_cache(tmp_path_factory: pytest.TempPathFactory, worker_id: str) -> Pat
 
 
 @pytest.fixture(scope="session")
-def labs(image_cache: Path, cleanup_on_sigterm: None) -> Iterator[Labs]:
+def labs(pytestconfig: pytest.Config, image_cache: Path, cleanup_on_sigterm: None) -> Iterator[Labs]:
     """The labs of this process. They are closed at exit, even on SIGTERM."""
     with fork_server.serving(image_cache / f"{os.getpid()}.sock") as variables:
-        with closing(Labs(image_cache, {} if os.environ.get("WEAVE_LAB_NO_FORK") else variables)) as opened:
+        with closing(Labs(image_cache, {} if pytestconfig.getoption("--no-fork") else variables)) as opened:
             yield opened
 
 
 @pytest.fixture
 def engine(request: pytest.FixtureRequest) -> str:
     """The version of Docker that this test runs on: its parameter, or that of `--engine`."""
-    return _choose_engine(request.config, getattr(request, "param", ""))
-
-
-def _choose_engine(config: pytest.Config, parameter: str) -> str:
-    """The run on `like-29` repeats tests that have passed on their own engines, so it overrides those."""
-    chosen = str(config.getoption("--engine"))
-    return chosen if chosen == engines.LIKE_29 else parameter or chosen
+    return getattr(request, "param", "") or request.config.getoption("--engine")
 
 
 @pytest.fixture
 def lab(request: pytest.FixtureRequest, engine: str, labs: Labs) -> Iterator[Lab]:
     """The switch and its hosts, which start on first use and are cleaned after the test."""
-    yield labs.prepare(engine, max(_MESH_SIZES.get(name, 0) for name in request.fixturenames))
+    kind = next((kind for name, kind in _MESHES.items() if name in request.fixturenames), None)
+    yield labs.prepare(engine, kind)
     labs.clean(may_keep_mesh=not request.node.stash.get(_HAS_FAILED, True))
 
 
@@ -165,3 +163,15 @@ def launched_host(host: LabHost) -> LabHost:
 def launched_pair(two_hosts: tuple[LabHost, LabHost]) -> tuple[LabHost, LabHost]:
     """Connected hosts after `weave launch` and `weave launch $HOST1`. Earlier tests may have used them."""
     return two_hosts
+
+
+@pytest.fixture
+def joined_pair(two_hosts: tuple[LabHost, LabHost]) -> tuple[LabHost, LabHost]:
+    """Hosts after `--encrypt`, `--join` and `weave network create shop`. Earlier tests may have used them."""
+    return two_hosts
+
+
+@pytest.fixture
+def joined_trio(three_hosts: tuple[LabHost, LabHost, LabHost]) -> tuple[LabHost, LabHost, LabHost]:
+    """Three hosts like those of `joined_pair`, all invited by the first."""
+    return three_hosts

@@ -24,7 +24,7 @@ _TOKEN: Final = "weave1_..."
 def main(arguments: list[str]) -> int:
     """Run the example. Returns 0 if the ping succeeded."""
     parser = argparse.ArgumentParser(prog="make demo", description=__doc__)
-    parser.add_argument("--engine", default=engines.DEFAULT)
+    parser.add_argument("--engine", default=engines.INSTALLED)
     chosen = parser.parse_args(arguments).engine
     signal.signal(signal.SIGTERM, _terminated)
     try:

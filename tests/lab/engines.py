@@ -12,9 +12,10 @@ import os
 import re
 import shutil
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
+from functools import cache
 from pathlib import Path
 from typing import Final
 
@@ -29,9 +30,14 @@ _RELEASES: Final[dict[str, tuple[str, ...]]] = {
     "28.5": ("forky", "sid"),
 }
 VERSIONS: Final = tuple(_RELEASES)
-#: Debian has no Docker 29. This is the newest version with the image store of 29, and with live-restore.
-LIKE_29: Final = "like-29"
-_OPTIONS_LIKE_29: Final = ("--feature=containerd-snapshotter=true", "--live-restore")
+#: The typical user's engine. Debian has no Docker 29, so its newest version gets the defaults of 29.
+DEFAULT: Final = VERSIONS[-1]
+#: Selects this machine's own engine, which needs no download.
+INSTALLED: Final = "installed"
+_OPTIONS_OF_29: Final = ("--feature=containerd-snapshotter=true",)
+_VARIABLES_OF_29: Final = {"DOCKER_MIN_API_VERSION": "1.44"}
+#: From this version on, Docker loads br_netfilter only when a network needs it.
+_FIRST_WITHOUT_FILTER: Final = (27, 3)
 #: An apt pattern, because Debian 12 has no separate docker-cli.
 _PACKAGES: Final = ("docker.io", "?exact-name(docker-cli)", "containerd")
 
@@ -48,6 +54,14 @@ class Engine:
     path: tuple[str, ...]
     options: tuple[str, ...] = ()
     """Further arguments of dockerd."""
+    variables: Mapping[str, str] = field(default_factory=dict)
+    """Further environment variables of dockerd."""
+
+    @property
+    def filters_bridges(self) -> bool:
+        """Whether this version loads br_netfilter whenever it starts."""
+        is_release = "." in self.version
+        return is_release and tuple(map(int, self.version.split("."))) < _FIRST_WITHOUT_FILTER
 
 
 def prepare(version: str) -> Engine:
@@ -55,16 +69,23 @@ def prepare(version: str) -> Engine:
 
     Raises EngineUnavailableError.
     """
-    if version == LIKE_29:
-        return replace(prepare(VERSIONS[-1]), options=_OPTIONS_LIKE_29)
     if os.sep in version:
         return _from_directory(Path(version).resolve())
-    if _INSTALLED is not None and version == _INSTALLED.version:
-        return _INSTALLED
+    if version == DEFAULT:
+        return replace(_find_or_fetch(version), options=_OPTIONS_OF_29, variables=_VARIABLES_OF_29)
+    return _find_or_fetch(version)
+
+
+def _find_or_fetch(version: str) -> Engine:
+    installed = _find_installed()
+    if installed is not None and version in (INSTALLED, installed.version):
+        return installed
+    if version == INSTALLED:
+        raise EngineUnavailableError("no dockerd is installed: run `make needs`")
     releases = _RELEASES.get(version)
     if releases is None:
         raise EngineUnavailableError(
-            f"unknown engine {version!r}: one of {', '.join(VERSIONS)}, {LIKE_29}, or a directory"
+            f"unknown engine {version!r}: one of {', '.join(VERSIONS)}, {INSTALLED}, or a directory"
         )
     root = CACHE / "engines" / version
     with _locked():
@@ -80,6 +101,7 @@ def _from_directory(root: Path) -> Engine:
     return Engine(version=_read_version(root / "usr/sbin/dockerd"), path=_path_in(root))
 
 
+@cache
 def _find_installed() -> Engine | None:
     if (program := find_program("dockerd")) is None:
         return None
@@ -135,8 +157,3 @@ def _read_version(dockerd: Path) -> str:
     if match is None:
         raise EngineUnavailableError(f"{dockerd} reports no version: {output.strip()}")
     return match[1]
-
-
-_INSTALLED: Final = _find_installed()
-#: The version of the installed engine.
-DEFAULT: Final = _INSTALLED.version if _INSTALLED else VERSIONS[0]

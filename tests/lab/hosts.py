@@ -150,6 +150,7 @@ class LabHost:
             time.sleep(0.02)
 
     def _start_child(self, options: Iterable[str], variables: Mapping[str, str]) -> None:
+        path = f"{_WRAPPERS}:{self._env['PATH']}"
         with open(self._box.disk / "dockerd.log", "ab") as log:
             self._daemon = subprocess.Popen(
                 [
@@ -164,7 +165,7 @@ class LabHost:
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
-                env={**self._env, "PATH": f"{_WRAPPERS}:{self._env['PATH']}", **variables},
+                env={**self._env, "PATH": path, **self.engine.variables, **variables},
                 cwd="/",
                 start_new_session=True,
             )
@@ -208,26 +209,36 @@ class LabHost:
     def boot(self) -> None:
         """Switch the host on and start its engine."""
         self._box.switch_on()
+        self.set_bridge_filter(self.engine.filters_bridges)
         if self.at_boot is not None:
             self.at_boot(self)
         self.start_engine()
 
+    def set_bridge_filter(self, is_on: bool) -> None:
+        """Act as if br_netfilter were loaded or not, until the next boot or the end of the test."""
+        settings = (f"net.bridge.bridge-nf-call-{kind}tables={is_on:d}" for kind in ("arp", "ip", "ip6"))
+        subprocess.run([*self.entry(), "sysctl", "-qew", *settings], check=True)
+
     def install(self) -> None:
         """Boot an empty disk for the first time and add the image `busybox:latest`."""
         disks.insert(self.disk)
-        if self.image_cache is None or self.engine.options:  # the cache is for the default image store
-            self._build_images()
-        elif image_cache.copy_or_build(
-            self.image_cache / self.engine.version, self.disk / "docker", self._build_images
-        ):
+        if self.image_cache is None:
+            self._boot_with_busybox()
+        else:
+            cache = self.image_cache / "".join((self.engine.version, *self.engine.options)).replace("=", "-")
+            image_cache.copy_or_build(cache, self.disk / "docker", self._build_images)
             self.boot()
         self._touched = False
 
-    def _build_images(self) -> None:
+    def _boot_with_busybox(self) -> None:
         self.boot()
         self.run(f"docker import --change 'CMD [\"sh\"]' {busybox.image_tar()} busybox:latest")
-        if self.image_cache is not None:
-            self.run("weave setup", timeout=300)
+
+    def _build_images(self) -> None:
+        self._boot_with_busybox()
+        self.run("weave setup", timeout=300)
+        self.stop_engine()
+        self.power_off()
 
     def neighbor(self, number: int) -> LabHost:
         """Return a new host on the same network, powered on but without an engine."""
@@ -282,7 +293,9 @@ class LabHost:
             self.boot()
         elif not self.engine_runs:
             self.start_engine()
-        return cleanup.remove_everything(self)
+        error = cleanup.remove_everything(self)
+        self.set_bridge_filter(self.engine.filters_bridges)
+        return error
 
     def _signal_engine(self, command: str) -> None:
         if self._daemon is None:

@@ -1,4 +1,4 @@
-"""Caches images per run and engine version, so that a new host need not build them."""
+"""Caches images per run and engine, so that a new host need not build them."""
 
 from __future__ import annotations
 
@@ -8,33 +8,33 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
-#: Relative to Docker's data directory. Everything else, especially the engine ID, must be unique per host.
-_IMAGE_STORE: Final = ("image", "overlay2")
+#: Docker's own image store and containerd's. All else, especially the engine ID, must be unique per host.
+_IMAGE_STORES: Final = ("image", "overlay2", "containerd")
+#: The unpacked layer of weave's image, in either store.
+_LAYERS: Final = ("overlay2/*/diff/weave", "containerd/daemon/*.overlayfs/snapshots/*/fs/weave")
 
 
-def copy_or_build(cache: Path, data_directory: Path, build: Callable[[], None]) -> bool:
-    """Populate the image store of an engine that has never run. Returns whether the cache was used.
+def copy_or_build(cache: Path, data_directory: Path, build: Callable[[], None]) -> None:
+    """Populate the image store of an engine that has never run.
 
     cache: must be visible on the hosts.
-    build: starts the engine and builds them. Other processes wait for it.
+    build: starts the engine, builds the images and stops it. Other processes wait for it.
     """
     with open(f"{cache}.lock", "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not cache.exists():
             build()
-            if (data_directory / "overlay2").exists():  # not with containerd's image store
-                unfinished = Path(f"{cache}.new")
-                _copy(data_directory, unfinished)
-                _link_weaves_files(unfinished, cache)
-                unfinished.rename(cache)
-            return False
+            unfinished = Path(f"{cache}.new")
+            _copy(data_directory, unfinished)
+            _link_weaves_files(unfinished, cache)
+            unfinished.rename(cache)
+            return
     _copy(cache, data_directory)
-    return True
 
 
 def _link_weaves_files(store: Path, final_path: Path) -> None:
     """Replace the thousands of files of weave's image by a link, so that all hosts share one copy."""
-    for marker in list(store.glob("overlay2/*/diff/weave")):
+    for marker in [marker for pattern in _LAYERS for marker in store.glob(pattern)]:
         files = marker.parent
         files.rename(store / files.parent.name)
         files.symlink_to(final_path / files.parent.name)
@@ -42,4 +42,5 @@ def _link_weaves_files(store: Path, final_path: Path) -> None:
 
 def _copy(source: Path, target: Path) -> None:
     target.mkdir(exist_ok=True)
-    subprocess.run(["cp", "-a", *(source / name for name in _IMAGE_STORE), target], check=True)
+    stores = [source / name for name in _IMAGE_STORES if (source / name).exists()]
+    subprocess.run(["cp", "-a", *stores, target], check=True)

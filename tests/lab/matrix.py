@@ -1,18 +1,14 @@
-"""Runs a lab test on more than one Docker engine."""
+"""Runs a lab test on other engines than the typical one."""
 
 from __future__ import annotations
 
-from typing import Final
-
 import pytest
-
-from tests.lab.engines import VERSIONS
 
 
 def on_engines(*versions: str, night: tuple[str, ...] = ()) -> pytest.MarkDecorator:
-    """Run the test on `versions` in `make test-all`, and on those in `night` in `make night`."""
-    extra = [pytest.param(version, marks=pytest.mark.night) for version in night if version not in versions]
-    return pytest.mark.parametrize("engine", [*dict.fromkeys(versions), *extra], indirect=True)
+    """Run the test on `versions` in CI, and on those in `night` in `make night`.
 
-
-every_engine: Final = on_engines(VERSIONS[-1], night=VERSIONS[:-1])
+    This is for behavior that depends on the version. Other tests run on the engine of `--engine`.
+    """
+    extra = [pytest.param(version, marks=pytest.mark.night) for version in night]
+    return pytest.mark.parametrize("engine", [*versions, *extra], indirect=True)

@@ -7,14 +7,14 @@ devices, rules, addresses and names are then as they were after the launch.
 from __future__ import annotations
 
 from contextlib import closing, suppress
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from docker.errors import DockerException
 
 from tests.lab import cleanup
 from tests.lab.checks import until
 from tests.lab.hosts import Lab, LabHost
-from tests.lab.operations import launch_joined
+from tests.lab.operations import launch_invited, launch_joined
 from tests.lab.queries import ask_router
 from tests.lab.shell import CommandError
 
@@ -23,18 +23,30 @@ _API: Final = "curl -sf -m 10 --unix-socket /run/weave/router.sock localhost"
 _IN_KERNEL: Final = """
 ls /sys/class/net | grep -E '^(weave|vethw)' | grep -vE '^weave(br|vx|tp)-'
 cat /sys/class/net/weave/mtu; ip -br address show weave; ls /run/weave /run/docker/plugins
-iptables-save | grep -i weave | grep -v '^:' | sort
+iptables-save | grep -i weave | grep -v '^:' | sort; sysctl -e net.bridge.bridge-nf-call-iptables
 """
 #: For a restarted router to connect again.
 _SETTLE_S: Final = 10
 
 
-class Mesh:
-    """The first `size` hosts of a lab, launched with the default options and connected."""
+class MeshKind(NamedTuple):
+    size: int
+    is_encrypted: bool = False
+    """The hosts join with invitations, and have the created network `shop`."""
 
-    def __init__(self, lab: Lab, size: int) -> None:
-        self.hosts = lab.hosts(size)
-        launch_joined(self.hosts)
+
+class Mesh:
+    """The first hosts of a lab, launched and connected."""
+
+    def __init__(self, lab: Lab, kind: MeshKind) -> None:
+        self.kind = kind
+        self.hosts = lab.hosts(kind.size)
+        self._networks = ("shop",) if kind.is_encrypted else ()
+        if kind.is_encrypted:
+            launch_invited(self.hosts)
+            self.hosts[0].run("weave network create shop")
+        else:
+            launch_joined(self.hosts)
         self._launched = until(self._read_state, _SETTLE_S, "the daemons have registered with the router")
 
     def restore(self) -> bool:
@@ -48,7 +60,7 @@ class Mesh:
     def _is_restored(self) -> bool:
         first = self.hosts[0]
         for network in ask_router(first, "/network"):
-            if not network["removed"]:
+            if not network["removed"] and network["name"] not in self._networks:
                 first.run(f"{_API}/network/{network['name']} -X DELETE")
         return self._read_state() == self._launched
 

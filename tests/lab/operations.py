@@ -64,6 +64,16 @@ def launch_joined(hosts: Iterable[LabHost], options: str = "") -> None:
         wait_for_connections(host, len(others))
 
 
+def launch_invited(hosts: Iterable[LabHost], options: str = "") -> None:
+    """Launch the first host with `--encrypt` and the others with `--join`, and wait for a full mesh."""
+    first, *others = hosts
+    first.run(f"weave launch --encrypt {options}", timeout=120)
+    for host in others:
+        host.run(f"weave launch --join {first.run('weave invite -q')} {options}", timeout=120)
+    for host in (first, *others):
+        wait_for_connections(host, len(others))
+
+
 def write_password(host: LabHost, password: str) -> str:
     """Write a password file on the host and return the option that uses it."""
     # A file that an earlier test left would keep its mode.

@@ -1,11 +1,12 @@
-# Makes a real systemd the first process of a lab host: systemd_boot.sh NAME
+# Makes a real systemd the first process of a lab host: systemd_boot.sh NAME VARIABLES OPTIONS
 #
 # In process, mount and control group namespaces of its own inside those of the host; the groups are called NAME.
+# VARIABLES and OPTIONS are those of dockerd, separated by spaces.
 # Prints "ready PID", as the host sees it, and executes systemd with only Debian's Docker and journal units.
 # The machine's other units would mount, clean and configure what all lab hosts share, such as /tmp, /dev and
 # sysctls. For the same reason /dev is private and sysctls are read-only.
 set -euo pipefail
-name=$1
+name=$1 variables=$2 options=$3
 vendor=/usr/lib/systemd/system
 disk=/var/lib/lab-systemd
 generic=(
@@ -32,13 +33,18 @@ if [ ! -e "$disk/units" ]; then
     done
     # The limits of containers from Docker 29 on, as far as this machine allows them.
     hard=$(($(ulimit -Hn) < 524288 ? $(ulimit -Hn) : 524288))
-    sed -i -E "s#^ExecStart=[^ ]+#& --default-ulimit=nofile=1024:$hard#" "$disk/units.new/docker.service"
+    sed -i -E "s#^ExecStart=[^ ]+#Environment=$variables\n& --default-ulimit=nofile=1024:$hard $options#" \
+        "$disk/units.new/docker.service"
     rm -rf /etc/systemd/system
     mkdir -p /etc/systemd/system
     printf '[Journal]\nStorage=volatile\n' >/etc/systemd/journald.conf
     printf '[Manager]\nDefaultEnvironment="PATH=%s"\n' "$PATH" >/etc/systemd/system.conf
     mv "$disk/units.new" "$disk/units"
 fi
+
+# The service containerd keeps the images of the one that dockerd started before.
+mkdir -p /var/lib/containerd
+mount --bind /var/lib/docker/containerd/daemon /var/lib/containerd
 
 export cgroups=$(stat -f -c %T /sys/fs/cgroup)
 if [ "$cgroups" = cgroup2fs ]; then trees=(/sys/fs/cgroup/); else trees=(/sys/fs/cgroup/*/); fi

@@ -11,7 +11,6 @@ import pytest
 from tests.lab import engines
 from tests.lab.checks import until
 from tests.lab.hosts import Lab, LabHost
-from tests.lab.matrix import every_engine
 from tests.lab.shell import CommandError
 
 TwoHosts = tuple[LabHost, LabHost]
@@ -21,7 +20,6 @@ def reaches(source: LabHost, target: LabHost) -> bool:
     return source.sh(f"busybox ping -c1 -W1 -q {target.ip}").status == 0
 
 
-@every_engine
 def test_a_container_runs_on_every_engine(host: LabHost, engine: str) -> None:
     assert host.run("docker version --format '{{.Server.Version}}'").startswith(engine + ".")
     assert host.run("docker version --format '{{.Client.Version}}'").startswith(engine + ".")

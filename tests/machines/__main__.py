@@ -26,7 +26,7 @@ def main(arguments: list[str]) -> int:
     parser.add_argument("--peer", action="store_true", help="also start a lab host, $HOST2")
     options = parser.parse_args(arguments)
     signal.signal(signal.SIGTERM, _terminated)
-    with Lab(engines.prepare(engines.DEFAULT)) as lab:
+    with Lab(engines.prepare(engines.INSTALLED)) as lab:
         if options.peer:
             peer = lab.host(2)
             sys.stderr.write(f"to enter {peer.name}, run: {shlex.join(peer.entry())}\n")

@@ -42,7 +42,7 @@ def main() -> int:
     row = Row(userland=DEBIAN_12, kernel=options.kernel, firewall="none")
     prepare_process()
     with (
-        Lab(engines.prepare(engines.DEFAULT)) as lab,
+        Lab(engines.prepare(engines.INSTALLED)) as lab,
         Machine(
             row, lab, is_isolated=True, boot_options=WITHOUT_DOCKER, cpu=options.cpu, instruction_ns=1
         ) as machine,

@@ -30,14 +30,14 @@ def pytest_runtest_makereport(
 @pytest.fixture
 def lab(cleanup_on_sigterm: None) -> Iterator[Lab]:
     """The lab whose switch connects the machine and the peer."""
-    with Lab(engines.prepare(engines.DEFAULT)) as instance:
+    with Lab(engines.prepare(engines.INSTALLED)) as instance:
         yield instance
 
 
 @pytest.fixture(scope="module")
 def module_lab(cleanup_on_sigterm: None) -> Iterator[Lab]:
     """The lab for machines that the tests of a module share."""
-    with Lab(engines.prepare(engines.DEFAULT)) as instance:
+    with Lab(engines.prepare(engines.INSTALLED)) as instance:
         yield instance
 
 

@@ -29,7 +29,7 @@ def main() -> int:
     archive = base64.b64encode(read_git("archive", "--format=tgz", _RELEASE, "weave_cli")).decode()
     prepare_process()
     with (
-        Lab(engines.prepare(engines.DEFAULT)) as lab,
+        Lab(engines.prepare(engines.INSTALLED)) as lab,
         Machine(
             row, lab, is_isolated=True, boot_options=WITHOUT_DOCKER, cpu="Haswell-v4", instruction_ns=1
         ) as machine,

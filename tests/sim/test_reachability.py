@@ -103,6 +103,7 @@ def test_dead_host_stays_unreachable_while_other_peers_still_list_it():
     assert not mesh.run(10)
 
 
+@pytest.mark.refrains("close a broken connection")
 def test_end_of_an_outage_closes_no_connection_whose_tcp_has_backed_off():
     mesh = Mesh()
     mesh.broken |= {LINK, frozenset({2, 3})}

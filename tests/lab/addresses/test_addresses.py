@@ -118,6 +118,8 @@ def test_range_is_shared_and_stopped_containers_keep_their_addresses(two_hosts: 
     until(lambda: _shares(host1) == {"host1": "100.0%"}, 30, "the share is handed over")
 
 
+@pytest.mark.smoke
+@pytest.mark.full
 def test_custom_network_allocates_from_its_subnet_on_every_host(launched_pair: TwoHosts) -> None:
     host1, host2 = launched_pair
     create = "docker network create -d weavemesh --ipam-driver weavemesh --subnet 10.40.0.0/16 mine"
@@ -132,6 +134,8 @@ def test_custom_network_allocates_from_its_subnet_on_every_host(launched_pair: T
     assert other.startswith("10.32.")
 
 
+@pytest.mark.smoke
+@pytest.mark.full
 def test_a_network_outside_of_the_range_has_fixed_addresses_only(launched_pair: TwoHosts) -> None:
     host1, host2 = launched_pair
     create = "docker network create -d weavemesh --ipam-driver weavemesh --subnet 10.99.0.0/16 fixed"

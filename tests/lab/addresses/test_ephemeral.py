@@ -63,6 +63,7 @@ def assert_clean(host: LabHost, count: int) -> None:
 
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("family", [4, pytest.param(6, marks=pytest.mark.night)])
+@pytest.mark.refrains("take an address from a container")
 def test_an_ephemeral_host_is_removed_by_the_majority_and_rejoins(
     lab: Lab, three_hosts: ThreeHosts, family: int
 ) -> None:

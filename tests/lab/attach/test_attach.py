@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.lab.checks import assert_refused, resolves, until, wait_for_ping
 from tests.lab.hosts import LabHost
 from tests.lab.operations import at_once, launch_joined, names, ps_addresses, report, start
@@ -16,6 +18,7 @@ def run_unattached(host: LabHost, name: str, options: str = "") -> None:
     host.run(f"docker run -tdi --name {name} {options} busybox")
 
 
+@pytest.mark.smoke
 def test_containers_on_two_hosts_connect_with_every_address_form(two_hosts: TwoHosts) -> None:
     host1, host2 = two_hosts
     launch_joined(two_hosts, RANGE)
@@ -92,6 +95,8 @@ def test_fixed_addresses_work_before_launch_and_are_claimed_by_it(host: LabHost)
     wait_for_ping(host, "cc", "10.32.0.1")
 
 
+@pytest.mark.smoke
+@pytest.mark.full
 def test_failed_attach_is_reported_and_rolled_back(launched_host: LabHost) -> None:
     host = launched_host
     run_unattached(host, "aa")

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.lab.checks import assert_refused, resolves, until, wait_for_ping
 from tests.lab.hosts import LabHost
 from tests.lab.operations import names, ps_addresses, report
@@ -18,6 +20,8 @@ def wait_for_name(host: LabHost, name: str, addresses: list[str]) -> None:
     until(lambda: lookup(host, name) == addresses, 30, f"{name} is {addresses} on {host.name}")
 
 
+@pytest.mark.smoke
+@pytest.mark.full
 def test_containers_are_run_started_and_restarted_with_addresses_and_names(launched_pair: TwoHosts) -> None:
     host1, host2 = launched_pair
     container_id = host1.run(
@@ -81,6 +85,8 @@ def test_failed_run_is_reported_and_the_container_killed(launched_host: LabHost)
     assert report(host)["IPAM"]["ActiveIPs"] == 0
 
 
+@pytest.mark.smoke
+@pytest.mark.full
 def test_names_are_added_and_removed_by_hand(launched_pair: TwoHosts) -> None:
     host1, host2 = launched_pair
     assert host2.sh("weave prime").stdout == ""

@@ -39,7 +39,7 @@ def start_pair(host, weave="weave"):
 
 
 @covers("gateway.isolation")
-@on_engines("28.5")
+@pytest.mark.refrains("add rules for `docker_gwbridge`")
 def test_isolation_needs_no_router_and_returns_after_a_flush(home):
     home.run("weave launch", timeout=300)
     start_pair(home)
@@ -71,7 +71,6 @@ def test_isolation_needs_no_router_and_returns_after_a_flush(home):
 
 
 @covers("gateway.guests")
-@on_engines("28.5")
 def test_an_upgrade_opens_nothing_and_names_the_bridge(home):
     install_release(home, _OLD_RELEASE)
     home.run(f"{OTHER} launch", timeout=400)
@@ -92,7 +91,6 @@ def test_an_upgrade_opens_nothing_and_names_the_bridge(home):
     assert list_open_paths(home, "web", "other") == []
 
 
-@on_engines("28.5")
 def test_a_later_swarm_gets_dockers_isolation(home):
     home.run("weave launch", timeout=300)
     start(home, "web")
@@ -107,6 +105,7 @@ def test_a_later_swarm_gets_dockers_isolation(home):
 
 
 @on_engines("20.10", "28.5")
+@pytest.mark.refrains("move `docker_gwbridge`")
 def test_the_bridge_avoids_the_subnets_of_the_mesh(home):
     def read_subnet():
         return home.run("docker network inspect -f '{{(index .IPAM.Config 0).Subnet}}' docker_gwbridge")

@@ -50,7 +50,6 @@ def read_fix(output):
     return output.partition("To change it: ")[2].splitlines()[0]
 
 
-@on_engines("28.5")
 def test_ports_stay_on_loopback_also_after_a_prune(own_host):
     host = own_host
     configure(host, _ON_LOOPBACK)
@@ -72,7 +71,6 @@ def test_ports_stay_on_loopback_also_after_a_prune(own_host):
 
 @pytest.mark.night
 @covers("gateway.settings")
-@on_engines("28.5")
 def test_a_bridge_in_use_is_reported_with_a_fix(own_host):
     host = own_host
     host.run("weave launch", timeout=200)
@@ -100,7 +98,6 @@ def test_a_bridge_in_use_is_reported_with_a_fix(own_host):
 
 @pytest.mark.night
 @pytest.mark.parametrize("supervisor", ["containers", "services"])
-@on_engines("28.5")
 def test_a_boot_without_the_bridge(own_host, supervisor):
     """Docker starts containers before it serves the API through which the plugin creates the bridge."""
     host = own_host
@@ -118,7 +115,6 @@ def test_a_boot_without_the_bridge(own_host, supervisor):
 
 @pytest.mark.night
 @pytest.mark.parametrize("remedy", ["fix", "reboot"])
-@on_engines("28.5")
 def test_upgrade_with_a_bridge_that_docker_created(own_host, remedy):
     host = own_host
     configure(host, _ON_LOOPBACK)
@@ -143,7 +139,7 @@ def test_upgrade_with_a_bridge_that_docker_created(own_host, remedy):
 
 
 @pytest.mark.night
-@on_engines("28.5")
+@pytest.mark.refrains("create or replace `docker_gwbridge`")
 def test_the_bridge_of_a_swarm_is_left_alone(own_host):
     host = own_host
     host.run("cat >/etc/docker/daemon.json", stdin=json.dumps(_ON_LOOPBACK))

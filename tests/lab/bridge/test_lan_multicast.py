@@ -74,7 +74,6 @@ def test_lan_keeps_its_multicast_when_docker_restarts(host):
 
 
 @pytest.mark.night
-@on_engines("28.5")
 def test_lan_keeps_its_multicast_after_a_reboot(host):
     host.run(f"weave launch && weave network create shop && {_CREATE_LAN}", timeout=300)
     host.run("docker run -d --init --restart=always --name assistant --net=lan --net=shop busybox sleep 1d")

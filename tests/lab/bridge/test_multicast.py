@@ -101,7 +101,6 @@ def count_members(host):
 
 
 @pytest.mark.night
-@on_engines("28.5")
 def test_jgroups_forms_a_cluster(launched_pair, image_cache, tmp_path):
     one, two = launched_pair
     root = image_cache / "jgroups"  # hosts can see that directory

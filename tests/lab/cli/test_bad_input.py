@@ -138,6 +138,8 @@ def test_unsupported_engine_is_reported(host: LabHost, engine_script: str, messa
     _assert_no_leftovers(host)
 
 
+@pytest.mark.smoke
+@pytest.mark.full
 def test_non_root_user_is_refused(host: LabHost) -> None:
     nobody = "setpriv --reuid=65534 --regid=65534 --clear-groups"
     for command in ("launch", "launch-router", "launch-plugin", "setup", "stop", "reset --force"):
@@ -169,6 +171,8 @@ def test_port_conflict_names_the_process(
     _assert_no_leftovers(host)
 
 
+@pytest.mark.smoke
+@pytest.mark.full
 def test_default_range_that_overlaps_a_route_is_refused(host: LabHost) -> None:
     with _route(host, "10.33.0.0/16"):
         refused = host.sh("weave launch")

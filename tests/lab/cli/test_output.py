@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 from typing import Any, Final
 
+import pytest
+
 from tests.documents import read_document
 from tests.lab.hosts import LabHost
 
@@ -51,6 +53,8 @@ _REFUSED: Final = {
 }
 
 
+@pytest.mark.smoke
+@pytest.mark.full
 def test_output_while_weave_is_running(two_hosts: tuple[LabHost, LabHost]) -> None:
     host1, host2 = two_hosts
     host2.run("weave launch", timeout=120)

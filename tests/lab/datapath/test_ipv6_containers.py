@@ -10,7 +10,6 @@ import pytest
 from tests.lab.checks import assert_refused, ping, until, wait_for_ping
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.ipv6 import address6, start6, wait_for_download
-from tests.lab.matrix import every_engine
 from tests.lab.operations import at_once, launch_joined, networks, start, wait_for_connections, write_password
 
 TwoHosts = tuple[LabHost, LabHost]
@@ -115,7 +114,6 @@ def test_attach_proxy_and_expose_give_and_take_ipv6_with_ipv4(two_hosts: TwoHost
 
 
 @pytest.mark.night
-@every_engine
 def test_networks_with_ipv6_are_isolated(launched_pair: TwoHosts) -> None:
     host1, host2 = launched_pair
     subnet6 = host1.run("weave network create --ipv6 shop").split()[1]
@@ -149,7 +147,6 @@ def test_networks_with_ipv6_are_isolated(launched_pair: TwoHosts) -> None:
         wait_for_aaaa(host2, f"{network}-a")
 
 
-@every_engine
 def test_a_fixed_address_goes_to_one_container(two_hosts: TwoHosts) -> None:
     host1, host2 = two_hosts
     launch_joined(two_hosts, "--ipv6-subnet fd00:1::/64")
@@ -170,7 +167,6 @@ def test_a_fixed_address_goes_to_one_container(two_hosts: TwoHosts) -> None:
 
 
 @pytest.mark.night
-@every_engine
 def test_existing_network_gets_ipv6_once_its_containers_stop(host: LabHost) -> None:
     host.run("weave launch", timeout=120)
     start(host, "db", "--net=weave --ip 10.32.0.9")

@@ -101,6 +101,7 @@ def test_two_hosts_exchange_datagrams_of_every_size(
 @pytest.mark.night
 @pytest.mark.timeout(900)
 @covers("connections.kept-mtu", "connections.held-mtu")
+@pytest.mark.refrains("change a container's MTU")
 def test_jumbo_hosts_keep_their_traffic_during_a_visit_and_get_their_mtu_back(lab, three_hosts):
     with_proxy, without, visitor = three_hosts
     for host, mtu in zip(three_hosts, (9001, 9001, 1450), strict=True):

@@ -8,6 +8,8 @@ from __future__ import annotations
 import shlex
 from typing import Final
 
+import pytest
+
 from tests.lab.checks import until
 from tests.lab.datapath.traffic import check_traffic, find_endpoint
 from tests.lab.hosts import LabHost
@@ -85,6 +87,8 @@ def test_multicast_reaches_a_member_on_the_other_host(launched_pair: TwoHosts) -
     until(is_received, 20, "the member receives the multicast")
 
 
+@pytest.mark.smoke
+@pytest.mark.full
 def test_the_largest_datagram_and_100_megabytes_arrive_as_sent(launched_pair: TwoHosts) -> None:
     receiving, sending = launched_pair
     target = _listen(receiving, _LISTEN_FOR_DATAGRAM)

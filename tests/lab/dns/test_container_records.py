@@ -8,7 +8,6 @@ from typing import Final
 from tests.lab.checks import until
 from tests.lab.hosts import LabHost
 from tests.lab.lookups import look_up, wait_for_answer
-from tests.lab.matrix import every_engine
 from tests.lab.operations import address, launch_joined, networks, start
 
 #: The container is starting until /tmp/ok exists, and unhealthy once that is removed.
@@ -38,7 +37,6 @@ def _wait_for_health(host: LabHost, **expected: str | None) -> None:
     until(is_known, 20, f"{host.name} knows {expected}")
 
 
-@every_engine
 def test_names_and_health_follow_containers(two_hosts: tuple[LabHost, LabHost], engine: str) -> None:
     near, far = two_hosts
     launch_joined(two_hosts)

@@ -13,7 +13,6 @@ from tests.lab.checks import resolves, until
 from tests.lab.dns_client import OUTSIDE, a, ask
 from tests.lab.hosts import LabHost
 from tests.lab.lookups import look_up, wait_for_answer
-from tests.lab.matrix import every_engine
 from tests.lab.operations import networks, start
 
 _NAS: Final = OUTSIDE["A", "nas."]
@@ -40,7 +39,6 @@ def _diagnose(host: LabHost) -> list[str]:
 
 
 @pytest.mark.night
-@every_engine
 def test_names_of_the_lan_and_of_replicas(lan_hosts: tuple[LabHost, LabHost]) -> None:
     one, two = lan_hosts
     one.run("weave dns-default enable")
@@ -83,7 +81,6 @@ def test_names_of_the_lan_and_of_replicas(lan_hosts: tuple[LabHost, LabHost]) ->
     assert _diagnose(one) == ["dns.default ok", "dns.ndots note", "dns.reload failure"]
 
 
-@every_engine
 def test_container_that_publishes_port_53(host: LabHost) -> None:
     start(host, "pihole", "-p 53:53/udp -p 53:53/tcp")
     assert "-p ADDRESS:53:53" in host.sh("weave launch", timeout=300).stderr

@@ -9,7 +9,6 @@ from tests.lab.checks import until
 from tests.lab.daemons import install_daemons
 from tests.lab.dns.probes import list_findings
 from tests.lab.lookups import look_up, wait_for_answer
-from tests.lab.matrix import on_engines
 from tests.lab.needs import CACHE
 from tests.lab.operations import report
 from tests.lab.systemd import boot_with_systemd
@@ -42,7 +41,6 @@ def start_filter(host, options):
 
 
 @covers("dns.upstream: but does not forward there")
-@on_engines("28.5")
 def test_containers_keep_their_resolver(home):
     host = home
     install_daemons(host)

@@ -7,7 +7,6 @@ import pytest
 from tests.advice import covers
 from tests.lab.checks import resolves, until
 from tests.lab.doctor.test_fixes import diagnose, find_fix
-from tests.lab.matrix import on_engines
 
 _PHRASE = "asks weaveDNS from the host's address"
 #: Lab hosts have no systemd, so the test restarts Docker itself.
@@ -23,7 +22,6 @@ def hosts(two_hosts):
 
 @pytest.mark.night
 @covers("dns.inherited")
-@on_engines("28.5")
 def test_doctor_reports_the_containers_and_its_fix_makes_their_names_resolve(hosts) -> None:
     one, two = hosts
     one.run("weave launch")

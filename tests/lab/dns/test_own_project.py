@@ -6,7 +6,6 @@ from tests.lab.checks import until
 from tests.lab.compose import compose_plugin
 from tests.lab.dns.probes import list_findings
 from tests.lab.lookups import look_up, wait_for_answer
-from tests.lab.matrix import on_engines
 from tests.lab.operations import networks
 from tests.lab.other_builds import OTHER, install_release
 
@@ -46,7 +45,6 @@ def deploy(one, two):
     return own, foreign
 
 
-@on_engines("28.5")
 def test_client_gets_its_own_service_or_nothing(launched_pair):
     one, two = launched_pair
     own, foreign = deploy(one, two)
@@ -73,7 +71,6 @@ def test_client_gets_its_own_service_or_nothing(launched_pair):
     until(is_shared_after_restart, 60, "a project without a redis gets the one on proxy")
 
 
-@on_engines("28.5")
 def test_mixed_mesh(two_hosts):
     new, old = two_hosts
     install_release(old, _OLD_RELEASE)

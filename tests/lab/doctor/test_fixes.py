@@ -14,7 +14,6 @@ import pytest
 from tests.lab.checks import until
 from tests.lab.copies import copy_host
 from tests.lab.hosts import Lab, LabHost
-from tests.lab.matrix import on_engines
 from tests.lab.operations import report, start, wait_for_connections, write_password
 from tests.lab.systemd import boot_with_systemd
 from weave_cli.base.names import CONTENT_LABEL, image_name
@@ -293,7 +292,6 @@ def test_images(spare_host: LabHost) -> None:
 
 
 @pytest.mark.night
-@on_engines("28.5")
 def test_docker_settings(spare_host: LabHost) -> None:
     host = spare_host
     boot_with_systemd(host)
@@ -318,7 +316,6 @@ def test_docker_settings(spare_host: LabHost) -> None:
 
 
 @pytest.mark.night
-@on_engines("28.5")
 def test_services(spare_host: LabHost) -> None:
     host = spare_host
     boot_with_systemd(host)
@@ -337,7 +334,6 @@ def test_services(spare_host: LabHost) -> None:
 
 
 @pytest.mark.night
-@on_engines("28.5")
 def test_bridges(lab: Lab, spare_host: LabHost) -> None:
     host = spare_host
     lab.set_families(host, 4, 6)

@@ -14,7 +14,6 @@ from tests.lab.daemons import add_resolvectl, install_daemons, start_resolved
 from tests.lab.doctor.test_fixes import diagnose, spare_host  # noqa: F401  (a fixture)
 from tests.lab.firewalls import firewalls_on, start_firewalld
 from tests.lab.hosts import LabHost
-from tests.lab.matrix import on_engines
 from tests.lab.operations import start
 from tests.lab.systemd import boot_with_systemd
 from weave_cli.base.names import TEST_LABEL
@@ -177,7 +176,6 @@ def test_swarm_plugin(spare_host: LabHost) -> None:  # noqa: F811
 
 
 @pytest.mark.night
-@on_engines("28.5")
 def test_docker_service(spare_host: LabHost) -> None:  # noqa: F811
     host = spare_host
     boot_with_systemd(host)

@@ -2,19 +2,18 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.lab.checks import until
-from tests.lab.engines import DEFAULT, VERSIONS
 from tests.lab.hosts import LabHost
-from tests.lab.matrix import on_engines
 from tests.lab.operations import report, start
 from tests.lab.shell import CommandError
 
 TwoHosts = tuple[LabHost, LabHost]
 
-oldest_and_newest = on_engines(DEFAULT, VERSIONS[-1], night=(VERSIONS[0],))
 
-
-@oldest_and_newest
+@pytest.mark.smoke
+@pytest.mark.full
 def test_containers_on_two_hosts_connect_by_name_and_status_agrees(two_hosts: TwoHosts) -> None:
     host1, host2 = two_hosts
     host1.run("weave launch", timeout=120)

@@ -7,13 +7,11 @@ from functools import partial
 import pytest
 
 from tests.lab import demo
-from tests.lab.engines import DEFAULT
 from tests.lab.hosts import LabHost
-from tests.lab.matrix import on_engines
 from tests.lab.operations import at_once, wait_for_connections
 
 
-@on_engines(DEFAULT, night=("26.1",))
+@pytest.mark.smoke
 def test_the_example_of_the_readme(two_hosts: tuple[LabHost, LabHost]) -> None:
     two_hosts[0].run("docker images -aq --filter label=works.weave.content | xargs -r docker rmi -f")
     shown = demo.show(*two_hosts)

@@ -60,6 +60,8 @@ def test_resume_keeps_everything_and_a_plain_launch_names_what_it_drops(host):
         assert dropped in launched.stderr
 
 
+@pytest.mark.smoke
+@pytest.mark.full
 def test_relaunch_changes_only_what_is_named_and_rolls_back(host):
     host.run(f"weave launch --encrypt {_OPTIONS}", timeout=120)
     assert list_restarted(host, "weave relaunch") == set()

@@ -52,6 +52,7 @@ def test_a_job_does_not_run_again_after_a_prune(host):
 
 
 @on_engines("20.10", "28.5")
+@pytest.mark.refrains("start a container")
 def test_containers_that_were_changed_after_the_failure_stay_down(host, engine):
     run(host, "weave launch --proxy=false && docker network create other")
     names = ("renamed", "connected", "disconnected", "unchanged")
@@ -93,6 +94,7 @@ def test_a_backup_on_a_busy_host_gets_its_containers_back(host):
 
 @covers("plugin.failed-starts: one that they need was down")
 @on_engines("20.10", "26.1", "28.5")
+@pytest.mark.refrains("start a dependent container")
 def test_containers_follow_those_that_they_need_after_docker_restarts(host):
     run(host, "weave launch --proxy=false")
     always = f"{_RUN} --restart always"

@@ -15,7 +15,6 @@ from tests.lab.dns.test_former_resolver import BLOCKED, start_filter
 from tests.lab.examples.test_tutorial import read_steps
 from tests.lab.guests import ADD_GUESTS, NO_BRIDGE_FILTER, guests_connect, list_open_paths
 from tests.lab.host_snapshot import take_snapshot
-from tests.lab.matrix import on_engines
 from tests.lab.systemd import boot_with_systemd
 
 _PAGE = Path(__file__).parents[3] / "docs/reference/host-network.md"
@@ -128,7 +127,6 @@ def follow_tutorial(hosts):
 
 
 @pytest.mark.timeout(1200)
-@on_engines("28.5")
 def test_a_host_in_use_keeps_working(request, two_hosts):
     home, server = two_hosts
     for host in two_hosts:

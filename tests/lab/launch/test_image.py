@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 
 from tests.lab.hosts import LabHost
-from tests.lab.matrix import every_engine
 from weave_cli.base.names import image_name
 
 _IMAGE = image_name()
@@ -16,7 +15,6 @@ def _id(host: LabHost, name: str = _IMAGE) -> str:
     return host.run(f"docker image inspect --format '{{{{.Id}}}}' {name}")
 
 
-@every_engine
 def test_daemons_start_in_the_image_without_capabilities(host: LabHost) -> None:
     host.run("weave setup", timeout=120)
     in_image = f"docker run --rm --net=none --cap-drop=ALL {_IMAGE}"
@@ -35,6 +33,8 @@ def test_iptables_of_both_backends_work_in_it(host: LabHost) -> None:
         host.run(f"{in_image} {program} {rule}")
 
 
+@pytest.mark.smoke
+@pytest.mark.full
 def test_second_setup_does_not_rebuild(host: LabHost) -> None:
     host.run("weave setup", timeout=120)
     image_id = _id(host)

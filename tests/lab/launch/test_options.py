@@ -13,6 +13,8 @@ from tests.lab.operations import established, names, report, start
 TwoHosts = tuple[LabHost, LabHost]
 
 
+@pytest.mark.smoke
+@pytest.mark.full
 def test_the_network_has_the_name_that_was_asked_for(host: LabHost) -> None:
     host.run("weave launch --mesh-network-name=foo", timeout=120)
     assert _networks(host) == ["foo"]
@@ -41,6 +43,8 @@ def test_the_network_has_the_name_that_was_asked_for(host: LabHost) -> None:
         ("--no-such-option", "--no-such-option"),
     ],
 )
+@pytest.mark.smoke
+@pytest.mark.full
 def test_invalid_option_starts_nothing(host: LabHost, options: str, message: str) -> None:
     refused = host.sh(f"weave launch {options}")
     assert refused.status == 1
@@ -49,6 +53,8 @@ def test_invalid_option_starts_nothing(host: LabHost, options: str, message: str
     assert host.run("docker ps -aq") == ""
 
 
+@pytest.mark.smoke
+@pytest.mark.full
 def test_resume_restores_peers_and_no_restart_sets_the_policy(two_hosts: TwoHosts) -> None:
     host1, host2 = two_hosts
     host2.run("weave launch-router", timeout=120)
@@ -76,6 +82,8 @@ def test_port_nickname_and_domain_are_those_that_were_given(two_hosts: TwoHosts)
     until(lambda: resolves(host2, "client", "web") == target, 30, "the name is known on the other host")
 
 
+@pytest.mark.smoke
+@pytest.mark.full
 def test_names_come_and_go_with_the_containers_and_their_connections(launched_host: LabHost) -> None:
     host = launched_host
     first = start(host, "first", "--net=weave -h web.weave.local --network-alias=www")

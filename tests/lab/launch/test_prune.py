@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 from typing import Any
 
+import pytest
+
 from tests.lab.checks import until, wait_for_ping
 from tests.lab.hosts import LabHost
 from tests.lab.matrix import on_engines
@@ -80,6 +82,7 @@ def test_stopped_containers_keep_their_settings(host: LabHost, engine: str) -> N
     assert "container by-id refers to the ID of an earlier network weave" in host.sh("weave doctor").stdout
 
 
+@pytest.mark.refrains("create the network `weave`")
 def test_explicitly_removed_network_is_recreated_only_at_plugin_start(launched_host: LabHost) -> None:
     host = launched_host
     host.run("docker network rm weave && docker container prune -f")

@@ -48,6 +48,8 @@ def start(host: LabHost, network: str = "weave") -> str:
     return host.run(f"docker run --net={network} -d --init busybox sleep 1d")
 
 
+@pytest.mark.smoke
+@pytest.mark.full
 def test_nothing_is_left_of_a_used_network(lab: Lab) -> None:
     host1, host2 = lab.hosts(2)
     host1.run("weave launch")
@@ -112,6 +114,8 @@ def test_reset_with_many_containers_finishes_in_time(host: LabHost, trouble: str
     assert_nothing_left(host)
 
 
+@pytest.mark.smoke
+@pytest.mark.full
 def test_reset_of_a_host_that_never_had_weave_does_nothing(host: LabHost) -> None:
     assert host.sh("weave reset").status == 0
     assert_nothing_left(host)

@@ -37,6 +37,8 @@ def process_of(host: LabHost, container: str) -> str:
     return host.run(f"docker inspect -f '{{{{.State.Pid}}}}' {container}")
 
 
+@pytest.mark.smoke
+@pytest.mark.full
 def test_traffic_continues_without_routers_and_a_relaunch_restores_their_state(joined: TwoHosts) -> None:
     host1, host2 = joined
     before = address(host1, "foo")
@@ -65,6 +67,8 @@ def test_router_that_was_killed_comes_back_by_itself(joined: TwoHosts) -> None:
     assert address(host1, "new") not in (before, address(host2, "bar"))
 
 
+@pytest.mark.smoke
+@pytest.mark.full
 def test_plugin_that_was_killed_comes_back_by_itself(joined: TwoHosts) -> None:
     host1, host2 = joined
     before, process = address(host1, "foo"), process_of(host1, "weaveplugin")

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.lab.checks import until, wait_for_ping
 from tests.lab.hosts import LabHost
-from tests.lab.matrix import every_engine
 from tests.lab.operations import names, report
 
 TwoHosts = tuple[LabHost, LabHost]
@@ -36,6 +37,8 @@ def rules(host: LabHost) -> str:
     return host.run("iptables -w -S | grep -i weave; iptables -w -t nat -S | grep -i weave")
 
 
+@pytest.mark.smoke
+@pytest.mark.full
 def test_the_host_reaches_only_the_subnets_that_it_is_exposed_to(launched_pair: TwoHosts) -> None:
     host1, host2 = launched_pair
     run_attached(host1, "red", "10.2.1.1/24")
@@ -126,7 +129,6 @@ def test_exposing_a_part_of_the_range_cuts_no_container_off(launched_pair: TwoHo
     host1.run("weave hide 10.32.1.1/24")
 
 
-@every_engine
 def test_network_without_a_subnet_is_refused_where_docker_would_retry_forever(launched_host: LabHost) -> None:
     host = launched_host
     host.run("weave expose")

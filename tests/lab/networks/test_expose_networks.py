@@ -192,6 +192,7 @@ def test_only_the_host_and_admitted_machines_get_in(lab, hosts):
 
 
 @pytest.mark.night
+@pytest.mark.refrains("end an exposure")
 def test_an_exposure_lasts_until_it_is_hidden(two_hosts):
     host1, host2 = two_hosts
     launch_joined(two_hosts)

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import json
 
+import pytest
+
 from tests.lab.checks import ping, until, wait_for_ping
-from tests.lab.engines import DEFAULT
 from tests.lab.hosts import Lab
-from tests.lab.matrix import on_engines
 from tests.lab.operations import launch_joined, networks, start, wait_for_connections
 
-pytestmark = on_engines(DEFAULT, night=("26.1", "28.5"))
 
-
+@pytest.mark.smoke
+@pytest.mark.full
 def test_a_network_is_the_same_on_all_hosts_and_isolated(lab: Lab) -> None:
     host1, host2, late = lab.host(1), lab.host(2), lab.host(3)
     launch_joined((host1, host2))

@@ -97,6 +97,7 @@ def test_reset_of_a_copy_while_the_original_is_off(lab: Lab, follows_advice: boo
     wait_for_ping(original, "new", first, timeout=60)
 
 
+@pytest.mark.refrains("rejoin after a removal")
 def test_removed_host_rejoins_with_its_containers(two_hosts: tuple[LabHost, LabHost]) -> None:
     host1, host2 = two_hosts
     host1.run("weave launch", timeout=120)

@@ -5,10 +5,8 @@ from __future__ import annotations
 import re
 
 from tests.lab.hosts import LabHost
-from tests.lab.matrix import every_engine
 
 
-@every_engine
 def test_hostname_resolves_to_the_plain_address(host: LabHost) -> None:
     host.run("weave launch --proxy=false && weave network create --internal --subnet 10.48.0.0/24 shop")
     for options in ("--net weave", "--net weave -p 80 -h a.weave.local --read-only", "--net shop"):

@@ -8,7 +8,6 @@ import pytest
 
 from tests.lab.checks import assert_refused, until
 from tests.lab.hosts import LabHost
-from tests.lab.matrix import every_engine
 from tests.lab.operations import report, wait_for_connections, write_password
 
 TwoHosts = tuple[LabHost, LabHost]
@@ -26,7 +25,6 @@ def is_encrypting(host: LabHost) -> bool:
     return "Encryption: enabled" in host.sh("weave status").stdout
 
 
-@every_engine
 def test_password_is_in_a_file_that_only_root_reads_and_nowhere_else(host: LabHost) -> None:
     host.run(f"weave launch {write_password(host, PASSWORD)}", timeout=120)
     assert stored_password(host) == PASSWORD

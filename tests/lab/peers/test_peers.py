@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.lab.checks import until
 from tests.lab.hosts import LabHost
 from tests.lab.operations import connections, established, start, wait_for_connections
@@ -10,6 +12,8 @@ TwoHosts = tuple[LabHost, LabHost]
 ThreeHosts = tuple[LabHost, LabHost, LabHost]
 
 
+@pytest.mark.smoke
+@pytest.mark.full
 def test_connect_and_forget_update_the_targets(three_hosts: ThreeHosts) -> None:
     host1, host2, host3 = three_hosts
     for host in three_hosts:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from tests.lab.checks import until, wait_for_ping
 from tests.lab.hosts import LabHost
-from tests.lab.matrix import every_engine
 
 
 def pairs(host: LabHost) -> list[str]:
@@ -17,7 +16,6 @@ def traffic(host: LabHost, container: str) -> str:
     return host.run(f"docker stats --no-stream --format '{{{{.NetIO}}}}' {container}")
 
 
-@every_engine
 def test_a_disconnected_container_keeps_its_statistics_and_connects_again(launched_host: LabHost) -> None:
     host = launched_host
     host.run("docker run -d --init --name db --net=weave busybox sleep 1d")

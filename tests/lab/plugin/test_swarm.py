@@ -8,7 +8,6 @@ import pytest
 
 from tests.lab.checks import ping, resolves, until, wait_for_ping
 from tests.lab.hosts import Lab, LabHost
-from tests.lab.matrix import every_engine
 from tests.lab.operations import address, at_once, launch_joined, wait_for_connections
 
 SERVICE = (
@@ -19,7 +18,6 @@ SERVICE = (
 
 @pytest.mark.night
 @pytest.mark.timeout(900)
-@every_engine
 def test_networks_of_a_swarm(lab: Lab, two_hosts: tuple[LabHost, LabHost], engine: str) -> None:
     host1, host2 = two_hosts
     launch_joined(two_hosts)

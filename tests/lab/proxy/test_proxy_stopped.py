@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.lab.checks import resolves, until
 from tests.lab.hosts import LabHost
 
@@ -25,6 +27,7 @@ def test_stopping_the_proxy_lists_dependent_containers(host: LabHost) -> None:
     assert "10.32." in host.run("docker exec web ip -4 -o addr show ethwe")
 
 
+@pytest.mark.smoke
 def test_names_are_the_same_through_the_proxy_and_the_plugin(launched_host: LabHost) -> None:
     host = launched_host
     host.run(f"{_PROXY} run -d --init --name db -h db busybox sleep 1d")

@@ -185,6 +185,7 @@ def test_an_allocation_waits_briefly_for_the_settings_of_a_new_container(core, i
         (parse_cidr("10.32.1.0/24"), True, State.KEPT),
     ],
 )
+@pytest.mark.refrains("release the addresses of stopped containers")
 def test_spare_addresses_are_released_only_for_their_own_full_subnet(core, ip_range, result, state):
     core.table.apply(Trigger.RESERVED, CIDR, is_synced=True)
     assert kinds(core.request(ip_range=ip_range)) == [Allocate]

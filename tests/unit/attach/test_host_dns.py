@@ -5,6 +5,8 @@ import socket
 from contextlib import nullcontext
 from pathlib import Path
 
+import pytest
+
 from weave_cli.attach import host_dns
 from weave_cli.host.system.resolved import LinkDns
 
@@ -23,6 +25,7 @@ class FakeResolved:
         del self.links[link_index]
 
 
+@pytest.mark.refrains("configure systemd-resolved")
 def test_settings_that_the_operator_has_replaced_are_not_reverted(monkeypatch, caplog):
     caplog.set_level(logging.INFO)
     resolved = FakeResolved()

@@ -175,6 +175,7 @@ def test_containers_created_with_a_removed_network_id_are_lost(
     assert [container.is_lost for container in disconnected(api)] == is_lost
 
 
+@pytest.mark.refrains("reconnect a stopped container")
 def test_only_containers_that_have_lost_this_network_are_reconnected(api: FakeDockerApi) -> None:
     networks = add_stopped(api, "1.51", "weave", {"NetworkID": "b" * 64})["NetworkSettings"]["Networks"]
     networks["other"] = REMOVED

@@ -34,6 +34,7 @@ def test_only_the_endpoints_line_is_corrected_and_later_removed(tmp_path: Path, 
     assert path.read_text() == _DEFAULTS
 
 
+@pytest.mark.refrains("correct `/etc/hosts`")
 def test_a_container_with_the_same_address_on_another_network_keeps_its_line(tmp_path: Path) -> None:
     files = HostsFiles(str(tmp_path))
     first, second = join(files, tmp_path, "first"), join(files, tmp_path, "second")

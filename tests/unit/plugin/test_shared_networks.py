@@ -78,6 +78,7 @@ async def test_networks_follow_the_routers_list(host: Host) -> None:
 
 
 @with_host
+@pytest.mark.refrains("remove a duplicate network")
 async def test_only_duplicates_with_our_label_are_removed(host: Host) -> None:
     await host.sync(row("shop"))
     for network_id in ("first", "second"):
@@ -87,6 +88,7 @@ async def test_only_duplicates_with_our_label_are_removed(host: Host) -> None:
 
 
 @with_host
+@pytest.mark.refrains("create, replace or remove a shared network")
 async def test_foreign_network_of_the_same_name_is_kept(host: Host) -> None:
     host.engine.add_network_row("shop", "bridge")
     for entry in (row("shop"), row("shop", 2, removed=True)):

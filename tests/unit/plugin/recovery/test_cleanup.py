@@ -179,6 +179,7 @@ def test_failed_reconnection_is_retried_until_it_succeeds(
     with_host(tmp_path, scenario)
 
 
+@pytest.mark.refrains("reconnect a running container")
 def test_starting_container_is_not_reconnected(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, reconnected: list[str]
 ) -> None:
@@ -193,6 +194,7 @@ def test_starting_container_is_not_reconnected(
     with_host(tmp_path, scenario)
 
 
+@pytest.mark.refrains("remove leftovers")
 def test_nothing_is_removed_while_docker_is_unavailable(tmp_path: Path) -> None:
     async def scenario(host: Host) -> None:
         host.journal.save_endpoint("gone", "net", "")

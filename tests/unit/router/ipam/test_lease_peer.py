@@ -174,6 +174,7 @@ def test_a_voter_waits_for_its_turn_again_after_the_proposal_of_another():
 
 
 @pytest.mark.parametrize("is_refused", [False, True])
+@pytest.mark.refrains("remove an ephemeral host")
 def test_a_running_host_that_stops_renewing_is_reminded_instead_of_removed(is_refused):
     host = start_voter()
     if is_refused:

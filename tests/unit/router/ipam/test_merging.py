@@ -198,6 +198,7 @@ def test_a_used_ring_outranks_a_new_one_from_the_start():
         lambda host: host.hear(THIRD, Kind.PREPARE),
     ],
 )
+@pytest.mark.refrains("adopt another mesh's ranges")
 def test_a_host_that_is_not_free_refuses(prepare):
     host = Host(SECOND)
     prepare(host)

@@ -59,6 +59,7 @@ def test_a_donor_that_has_denied_is_not_asked_again():
     assert reserves.next_wake() is None
 
 
+@pytest.mark.refrains("fetch reserves")
 def test_nothing_is_requested_before_the_review_is_due_or_while_the_host_is_paused():
     host, reserves, first, _ = start_without_responses()
     reserves.on_ring_update(first.name)

@@ -99,6 +99,7 @@ def test_a_removal_that_a_host_missed_waits_for_its_containers_after_a_boot(cloc
     assert host.is_restored()
 
 
+@pytest.mark.refrains("undo a network's removal or change")
 def test_a_removal_right_after_a_boot_applies_at_once():
     host = Host()
     host.use("stopped")

@@ -119,6 +119,7 @@ def test_newer_of_two_hosts_with_the_same_name_is_the_copy(
     assert connect(copy, third) is None, "the original is gone"
 
 
+@pytest.mark.refrains("keep a copy out of the mesh")
 def test_neighbour_distinguishes_a_copy_from_a_restart(
     make_host: MakeHost, clock: Clock, connect: Callable[..., str | None]
 ) -> None:

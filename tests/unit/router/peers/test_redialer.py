@@ -48,6 +48,7 @@ def list_redials(link_at, echo_at, tcp_at):
     [(4.6, inf, 5.8), (7, 7.5, 11), (0, 0, 10), (inf, 60, 60)],
     ids=["keepalive recovers", "TCP backs off", "congestion", "host is down"],
 )
+@pytest.mark.refrains("redial a silent connection")
 def test_connection_is_kept(link_at, echo_at, tcp_at):
     assert list_redials(link_at, echo_at, tcp_at) == []
 

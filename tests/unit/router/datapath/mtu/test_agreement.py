@@ -159,6 +159,7 @@ def test_the_heartbeats_of_an_earlier_release_count_for_all():
     assert mesh.run() == {1400}
 
 
+@pytest.mark.refrains("change the MTU")
 def test_no_path_or_uplink_lowers_the_mtu_below_1280():
     mesh = Mesh({A: Host(1390, paths={B: 1170}), B: Host(1390), C: Host(900)})
     assert mesh.run() == {1280}
@@ -167,6 +168,7 @@ def test_no_path_or_uplink_lowers_the_mtu_below_1280():
     assert mesh.run() == {1170}
 
 
+@pytest.mark.refrains("limit packets on a narrow path")
 def test_only_paths_below_a_derived_mtu_are_limited():
     mesh = Mesh({A: Host(1390, paths={B: 1390, C: 1170}), B: Host(1390, explicit=1280, paths={C: 1170})})
     mesh.hosts[C] = Host(1390, paths={A: 1280})

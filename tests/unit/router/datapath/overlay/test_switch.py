@@ -22,6 +22,7 @@ def test_first_working_overlay_is_used_until_a_better_one_works(switch: OverlayS
     assert switch.fallback_reasons() == {}
 
 
+@pytest.mark.refrains("change the overlay")
 def test_worse_overlay_changes_nothing(switch: OverlaySwitch) -> None:
     switch.established("vxlan")
     assert not switch.works("sleeve")

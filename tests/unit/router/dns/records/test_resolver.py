@@ -300,6 +300,7 @@ def test_an_explicit_name_does_not_lead_to_a_nameless_container_with_the_same_ad
     assert names.ask(PLAIN, "sql.weave.local") == "NXDOMAIN"
 
 
+@pytest.mark.refrains("withhold an address from DNS")
 def test_only_the_doubled_address_is_withheld(names: Names) -> None:
     for number, origin in enumerate((OTHER, THIRD), 1):
         record = make_record(f"lb{number}", f"10.32.0.{number} 10.32.0.53 fd00::{number}", f"alias{number}")
