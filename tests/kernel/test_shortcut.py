@@ -4,14 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import errno
-import json
-import re
 import socket
 import struct
 import subprocess
 from collections.abc import Callable
 from contextlib import ExitStack
-from typing import Any
 
 import pytest
 
@@ -19,6 +16,7 @@ from tests.kernel.datapath_traffic import exchange, stream
 from tests.kernel.namespaces import Host, Underlay, call_in, packet_socket
 from tests.kernel.programs import eventually
 from tests.kernel.routers import Router
+from tests.kernel.shortcuts import count_redirected, pings, read_report, wait_for_shortcut
 from weave_cli.host.changes import receive_pending
 from weave_cli.host.devices.bridge_ports import open_device_events
 from weave_cli.host.devices.veth import create_endpoint_veth
@@ -30,29 +28,8 @@ MOVING = "10.32.9.9"
 SOL_PACKET, PACKET_ADD_MEMBERSHIP, PACKET_MR_PROMISC = 263, 1, 1
 
 
-def count_redirected(host: Host, *ports: str) -> int:
-    """The fewest frames that the current filters of any of these ports have redirected."""
-    outputs = (host.run(f"tc -s filter show dev {port} ingress") for port in ports)
-    return min(sum(map(int, re.findall(r"Sent \d+ bytes (\d+) pkt", output))) for output in outputs)
-
-
 def has_filters(host: Host, *ports: str) -> bool:
     return any("u32" in host.run(f"tc filter show dev {port} ingress") for port in ports)
-
-
-def pings(namespace: str, address: str) -> bool:
-    command = ["ip", "netns", "exec", namespace, "busybox", "ping", "-c1", "-W1", address]
-    return subprocess.run(command, capture_output=True, check=False).returncode == 0
-
-
-def wait_for_shortcut(router: Router, container: str, address: str, port: str = "vethwl1") -> None:
-    eventually(
-        lambda: pings(container, address) and count_redirected(router.host, port, "weave-vxlan"), router.log
-    )
-
-
-def read_report(router: Router) -> dict[str, Any]:
-    return dict(json.loads(router.ask("GET", "/report", headers={"Accept": "application/json"})[1])["Router"])
 
 
 def start_moving_container(host: Host, name: str) -> str:

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.kernel.programs import eventually
-from tests.kernel.test_shortcut import read_report, wait_for_shortcut
+from tests.kernel.shortcuts import read_report, wait_for_shortcut
 
 WITHOUT_TUN = """
 from weave_cli.base.errors import HostError

@@ -175,3 +175,24 @@ def joined_pair(two_hosts: tuple[LabHost, LabHost]) -> tuple[LabHost, LabHost]:
 def joined_trio(three_hosts: tuple[LabHost, LabHost, LabHost]) -> tuple[LabHost, LabHost, LabHost]:
     """Three hosts like those of `joined_pair`, all invited by the first."""
     return three_hosts
+
+
+@pytest.fixture
+def spare_host(host: LabHost) -> Iterator[LabHost]:
+    """A host whose changes a test need not undo, because it is replaced afterwards."""
+    yield host
+    host.replace()
+
+
+@pytest.fixture
+def spare_pair(spare_host: LabHost, lab: Lab) -> Iterator[tuple[LabHost, LabHost]]:
+    """Two hosts that are replaced afterwards."""
+    yield spare_host, lab.host(2)
+    lab.host(2).replace()
+
+
+@pytest.fixture
+def spare_trio(spare_pair: tuple[LabHost, LabHost], lab: Lab) -> Iterator[tuple[LabHost, LabHost, LabHost]]:
+    """Three hosts that are replaced afterwards."""
+    yield *spare_pair, lab.host(3)
+    lab.host(3).replace()

@@ -15,7 +15,7 @@ from tests.lab.hosts import Lab
 from tests.machines.checks import SETTLE_S, wait_for_ping
 from tests.machines.machine import Machine
 from tests.machines.matrix import ARM, DEBIAN_12, Row
-from tests.machines.test_everyday_use import is_healthy, step
+from tests.machines.steps import is_healthy, step
 
 _LAUNCH_S: Final = 1800.0
 _SERVE_DOCKER: Final = (

@@ -4,10 +4,7 @@ from __future__ import annotations
 
 import re
 import shlex
-import sys
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
-from time import monotonic
+from collections.abc import Mapping
 from typing import Final
 
 import pytest
@@ -18,6 +15,7 @@ from tests.lab.hosts import LabHost
 from tests.machines.checks import SETTLE_S, Host, find_problems, wait_for_ping
 from tests.machines.machine import Machine
 from tests.machines.matrix import ROWS, Firewall
+from tests.machines.steps import is_healthy, step
 
 #: A launch takes a second elsewhere.
 _LAUNCH_S: Final = 600.0
@@ -92,17 +90,6 @@ def test_everyday_use(machine: Machine, peer: LabHost) -> None:
         assert machine.sh(_LIST_LEFTOVERS).stdout == ""
 
 
-@contextmanager
-def step(name: str) -> Iterator[None]:
-    """Print how long it took."""
-    started = monotonic()
-    try:
-        yield
-    finally:
-        sys.stdout.write(f"{monotonic() - started:5.0f} s  {name}\n")
-        sys.stdout.flush()
-
-
 def apply_doctor_fixes(machine: Machine) -> None:
     """Check that doctor reports exactly the expected firewall problems, and run its fixes."""
     fixes = {code: fix for code, fix in find_problems(machine).items() if code.startswith("firewall.")}
@@ -113,16 +100,6 @@ def apply_doctor_fixes(machine: Machine) -> None:
         if "/etc/nftables.conf" in remark:
             kept = (" ".join(shlex.split(command)[1:]) for command in commands.split("; "))
             machine.run("cat >>/etc/nftables.conf", stdin="\n".join(kept) + "\n")
-
-
-def is_healthy(machine: Machine) -> bool:
-    """Assert that doctor reports no problems.
-
-    Ignores clock skew: an emulated machine's clock counts instructions and lags under load.
-    """
-    problems = {code: fix for code, fix in find_problems(machine).items() if code != "clocks.skew"}
-    assert not problems
-    return True
 
 
 def check_connectivity(machine: Machine, peer: LabHost, far: str) -> None:

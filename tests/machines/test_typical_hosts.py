@@ -16,7 +16,7 @@ import pytest
 from tests.lab import demo
 from tests.lab.checks import until
 from tests.lab.datapath.traffic import Endpoint, check_exposure, check_traffic, find_endpoint
-from tests.lab.examples.test_tutorial import read_steps
+from tests.lab.examples.tutorial import read_steps
 from tests.machines.checks import (
     SETTLE_S,
     find_problems,

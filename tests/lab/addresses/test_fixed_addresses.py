@@ -6,7 +6,7 @@ from functools import partial
 import pytest
 
 from tests.lab.checks import assert_refused, until
-from tests.lab.networks.test_network_changes import run_on
+from tests.lab.networks.shared import run_on
 from tests.lab.operations import at_once, report, wait_for_connections
 
 pytestmark = pytest.mark.timeout(900)

@@ -6,7 +6,7 @@ from ipaddress import ip_address, ip_interface, ip_network
 import pytest
 
 from tests.lab.checks import assert_refused, until, wait_for_ping
-from tests.lab.networks.test_network_changes import problems, run_on
+from tests.lab.networks.shared import problems, run_on
 from tests.lab.operations import networks, report, wait_for_connections
 from tests.lab.other_builds import OTHER, install_release
 

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from tests.advice import covers
-from tests.lab.bridge.test_multicast import find_network, inside, start
+from tests.lab.bridge.multicast_hosts import find_network, inside, start
 from tests.lab.checks import until
 from tests.lab.dns.probes import list_findings
 from tests.lab.matrix import on_engines

@@ -6,12 +6,12 @@ from pathlib import Path
 import pytest
 
 from tests.lab import debian
+from tests.lab.bridge.multicast_hosts import find_network, inside, start
 from tests.lab.checks import until
 from tests.lab.compose import compose_plugin
 from tests.lab.matrix import on_engines
 from tests.lab.operations import networks, wait_for_connections
 from tests.lab.other_builds import OTHER, install_release
-from tests.lab.queries import find_pid
 
 pytestmark = pytest.mark.timeout(900)
 
@@ -38,26 +38,6 @@ services:
 networks:
   default: {{external: true, name: shop}}
 """
-
-
-def start(host, name, first, *others):
-    """Start a container on these networks."""
-    host.run(f"docker create --init --name {name} --net={first} busybox sleep 1d")
-    for network in others:
-        host.run(f"docker network connect {network} {name}")
-    host.run(f"docker start {name}")
-
-
-def inside(host, container):
-    return f"nsenter --net --target {find_pid(host, container)}"
-
-
-def find_network(host, container):
-    """Return the network that carries the container's multicast; empty for the gateway bridge."""
-    source = host.run(f"{inside(host, container)} ip -o route get 239.1.2.3").partition(" src ")[2].split()[0]
-    template = "{{range $name, $_ := .NetworkSettings.Networks}}{{println .IPAddress $name}}{{end}}"
-    rows = host.run(f"docker inspect -f '{template}' {container}").splitlines()
-    return dict(map(str.split, rows)).get(source, "")
 
 
 @pytest.mark.night

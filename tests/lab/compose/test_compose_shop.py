@@ -6,48 +6,33 @@
 from __future__ import annotations
 
 import re
-import shutil
-import sys
 import time
-from collections.abc import Iterator
-from dataclasses import dataclass
 from functools import partial
-from pathlib import Path
 from typing import Final
 
 import pytest
 
 from tests.lab.checks import until
-from tests.lab.compose import compose_plugin, shop_images
+from tests.lab.compose import shop_images
+from tests.lab.compose.shop import (
+    DOCS,
+    Container,
+    Hosts,
+    asks_fallback,
+    find_container,
+    prepare_host,
+    request,
+    show,
+    wait_for_spread,
+)
 from tests.lab.hosts import Lab, LabHost
-from tests.lab.operations import address, at_once, launch_joined, networks
+from tests.lab.operations import at_once, launch_joined, networks
 
-DOCS: Final = Path(__file__).parents[3] / "docs"
 PAGE: Final = (DOCS / "guides/compose.md").read_text()
 FULL_NAME: Final = "api.shop.weave.local"
 COMMANDS: Final = {"5": "docker compose", "1.29": "docker-compose"}
-IMAGES: Final = (("busybox:1.37", "nginx", "redis:7"), ("busybox:1.37", "postgres:15"), ("busybox:1.37",))
 #: If three replicas get equal shares, this many requests miss one with a probability below 1e-7.
 ENOUGH_REQUESTS: Final = 45
-
-Hosts = tuple[LabHost, LabHost, LabHost]
-
-
-@dataclass(frozen=True, slots=True)
-class Container:
-    """A service's container. Its host name is the short form of its ID."""
-
-    host: LabHost
-    hostname: str
-    ip: str
-
-
-@pytest.fixture
-def hosts(three_hosts: Hosts) -> Iterator[Hosts]:
-    """Hosts that are replaced afterwards, because the test adds images and changes Docker's settings."""
-    yield three_hosts
-    for host in three_hosts:
-        host.replace()
 
 
 @pytest.mark.night
@@ -56,7 +41,8 @@ def hosts(three_hosts: Hosts) -> Iterator[Hosts]:
     [("28.5", "5"), ("26.1", "5"), ("20.10", "5"), ("20.10", "1.29")],
     indirect=["engine"],
 )
-def test_the_shop_runs_on_three_hosts(lab: Lab, hosts: Hosts, compose: str) -> None:
+def test_the_shop_runs_on_three_hosts(lab: Lab, spare_trio: Hosts, compose: str) -> None:
+    hosts = spare_trio
     host1, host2, _ = hosts
     at_once(*(partial(prepare_host, host, compose) for host in hosts))
     launch_joined(hosts)
@@ -80,51 +66,6 @@ def test_the_shop_runs_on_three_hosts(lab: Lab, hosts: Hosts, compose: str) -> N
     for resolver in shop_images.RESOLVERS:
         wait_for_answer(replicas[0], resolver, "db", {"not found"})
     assert "shop" in networks(host2)
-
-
-def show(measurement: str) -> None:
-    sys.stdout.write(f"\n{measurement}")
-
-
-def asks_fallback(host: LabHost) -> bool:
-    """Docker 20.10 passes an unknown short name on to the next name server, which must then respond."""
-    return host.engine.version == "20.10"
-
-
-def prepare_host(host: LabHost, compose: str) -> None:
-    """Give the host its images, Compose and the files, and make weaveDNS its default."""
-    host.run("weave dns-default enable" + (" --fallback $HOST1" if asks_fallback(host) else ""))
-    host.restart_engine()
-    shop_images.load(host, *IMAGES[host.number - 1])
-    if compose == "5":
-        compose_plugin.install(host)
-    shutil.copytree(DOCS / "examples/shop", host.outside("/tmp/shop"))
-
-
-def find_container(host: LabHost, service: str) -> Container:
-    """The service's only container on this host."""
-    (hostname,) = host.run(f"docker ps -q --filter label=com.docker.compose.service={service}").split()
-    return Container(host, hostname, address(host, hostname))
-
-
-def request(host: LabHost) -> dict[str, str]:
-    """Fetch a page through nginx's published port, and return its fields. Fails on an HTTP error."""
-    page = host.run("curl -sS --fail-with-body -m 30 http://127.0.0.1:8080/")
-    match = re.fullmatch(r"replica=(?P<replica>\w+) db=(?P<db>[\d.]+) visits=(?P<visits>\d+)", page)
-    assert match, page
-    return match.groupdict()
-
-
-def wait_for_spread(host: LabHost, replicas: list[Container]) -> None:
-    """Wait until each of the replicas has served a request."""
-    waiting = {replica.hostname for replica in replicas}
-
-    def all_served() -> bool:
-        for _ in replicas:
-            waiting.discard(request(host)["replica"])
-        return not waiting
-
-    until(all_served, 120, "requests reach all replicas")
 
 
 def check_backends(host: LabHost, db: Container) -> None:

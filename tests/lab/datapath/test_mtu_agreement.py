@@ -12,7 +12,7 @@ from tests.advice import covers
 from tests.lab.checks import until, wait_for_ping
 from tests.lab.datapath.traffic import Endpoint, check_sizes, check_sizes_from_host, find_endpoint
 from tests.lab.datapath.vpn import learn_path, narrow_tunnel
-from tests.lab.doctor.test_fixes import find_fix
+from tests.lab.doctor.diagnosis import find_fix
 from tests.lab.operations import at_once, connections, list_problems, networks, report, start, write_password
 from tests.lab.other_builds import OTHER, install_release
 from tests.lab.queries import enter

@@ -9,10 +9,11 @@ import pytest
 
 from tests.lab.checks import assert_refused, until
 from tests.lab.discovery.discovery_client import directory, list_command, list_containers, wait_for_containers
-from tests.lab.doctor.test_fixes import find_fix
+from tests.lab.discovery.findings import list_codes
+from tests.lab.doctor.diagnosis import find_fix
 from tests.lab.hosts import LabHost
 from tests.lab.lookups import wait_for_answer
-from tests.lab.operations import address, launch_joined, list_problems, start, wait_for_connections
+from tests.lab.operations import address, launch_joined, start, wait_for_connections
 from tests.lab.other_builds import DIRECTORY, OTHER, install_release
 from tests.lab.systemd import boot_with_systemd
 
@@ -21,10 +22,6 @@ _POOL: Final = "pool.weave.local"
 _LAST_WITHOUT_DISCOVERY: Final = "509b180b"
 _LAST_WITHOUT_SETTINGS_FILE: Final = "ec73f0df"
 _SETTINGS: Final = "/var/lib/weave-config/discovery/networks.json"
-
-
-def list_codes(host: LabHost) -> set[str]:
-    return {problem.partition(":")[0] for problem in list_problems(host, "discovery")}
 
 
 @pytest.mark.night

@@ -11,11 +11,10 @@ from typing import Final
 import pytest
 
 from tests.lab.checks import until
-from tests.lab.compose.test_compose_shop import Hosts, show
-from tests.lab.compose.test_compose_shop import hosts as hosts
+from tests.lab.compose.shop import Hosts, show
 from tests.lab.discovery.discovery_client import directory, list_command
-from tests.lab.discovery.test_discovery import list_codes
-from tests.lab.discovery.test_discovery_shop import losing_no_request, repeating
+from tests.lab.discovery.findings import list_codes
+from tests.lab.discovery.load import losing_no_request, repeating
 from tests.lab.discovery.traefik import RETRY, format_labels, start_site, start_traefik
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.operations import at_once, launch_joined, networks, wait_for_connections, write_password
@@ -68,7 +67,8 @@ def time_removal(front: LabHost, host: LabHost, event: str, action: Callable[[],
 
 @pytest.mark.night
 @pytest.mark.parametrize("mode", ["containers", "services", "encrypted"])
-def test_rebooting_each_backend_loses_no_request(hosts: Hosts, mode: str) -> None:
+def test_rebooting_each_backend_loses_no_request(spare_trio: Hosts, mode: str) -> None:
+    hosts = spare_trio
     front, *backends = hosts
     if mode == "services":
         at_once(*(partial(boot_with_systemd, host) for host in backends))
@@ -95,7 +95,8 @@ def test_rebooting_each_backend_loses_no_request(hosts: Hosts, mode: str) -> Non
 
 
 @pytest.mark.night
-def test_broken_link_stopped_router_and_boot_without_a_backend(lab: Lab, hosts: Hosts) -> None:
+def test_broken_link_stopped_router_and_boot_without_a_backend(lab: Lab, spare_trio: Hosts) -> None:
+    hosts = spare_trio
     front, second, third = hosts
     deploy(hosts)
     began = time.monotonic()

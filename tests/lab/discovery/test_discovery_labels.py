@@ -10,7 +10,7 @@ import pytest
 
 from tests.lab.checks import until
 from tests.lab.discovery.discovery_client import directory, list_containers
-from tests.lab.discovery.test_discovery import list_codes
+from tests.lab.discovery.findings import list_codes
 from tests.lab.discovery.traefik import start_site, start_traefik
 from tests.lab.hosts import LabHost
 

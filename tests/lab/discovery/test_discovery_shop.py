@@ -7,79 +7,29 @@ from __future__ import annotations
 
 import json
 import re
-import threading
 import time
-from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
 from functools import partial
-from typing import Final, NamedTuple
+from typing import Final
 
 import pytest
 
 from tests.lab import conda_forge
 from tests.lab.checks import until
 from tests.lab.compose import shop_images
-from tests.lab.compose.test_compose_shop import (
-    DOCS,
-    Hosts,
-    find_container,
-    prepare_host,
-    show,
-    wait_for_spread,
-)
-from tests.lab.compose.test_compose_shop import hosts as hosts
+from tests.lab.compose.shop import DOCS, Hosts, find_container, prepare_host, show, wait_for_spread
 from tests.lab.discovery.discovery_client import directory, list_command, list_containers
+from tests.lab.discovery.load import REQUEST, Sample, losing_no_request, repeating
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.needs import CACHE
 from tests.lab.operations import at_once, launch_joined, networks
 
 _COMPOSE: Final = "cd /tmp/shop && COMPOSE_FILE=docker-compose.yml:traefik.yml:lab.yml docker compose"
-_REQUEST: Final = "curl -sS --fail-with-body -m 60 http://127.0.0.1:8080/"
-
-
-class Sample(NamedTuple):
-    began: float
-    seconds: float
-    is_ok: bool
-    output: str
-
-
-@contextmanager
-def repeating(host: LabHost, command: str) -> Iterator[list[Sample]]:
-    """Run a command again and again in the background."""
-    samples: list[Sample] = []
-    done = threading.Event()
-
-    def repeat() -> None:
-        while not done.wait(0.05):
-            began, result = time.time(), host.sh(command, timeout=90)
-            samples.append(
-                Sample(began, time.time() - began, not result.status, result.stdout + result.stderr)
-            )
-
-    with ThreadPoolExecutor() as pool:
-        future = pool.submit(repeat)
-        try:
-            yield samples
-        finally:
-            done.set()
-        future.result()
-
-
-@contextmanager
-def losing_no_request(host: LabHost, event: str) -> Iterator[None]:
-    with repeating(host, _REQUEST) as samples:
-        yield
-    degraded = [sample.output.strip() for sample in samples if "unreachable" in sample.output]
-    slowest = max(sample.seconds for sample in samples)
-    show(f"{event}: {len(samples)} requests, slowest {slowest:.1f} s, without a backend: {degraded}")
-    assert [sample for sample in samples if not (sample.is_ok and "replica=" in sample.output)] == []
 
 
 @pytest.mark.night
 @pytest.mark.parametrize("engine", ["28.5"], indirect=True)
-def test_one_traefik_serves_the_replicas_of_three_hosts(lab: Lab, hosts: Hosts) -> None:
+def test_one_traefik_serves_the_replicas_of_three_hosts(lab: Lab, spare_trio: Hosts) -> None:
+    hosts = spare_trio
     front = hosts[0]
     at_once(*(partial(prepare_host, host, "5") for host in hosts))
     install_traefik(hosts)
@@ -151,7 +101,7 @@ def check_relaunch(hosts: Hosts) -> None:
 
 def check_redeploy(hosts: Hosts) -> None:
     """The static page /health has the replica's name, and is fast enough to time the first response."""
-    probe = f"{_REQUEST}health?[1-3]"
+    probe = f"{REQUEST}health?[1-3]"
     with losing_no_request(hosts[0], "redeploy"), repeating(hosts[0], probe) as samples:
         for host in hosts:
             recreate_replica(host, samples)

@@ -8,7 +8,7 @@ from typing import Final
 
 from tests.lab import conda_forge
 from tests.lab.compose import shop_images
-from tests.lab.compose.test_compose_shop import DOCS
+from tests.lab.compose.shop import DOCS
 from tests.lab.hosts import LabHost
 from tests.lab.needs import CACHE
 

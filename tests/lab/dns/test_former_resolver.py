@@ -7,16 +7,15 @@ import pytest
 from tests.advice import covers
 from tests.lab.checks import until
 from tests.lab.daemons import install_daemons
+from tests.lab.dns.filtering_resolver import BLOCKED, start_filter
 from tests.lab.dns.probes import list_findings
 from tests.lab.lookups import look_up, wait_for_answer
-from tests.lab.needs import CACHE
 from tests.lab.operations import report
 from tests.lab.systemd import boot_with_systemd
 
 pytestmark = [pytest.mark.night, pytest.mark.timeout(900)]
 
 _RECORD = "/etc/docker/weave-dns-default.json"
-BLOCKED = "192.0.2.254"
 #: Only the host's name server knows it.
 _WWW = "192.0.2.9"
 
@@ -25,19 +24,6 @@ _WWW = "192.0.2.9"
 def home(host):
     yield host
     host.replace()
-
-
-def start_filter(host, options):
-    """Run dnsmasq in a container that publishes its port, so its queries come from another address."""
-    root = CACHE / "daemons"
-    mounts = " ".join(
-        f"-v {path}:{path}:ro" for path in ("/lib", "/lib64", "/etc/ld.so.cache", "/etc/passwd", root)
-    )
-    host.run(
-        f"docker rm -f filter; docker run -d --init --name filter --net=apps {mounts}"
-        f" -p {host.ip}:53:53/udp -p {host.ip}:53:53/tcp busybox {root}/usr/sbin/dnsmasq -d --cache-size=0"
-        f" --address=/ads.example.com/{BLOCKED} {options}"
-    )
 
 
 @covers("dns.upstream: but does not forward there")

@@ -6,7 +6,7 @@ import pytest
 
 from tests.advice import covers
 from tests.lab.checks import resolves, until
-from tests.lab.doctor.test_fixes import diagnose, find_fix
+from tests.lab.doctor.diagnosis import diagnose, find_fix
 
 _PHRASE = "asks weaveDNS from the host's address"
 #: Lab hosts have no systemd, so the test restarts Docker itself.

@@ -6,13 +6,13 @@ tests/surface/test_fixes.py fails if a finding whose fix is a weave command has 
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
 from typing import Any
 
 import pytest
 
 from tests.lab.checks import until
 from tests.lab.copies import copy_host
+from tests.lab.doctor.diagnosis import LIMIT_S, diagnose, find_fix
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.operations import report, start, wait_for_connections, write_password
 from tests.lab.systemd import boot_with_systemd
@@ -20,30 +20,9 @@ from weave_cli.base.names import CONTENT_LABEL, image_name
 
 pytestmark = pytest.mark.lab
 
-_LIMIT_S = 240
 #: One option of each daemon.
 _OPTIONS = "--no-discovery --mesh-network-name=corp --no-rewrite-hosts"
 _API = "curl -fsS --unix-socket /run/weave/router.sock"
-
-
-def diagnose(host: LabHost) -> list[dict[str, str]]:
-    rows = json.loads(host.sh("weave doctor -o json", timeout=_LIMIT_S).stdout)["data"]["findings"]
-    return [row for row in rows if row["verdict"] != "ok"]
-
-
-def find_fix(host: LabHost, *phrases: str) -> str:
-    """Wait for findings with these phrases, and return the fix, whose command they must share."""
-
-    def read() -> list[str]:
-        rows = diagnose(host)
-        found = [[row["mend"] for row in rows if text in f"{row['seen']} {row['why']}"] for text in phrases]
-        assert all(found), rows
-        return [fixes[0] for fixes in found]
-
-    fixes = until(read, 90, f"doctor reports {phrases}")
-    assert len({fix.partition("  # ")[0] for fix in fixes}) == 1, fixes
-    assert "modprobe" not in fixes[0], "that would change the machine's kernel"
-    return fixes[0]
 
 
 def wait_until_clean(host: LabHost, *phrases: str) -> None:
@@ -70,7 +49,7 @@ def read_config(host: LabHost) -> dict[str, Any]:
 def follow(host: LabHost, *phrases: str, changes: str = "") -> None:
     """Run the fix of these findings. It must cure the host, and change only the options in `changes`."""
     before = read_config(host)
-    host.run(find_fix(host, *phrases), timeout=_LIMIT_S)
+    host.run(find_fix(host, *phrases), timeout=LIMIT_S)
     wait_until_clean(host, *phrases)
     after = read_config(host)
     assert {name for name in before | after if before.get(name) != after.get(name)} == set(changes.split())
@@ -79,35 +58,28 @@ def follow(host: LabHost, *phrases: str, changes: str = "") -> None:
 def launch(host: LabHost, options: str = "") -> None:
     """Launch with a password, which a wrong fix would drop silently, unlike a member's secret."""
     password = write_password(host, "correct horse battery staple")
-    host.run(f"weave launch {password} {_OPTIONS} {options}", timeout=_LIMIT_S)
+    host.run(f"weave launch {password} {_OPTIONS} {options}", timeout=LIMIT_S)
 
 
 def relaunch(host: LabHost, options: str = "", *, variables: str = "") -> None:
-    host.run(f"{variables} weave relaunch {options}", timeout=_LIMIT_S)
-
-
-@pytest.fixture
-def spare_host(host: LabHost) -> Iterator[LabHost]:
-    """A host whose changes a test need not undo."""
-    yield host
-    host.replace()
+    host.run(f"{variables} weave relaunch {options}", timeout=LIMIT_S)
 
 
 @pytest.fixture
 def members(two_hosts: tuple[LabHost, LabHost]) -> tuple[LabHost, LabHost]:
     first, second = two_hosts
-    first.run(f"weave launch --encrypt {_OPTIONS} --dns-domain=corp.internal", timeout=_LIMIT_S)
+    first.run(f"weave launch --encrypt {_OPTIONS} --dns-domain=corp.internal", timeout=LIMIT_S)
     invite = find_fix(first, "no peers to connect to").partition("#")[0]
-    second.run(f"weave launch --join {first.run(f'{invite} -q')} {_OPTIONS}", timeout=_LIMIT_S)
+    second.run(f"weave launch --join {first.run(f'{invite} -q')} {_OPTIONS}", timeout=LIMIT_S)
     return two_hosts
 
 
 def test_stopped_daemons(host: LabHost) -> None:
     launch(host)
-    host.run("weave stop", timeout=_LIMIT_S)
+    host.run("weave stop", timeout=LIMIT_S)
     follow(host, "is stopped")
 
-    host.run("weave stop && iptables -F WEAVE-INPUT", timeout=_LIMIT_S)
+    host.run("weave stop && iptables -F WEAVE-INPUT", timeout=LIMIT_S)
     follow(host, "rules are incomplete", "bridge without router")
 
     host.run("docker stop weave")
@@ -131,7 +103,7 @@ def test_stopped_daemons(host: LabHost) -> None:
 @pytest.mark.night
 def test_wrong_options(lab: Lab, host: LabHost) -> None:
     options = "-H tcp://0.0.0.0:12000 -H unix:///run/weave/own.sock --ipalloc-default-subnet=10.33.0.0/16"
-    host.run(f"weave launch --encrypt {_OPTIONS} {options}", timeout=_LIMIT_S)
+    host.run(f"weave launch --encrypt {_OPTIONS} {options}", timeout=LIMIT_S)
     follow(host, "the proxy accepts any client", changes="-H")
     assert read_config(host)["-H"] == ["unix:///run/weave/own.sock", "tcp://127.0.0.1:12000"]
 
@@ -148,7 +120,7 @@ def test_wrong_options(lab: Lab, host: LabHost) -> None:
     try:
         follow(host, "the machines on that route", changes="--ipalloc-range --ipalloc-default-subnet")
         assert start(host, "web", "--net=corp").startswith("10.64.")
-        host.run("docker rm -f web && weave stop", timeout=_LIMIT_S)
+        host.run("docker rm -f web && weave stop", timeout=LIMIT_S)
         assert "ranges.routes" not in [row["code"] for row in diagnose(host)], "the stored range counts"
     finally:
         host.run("ip route del 10.40.0.0/16")
@@ -187,22 +159,22 @@ def test_hosts_that_refuse_each_other(two_hosts: tuple[LabHost, LabHost]) -> Non
     second.run("weave prime && weave connect $HOST1")
     follow(second, "different --ipalloc-range", changes="--ipalloc-range")
 
-    second.run("weave reset", timeout=_LIMIT_S)
+    second.run("weave reset", timeout=LIMIT_S)
     launch(second)
     first.run("weave expose net:10.32.1.0/24 net:10.32.2.0/24")
     second.run("weave expose && weave connect $HOST1")
     follow(second, "started separately")
 
-    second.run(f"weave reset && weave launch {_OPTIONS} $HOST1", timeout=_LIMIT_S)
+    second.run(f"weave reset && weave launch {_OPTIONS} $HOST1", timeout=LIMIT_S)
     invite, _, remark = find_fix(second, "the same password").partition("#")
-    second.run(remark.partition(": ")[2].replace("TOKEN", first.run(f"{invite} -q")), timeout=_LIMIT_S)
+    second.run(remark.partition(": ")[2].replace("TOKEN", first.run(f"{invite} -q")), timeout=LIMIT_S)
     wait_until_clean(second)
 
     relaunch(second, "--nickname=host1")
     follow(second, "hosts are called", changes="--nickname")
     wait_until_clean(first)
 
-    first.run("weave reset", timeout=_LIMIT_S)
+    first.run("weave reset", timeout=LIMIT_S)
     follow(second, "has left the mesh")
 
 
@@ -230,9 +202,9 @@ def test_removed_and_copied_hosts(lab: Lab, two_hosts: tuple[LabHost, LabHost]) 
     copy = copy_host(lab, second, 3)
     try:
         second.boot()
-        wait_for_connections(first, 1, timeout=_LIMIT_S)
+        wait_for_connections(first, 1, timeout=LIMIT_S)
         copy.boot()
-        copy.run(find_fix(copy, "so the copy is refused", "one is a copy of the other"), timeout=_LIMIT_S)
+        copy.run(find_fix(copy, "so the copy is refused", "one is a copy of the other"), timeout=LIMIT_S)
         relaunch(copy, "--nickname=copy")
         wait_until_clean(copy)
     finally:
@@ -252,13 +224,13 @@ def test_paths_between_hosts(lab: Lab, two_hosts: tuple[LabHost, LabHost]) -> No
         second.run("docker restart weave")
         fix = find_fix(first, "uses more CPU")
         follow(second, "uses more CPU", changes="--mtu")
-        first.run(fix, timeout=_LIMIT_S)
+        first.run(fix, timeout=LIMIT_S)
     finally:
         first.run(f"iptables -D {drop}")
 
     lab.set_mtu(second, 1300)
     second.run("docker restart weave")
-    second.run(find_fix(second, "but containers use an MTU"), timeout=_LIMIT_S)
+    second.run(find_fix(second, "but containers use an MTU"), timeout=LIMIT_S)
     follow(first, "traffic between them needs sleeve", changes="--mtu")
     wait_until_clean(second)
 
@@ -268,7 +240,7 @@ def test_paths_between_hosts(lab: Lab, two_hosts: tuple[LabHost, LabHost]) -> No
         second.run("weave connect --replace 10.40.0.1 && docker restart weave")
         fix = find_fix(second, "would disconnect the mesh")
         for host in two_hosts:
-            host.run(fix, timeout=_LIMIT_S)
+            host.run(fix, timeout=LIMIT_S)
         for host in two_hosts:
             wait_until_clean(host)
     finally:
@@ -311,7 +283,7 @@ def test_docker_settings(spare_host: LabHost) -> None:
     follow(host, "depend on the fallback servers")
 
     relaunch(host, "--unset no-dns")
-    host.run("weave stop && ip address flush docker0", timeout=_LIMIT_S)
+    host.run("weave stop && ip address flush docker0", timeout=LIMIT_S)
     follow(host, "weaveDNS listens on that address", changes="--no-dns")
 
 
@@ -320,7 +292,7 @@ def test_services(spare_host: LabHost) -> None:
     host = spare_host
     boot_with_systemd(host)
     launch(host)
-    host.run("weave install-service && weave connectivity test", timeout=_LIMIT_S)
+    host.run("weave install-service && weave connectivity test", timeout=LIMIT_S)
     host.run("docker network rm corp")
     follow(host, "network corp is missing")
 
@@ -329,7 +301,7 @@ def test_services(spare_host: LabHost) -> None:
     host.run("systemctl daemon-reload && systemctl restart weave-plugin")
     follow(host, "without access to the /etc/hosts")
 
-    host.run("weave stop", timeout=_LIMIT_S)
+    host.run("weave stop", timeout=LIMIT_S)
     follow(host, "is stopped")
 
 

@@ -11,7 +11,7 @@ import pytest
 from tests.advice import covers
 from tests.lab.checks import until
 from tests.lab.daemons import add_resolvectl, install_daemons, start_resolved
-from tests.lab.doctor.test_fixes import diagnose, spare_host  # noqa: F401  (a fixture)
+from tests.lab.doctor.diagnosis import diagnose
 from tests.lab.firewalls import firewalls_on, start_firewalld
 from tests.lab.hosts import LabHost
 from tests.lab.operations import start
@@ -119,7 +119,7 @@ def test_plugin_and_configuration(host: LabHost) -> None:
 
 @covers("connectivity: pair.plugin_error")
 @pytest.mark.night
-def test_containers(spare_host: LabHost) -> None:  # noqa: F811
+def test_containers(spare_host: LabHost) -> None:
     host = spare_host
     host.run("weave launch && weave network create shop", timeout=_LIMIT_S)
     follow_all(
@@ -159,7 +159,7 @@ def test_containers(spare_host: LabHost) -> None:  # noqa: F811
 
 
 @pytest.mark.night
-def test_swarm_plugin(spare_host: LabHost) -> None:  # noqa: F811
+def test_swarm_plugin(spare_host: LabHost) -> None:
     host = spare_host
     host.run("weave launch", timeout=_LIMIT_S)
     follow_all(
@@ -176,7 +176,7 @@ def test_swarm_plugin(spare_host: LabHost) -> None:  # noqa: F811
 
 
 @pytest.mark.night
-def test_docker_service(spare_host: LabHost) -> None:  # noqa: F811
+def test_docker_service(spare_host: LabHost) -> None:
     host = spare_host
     boot_with_systemd(host)
     host.run("weave launch", timeout=_LIMIT_S)
@@ -196,7 +196,7 @@ def test_docker_service(spare_host: LabHost) -> None:  # noqa: F811
 
 
 @pytest.mark.night
-def test_systemd_resolved(spare_host: LabHost) -> None:  # noqa: F811
+def test_systemd_resolved(spare_host: LabHost) -> None:
     host = spare_host
     install_daemons(host)
     host.run(

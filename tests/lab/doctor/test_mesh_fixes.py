@@ -11,7 +11,7 @@ import pytest
 from tests.advice import covers
 from tests.lab.checks import until, wait_for_ping
 from tests.lab.copies import copy_disk
-from tests.lab.doctor.test_fixes import diagnose, find_fix
+from tests.lab.doctor.diagnosis import diagnose, find_fix
 from tests.lab.hosts import LabHost
 from tests.lab.matrix import on_engines
 from tests.lab.operations import address, names, report, start, wait_for_connections

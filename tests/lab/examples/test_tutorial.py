@@ -10,7 +10,6 @@ import shutil
 from collections.abc import Iterator
 from contextlib import ExitStack
 from functools import partial
-from pathlib import Path
 from typing import Final
 
 import pytest
@@ -18,6 +17,7 @@ import pytest
 from tests.lab import conda_forge
 from tests.lab.checks import resolves, until
 from tests.lab.compose import compose_plugin, shop_images
+from tests.lab.examples.tutorial import ROOT, read_steps
 from tests.lab.hosts import LabHost
 from tests.lab.matrix import on_engines
 from tests.lab.needs import CACHE
@@ -25,7 +25,6 @@ from tests.lab.operations import address, at_once, names, wait_for_connections
 from tests.lab.systemd import boot_with_systemd
 from tests.lab.terminal import Terminal
 
-_ROOT: Final = Path(__file__).parents[3]
 _TOKEN: Final = "weave1_..."
 #: Tokens, container IDs and addresses differ between runs.
 _VARYING: Final = re.compile(r"weave1_\S+|\b[0-9a-f]{12}\b|\b(?:10|172)(?:\.\d+){3}")
@@ -33,19 +32,6 @@ _SHELL: Final = (
     "cd /var/lib/tutorial && PS1='<status $?>' COMPOSE_PROGRESS=plain bash --norc --noediting +o history"
 )
 _PROMPT: Final = r"<status \d+>"
-
-
-def read_steps(
-    start: str = "## 1.", end: str = "## Next steps", *, path: str = "docs/tutorial.md"
-) -> Iterator[tuple[str, str, str]]:
-    """The host, the text and the expected output of each command between these headings."""
-    page = (_ROOT / path).read_text()
-    text = page[page.index(start) : page.index(end)]
-    for block in re.findall(r"```console\n(.*?)```", text, re.DOTALL):
-        _, *parts = re.split(r"^(\S+)\$ (.+)\n", block, flags=re.MULTILINE)
-        for prompt, command, output in zip(parts[::3], parts[1::3], parts[2::3], strict=True):
-            for host in ("host1", "host2") if prompt == "every-host" else (prompt,):
-                yield host, command, output
 
 
 def _normalize(output: str) -> list[str]:
@@ -72,7 +58,7 @@ def _prepare(host: LabHost) -> None:
     """Provide the tutorial's prerequisites, and the images that Docker would pull."""
     boot_with_systemd(host)
     compose_plugin.install(host)
-    shutil.copytree(_ROOT / "docs/examples", host.outside("/var/lib/tutorial/docs/examples"))
+    shutil.copytree(ROOT / "docs/examples", host.outside("/var/lib/tutorial/docs/examples"))
     shop_images.load(host, "busybox:1.37", "postgres:15")
     if host.number == 1:
         shop_images.load(host, "redis:7")
@@ -153,7 +139,7 @@ def test_the_tutorial_works_as_written(
             _follow_host_down_guide(two_hosts, shells, terminals)
         if "pipx install" in command:
             # Lab hosts have weave already. tests/packaging/test_pipx.py runs this line of the README.
-            assert f"sudo {command}\n" in (_ROOT / "README.md").read_text()
+            assert f"sudo {command}\n" in (ROOT / "README.md").read_text()
             continue
         token = "".join(re.findall(r"weave1_\w+", transcript))
         output = _run(shells[name], command.replace(_TOKEN, token))

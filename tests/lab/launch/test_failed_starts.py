@@ -4,8 +4,8 @@ import pytest
 
 from tests.advice import covers
 from tests.lab.checks import until
-from tests.lab.doctor.test_fixes import find_fix
-from tests.lab.launch.test_other_tools import find_state_file, list_running, run
+from tests.lab.doctor.diagnosis import find_fix
+from tests.lab.launch.containers import find_state_file, list_running, run
 from tests.lab.matrix import on_engines
 from weave_cli.engine.event_log import MAX_EVENTS
 

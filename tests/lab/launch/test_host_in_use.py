@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.lab.bridge.test_multicast import find_network
+from tests.lab.bridge.multicast_hosts import find_network
 from tests.lab.checks import until
 from tests.lab.daemons import install_daemons
+from tests.lab.dns.filtering_resolver import BLOCKED, start_filter
 from tests.lab.dns.probes import list_findings
-from tests.lab.dns.test_former_resolver import BLOCKED, start_filter
-from tests.lab.examples.test_tutorial import read_steps
+from tests.lab.examples.tutorial import read_steps
 from tests.lab.guests import ADD_GUESTS, NO_BRIDGE_FILTER, guests_connect, list_open_paths
 from tests.lab.host_snapshot import take_snapshot
 from tests.lab.systemd import boot_with_systemd

@@ -6,7 +6,7 @@ import pytest
 
 from tests.lab import debian
 from tests.lab.checks import until
-from tests.lab.doctor.test_fixes import diagnose, find_fix
+from tests.lab.doctor.diagnosis import diagnose, find_fix
 from tests.lab.remote_docker import listening
 from weave_cli.base.names import image_name
 

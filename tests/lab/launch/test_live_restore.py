@@ -3,7 +3,7 @@
 import pytest
 
 from tests.lab.checks import until
-from tests.lab.launch.test_host_changes import check_recovers, wait_for_daemon
+from tests.lab.launch.interrupted_changes import check_recovers, wait_for_daemon
 from tests.lab.matrix import on_engines
 from tests.lab.operations import start
 from tests.lab.remote_docker import has_no_helper

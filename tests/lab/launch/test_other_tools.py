@@ -7,7 +7,8 @@ import pytest
 
 from tests.advice import covers
 from tests.lab.checks import until, wait_for_ping
-from tests.lab.doctor.test_fixes import find_fix
+from tests.lab.doctor.diagnosis import find_fix
+from tests.lab.launch.containers import LIMIT_S, find_state_file, list_running, run
 from tests.lab.matrix import on_engines
 from tests.lab.operations import address, list_problems, report, wait_for_connections, write_password
 from tests.lab.recreate import RECREATE
@@ -15,24 +16,11 @@ from tests.lab.stored_config import STATE
 
 pytestmark = pytest.mark.timeout(900)
 
-_LIMIT_S = 180
 _PASSWORD = "corr3ct-h0rse"
 _DAEMONS = ("weave", "weaveplugin", "weaveproxy")
 #: Takes three seconds to stop, so it needs the plugin after that would have exited.
 _SLOW = "sh -c 'trap \"sleep 3; exit\" TERM; sleep 1d & wait'"
 _DOCKER_WAITS = "Unable to connect to plugin"
-
-
-def run(host, command):
-    return host.run(f"exec 2>&1; {command}", timeout=_LIMIT_S)
-
-
-def list_running(host):
-    return set(host.run("docker ps --format '{{.Names}}'").split())
-
-
-def find_state_file(host, name):
-    return host.run(f"dirname $(docker inspect -f '{{{{.HostnamePath}}}}' {name})") + "/config.v2.json"
 
 
 @covers("plugin.failed-starts: while weave was not running")
@@ -66,7 +54,7 @@ def test_a_script_stops_and_starts_all_containers(host):
     fix = find_fix(host, "failed to start while weave was not running: web, retired")
     assert list_running(host) == {"weave", "weaveplugin", "db"}
     run(host, fix)
-    assert "failed to start" not in host.sh("weave doctor", timeout=_LIMIT_S).stdout
+    assert "failed to start" not in host.sh("weave doctor", timeout=LIMIT_S).stdout
     assert (address(host, "db"), address(host, "web")) == before
     wait_for_ping(host, "web", "db")
 
@@ -121,6 +109,6 @@ def test_recreated_daemons_keep_the_password_and_the_peers(two_hosts):
 def test_the_recreated_container_of_a_stopped_host_launches(host):
     run(host, "weave launch-router --encrypt && weave stop")
     run(host, f"{RECREATE} weave")
-    until(lambda: report(host)["Router"]["Encryption"], _LIMIT_S, "the router runs")
-    until(lambda: list_running(host) == {"weave"}, _LIMIT_S, "the launch has ended")
+    until(lambda: report(host)["Router"]["Encryption"], LIMIT_S, "the router runs")
+    until(lambda: list_running(host) == {"weave"}, LIMIT_S, "the launch has ended")
     assert json.loads(host.run("docker inspect weave"))[0]["HostConfig"]["RestartPolicy"]["Name"] == "always"

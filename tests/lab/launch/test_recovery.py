@@ -6,7 +6,7 @@ import re
 import pytest
 
 from tests.lab.checks import assert_refused, until
-from tests.lab.launch.test_host_changes import check_recovers, list_levels, wait_for_daemon
+from tests.lab.launch.interrupted_changes import check_recovers, list_levels, wait_for_daemon
 from tests.lab.operations import report, start, wait_for_connections
 from tests.lab.other_builds import DIRECTORY, OTHER, install_release, install_release_environment
 from tests.lab.stored_config import CONFIG

@@ -12,13 +12,13 @@ from pathlib import Path
 import pytest
 
 from tests.lab.checks import assert_refused, until
-from tests.lab.deployment import Container, list_addresses
+from tests.lab.deployment import list_addresses
 from tests.lab.firewalls import firewalls_on, start_firewalld
 from tests.lab.isolation_probes import Namespace
-from tests.lab.operations import at_once, launch_joined, list_problems, report
+from tests.lab.networks.exposures import FAMILIES, own_address, read_exposure, resolve, run, to
+from tests.lab.operations import at_once, launch_joined, list_problems
 
 REFERENCE = Path(__file__).parents[3] / "docs/reference/expose.md"
-FAMILIES = (4, 6)
 #: Masquerading makes routed packets look like the host's own.
 FLUSH_FILTER = """for program in iptables ip6tables; do
     $program -w -F; $program -w -P FORWARD ACCEPT
@@ -26,24 +26,6 @@ FLUSH_FILTER = """for program in iptables ip6tables; do
 done"""
 FLUSH_MANGLE = "iptables -w -t mangle -F; ip6tables -w -t mangle -F"
 FLUSH_REST = "for program in iptables ip6tables; do $program -w -t nat -F; $program -w -t raw -F; done"
-
-
-def run(host, name, network):
-    until(
-        lambda: host.sh(f"docker network inspect {network}").status == 0,
-        30,
-        f"{host.name} has network {network}",
-    )
-    host.run(f"docker run -d --init --cap-add NET_ADMIN --net={network} --name {name} busybox sleep 1d")
-    return Container(host, name, Namespace.of(host, name))
-
-
-def read_exposure(host, network):
-    return next((row for row in report(host).get("Exposures", ()) if row["Network"] == network), None)
-
-
-def own_address(host, network, family):
-    return read_exposure(host, network)["Addresses"][FAMILIES.index(family)].partition("/")[0]
 
 
 @contextmanager
@@ -80,14 +62,6 @@ def wait_for_path(*path):
 def list_open(paths):
     results = at_once(*(lambda path=path: connects(*path) or delivers(*path) for path in paths.values()))
     return [name for name, is_open in zip(paths, results, strict=True) if is_open]
-
-
-def to(container, family=4):
-    return container.namespace, container.weave_address(family).ip
-
-
-def resolve(host, name, server):
-    return host.sh(f"timeout 3 busybox nslookup {name} {server}").stdout.partition("Name:")[2].split()
 
 
 @pytest.fixture

@@ -14,11 +14,11 @@ import pytest
 
 from tests.advice import covers
 from tests.lab.checks import assert_refused, until
-from tests.lab.doctor.test_fixes import find_fix
+from tests.lab.doctor.diagnosis import find_fix
 from tests.lab.firewalls import firewalls_on
 from tests.lab.isolation_probes import Namespace
+from tests.lab.networks.exposures import FAMILIES, own_address, read_exposure, resolve, run, to
 from tests.lab.networks.routed_traffic import ALL, SMALL, Path, echo, open_sockets, ping, transfer
-from tests.lab.networks.test_expose_networks import FAMILIES, own_address, read_exposure, resolve, run, to
 from tests.lab.operations import at_once, launch_joined, list_problems
 
 CLIENT = "192.168.77.7"

@@ -14,8 +14,7 @@ import pytest
 from tests.lab import conda_forge
 from tests.lab.checks import until
 from tests.lab.compose import compose_plugin, shop_images
-from tests.lab.compose.test_compose_shop import DOCS, Hosts
-from tests.lab.compose.test_compose_shop import hosts as hosts
+from tests.lab.compose.shop import DOCS, Hosts
 from tests.lab.hosts import LabHost
 from tests.lab.lookups import wait_for_answer
 from tests.lab.needs import CACHE
@@ -36,7 +35,8 @@ _FLUSH: Final = (
     [("28.5", False), ("28.5", True), ("20.10", True)],
     indirect=["engine"],
 )
-def test_projects_behind_one_traefik_cannot_reach_each_other(hosts: Hosts, restarts: bool) -> None:
+def test_projects_behind_one_traefik_cannot_reach_each_other(spare_trio: Hosts, restarts: bool) -> None:
+    hosts = spare_trio
     one, two, _ = hosts
     follow_guide(hosts)
     check_projects(hosts)

@@ -12,8 +12,9 @@ import pytest
 from tests.advice import covers
 from tests.lab.browser import open_page
 from tests.lab.checks import assert_refused, until, wait_for_ping
-from tests.lab.doctor.test_fixes import find_fix
+from tests.lab.doctor.diagnosis import find_fix
 from tests.lab.hosts import Lab, LabHost
+from tests.lab.networks.shared import problems, run_on
 from tests.lab.operations import address, at_once, networks, report, start, wait_for_connections
 from tests.lab.other_builds import OTHER, install_release
 from tests.lab.queries import ask_router, find_pid
@@ -26,19 +27,8 @@ _RELEASE_0_5 = "cd061dc1"
 pytestmark = pytest.mark.timeout(600)
 
 
-def run_on(host: LabHost, name: str, network: str, options: str = "") -> str:
-    host.run(f"docker run -d --init --name {name} --net={network} {options} busybox sleep 1d")
-    return address(host, name)
-
-
 def subnets(host: LabHost) -> dict[str, str]:
     return {row["name"]: row["subnet"] for row in ask_router(host, "/network") if not row["removed"]}
-
-
-def problems(host: LabHost) -> list[tuple[str, str, str]]:
-    return [
-        (row["Network"], row["NickName"], row["State"]) for row in report(host).get("NetworkProblems", ())
-    ]
 
 
 def inspect(host: LabHost, name: str) -> list[dict[str, Any]]:

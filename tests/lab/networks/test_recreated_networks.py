@@ -9,8 +9,8 @@ import pytest
 from tests.advice import covers
 from tests.lab.browser import open_page
 from tests.lab.checks import assert_refused, resolves, until, wait_for_ping
-from tests.lab.doctor.test_fixes import diagnose, find_fix
-from tests.lab.networks.test_network_changes import problems, run_on
+from tests.lab.doctor.diagnosis import diagnose, find_fix
+from tests.lab.networks.shared import problems, run_on
 from tests.lab.operations import address, report, start, wait_for_connections
 from tests.lab.other_builds import OTHER, install_release
 from tests.lab.queries import ask_router

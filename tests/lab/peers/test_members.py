@@ -25,7 +25,7 @@ from tests.lab.operations import (
 )
 from tests.lab.other_builds import OTHER, install_release
 from tests.lab.systemd import boot_with_systemd
-from tests.lab.upgrades.test_upgrade import install_older
+from tests.lab.upgrades.older_builds import install_older
 from weave_cli.net.join_token import MAX_JOIN_REQUEST
 
 _STATE = "$(docker volume inspect -f '{{.Mountpoint}}' weavedb)"

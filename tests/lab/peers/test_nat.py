@@ -7,9 +7,10 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.lab.checks import until, wait_for_ping
+from tests.lab.checks import wait_for_ping
 from tests.lab.hosts import Lab, LabHost
-from tests.lab.operations import list_problems, start, wait_for_connections
+from tests.lab.operations import start, wait_for_connections
+from tests.lab.peers.health import wait_until_ok
 from tests.sealed_overlay import sealed_overlay
 
 
@@ -30,17 +31,6 @@ def server_and_home(lab: Lab, three_hosts: tuple[LabHost, ...]) -> Iterator[tupl
     configure(is_on=True)
     yield three_hosts
     configure(is_on=False)
-
-
-def wait_until_ok(host: LabHost, count: int) -> str:
-    def read_status() -> str:
-        with host.terminal("NO_COLOR=1 weave status") as terminal:
-            text = " ".join(terminal.wait_for("Version").split())
-        return text if f"OK {count} hosts HOST" in text else ""
-
-    text = until(read_status, 60, "status is OK")
-    assert [problem for problem in list_problems(host, "connections") if "no WireGuard" not in problem] == []
-    return text
 
 
 def test_hosts_at_home_outlast_their_inviter(server_and_home: tuple[LabHost, ...]) -> None:

@@ -15,13 +15,13 @@ import pytest
 from tests.lab import conda_forge
 from tests.lab.checks import until, wait_for_ping
 from tests.lab.compose import compose_plugin, shop_images
-from tests.lab.examples.test_tutorial import read_steps
+from tests.lab.examples.tutorial import read_steps
 from tests.lab.host_snapshot import take_snapshot
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.needs import CACHE
 from tests.lab.operations import at_once, list_problems, start, wait_for_connections
 from tests.lab.other_builds import install_release_environment
-from tests.lab.peers.test_nat import wait_until_ok
+from tests.lab.peers.health import wait_until_ok
 from tests.lab.systemd import boot_with_systemd
 
 _DOCS = Path(__file__).parents[3] / "docs"

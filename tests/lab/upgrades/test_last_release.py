@@ -16,6 +16,7 @@ from tests.lab.checks import until
 from tests.lab.hosts import LabHost
 from tests.lab.operations import at_once, established
 from tests.lab.other_builds import OTHER, install_release
+from tests.lab.upgrades.comparison import Diagnosis
 from tests.lab.upgrades.operator_steps import BOOT, DOCTOR, OFF, Operator
 from tests.releases import RELEASES
 
@@ -29,22 +30,6 @@ _REFERENCE_SETTLE_S: Final = 10
 #: Intended differences, each with its reason. Empty both lists after a release.
 #: Parts of commands that may fail now.
 _NEW_REFUSALS: Final[Mapping[str, str]] = {}
-#: Codes of findings that may make doctor's exit status worse.
-_NEW_FINDINGS: Final[Mapping[str, str]] = {
-    "networks.overlap": "0.6.0 did not mention overlapping subnets, of which only one can get addresses",
-}
-
-
-class Diagnosis(NamedTuple):
-    """Doctor's exit status, and the texts of its warnings and failures by code."""
-
-    status: int
-    problems: Mapping[str, str]
-
-    def is_worse_than(self, reference: Diagnosis) -> bool:
-        new = self.problems.keys() - reference.problems.keys()
-        is_intended = bool(new) and new <= _NEW_FINDINGS.keys()
-        return self.status > reference.status and not is_intended
 
 
 class Player:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from pathlib import Path
 from typing import Final
 
 import pytest
@@ -11,9 +10,8 @@ import weave_cli
 from tests.lab.checks import ping, until
 from tests.lab.hosts import LabHost
 from tests.lab.operations import address, report, wait_for_connections
+from tests.lab.upgrades.older_builds import DIRECTORY, OLDER, install_older
 
-_OLDER: Final = "0.0.9"
-_DIRECTORY: Final = "/var/lib/older"
 #: Earlier releases had Docker find the guest end by an alternative name, so that it could not move it back.
 _KEPT_IN_CONTAINERS: Final = """
 def join_reply(endpoint_id, *, multicast_route, _reply=join_reply):
@@ -34,16 +32,6 @@ def join_reply(endpoint_id, *, multicast_route, _reply=join_reply):
 """
 
 
-def install_older(host: LabHost) -> str:
-    """Install a copy with an older version number, and return the command that runs it."""
-    package = Path(weave_cli.__file__).parent
-    host.run(
-        f"mkdir -p {_DIRECTORY} && cp -r {package} {_DIRECTORY}/ && cd {_DIRECTORY}/weave_cli &&"
-        f" sed -i 's/^__version__ = .*/__version__ = \"{_OLDER}\"/' __init__.py"
-    )
-    return f"PYTHONPATH={_DIRECTORY} python -m weave_cli"
-
-
 def echoed(host: LabHost) -> int:
     """The number of lines echoed back to the client."""
     return int(host.run("docker exec client wc -l /echoed").split()[0])
@@ -62,7 +50,7 @@ def test_connections_outlive_an_upgrade(two_hosts: tuple[LabHost, LabHost]) -> N
     host1.run(f"{older} launch", timeout=120)
     host2.run(f"{older} launch $HOST1", timeout=120)
     wait_for_connections(host1, 1)
-    assert report(host1)["Version"] == report(host2)["Version"] == _OLDER
+    assert report(host1)["Version"] == report(host2)["Version"] == OLDER
     host2.run("docker run -d --init --name server --net weave busybox nc -l -p 5000 -e cat")
     host1.run("docker run -d --init --name ended --net weave busybox sleep 1d && docker stop ended")
     sends = "while :; do echo alive; sleep 0.1; done | nc $0 5000 >/echoed"
@@ -84,7 +72,7 @@ def test_connections_outlive_an_upgrade(two_hosts: tuple[LabHost, LabHost]) -> N
 
 def test_endpoints_of_earlier_releases_are_left_and_deleted(host: LabHost) -> None:
     older = install_older(host)
-    host.run(f"cat >>{_DIRECTORY}/weave_cli/plugin/protocol.py", stdin=_KEPT_IN_CONTAINERS)
+    host.run(f"cat >>{DIRECTORY}/weave_cli/plugin/protocol.py", stdin=_KEPT_IN_CONTAINERS)
     host.run(f"{older} launch", timeout=120)
     for name in ("left", "restarted", "removed", "lost"):
         host.run(f"docker run -d --init --name {name} --net=weave busybox sleep 1d")

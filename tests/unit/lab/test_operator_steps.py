@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from tests.lab.upgrades.comparison import Diagnosis
 from tests.lab.upgrades.operator_steps import Operator
-from tests.lab.upgrades.test_last_release import Diagnosis
 
 
 def test_a_seed_always_gives_the_same_steps() -> None:

@@ -1,11 +1,11 @@
 """Launch commands on the simulated machine: each change takes effect, is refused, or shows as pending."""
 
-import json
 import shutil
 from dataclasses import replace
 
 import pytest
 
+from tests.unit.lifecycle.change_records import check_refused, edit, read_everything
 from tests.unit.lifecycle.machine import BAD_PLUGIN, BAD_ROUTER, VOLUME
 from weave_cli.base.errors import DockerError, WeaveError
 from weave_cli.base.host_files import on_host
@@ -49,25 +49,6 @@ _OPTIONS = [
     for option in DECLARED_OPTIONS[name]
     if option.flag in NAMES[name]
 ]
-
-
-def edit(change):
-    path = config_path("config.json")
-    document = json.loads(path.read_text())
-    change(document)
-    path.write_text(json.dumps(document))
-
-
-def read_everything(machine):
-    files = {path: path.read_bytes() for path in machine.root.rglob("*") if path.is_file()}
-    return files, {name: (item.id, item.status) for name, item in machine.engine.containers.items()}
-
-
-def check_refused(machine, command, message, **options):
-    before = read_everything(machine)
-    with pytest.raises(WeaveError, match=message):
-        command(**options)
-    assert read_everything(machine) == before
 
 
 @pytest.mark.parametrize("as_services", [False, True], ids=["containers", "services"])

@@ -6,7 +6,7 @@ from unittest.mock import Mock
 import pytest
 
 from tests.fakes.reporter import FakeReporter
-from tests.unit.lifecycle.test_plans import make_goal, make_state
+from tests.unit.lifecycle.states import make_goal, make_state
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import HostError, UsageError
 from weave_cli.base.settings import read_settings

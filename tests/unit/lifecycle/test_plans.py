@@ -4,44 +4,19 @@ from dataclasses import replace
 
 import pytest
 
-from weave_cli.deploy.host_config import HostConfig
-from weave_cli.deploy.host_state import DefaultNetwork, HostState, Instance, ManagedInstance, describe_network
-from weave_cli.engine.facts import OurContainer
+from tests.unit.lifecycle.states import CONFIG, make_goal, make_state
+from weave_cli.deploy.host_state import DefaultNetwork, ManagedInstance, describe_network
 from weave_cli.lifecycle.finish import plan_finish
 from weave_cli.lifecycle.planner import plan_change
 from weave_cli.lifecycle.rollback import plan_rollback
-from weave_cli.lifecycle.transaction import Goal, Phase, Transaction, take_snapshot
-
-_NAMES = {"router": "weave", "proxy": "weaveproxy", "plugin": "weaveplugin"}
-_CONFIG = HostConfig(daemons={name: {} for name in _NAMES})
-
-
-def make_state(text, **fields):
-    """Build a host from the names of its containers and units. `:STATUS` marks one that is not running."""
-    groups = {"containers": {}, "staged": {}, "services": {}, "units": {}}
-    for entry in text.split():
-        name, _, status = entry.partition(":")
-        process = OurContainer(
-            id=name, name=name, status=status or "running", image="", version="1", command=(), restart_count=0
-        )
-        component = next((key for key in _NAMES if key in name), "router")
-        group = "staged" if name.endswith("-staged") else "containers"
-        if process.is_service:
-            group = "services"
-            groups["units"][name] = ""
-        groups[group][component] = Instance(process=process)
-    return replace(HostState(config=_CONFIG, names=_NAMES, has_router_state=bool(text), **groups), **fields)
-
-
-def make_goal(run, **fields):
-    return Goal(**{"config": _CONFIG, "as_services": False, "run": frozenset(run.split()), **fields})
+from weave_cli.lifecycle.transaction import Phase, Transaction, take_snapshot
 
 
 def describe(steps):
     return ", ".join(map(str, steps))
 
 
-_DEBUG_PROXY = _CONFIG.with_values("proxy", {"--log-level": "debug"})
+_DEBUG_PROXY = CONFIG.with_values("proxy", {"--log-level": "debug"})
 _BOTH = make_goal("router proxy")
 _INSTALL = make_goal("router", as_services=True)
 
@@ -175,7 +150,7 @@ def test_plan_finish(now, steps):
 
 _ENABLED = ManagedInstance({}, is_enabled=True, is_outdated=False)
 _DISABLED = _ENABLED._replace(is_enabled=False)
-_NETWORK = DefaultNetwork("id", describe_network(_CONFIG))
+_NETWORK = DefaultNetwork("id", describe_network(CONFIG))
 _SERVICE = "weave-router.service"
 _MANAGED_GOAL = make_goal("", installs_managed=True)
 
@@ -278,8 +253,8 @@ _ENABLING = make_goal("", enables_managed=True)
             ["set option --log-level=debug", "start container weaveproxy"],
         ),
         (make_goal(""), "", {"config": _DEBUG_PROXY}, ["unset option --log-level"]),
-        (make_goal("", config=replace(_CONFIG, password=b"new")), "", {}, ["set password of the router"]),
-        (make_goal(""), "", {"config": replace(_CONFIG, password=b"old")}, ["unset password of the router"]),
+        (make_goal("", config=replace(CONFIG, password=b"new")), "", {}, ["set password of the router"]),
+        (make_goal(""), "", {"config": replace(CONFIG, password=b"old")}, ["unset password of the router"]),
     ],
 )
 def test_a_dry_run_shows_what_changes(goal, running, fields, shown):

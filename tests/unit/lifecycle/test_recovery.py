@@ -5,8 +5,8 @@ from dataclasses import replace
 
 import pytest
 
+from tests.unit.lifecycle.change_records import check_refused, edit, read_everything
 from tests.unit.lifecycle.machine import Killed
-from tests.unit.lifecycle.test_changes import check_refused, edit, read_everything
 from weave_cli.base.errors import DockerError
 from weave_cli.cli.launch import recovery_main
 from weave_cli.deploy.host_config import config_path

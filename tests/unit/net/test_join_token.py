@@ -6,19 +6,13 @@ import textwrap
 
 import pytest
 
+from tests.unit.net.tokens import TEXT, TOKEN
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import UsageError
 from weave_cli.net.host_keys import HostKey
 from weave_cli.net.join_messages import open_response, seal_response
-from weave_cli.net.join_token import PREFIX, Token, format_token, parse_token
+from weave_cli.net.join_token import PREFIX, parse_token
 
-TOKEN = Token(
-    inviter="ab" * 32,
-    secret=bytes(range(16)),
-    expires=1 << 31,
-    addresses=("192.0.2.1:6783", "[2001:db8::1]:6783"),
-)
-TEXT = format_token(TOKEN)
 LINES = textwrap.wrap(TEXT, 40)
 
 

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from tests.unit.plugin.test_shared_networks import row
+from tests.unit.plugin.network_rows import row
 from weave_cli.engine.docker_network import DockerNetwork
 from weave_cli.plugin.network_comparison import Action, Comparison, compare, to_docker_network
 from weave_cli.router_api.shared_networks import decode_entries

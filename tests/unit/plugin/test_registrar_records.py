@@ -8,24 +8,15 @@ from typing import Any
 
 import pytest
 
-from tests.fakes.docker_engine import FakeContainer
 from tests.fakes.until import until
 from tests.unit.plugin.registrar_host import Host, with_host
+from tests.unit.plugin.started_containers import start
 from weave_cli.base.names import HOST_LINK_PREFIX, ISOLATED_OPTION, SHARED_KEY_OPTION, host_link
 from weave_cli.engine.events import ContainerEvent, read_event
 from weave_cli.net.addresses import parse_address
 from weave_cli.router_api.container_records import ContainerRecord, EndpointRecord, Health, format_record
 
 _SUBNET = [{"Subnet": "10.32.0.0/24"}]
-
-
-async def start(host: Host, name: str = "web", **fields: Any) -> tuple[FakeContainer, ContainerRecord]:
-    await host.wait_for_first_sync()
-    host.absent_links |= {f"{HOST_LINK_PREFIX}7", host_link(f"other-{name}")}
-    container = host.engine.add(name, **{"addresses": {"net": "10.32.0.1", "other": "172.18.0.2"}, **fields})
-    host.start(container)
-    await until(lambda: container.id in host.router.records)
-    return container, host.router.records[container.id]
 
 
 @pytest.mark.parametrize(

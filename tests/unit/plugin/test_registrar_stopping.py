@@ -7,7 +7,7 @@ import pytest
 from tests.fakes.records import make_record
 from tests.fakes.until import until
 from tests.unit.plugin.registrar_host import Host, with_host
-from tests.unit.plugin.test_registrar_records import start
+from tests.unit.plugin.started_containers import start
 from weave_cli.attach.registrar.stop_signals import StopSignals
 from weave_cli.engine.events import ContainerEvent, read_event
 from weave_cli.engine.facts import require_running

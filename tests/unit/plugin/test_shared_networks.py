@@ -14,6 +14,7 @@ import pytest
 from tests.fakes.docker_engine import FakeDocker, FakeEngine
 from tests.fakes.router_api import FakeRouterApi, running_router
 from tests.fakes.until import until
+from tests.unit.plugin.network_rows import row
 from weave_cli.base.errors import DockerError, UsageError
 from weave_cli.daemon.tasks import cancel
 from weave_cli.engine.events import ContainerEvent
@@ -22,20 +23,6 @@ from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.shared_networks import SharedNetworks
 from weave_cli.router_api.aio import AsyncRouterClient
 from weave_cli.router_api.shared_networks import decode_entries
-
-
-def row(name: str, version: int = 1, **changes: Any) -> dict[str, Any]:
-    return {
-        "name": name,
-        "key": f"name:{name}",
-        "version": version,
-        "subnet": "10.33.1.0/24",
-        "options": {"works.weave.multicast": "true"},
-        "internal": False,
-        "removed": False,
-        "hosts": [],
-        **changes,
-    }
 
 
 class Host:

@@ -10,7 +10,7 @@ import pytest
 from pytest_mock import MockerFixture
 
 from tests.fakes.reporter import FakeReporter
-from tests.unit.net.test_join_token import TEXT, TOKEN
+from tests.unit.net.tokens import TEXT, TOKEN
 from weave_cli.base.errors import StoreError, UsageError
 from weave_cli.base.secret_files import MEMBERS_FILE, NETWORK_FILE, read_secret_file, write_secret_file
 from weave_cli.base.settings import read_settings

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.fakes.records import make_record
-from tests.unit.router.discovery.test_protocol import THEM, TOPIC, Pair
+from tests.unit.router.discovery.pairs import THEM, TOPIC, Pair
 from weave_cli.router.discovery.catalog import merge_listings
 from weave_cli.router.discovery.messages import ListedContainer, make_listing
 from weave_cli.router_api.container_records import Health

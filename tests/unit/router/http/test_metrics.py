@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import copy
-import json
 from pathlib import Path
 
 import aiohttp
@@ -11,17 +10,11 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from tests.fakes.api_router import ApiRouter, running
-from tests.vectors.load import load
+from tests.unit.router.http.recorded import RECORDED
 from weave_cli.base.errors import HostError
 from weave_cli.router.http.metrics import metrics
 from weave_cli.router.http.server import ApiServer
-from weave_cli.router_api.report.reports import LocalConnection, Report
-
-RECORDED: Report = next(
-    json.loads(sample["body"])
-    for sample in load("http-samples")["vectors"]
-    if sample["path"] == "/report" and sample.get("headers", {}).get("Accept") == "application/json"
-)
+from weave_cli.router_api.report.reports import LocalConnection
 
 PROCESS_METRICS = {
     *("process_cpu_seconds_total", "process_open_fds", "process_max_fds"),

@@ -2,8 +2,8 @@
 
 import pytest
 
+from tests.unit.router.ipam.addresses import Addresses
 from tests.unit.router.ipam.reserve_mesh import ReserveMesh
-from tests.unit.router.ipam.test_subnets_outside import Addresses
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.net.network_definition import Definition
 

@@ -4,7 +4,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from tests.unit.router.members.test_gate import make_mesh
+from tests.unit.router.members.meshes import make_mesh
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName
 from weave_cli.router.members.channel import MemberChannel, Update, decode_update

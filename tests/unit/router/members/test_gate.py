@@ -9,10 +9,10 @@ from unittest.mock import Mock
 
 import pytest
 
+from tests.unit.router.members.meshes import make_mesh
 from weave_cli.base.connection_failures import FailureCode
 from weave_cli.base.errors import RemoteProtocolError, RouterError
 from weave_cli.base.names import PeerName
-from weave_cli.net.host_keys import HostKey
 from weave_cli.router.members.channel import MemberChannel, Update, decode_update
 from weave_cli.router.members.gate import MemberGate
 from weave_cli.router.members.listing import list_members, plan_revocation
@@ -23,18 +23,6 @@ from weave_cli.router.wire.intro import Features
 from weave_cli.router.wire.session_keys import Secret
 
 _SECRET = Secret(b"password", bytes(range(32)))
-
-
-def make_mesh(*nicknames: str) -> list[Roster]:
-    rosters = [Roster(HostKey(os.urandom(32)), os.urandom, None) for _ in nicknames]
-    records = [
-        record
-        for number, roster in enumerate(rosters)
-        for record in roster.describe_self(PeerName(number + 1), nicknames[number], (), 0)
-    ]
-    for roster in rosters:
-        roster.merge(records)
-    return rosters
 
 
 def make_gate(roster: Roster, router: Mock | None = None) -> MemberGate:

@@ -4,7 +4,7 @@ import os
 from types import SimpleNamespace
 
 from tests.fakes.directory import FakeDirectory
-from tests.unit.router.members.test_gate import make_mesh
+from tests.unit.router.members.meshes import make_mesh
 from weave_cli.base.names import PeerName
 from weave_cli.net.host_keys import HostKey
 from weave_cli.router.members.listing import list_members, plan_revocation

@@ -5,7 +5,7 @@ from itertools import pairwise
 
 import pytest
 
-from tests.unit.router.members.test_gate import make_mesh
+from tests.unit.router.members.meshes import make_mesh
 from weave_cli.base.names import PeerName
 from weave_cli.net.host_keys import HostKey
 from weave_cli.router.members import roster

@@ -8,7 +8,7 @@ from dataclasses import replace
 
 import pytest
 
-from tests.unit.router.http.test_metrics import RECORDED
+from tests.unit.router.http.recorded import RECORDED
 from tests.unit.router.mesh.node_driver import US, make_peer
 from weave_cli.router.http.metrics import metrics
 from weave_cli.router.http.status_page import make_overview

@@ -5,7 +5,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from tests.unit.router.networks.test_arbiter import INDEPENDENT, OURS, RECREATED, REMOVED, Host
+from tests.unit.router.networks.arbiters import INDEPENDENT, OURS, RECREATED, REMOVED, Host
 from tests.unit.router.networks.updates import A
 from weave_cli.net.network_definition import fingerprint
 from weave_cli.net.networks import derive_isolated_network

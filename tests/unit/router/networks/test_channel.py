@@ -7,34 +7,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.fakes.directory import FakeDirectory
-from tests.unit.router.networks.updates import NOW, US, A, B, RecordingChannel, encode_update
+from tests.unit.router.networks.nodes import Node
+from tests.unit.router.networks.updates import NOW, US, A, B, encode_update
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName
 from weave_cli.net.network_definition import MAX_NETWORKS, MAX_VERSION, TOMBSTONE_S, Definition
-from weave_cli.router.networks.channel import NetworkChannel
 from weave_cli.router.networks.messages import NetworkUpdate, Presence, decode_update
-
-
-class Node:
-    """A channel that knows the peers A and B."""
-
-    def __init__(self) -> None:
-        self.changes = 0
-        self.is_owner_away = False
-        self.recorder = RecordingChannel()
-        self.directory = FakeDirectory({US: "us", A: "a", B: "b"})
-        self.channel = NetworkChannel(
-            US,
-            self.directory,
-            on_change=self._count,
-            on_defined=lambda: None,
-            is_owner_away=lambda: self.is_owner_away,
-        )
-        self.channel.channel = self.recorder
-
-    def _count(self) -> None:
-        self.changes += 1
 
 
 @pytest.fixture

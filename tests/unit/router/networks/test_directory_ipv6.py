@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from tests.unit.router.networks.test_directory import Router
+from tests.unit.router.networks.directories import Router
 from weave_cli.base.errors import UsageError
 from weave_cli.base.names import IPV6_OPTION, MTU_OPTION
 from weave_cli.net.ipv6 import MIN_IPV6_MTU

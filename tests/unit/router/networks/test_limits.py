@@ -4,7 +4,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from tests.unit.router.networks.test_channel import Node
+from tests.unit.router.networks.nodes import Node
 from tests.unit.router.networks.updates import A, encode_update
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.net.network_definition import Definition, fingerprint

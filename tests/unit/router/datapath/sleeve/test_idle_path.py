@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.unit.router.datapath.sleeve.test_connection import START, Pair, neighbour
+from tests.unit.router.datapath.sleeve.pairs import START, Pair, neighbour
 from weave_cli.router.datapath.forwarder.sleeve_packets import FRAGMENTATION_TEST_LEN, HEARTBEAT_LEN
 from weave_cli.router.datapath.overlay.interface import Established
 from weave_cli.router.datapath.sleeve.connection import SleeveConnection

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from tests.fakes.records import make_record
-from tests.unit.router.dns.records.test_resolver import Names
+from tests.unit.router.dns.records.names import Names
 from tests.unit.router.dns.registry_harness import OTHER, THIRD, US
 from weave_cli.attach.records import read_project
 from weave_cli.base.errors import UsageError

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.fakes.records import add_to_edge, make_record
-from tests.unit.router.dns.records.test_resolver import Names
+from tests.unit.router.dns.records.names import Names
 from tests.unit.router.dns.registry_harness import US
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.net.roles import Role

@@ -1,0 +1,73 @@
+"""The Compose project of the guide, on three hosts."""
+
+from __future__ import annotations
+
+import re
+import shutil
+import sys
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from tests.lab.checks import until
+from tests.lab.compose import compose_plugin, shop_images
+from tests.lab.hosts import LabHost
+from tests.lab.operations import address
+
+DOCS: Final = Path(__file__).parents[3] / "docs"
+IMAGES: Final = (("busybox:1.37", "nginx", "redis:7"), ("busybox:1.37", "postgres:15"), ("busybox:1.37",))
+Hosts = tuple[LabHost, LabHost, LabHost]
+
+
+@dataclass(frozen=True, slots=True)
+class Container:
+    """A service's container. Its host name is the short form of its ID."""
+
+    host: LabHost
+    hostname: str
+    ip: str
+
+
+def show(measurement: str) -> None:
+    sys.stdout.write(f"\n{measurement}")
+
+
+def asks_fallback(host: LabHost) -> bool:
+    """Docker 20.10 passes an unknown short name on to the next name server, which must then respond."""
+    return host.engine.version == "20.10"
+
+
+def prepare_host(host: LabHost, compose: str) -> None:
+    """Give the host its images, Compose and the files, and make weaveDNS its default."""
+    host.run("weave dns-default enable" + (" --fallback $HOST1" if asks_fallback(host) else ""))
+    host.restart_engine()
+    shop_images.load(host, *IMAGES[host.number - 1])
+    if compose == "5":
+        compose_plugin.install(host)
+    shutil.copytree(DOCS / "examples/shop", host.outside("/tmp/shop"))
+
+
+def find_container(host: LabHost, service: str) -> Container:
+    """The service's only container on this host."""
+    (hostname,) = host.run(f"docker ps -q --filter label=com.docker.compose.service={service}").split()
+    return Container(host, hostname, address(host, hostname))
+
+
+def request(host: LabHost) -> dict[str, str]:
+    """Fetch a page through nginx's published port, and return its fields. Fails on an HTTP error."""
+    page = host.run("curl -sS --fail-with-body -m 30 http://127.0.0.1:8080/")
+    match = re.fullmatch(r"replica=(?P<replica>\w+) db=(?P<db>[\d.]+) visits=(?P<visits>\d+)", page)
+    assert match, page
+    return match.groupdict()
+
+
+def wait_for_spread(host: LabHost, replicas: list[Container]) -> None:
+    """Wait until each of the replicas has served a request."""
+    waiting = {replica.hostname for replica in replicas}
+
+    def all_served() -> bool:
+        for _ in replicas:
+            waiting.discard(request(host)["replica"])
+        return not waiting
+
+    until(all_served, 120, "requests reach all replicas")
