@@ -264,7 +264,7 @@ if __name__ == "__main__":
     parser.add_argument("--runs", type=int, default=5, help="of iperf3 and docker run; 0: CPU cost only")
     parser.add_argument("--chart", type=pathlib.Path, help="write the CPU cost as SVG")
     parser.add_argument("--seconds", type=int, default=int(LIFETIME_S) + 20, help="how long each flow lasts")
-    parser.add_argument("--engine", default=engines.DEFAULT, help="the version of Docker")
+    parser.add_argument("--engine", default=engines.INSTALLED, help="the version of Docker")
     parser.add_argument("--no-br-netfilter", action="store_true", help="turn it off before measuring")
     parser.add_argument("--encrypted-only", action="store_true", help="skip the unencrypted networks")
     parser.add_argument("--image-cache", type=pathlib.Path, help="a directory that keeps the hosts' images")

@@ -91,7 +91,7 @@ def _list_addresses(host: LabHost) -> set[str]:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("containers", type=int, nargs="*", default=_SIZES, help="container counts")
-    parser.add_argument("--engine", default=engines.DEFAULT)
+    parser.add_argument("--engine", default=engines.INSTALLED)
     arguments = parser.parse_args()
     prepare_process()
     if reason := needs.unmet():

@@ -43,7 +43,7 @@ _TIMEOUT_S: Final = 60.0
 def collect() -> list[Row]:
     if reason := needs.unmet():
         raise BenchError(reason)
-    with Lab(engines.prepare(engines.DEFAULT)) as lab:
+    with Lab(engines.prepare(engines.INSTALLED)) as lab:
         hosts = lab.hosts(3)
         launch_joined(hosts)
         hosts[0].run("weave network create shop")

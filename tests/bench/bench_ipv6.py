@@ -37,7 +37,7 @@ def collect(runs: int, seconds: int) -> list[Row]:
     if reason := needs.unmet():
         raise BenchError(reason)
     try:
-        with Lab(engines.prepare(engines.DEFAULT)) as lab:
+        with Lab(engines.prepare(engines.INSTALLED)) as lab:
             hosts = lab.hosts(4)
             ipv4_hosts, ipv6_hosts = (hosts[0], hosts[1]), (hosts[2], hosts[3])
             for host in ipv6_hosts:

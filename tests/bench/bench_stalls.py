@@ -29,7 +29,7 @@ _REST_S: Final = 10.0
 def collect(outage_s: int) -> list[Row]:
     if reason := needs.unmet():
         raise BenchError(reason)
-    with Lab(engines.prepare(engines.DEFAULT)) as lab:
+    with Lab(engines.prepare(engines.INSTALLED)) as lab:
         server, home = lab.hosts(2)
         with HomeLink(lab.switch).between(server, home) as link:
             deploy(server, home)

@@ -24,7 +24,7 @@ _WATCH_S: Final = 60.0
 
 
 @contextlib.contextmanager
-def docker_hosts(image_cache: Path | None = None, engine: str = engines.DEFAULT) -> Iterator[Hosts]:
+def docker_hosts(image_cache: Path | None = None, engine: str = engines.INSTALLED) -> Iterator[Hosts]:
     """Yield two hosts that have the weave image but are not launched. Raises BenchError."""
     if reason := needs.unmet():
         raise BenchError(reason)
@@ -39,7 +39,7 @@ def docker_hosts(image_cache: Path | None = None, engine: str = engines.DEFAULT)
 
 
 def on_new_hosts(
-    benchmark: Callable[[Hosts], list[Row]], image_cache: Path | None = None, engine: str = engines.DEFAULT
+    benchmark: Callable[[Hosts], list[Row]], image_cache: Path | None = None, engine: str = engines.INSTALLED
 ) -> list[Row]:
     """Run one benchmark on new hosts. Raises BenchError."""
     with docker_hosts(image_cache, engine) as hosts:
