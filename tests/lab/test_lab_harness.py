@@ -11,6 +11,7 @@ import pytest
 from tests.lab import engines
 from tests.lab.checks import until
 from tests.lab.hosts import Lab, LabHost
+from tests.lab.matrix import on_engines
 from tests.lab.shell import CommandError
 
 TwoHosts = tuple[LabHost, LabHost]
@@ -20,15 +21,35 @@ def reaches(source: LabHost, target: LabHost) -> bool:
     return source.sh(f"busybox ping -c1 -W1 -q {target.ip}").status == 0
 
 
-def test_a_container_runs_on_every_engine(host: LabHost, engine: str) -> None:
-    assert host.run("docker version --format '{{.Server.Version}}'").startswith(engine + ".")
-    assert host.run("docker version --format '{{.Client.Version}}'").startswith(engine + ".")
-    assert host.run("docker run --rm busybox echo here") == "here"
+def _read_bridge_filter(host: LabHost) -> list[str]:
+    return host.run("sysctl -n net.bridge.bridge-nf-call-{ip,ip6}tables").split()
+
+
+@on_engines(engines.DEFAULT)
+def test_the_default_host_is_typical_again_after_each_boot(host: LabHost) -> None:
+    versions = host.run("docker version -f '{{.Server.Version}} {{.Server.MinAPIVersion}}'").split()
+    assert versions[0].startswith(f"{engines.DEFAULT}.") and versions[1] == "1.44"
+    assert "io.containerd.snapshotter" in host.run("docker info -f '{{.DriverStatus}}'")
+    assert host.run("docker run --rm busybox sh -c 'ulimit -n'") == "1024"
+    assert host.run("iptables -S FORWARD").splitlines()[0] == "-P FORWARD DROP"
+    assert _read_bridge_filter(host) == ["0", "0"]
+    host.run("docker network create -o com.docker.network.bridge.enable_icc=false closed")
+    host.run("docker network rm closed")
+    assert _read_bridge_filter(host)[0] == "1"
+    host.power_off()
+    host.boot()
+    assert _read_bridge_filter(host) == ["0", "0"]
+
+
+@on_engines("20.10")
+def test_a_host_with_an_old_engine_filters_bridges(host: LabHost) -> None:
+    assert host.run("docker version -f '{{.Server.Version}}'").startswith("20.10.")
+    assert _read_bridge_filter(host) == ["1", "1"]
 
 
 def test_an_engine_may_be_in_a_directory() -> None:
-    known = engines.prepare("26.1" if engines.DEFAULT == "28.5" else "28.5")
-    assert engines.prepare(str(Path(known.path[0]).parents[1])) == known
+    known = engines.prepare(engines.DEFAULT)
+    assert engines.prepare(str(Path(known.path[0]).parents[1])).version == known.version
     with pytest.raises(engines.EngineUnavailableError, match="does not run"):
         engines.prepare("/nowhere")
     with pytest.raises(engines.EngineUnavailableError, match="move it"):
@@ -43,10 +64,6 @@ def test_hosts_have_distinct_identities(two_hosts: TwoHosts) -> None:
         "docker info --format '{{.ID}}'",
     ):
         assert two_hosts[0].run(command) != two_hosts[1].run(command)
-
-
-def test_a_host_forwards_nothing_by_default_like_a_fresh_one(host: LabHost) -> None:
-    assert host.run("iptables -S FORWARD").splitlines()[0] == "-P FORWARD DROP"
 
 
 def test_shell_returns_output_and_status(two_hosts: TwoHosts) -> None:
