@@ -1,4 +1,4 @@
-"""`make demo`: runs the example of README.md on two Docker hosts on this machine."""
+"""`make demo`: runs the encrypted example of README.md on two Docker hosts on this machine."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def show(*hosts: LabHost) -> str:
     echo(f"Two hosts with Docker {hosts[0].engine.version}; {hosts[0].name} is {hosts[0].ip}.\n")
     named = {host.name: host for host in hosts}
     output = ""
-    for name, command in read_example("host1$ ", hosts[0].ip):
+    for name, command in read_example("--encrypt", hosts[0].ip):
         for token in re.findall(r"weave1_\w+", output):
             command = command.replace(_TOKEN, token)
         output += run_and_echo(named[name], command)
@@ -57,9 +57,9 @@ def example(address: str) -> list[tuple[str, str]]:
 
 
 def read_example(marker: str, address: str, *, path: str = "README.md") -> list[tuple[str, str]]:
-    """Host name and command of each line, from the first block of the page with this marker."""
+    """Host name and command of each line, from the first code block of the page with this marker."""
     page = (Path(__file__).resolve().parents[2] / path).read_text()
-    block = next((block for block in page.split("```") if marker in block), "")
+    block = next((block for block in page.split("```")[1::2] if marker in block), "")
     commands = re.findall(r"^(host\d)\$ (.+)$", block.replace(_HOST1, address), re.MULTILINE)
     assert commands, f"{path} shows no example"
     return commands
