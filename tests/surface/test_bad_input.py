@@ -100,6 +100,10 @@ _INVALID = {
         "--ipalloc-range: invalid CIDR address: 999.0.0.0/8",
         "bad-address",
     ),
+    "launch --ipalloc-range=fd00::/64": ("--ipalloc-range: …fd00::/64", "bad-address"),
+    "launch-router --ipalloc-default-subnet=10.32.0.1/24": ("--ipalloc-default-subnet: ", "bad-address"),
+    "launch --init-peer-count=-1": ("Invalid value for '--init-peer-count'", "usage"),
+    "launch --name=7a:42:00:00:00:01:02": ("--name: invalid peer name: '7a:42:", "bad-peer-name"),
     "launch --trusted-subnets=10.0.0.0": ("--trusted-subnets: invalid CIDR address: 10.0.0.0", "bad-address"),
     "launch --name=host1": ("--name: invalid peer name: 'host1'", "bad-peer-name"),
     "launch --dns-domain=": ("--dns-domain: invalid domain: ''\n", "usage"),
@@ -173,9 +177,12 @@ def as_root(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.fixture(autouse=True)
-def isolated(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    """No router, no Docker, and none of the developer's settings."""
-    for name in ("DOCKER_CONTEXT", "DOCKER_CLIENT_ARGS", "ORIG_DOCKER_HOST", "WEAVE_DEBUG"):
+def no_servers(no_docker_of_the_user: None, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    """No router, no Docker, and none of the developer's settings.
+
+    It must run after `no_docker_of_the_user`, which unsets DOCKER_HOST.
+    """
+    for name in ("ORIG_DOCKER_HOST", "WEAVE_DEBUG"):
         monkeypatch.delenv(name, raising=False)
     monkeypatch.setenv("HOME", str(tmp_path))
     monkeypatch.setenv("WEAVE_HTTP_ADDR", "127.0.0.1:9")
@@ -260,6 +267,19 @@ def test_invalid_variables_are_named(
     assert first == f"invalid value in {name}: {value!r}" and hint.startswith("Expected ")
     assert root.run(["-o", "json", *line.split()]) == 1
     _assert_code(capsys, "bad-setting")
+
+
+@pytest.mark.parametrize("line", ["launch", "launch-plugin", "setup", "stop", "reset", "ps"])
+@pytest.mark.usefixtures("as_root")
+def test_missing_docker_is_reported(
+    line: str, capsys: Captured, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    monkeypatch.setattr("weave_cli.engine.docker_retry._TIMEOUT_S", 0)
+    monkeypatch.setattr("weave_cli.base.lock._PATH", str(tmp_path / "lock"))
+    assert root.run([line]) == 1
+    output = capsys.readouterr()
+    assert output.out == ""
+    assert output.err.startswith(f"cannot reach Docker at unix://{tmp_path}/none.sock: ")
 
 
 _ROUTER_ERRORS: Mapping[str, tuple[str, tuple[int, str], str, str]] = {
