@@ -76,6 +76,7 @@ def wait_until_dialled(server: Router, home: Router) -> None:
 
 
 @pytest.mark.parametrize("is_dialled", [False, True], ids=["ordinary", "dialled"])
+@pytest.mark.guarantees("pose as the inviter to other hosts with that token")
 def test_wrong_expired_and_replayed_tokens(
     home: Router, router: Make, monkeypatch: pytest.MonkeyPatch, is_dialled: bool
 ) -> None:

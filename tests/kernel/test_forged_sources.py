@@ -23,6 +23,7 @@ from weave_cli.net.addresses import parse_any_cidr
 _ETHERTYPE = 0x88B5
 
 
+@pytest.mark.guarantees("a firewall rule drops users' packets")
 def test_users_cannot_forge_a_trusted_source(router: Callable[[], Router]) -> None:
     one, trusted_peer, member = router(), router(), router()
     own6, trusted6, _ = (here.host.add_ipv6() for here in (one, trusted_peer, member))

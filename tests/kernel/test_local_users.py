@@ -7,6 +7,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from tests.kernel.namespaces import Underlay
 from tests.kernel.routers import Router
 
@@ -21,6 +23,7 @@ except ConnectionResetError:
 """
 
 
+@pytest.mark.guarantees("refused as peers")
 def test_only_root_may_connect_locally_as_a_peer(underlay: Underlay, tmp_path: Path) -> None:
     """Without a password, any peer can register names and take addresses."""
     host = underlay.host()

@@ -45,6 +45,7 @@ def apply(host: Host, facts: FirewallFacts) -> bool:
 
 
 @pytest.mark.parametrize("backend", BACKENDS)
+@pytest.mark.guarantees("all ports between hosts are open at [that address only]")
 def test_kernel_ports_are_open_only_at_the_given_address(underlay: Underlay, backend: str) -> None:
     host = underlay.host()
     add_docker_rules(host, backend)

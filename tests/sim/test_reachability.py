@@ -114,6 +114,7 @@ def test_end_of_an_outage_closes_no_connection_whose_tcp_has_backed_off():
     assert not mesh.run(2) and not mesh.closed
 
 
+@pytest.mark.refrains("treat a host as unreachable")
 def test_echoes_bridge_a_stall_of_tcp_without_slowing_failover():
     mesh = Mesh()
     mesh.without_tcp.add(LINK)

@@ -57,6 +57,7 @@ async def read_only_router(path: Path) -> AsyncIterator[ApiRouter]:
         await router.stop()
 
 
+@pytest.mark.guarantees("no client; the default")
 async def test_tcp_is_read_only(path: Path) -> None:
     async with running(ApiRouter(path, setup=IpamInit(seeds=(US,)), changes=TcpChanges.NOBODY)) as request:
         for target in READS:
@@ -77,6 +78,7 @@ async def test_tcp_is_read_only(path: Path) -> None:
         {"Sec-Fetch-Site": "cross-site"},
     ],
 )
+@pytest.mark.guarantees("Requests from web pages")
 async def test_requests_from_web_pages_are_refused(path: Path, headers: Mapping[str, str]) -> None:
     async with running(ApiRouter(path, setup=IpamInit(seeds=(US,)))) as request:
         for method, target in (("POST", "/ip/c1"), ("GET", "/ip/c1"), ("GET", "/report?format=x")):
@@ -203,6 +205,7 @@ async def test_unfinished_requests_do_not_block_other_clients(
             writer.close()
 
 
+@pytest.mark.guarantees("it closes the oldest connection of the user or host that has the most")
 async def test_user_with_most_connections_loses_them(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(connections, "MAX_CONNECTIONS", 10)
     monkeypatch.setattr(

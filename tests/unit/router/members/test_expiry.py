@@ -6,6 +6,8 @@ import os
 from pathlib import Path
 from unittest.mock import Mock
 
+import pytest
+
 from weave_cli.base.names import PeerName
 from weave_cli.base.secret_files import write_secret_file
 from weave_cli.net.host_keys import HostKey
@@ -71,6 +73,7 @@ def test_expired_records_do_not_return_by_gossip_but_with_their_host() -> None:
     assert come_back(dead, 2, one)
 
 
+@pytest.mark.guarantees("are locked out with it")
 def test_a_revocation_locks_out_dropped_hosts_that_it_cannot_name() -> None:
     one = found()
     revoked = join(one, 2, 1)

@@ -63,6 +63,7 @@ async def test_after_a_revocation_a_host_needs_both_a_members_key_and_the_secret
     assert not connect(gate, {"Secret": good["Secret"]})[1]
 
 
+@pytest.mark.guarantees("learn the name, key and inviters of a member that it dials")
 async def test_a_revoked_host_learns_only_its_revocation_and_changes_nothing() -> None:
     one, two, revoked = make_mesh("one", "two", "revoked")
     one.revoke([revoked.key.public], [])

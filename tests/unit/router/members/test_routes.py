@@ -22,6 +22,7 @@ from weave_cli.router.http.member_routes import make_member_routes
         (TcpChanges.ANYONE, None, 403),
     ],
 )
+@pytest.mark.guarantees("invitations and revocations still need root")
 async def test_only_root_gets_as_far_as_the_check_for_encryption(
     changes: TcpChanges | None, user: int | None, status: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:

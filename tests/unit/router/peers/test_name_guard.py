@@ -102,6 +102,7 @@ def connection_to(host: Host, silence: tuple[float, int] = ALIVE) -> EarlierConn
     )
 
 
+@pytest.mark.acts("keep a copy out of the mesh")
 def test_newer_of_two_hosts_with_the_same_name_is_the_copy(
     make_host: MakeHost, clock: Clock, connect: Callable[..., str | None]
 ) -> None:

@@ -58,6 +58,7 @@ def test_connection_is_kept(link_at, echo_at, tcp_at):
     [(0, 60, 60, 4), (0, 1, 60, 13), (30, 60, 60, 33), (30, 30, 30, 33)],
     ids=["new address", "only UDP follows", "long stall", "only this end recovers"],
 )
+@pytest.mark.acts("redial a silent connection")
 def test_connection_is_replaced(link_at, echo_at, tcp_at, latest):
     (redialled_at,) = list_redials(link_at, echo_at, tcp_at)
     assert link_at < redialled_at < latest
