@@ -60,7 +60,7 @@ def test_arm64_with_amd64(machine: Machine, peer: Machine) -> None:
 
 def run_example(machine: Machine, peer: Machine) -> None:
     output = ""
-    for name, command in demo.read_example("host1$ ", peer.ip):
+    for name, command in demo.read_example("--encrypt", peer.ip):
         host = machine if name == machine.name else peer
         for token in re.findall(r"weave1_\w+", output):
             command = command.replace("weave1_...", token)
