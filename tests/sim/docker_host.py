@@ -212,7 +212,7 @@ class Plugin:
         self._register(container)
         if self.router:
             self.router.update_devices()
-            self._loop.call_later(_NOTICE_S, self.router.networks.status.feed.advance)
+            self._loop.call_later(_NOTICE_S, self.router.network_status.feed.advance)
 
     async def request_address(self, container, network):
         subnet = parse_cidr(network.subnet)
@@ -238,11 +238,11 @@ class Plugin:
         self._tell("release", cidr)
 
     async def _watch(self, router):
-        feed = router.networks.status.feed
+        feed = router.network_status.feed
         revision = ""
         while await feed.watch(revision):
             revision = feed.revision
-            feed.report(revision, await self.networks.sync(router.networks.directory.networks()))
+            feed.report(revision, await self.networks.sync(router.networks.networks()))
 
     def _register(self, container):
         if self.router and container.cidr:

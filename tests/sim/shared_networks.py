@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from contextlib import ExitStack, suppress
 from functools import partial
-from types import SimpleNamespace
 from unittest.mock import Mock, patch
 
 from tests.fakes.router_disk import DiskCopy, MemoryStore
@@ -17,96 +16,84 @@ from weave_cli.base.clock import same_time
 from weave_cli.base.errors import WeaveError
 from weave_cli.net.addresses import parse_address
 from weave_cli.net.ipam_init import IpamInit
+from weave_cli.router import assembly
+from weave_cli.router.context import RouterContext
 from weave_cli.router.dns.records.messages import CHANNEL as RECORDS
 from weave_cli.router.dns.records.replication import RecordReplicator
-from weave_cli.router.ipam.service import AllocatorService
+from weave_cli.router.ipam import subsystem as ipam
 from weave_cli.router.networks import channel, host_reports
 from weave_cli.router.networks.placement import SubnetSurvey, list_blocks
-from weave_cli.router.networks.subsystem import NetworksSubsystem
 from weave_cli.router.options import parse_options
-from weave_cli.router.peers.inquiries import InquiryService
 from weave_cli.router.peers.inquiry_messages import CHANNEL as INQUIRIES
-from weave_cli.router.peers.inquiry_messages import FACTS
-from weave_cli.router_api.report.duplicate_addresses import IN_USE, make_key
+from weave_cli.router_api.report.duplicate_addresses import make_key
 from weave_cli.router_api.shared_networks import NetworkRequest
 
 #: Small, so that blocks are often reused.
 _RANGE = "10.32.0.0/22"
 _OPTIONS = parse_options(["--ipalloc-range", _RANGE])
+#: The others belong to the cores, which have opened them, or to parts that are not simulated.
+_CHANNELS = (RECORDS, host_reports.CHANNEL, channel.CHANNEL, INQUIRIES)
 #: Enough for tasks that wait for nothing.
 _MOMENT_S = 0.001
 
 
-class Router:
-    """One run of a router: what router/assembly.py adds to the cores, without data path and API."""
+class Router(assembly.Router):
+    """One run of the real assembly around the simulated cores, without data path, connections and API."""
 
     def __init__(self, host: Host) -> None:
         mesh, number = host.mesh, host.number
+        core = mesh.cores[number]
         self._host = host
         self._clock = partial(mesh.time_at, number)
-        self.node = node = mesh.cores[number].node
-        self.allocator = allocator = mesh.cores[number].allocator
-        self.records = RecordReplicator(node.local_peer.name, node)
-        self._inquiries = InquiryService(
-            {FACTS: self._report_facts, IN_USE: self._report_in_use}, list, self._clock, self._pump
+        self.node = core.node
+        self.allocator = core.allocator
+        self.records = RecordReplicator(core.node.local_peer.name, core.node)
+        datapath = Mock()
+        datapath.core.upkeep.find_mtu = lambda: None
+        datapath.core.set_isolated_members = lambda members: None
+        datapath.core.report_isolated_networks_to = partial(setattr, self, "_announce")
+        peers = Mock(contacts=Mock(find_refusal=lambda peer: "", nicknames=dict))
+        subsystems = _replace(
+            assembly,
+            Store=None,
+            SqliteJournal=Mock(),
+            DataPathSubsystem=datapath,
+            DnsSubsystem=Mock(registry=core.registry, records=self.records),
+            PeersSubsystem=peers,
+            DiscoverySubsystem=Mock(),
+            ExposeSubsystem=Mock(),
+            ApiSubsystem=Mock(),
         )
-        context = SimpleNamespace(
-            options=_OPTIONS,
-            name=node.local_peer.name,
-            node=node,
-            store=mesh.hosts[number].store,
-            clock=self._clock,
-            to_unix=same_time,
-            pump=SimpleNamespace(run=self._pump, run_for_caller=self._pump),
+        cores = _replace(
+            ipam,
+            Allocator=core.allocator,
+            Founding=core.founding,
+            Merging=core.merging,
+            Reserves=core.allocator.reserves,
+            Leases=mesh.leases[number],
         )
-        datapath = SimpleNamespace(
-            upkeep=SimpleNamespace(find_mtu=lambda: None),
-            set_isolated_members=lambda members: None,
-            report_isolated_networks_to=partial(setattr, self, "_announce"),
-        )
-        self.networks = NetworksSubsystem(
-            context,
-            datapath,
-            SimpleNamespace(registry=mesh.cores[number].registry, records=self.records),
-            survey=self._survey,
-            list_available=allocator.list_available,
-            ask=self._inquiries.ask_all,
-            ask_self=self._inquiries.respond,
-            find_owner=lambda address: allocator.ring.owner_of(address),
-            count_free=lambda part: self.addresses.count_free(part),
-            is_owner_away=allocator.is_owner_away,
-            list_owners=allocator.other_owners,
-            is_reachable=allocator.is_reachable,
-            label=allocator.name_of,
-            on_defined=self._on_defined,
-        )
-        self.addresses = AllocatorService(
-            allocator,
-            self._clock,
-            self._pump,
-            list_networks=lambda: self.networks.channel.networks.values(),
-            find_hazard=self.networks.hazards.find,
-            find_refusal=lambda peer: "",
-        )
-        node.open_channel(RECORDS, self.records)
+        with (
+            subsystems,
+            cores,
+            patch.object(assembly, "report_in_use", self._report_in_use),
+            patch.object(core.node, "open_channel", partial(self._open_channel, core.node.open_channel)),
+        ):
+            super().__init__(_OPTIONS)
+        self.shared = self._shared_networks
         if host.is_old:
-            self.networks.monitor.arbiter.update = lambda now: False
-        else:
-            node.open_channel(host_reports.CHANNEL, self.networks.monitor.reports)
-        node.open_channel(channel.CHANNEL, self.networks.channel)
-        node.open_channel(INQUIRIES, self._inquiries)
+            self.shared.monitor.arbiter.update = lambda now: False
 
     def start(self) -> None:
         self.update_devices()
-        self.networks.start()
+        self.shared.start()
 
     def stop(self) -> None:
-        self.networks.stop()
-        self.addresses.cancel_all()
+        self.shared.stop()
+        self._ipam.stop()
 
     def report(self):
         report = {}
-        self.networks.add_to(report)
+        self.shared.add_to(report)
         return report
 
     def is_exhausted(self) -> bool:
@@ -129,15 +116,26 @@ class Router:
         if self._host.router is self:
             self._host.mesh.drain(self._host.mesh.stations[self._host.number])
 
-    def _on_defined(self) -> None:
-        self.addresses.networks_changed()
+    def _make_context(self, options, _store, _journal) -> RouterContext:
+        return RouterContext(
+            options=options,
+            name=self.node.local_peer.name,
+            uid=self.node.local_peer.uid,
+            resumes=False,
+            clock=self._clock,
+            to_unix=same_time,
+            store=self._host.mesh.hosts[self._host.number].store,
+            node=self.node,
+            pump=Mock(run=self._pump, run_for_caller=self._pump),
+        )
+
+    def _open_channel(self, open_channel, name: str, gossiper) -> None:
+        if name in _CHANNELS and not (self._host.is_old and name == host_reports.CHANNEL):
+            open_channel(name, gossiper)
+
+    def _on_network_defined(self) -> None:
+        super()._on_network_defined()
         self._host.mesh.on_defined(self._host)
-
-    async def _survey(self) -> SubnetSurvey:
-        return SubnetSurvey(free_blocks=list_blocks(self._host.mesh.whole))
-
-    async def _report_facts(self, _about):
-        return {"version": "0.5.0"}
 
     async def _report_in_use(self, keys):
         docker = self._host.docker
@@ -145,6 +143,20 @@ class Router:
             make_key(docker.find_devices(user).bridge, user.cidr.address) for user in docker.list_running()
         }
         return {"inUse": sorted(used.intersection(keys))}
+
+
+def _replace(module, **instances):
+    """A patch in which each of these classes returns the given instance."""
+    classes = {name: lambda *_, instance=instance, **__: instance for name, instance in instances.items()}
+    return patch.multiple(module, **classes)
+
+
+async def _survey_blocks(_inquiries, whole, _nickname_of) -> SubnetSurvey:
+    return SubnetSurvey(free_blocks=list_blocks(whole))
+
+
+async def _report_facts(_subnets):
+    return {"version": "0.5.0"}
 
 
 class Host:
@@ -161,13 +173,13 @@ class Host:
     def create_network(
         self, name: str, subnet: str | None = None, options=None, *, is_internal=False
     ) -> bool:
-        directory = self.router.networks.directory
+        directory = self.router.networks
         request = NetworkRequest(subnet=subnet or "", options=options or {}, is_internal=is_internal)
         return self._command(directory.create(name, request))
 
     def remove_network(self, name: str) -> bool:
         async def remove() -> None:
-            self.router.networks.directory.remove(name)
+            self.router.networks.remove(name)
 
         return self._command(remove())
 
@@ -270,6 +282,9 @@ class Mesh(LeaseNetwork):
         seed, kinds, discovery = self._arguments
         self._loop = self._stack.enter_context(SimulatedLoop(lambda: self.now, self._later))
         self._stack.enter_context(patch("weave_cli.router.networks.subsystem.InternalDnsSockets", Mock()))
+        self._stack.enter_context(
+            patch.multiple(assembly, survey_blocks=_survey_blocks, report_facts=_report_facts)
+        )
         super().__init__(seed, kinds, whole=_RANGE, discovery=discovery)
         self.spread = 20
         return self
@@ -337,8 +352,7 @@ class Mesh(LeaseNetwork):
         host.docker.plugin.attach(host.router)
 
     def _on_forgotten(self, number: int, names) -> None:
-        super()._on_forgotten(number, names)
-        self.machines[number - 1].router.networks.peers_forgotten(names)
+        self.machines[number - 1].router._on_forgotten(names)
 
     def _process_outcomes(self, number: int) -> None:
         host = self.machines[number - 1]

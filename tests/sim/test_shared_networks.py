@@ -39,7 +39,7 @@ def join(mesh: Mesh, seconds: float = 100) -> None:
 def create(host: Host, name: str, subnet: int, *, is_internal: bool = False) -> None:
     """Define a network without the checks of `weave network create`."""
     definition = Definition(version=0, subnet=f"10.32.{subnet}.0/24", is_internal=is_internal)
-    host.router.networks.channel.define(name, definition, host.mesh.now)
+    host.router.shared.channel.define(name, definition, host.mesh.now)
     host.mesh.drain(host.mesh.stations[host.number])
     host.mesh.run_for(1)
 
@@ -85,7 +85,7 @@ def _take_step(mesh: Mesh, rng: random.Random) -> None:
     ):
         case "create" | "remove" as step:
             remove(host, name)
-            known = host.router.networks.channel.latest.get(name)
+            known = host.router.shared.channel.latest.get(name)
             if step == "create" and (known is None or known.is_removed):
                 create(host, name, rng.randrange(3), is_internal=rng.random() < 0.3)
         case "run":
@@ -100,18 +100,18 @@ def _take_step(mesh: Mesh, rng: random.Random) -> None:
             host.start_router()
         case "prune" if not host.docker.list_running(name):
             host.docker.networks.pop(name, None)
-            host.router.networks.status.feed.advance()
+            host.router.network_status.feed.advance()
     mesh.run_for(rng.choice((0, 0.5, 2, 10)))
 
 
 def _check_settled(mesh: Mesh) -> None:
-    first = mesh.machines[0].router.networks
+    first = mesh.machines[0].router.shared
     latest = dict(first.channel.latest)
     mesh.run_for(40)
     expected = set()
     for host in mesh.machines:
-        assert host.router.networks.channel.latest == latest, "the definitions are equal and at rest"
-        assert not host.router.networks.monitor.arbiter.is_waiting
+        assert host.router.shared.channel.latest == latest, "the definitions are equal and at rest"
+        assert not host.router.shared.monitor.arbiter.is_waiting
         for entry in first.directory.networks():
             name, network = entry.name, entry.definition
             copy = host.docker.networks.get(name)
@@ -138,7 +138,7 @@ def test_random_changes_partitions_and_restarts(launch, seed: int) -> None:
             stop(mesh.machines[int(nickname[-1]) - 1], name)  # the suggested fix
         mesh.run_for(10)
         _check_settled(mesh)
-        assert not any(host.list_problems() or host.router.networks.channel.held for host in mesh.machines)
+        assert not any(host.list_problems() or host.router.shared.channel.held for host in mesh.machines)
         for host in mesh.machines:
             stop(host, rng.choice(_NAMES))
 
@@ -211,7 +211,7 @@ def test_a_conflict_is_decided_for_the_larger_side_and_stays_decided(launch) -> 
     third.start_router()
     join(mesh)
     assert first.list_problems() == {("host3", "shop", "conflict")}
-    assert third.router.networks.channel.networks["shop"].subnet == "10.48.2.0/28", (
+    assert third.router.shared.channel.networks["shop"].subnet == "10.48.2.0/28", (
         "its containers still get addresses"
     )
 
@@ -220,7 +220,7 @@ def test_a_definition_is_held_for_a_container_that_the_plugin_has_not_reported_y
     mesh = launch(1, "p")
     (host,) = mesh.machines
     create(host, "shop", 1)
-    host.router.networks.status.feed.report = lambda revision, copies: None
+    host.router.network_status.feed.report = lambda revision, copies: None
     assert run(host, "shop")
     create(host, "shop", 2)
-    assert host.router.networks.channel.networks["shop"].subnet == "10.32.1.0/24"
+    assert host.router.shared.channel.networks["shop"].subnet == "10.32.1.0/24"

@@ -114,7 +114,7 @@ class CheckedMesh(Mesh):
 
 
 def _list_placements(host: Host) -> dict[str, Placement]:
-    networks = host.router.networks.channel.latest
+    networks = host.router.shared.channel.latest
     return {name: Placement.parse(entry.subnet, entry.allocated_from) for name, entry in networks.items()}
 
 
@@ -340,7 +340,7 @@ class Scenario:
         return [(host.name, owner) for host in self.mesh.machines for owner in host.router.allocator.owned()]
 
     def has_same_networks(self) -> bool:
-        first, *others = (host.router.networks.channel.latest for host in self.mesh.machines)
+        first, *others = (host.router.shared.channel.latest for host in self.mesh.machines)
         return all(other == first for other in others)
 
     def list_unreported(self) -> list[str]:
