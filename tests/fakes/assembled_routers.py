@@ -68,7 +68,9 @@ class Host:
         self._is_preparing = False
         self._replace_kernel()
         self.is_running = True
-        self._start = asyncio.create_task(self.router.start(asyncio.Event()))
+        #: Set it to send SIGTERM during the start.
+        self.stopping = asyncio.Event()
+        self._start = asyncio.create_task(self.router.start(self.stopping))
         await until(lambda: self._is_preparing or self._start.done())
         if self.may_finish_start.is_set() or self._start.done():
             await self._start
@@ -93,9 +95,9 @@ class Host:
         """Make SQLite refuse all writes, as on a full disk, or accept them again."""
         self.router._context.store.query(f"PRAGMA query_only = {not is_writable}")
 
-    def use_password(self) -> None:
+    def use_password(self, password: str = "correct horse") -> None:
         (self.directory / "password").touch(mode=0o600)
-        (self.directory / "password").write_text("correct horse")
+        (self.directory / "password").write_text(password)
 
     def admit(self, other: Host) -> None:
         """Leave both hosts as `weave launch --join` does before it starts the router."""
@@ -194,6 +196,10 @@ class Mesh:
         self.directory = directory
         with socket.create_server(("127.0.0.1", 0)) as free:
             self.port: int = free.getsockname()[1]
+        self._replace_host(monkeypatch)
+
+    def _replace_host(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        directory = self.directory
         # Restarts are made with --resume, because all routers would share this file.
         monkeypatch.setattr(assembly, "SENTINEL", directory / "missing/sentinel")
         monkeypatch.setattr(assembly, "DiscoveryServer", partial(DiscoveryServer, root=directory / "d"))

@@ -1,9 +1,10 @@
-"""The pump retries failed database writes."""
+"""The pump tries again after failed database writes and after exceptions."""
 
 from __future__ import annotations
 
 import asyncio
 import logging
+from unittest.mock import Mock
 
 import pytest
 
@@ -35,6 +36,18 @@ async def test_router_logs_a_write_failure_once(
         "cannot write weave.db: database or disk is full. Free some space. Trying again",
         "the database can be written again",
     ]
+
+
+async def test_timers_run_again_after_an_exception(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(pump, "_RETRY_S", 0.001)
+    errors = []
+    asyncio.get_running_loop().set_exception_handler(lambda _, context: errors.append(context))
+    broken = Mock(next_wake=lambda: 0.0, on_wake=Mock(side_effect=ValueError("a bug")))
+    running = Pump([broken], lambda: 0.0, lambda: None)
+    running.run()
+    await until(lambda: len(errors) >= 2)
+    running.stop()
+    assert str(errors[1]["exception"]) == "a bug"
 
 
 class _Sleeper:

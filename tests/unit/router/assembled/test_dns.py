@@ -1,0 +1,160 @@
+"""weaveDNS in the router, queried through real sockets."""
+
+import asyncio
+import json
+from functools import partial
+
+import dns.message
+import dns.rrset
+import pytest
+
+from tests.fakes.dns_upstream import fake_upstream
+from tests.unit.router.assembled.hosts import ask_dns, eventually, read_answer, settle
+from weave_cli.base.errors import HostError
+from weave_cli.net.addresses import parse_cidr
+from weave_cli.router.dns import subsystem
+from weave_cli.router.dns.server import clients
+from weave_cli.router.dns.server.server import DnsServer
+
+_FORWARDED = ("NOERROR", ["192.0.2.80"])
+_MISSING = ("NXDOMAIN", [])
+_UPSTREAM = "127.0.0.54"
+#: Not an address of the router's host.
+_OUTSIDER = "127.0.0.99"
+
+
+def respond(packet):
+    query = dns.message.from_wire(packet)
+    response = dns.message.make_response(query, recursion_available=True)
+    response.answer.append(dns.rrset.from_text(query.question[0].name, 60, "IN", "A", "192.0.2.80"))
+    return [response.to_wire()]
+
+
+@pytest.fixture
+def upstream(monkeypatch):
+    with fake_upstream(respond, address=_UPSTREAM) as server:
+        monkeypatch.setattr(subsystem, "DnsServer", partial(DnsServer, upstream_port=server.port))
+        monkeypatch.setattr(clients, "list_local_clients", lambda _: [parse_cidr("127.0.0.1/32")])
+        yield server
+
+
+async def test_other_names_are_forwarded_only_for_allowed_clients(mesh, upstream):
+    (host,) = mesh.add_hosts(1)
+    (host.directory / "resolv.conf").write_text(f"nameserver {_UPSTREAM}\n")
+    await host.start("--dns-allow-recursion=127.0.0.64/28")
+    address = await host.run_container("web")
+    assert await host.resolve("example.test") == _FORWARDED
+    assert await host.resolve("example.test", over_tcp=True) == _FORWARDED
+    assert await host.resolve("example.test", source="127.0.0.65") == _FORWARDED
+    assert await host.resolve("example.test", source=_OUTSIDER) == ("REFUSED", [])
+    assert await host.resolve("web.weave.local", source=_OUTSIDER) == ("NOERROR", [address])
+    assert await host.resolve("db.weave.local") == _MISSING
+    assert (len(upstream.by_udp), len(upstream.by_tcp)) == (2, 1)
+
+
+async def test_servers_that_weavedns_has_replaced_in_docker_take_precedence(mesh, upstream, monkeypatch):
+    (host,) = mesh.add_hosts(1)
+    (host.directory / "resolv.conf").write_text("nameserver 127.0.0.55\n")
+    record = host.directory / "dns-default.json"
+    record.write_text(json.dumps({"upstream": [_UPSTREAM]}))
+    monkeypatch.setattr("weave_cli.host.system.host_names.DNS_DEFAULT_RECORD", str(record))
+    await host.start()
+    assert host.report()["DNS"]["Upstream"] == [_UPSTREAM]
+    assert await host.resolve("example.test") == _FORWARDED
+
+
+async def test_server_follows_the_address_of_dockers_bridge(mesh, upstream):
+    (host,) = mesh.add_hosts(1)
+    (host.directory / "resolv.conf").write_text(f"nameserver {_UPSTREAM}\n")
+    host.kernel.bridge_addresses["docker7"] = "127.0.0.17"
+    await host.start("--dns-follows-bridge", "--docker-bridge=docker7")
+    port = host.router.names.server.port
+    assert read_answer(await ask_dns("127.0.0.17", port, "example.test", source=_OUTSIDER)) == _FORWARDED
+
+    host.kernel.bridge_addresses["docker7"] = "127.0.0.18"
+    await eventually(lambda: host.kernel.config.firewall.former_dns_addresses == ("127.0.0.17",))
+    assert host.kernel.config.firewall.dns_address == "127.0.0.18"
+    assert read_answer(await ask_dns("127.0.0.18", port, "example.test")) == _FORWARDED
+
+
+async def test_only_a_restart_listens_on_an_address_that_the_host_lacks(mesh):
+    (host,) = mesh.add_hosts(1)
+    with pytest.raises(HostError, match="this host has no such address"):
+        await host.start("--dns-listen-address=192.0.2.53:0")
+    host.kernel.has_sentinel = True
+    await host.restart("--dns-listen-address=192.0.2.53:0")
+    assert host.report()["DNS"]["Address"].startswith("192.0.2.53:")
+
+
+async def test_names_and_records_reach_other_hosts_and_leave_with_their_host(mesh):
+    host, other = await mesh.launch(2, "--dns-domain=mesh.test", "--dns-ttl=7")
+    address = await other.run_container("web")
+    await other.call("PUT", "/name/c1/10.32.0.9", fqdn="db.mesh.test")
+    await other.call("PUT", "/name/c1/fd00::9", fqdn="db.mesh.test")
+    await settle()
+    assert await host.resolve("web.weave.mesh.test") == ("NOERROR", [address])
+    assert await host.resolve("db.mesh.test", "AAAA") == ("NOERROR", ["fd00::9"])
+    (records,) = (await host.query("db.mesh.test")).answer
+    assert records.ttl == 7
+    await other.stop()
+    await asyncio.sleep(45)
+    assert await host.resolve("db.mesh.test") == _MISSING
+    assert await host.resolve("web.weave.mesh.test") == _MISSING
+
+
+async def test_silent_host_is_left_out_of_answers(mesh):
+    host, silent = await mesh.launch(2)
+    addresses = [await each.run_container("web") for each in (host, silent)]
+    await settle()
+    assert (await host.resolve("web.weave.local")).data == sorted(addresses)
+    host.hear_nothing_from(silent)
+    await eventually(lambda: host.report()["Router"]["SilentPeers"])
+    assert (await host.resolve("web.weave.local")).data == addresses[:1]
+
+
+async def test_restarting_router_serves_former_names_before_its_data_path_is_ready(mesh):
+    host, other = await mesh.launch(2)
+    addresses = {"web": await host.run_container("web"), "db": await other.run_container("db")}
+    await settle()
+    host.may_finish_start.clear()
+    for _ in range(2):  # the second router stops before any name has returned
+        await host.restart()
+        for name, address in addresses.items():
+            assert await host.resolve(f"{name}.weave.local") == ("NOERROR", [address])
+    await asyncio.sleep(15)
+    assert await host.resolve("web.weave.local") == _MISSING
+
+
+async def test_restarting_router_serves_former_records_for_a_while(mesh):
+    (host,) = await mesh.launch(1)
+    address = await host.run_container("web")
+    await host.restart()
+    assert await host.resolve("web.weave.weave.local") == ("NOERROR", [address])
+    await asyncio.sleep(45)
+    assert await host.resolve("web.weave.weave.local") == _MISSING
+
+
+async def test_added_names_survive_a_power_failure(mesh):
+    (host,) = await mesh.launch(1)
+    await host.call("POST", "/expose/10.32.0.9/12")
+    await host.call("PUT", "/name/weave:expose/10.32.0.9", fqdn="gateway.weave.local")
+    await host.call("PUT", "/name/weave:extern/192.0.2.7", fqdn="printer.weave.local")
+    await host.lose_power()
+    await host.start()
+    assert host.list_names() == {"gateway", "printer"}
+
+
+async def test_compose_services_of_an_absent_host_are_kept_until_it_is_removed(mesh):
+    def list_hosts():
+        return host.router._dns.records.table.services.by_host.keys()
+
+    host, other = await mesh.launch(2)
+    services = [{"Project": "shop", "Service": "db", "Networks": ["name:weave"]}]
+    await other.call("PUT", "/compose-services", services=json.dumps(services))
+    await eventually(list_hosts)
+    await other.stop()
+    await eventually(lambda: not host.knows(other))
+    await host.restart()
+    assert list_hosts() == {other.name}
+    await host.call("DELETE", f"/peer/{other.nickname}")
+    assert not list_hosts()

@@ -1,0 +1,159 @@
+"""Shared networks: their subnets, their state on all hosts, and their effect on addresses and names."""
+
+import asyncio
+
+import pytest
+
+from tests.fakes.names import lookup
+from tests.unit.router.assembled.hosts import ApiError, eventually, find_devices, settle
+from weave_cli.base.names import IPV6_OPTION
+from weave_cli.net.addresses import parse_cidr
+from weave_cli.router.networks import host_reports
+from weave_cli.router.networks.subsystem import FREE_BLOCKS
+
+_SHOP = find_devices("shop")
+
+
+def list_duplicates(host):
+    rows = host.report().get("DuplicateAddresses", ())
+    return {row["Address"]: {user["NickName"]: user["IsRightful"] for user in row["Users"]} for row in rows}
+
+
+async def test_chosen_subnet_avoids_the_routes_of_every_host(mesh):
+    host, other = await mesh.launch(2)
+    (response,) = await host.call("GET", f"/inquiry/{FREE_BLOCKS}")
+    first, second, third, *_ = map(parse_cidr, response["content"]["freeBlocks"])
+    host.kernel.routes.append(first)
+    other.kernel.routes.append(second)
+    subnet = parse_cidr(await host.create_network("shop"))
+    assert subnet.address in third.network
+    await settle()
+    assert (await other.list_networks())["shop"]["subnet"] == str(subnet)
+    assert parse_cidr(await other.allocate("_", str(subnet))).subnet == subnet
+
+
+async def test_host_of_an_early_release_keeps_a_new_subnet_inside_the_range(mesh):
+    host, old = await mesh.launch(2)
+    del old.router._inquiries._handlers[FREE_BLOCKS]
+    assert "upgrade host2, then create shop again" in await host.call("PUT", "/network/shop")
+
+
+async def test_network_survives_a_power_failure_and_keeps_its_names_apart(mesh):
+    async def resolve():
+        for container, address in (("c1", "10.32.0.5"), ("c2", "10.40.1.5")):
+            await host.call("PUT", f"/name/{container}/{address}", fqdn="web.weave.local")
+        return len(lookup(host.router._dns.registry, "web.weave.local.", (parse_cidr("10.32.0.0/12"),)))
+
+    (host,) = await mesh.launch(1)
+    await host.create_network("shop", "10.40.1.0/24")
+    assert await resolve() == 1
+    await host.lose_power()
+    await host.start()
+    assert (await host.list_networks())["shop"]["subnet"] == "10.40.1.0/24"
+    assert await resolve() == 1
+    await host.call("DELETE", "/network/shop")
+    assert await resolve() == 2
+
+
+async def test_hosts_learn_who_has_a_network(mesh):
+    host, other = await mesh.launch(2)
+    await host.create_network("shop", "10.32.1.0/24")
+    await other.call("PUT", "/realm/name:shop")
+    await settle()
+    assert host.isolated_members == {_SHOP.vni: {other.name}}
+    with pytest.raises(ApiError, match="network shop has containers on host2"):
+        await host.call("DELETE", "/network/shop")
+    rows = await host.call("GET", "/network/shop/hosts")
+    assert [(row["nickname"], row["state"]) for row in rows] == [
+        ("host1", "no-plugin"),
+        ("host2", "no-plugin"),
+    ]
+    assert sum(row["freeAddresses"] for row in rows) == 254
+    await other.stop()
+    await eventually(lambda: not host.isolated_members)
+
+
+async def test_weavedns_listens_on_the_bridge_of_a_defined_network(mesh):
+    (host,) = await mesh.launch(1)
+    await host.call("PUT", "/realm/name:shop")
+    assert not host.kernel.is_listening_on(_SHOP.bridge)
+    await host.create_network("shop", "10.32.1.0/24")
+    assert host.kernel.is_listening_on(_SHOP.bridge)
+    await host.stop()
+    assert not host.kernel.is_listening_on(_SHOP.bridge)
+    await host.start()
+    assert host.kernel.is_listening_on(_SHOP.bridge)
+
+
+async def test_plugin_is_told_of_a_new_network_and_of_the_stop(mesh):
+    (host,) = await mesh.launch(1)
+    revision = (await host.call("POST", "/network-watch"))["revision"]
+    watch = asyncio.create_task(host.call("POST", "/network-watch", revision=revision))
+    await host.create_network("shop", "10.32.1.0/24")
+    response = await watch
+    assert [row["name"] for row in response["networks"]] == ["shop"]
+    watch = asyncio.create_task(host.call("POST", "/network-watch", revision=response["revision"]))
+    (problem,) = await eventually(lambda: host.report().get("NetworkProblems"))
+    assert (problem["Network"], problem["State"]) == ("shop", "pending")
+    await host.stop()
+    with pytest.raises(ApiError, match="the router is stopping"):
+        await watch
+
+
+async def test_removal_is_undone_for_a_host_that_was_away(mesh):
+    host, away = await mesh.launch(2)
+    await host.create_network("shop", "10.32.1.0/24")
+    await away.run_container("web", address="10.32.1.9", network="shop")
+    await away.stop()
+    await eventually(lambda: not host.knows(away))
+    await host.call("DELETE", "/network/shop")
+    await away.start()
+    await asyncio.sleep(25)
+    assert not (await host.list_networks())["shop"].get("removed")
+
+
+async def test_addresses_that_an_absent_host_may_use_differently_are_withheld(mesh):
+    host, away = await mesh.launch(2)
+    await host.create_network("shop", "192.168.50.0/26")
+    await settle()
+    await away.stop()
+    await eventually(lambda: not host.knows(away))
+    await host.call("DELETE", "/network/shop")
+    former = parse_cidr((await host.list_networks())["shop"]["allocatedFrom"])
+    await host.create_network("filler", str(former))
+    await host.create_network("shop", "192.168.0.0/16")
+    with pytest.raises(ApiError, match=r"may be in use on host2, which still has the subnet 192.168.50.0/26"):
+        await host.call("PUT", "/ip/_/192.168.50.5/16")
+
+
+async def test_duplicate_address_is_reported_until_a_host_denies_it_or_is_silent(mesh):
+    host, owner = await mesh.launch(2)
+    address = await owner.run_container("web")
+    await host.run_container("copy", address=address)
+    await settle()
+    duplicate = {address: {"host1": False, "host2": True}}
+    assert list_duplicates(host) == list_duplicates(owner) == duplicate
+    await asyncio.sleep(1)
+    assert list_duplicates(host) == duplicate
+
+    host.kernel.remove_link("vethwlcopy")
+    await eventually(lambda: not list_duplicates(host) and not list_duplicates(owner))
+    host.kernel.add_container(f"{address}/12")
+    await eventually(lambda: list_duplicates(host))
+    host.hear_nothing_from(owner)
+    await eventually(lambda: not list_duplicates(host), 5)
+
+
+async def test_release_of_a_host_without_reports_is_asked_for(mesh, monkeypatch):
+    (host,) = await mesh.launch(1)
+    (old,) = mesh.add_hosts(1)
+    monkeypatch.setattr(host_reports.HostReports, "_merge", lambda *_: None)
+    monkeypatch.setattr("weave_cli.router.peers.inquiries.__version__", "0.5.0")
+    await old.start(host.address)
+    assert await eventually(lambda: host.report().get("OtherVersions")) == {old.peer: "0.5.0"}
+
+
+async def test_network_with_ipv6_needs_a_minimum_mtu(mesh):
+    (host,) = await mesh.launch(1, "--mtu=1200")
+    with pytest.raises(ApiError, match="the MTU on this host"):
+        await host.create_network("shop", option=f"{IPV6_OPTION}=")
