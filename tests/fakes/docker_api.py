@@ -57,12 +57,17 @@ def _parse_version(version: str) -> tuple[int, ...]:
     return tuple(map(int, version.split(".")))
 
 
-def _route(api: FakeDockerApi, method: str, target: str) -> tuple[int, Any]:
-    path = target
-    if match := _VERSIONED.fullmatch(path):
-        path = match[2]
-        if error := _version_error(match[1], *api.versions):
-            return 400, {"message": error}
+def split_version(target: str) -> tuple[str, str]:
+    """The API version of a request, which may be empty, and the rest of its target."""
+    match = _VERSIONED.fullmatch(target)
+    return (match[1], match[2]) if match else ("", target)
+
+
+def route(api: FakeDockerApi, method: str, target: str) -> tuple[int, Any]:
+    """The status and body of the response to a request."""
+    version, path = split_version(target)
+    if version and (error := _version_error(version, *api.versions)):
+        return 400, {"message": error}
     if method != "GET":
         return 404, {"message": "page not found"}
     for key in (target, path, path.partition("?")[0]):
@@ -106,7 +111,7 @@ def running_docker(directory: Path) -> Iterator[FakeDockerApi]:
                 self.send_header("Connection", "close")
                 self.end_headers()
                 return
-            status, document = _route(api, self.command, self.path)
+            status, document = route(api, self.command, self.path)
             body = document if isinstance(document, bytes) else json.dumps(document).encode()
             self.send_response(status)
             self.send_header("Api-Version", api.versions[1])

@@ -20,10 +20,12 @@ class FakeGuests:
     """Addresses from Docker networks."""
     in_our_namespace: set[int] = field(default_factory=set)
     dead: set[int] = field(default_factory=set)
+    released: set[int] = field(default_factory=set)
+    """The containers whose entrypoint wrapper may run their program."""
     on_attach: Callable[[], None] | None = None
     """Called in the middle of an attach."""
 
-    def read(self, pid: int) -> tuple[Cidr, ...] | None:
+    def read(self, pid: int, *, with_ipv6: bool = False) -> tuple[Cidr, ...] | None:
         self._check_alive(pid)
         return self.attached.get(pid)
 
@@ -51,7 +53,12 @@ class FakeGuests:
 
     def release_entrypoint(self, pid: int) -> bool:
         self._check_alive(pid)
+        self.released.add(pid)
         return True
+
+    def is_released(self, pid: int) -> bool:
+        self._check_alive(pid)
+        return pid in self.released
 
     def shares_ours(self, pid: int) -> bool:
         self._check_alive(pid)
@@ -65,9 +72,9 @@ class FakeGuests:
             raise ProcessLookupError(pid)
 
 
-def install(monkeypatch: pytest.MonkeyPatch, module: object) -> FakeGuests:
-    """Replace those kernel-facing functions that `module` imports with a new fake."""
-    guests = FakeGuests()
+def install(monkeypatch: pytest.MonkeyPatch, module: object, guests: FakeGuests | None = None) -> FakeGuests:
+    """Replace those kernel-facing functions that `module` imports with a fake, by default a new one."""
+    guests = guests or FakeGuests()
     for name, function in (
         ("read_guest", guests.read),
         ("read_docker_guest_addresses", guests.read_of_docker),
@@ -75,6 +82,7 @@ def install(monkeypatch: pytest.MonkeyPatch, module: object) -> FakeGuests:
         ("detach_guest", guests.detach),
         ("restore_guest", guests.restore),
         ("release_entrypoint", guests.release_entrypoint),
+        ("is_entrypoint_released", guests.is_released),
         ("is_in_our_namespace", guests.shares_ours),
         ("read_interfaces", guests.interfaces),
         ("_ensure_bridge", lambda *_: None),

@@ -113,14 +113,6 @@ def test_sockets_of_a_killed_plugin_are_replaced(plugin: Process) -> None:
     assert plugin.files() == ["weave.sock"]
 
 
-def test_failed_startup_leaves_no_socket(plugin: Process) -> None:
-    process = plugin.start(f"--socket={plugin.sockets}/weavemesh.sock")
-    _, stderr = process.communicate(timeout=20)
-    assert process.returncode == 1
-    assert b"another process is already listening on" in stderr
-    assert plugin.files() == []
-
-
 def test_unusable_journal_is_reported(plugin: Process) -> None:
     process = plugin.start("--journal=/proc/nowhere/plugin.db")
     _, stderr = process.communicate(timeout=20)

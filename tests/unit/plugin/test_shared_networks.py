@@ -84,14 +84,6 @@ async def test_foreign_network_of_the_same_name_is_kept(host: Host) -> None:
 
 
 @with_host
-async def test_recreated_network_is_recreated_here(host: Host) -> None:
-    await host.sync(row("shop"))
-    await host.sync(row("shop", 3, subnet="10.33.9.0/24"))
-    (network,) = host.engine.network_rows
-    assert network["IPAM"]["Config"][0]["Subnet"] == "10.33.9.0/24"
-
-
-@with_host
 async def test_a_less_restricted_copy_refuses_containers_also_after_a_restart(host: Host) -> None:
     await host.sync(row("shop"))
     with patch(

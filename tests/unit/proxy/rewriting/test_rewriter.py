@@ -12,12 +12,10 @@ from typing import Any
 import pytest
 
 from tests.fakes.docker_api import FakeDockerApi, running_docker
-from tests.fakes.until import until
 from weave_cli.base.settings import read_settings
 from weave_cli.daemon.proxy_options import RewritingOptions
 from weave_cli.engine.events import ContainerEvent
 from weave_cli.proxy.http.exchange import Exchange, Request, RequestRejectedError, Response, parse_target
-from weave_cli.proxy.rewriting import rewriter as rewriter_module
 from weave_cli.proxy.rewriting.rewriter import ContainerRewriter
 
 Json = dict[str, Any]
@@ -358,18 +356,3 @@ async def test_request_is_forwarded_if_docker_is_down(tmp_path: Path) -> None:
         exchange = _intercept(rewriter, request)
         assert await exchange.prepare(request) is request
     assert read_settings({}).docker_url
-
-
-async def test_failed_container_scan_is_retried(
-    docker: FakeDockerApi, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """No event will report these containers, so they would wait forever."""
-    monkeypatch.setattr(rewriter_module, "_SCAN_RETRY_S", 0.01)
-    docker.responses["/containers/json"] = {"message": "too busy"}
-    docker.statuses["/containers/json"] = 500
-    async with _with_rewriter(docker) as rewriter:
-        rewriter.on_subscribed()
-        await until(lambda: sum("/containers/json" in line for line in docker.requests) > 1)
-        docker.responses["/containers/json"] = [{"Id": _ID, "Command": "/w/w sleep"}]
-        del docker.statuses["/containers/json"]
-        await until(lambda: any(f"/containers/{_ID}/json" in line for line in docker.requests))

@@ -1,0 +1,414 @@
+"""A `FakeEngine` that acts as Docker 28.5 does: it calls network plugins, writes files and reports events.
+
+docker_server.py serves it. tests/lab/plugin/test_fake_docker.py compares it with a real engine.
+Unlike that, it knows only IPv4, does not wait for a missing plugin, and applies no restart policy.
+"""
+
+import asyncio
+import json
+import secrets
+import time
+from collections import defaultdict
+from contextlib import suppress
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from ipaddress import IPv4Network
+from urllib.parse import quote
+
+from tests.fakes.docker_commands import RefusedError, send_request
+from tests.fakes.docker_engine import FakeContainer, FakeEngine, FakeImage
+
+_BUILT_IN = ("bridge", "macvlan", "null", "default")
+_GATEWAY = "docker_gwbridge"
+_BRIDGE_NAME = "com.docker.network.bridge.name"
+_UNCONNECTED = {"EndpointID": "", "IPAddress": "", "IPPrefixLen": 0, "MacAddress": ""}
+#: Above the kernel's limit, so that no real process has such an ID.
+_FIRST_PID = 5_000_000
+MAX_EVENTS = 256
+
+
+@dataclass
+class _Container(FakeContainer):
+    networks: dict = field(default_factory=dict)
+    """Docker's EndpointSettings by network name."""
+    exit_status: int = 0
+    started_at: str = "0001-01-01T00:00:00Z"
+    lock: asyncio.Lock = field(default_factory=asyncio.Lock)
+    """Held during each change. `inspect` waits for it, but the list of containers does not."""
+
+    def to_row(self):
+        status = f"Exited ({self.exit_status})" if self.status == "exited" else self.status
+        return {**super().to_row(), "Labels": self.labels, "Status": status}
+
+    def to_details(self):
+        details = super().to_details()
+        details["State"] |= {"ExitCode": self.exit_status, "StartedAt": self.started_at}
+        details["Config"]["Env"] = [f"{name}={value}" for name, value in self.environment.items()]
+        return {**details, "Args": [*self.entrypoint, *self.command][1:]}
+
+    def _network_settings(self):
+        return {"Networks": self.networks}
+
+
+class DockerDaemon(FakeEngine):
+    """Its methods raise RefusedError or NotFound. `root` is the host's root directory."""
+
+    def __init__(self, root, kernel):
+        super().__init__(images=[FakeImage("sha256:0", "busybox")])
+        self.info = {"ServerVersion": "28.5.2", "DockerRootDir": "/var/lib/docker"}
+        self.plugin_directory = root / "run/docker/plugins"
+        self.containers_directory = root / "var/lib/docker/containers"
+        self.containers_directory.mkdir(parents=True)
+        self.subscribers = []
+        #: The `default-network-opts` for bridges.
+        self.bridge_defaults = {}
+        #: Containers that ignore the stop signal, and are killed after ten seconds.
+        self.slow_to_stop = set()
+        #: The exit status of containers whose program ends at once, by name.
+        self.exits_at_once = {}
+        self._kernel = kernel
+        self._endpoints = defaultdict(dict)
+        self._pool_ids = {}
+        self._activated = set()
+        self._next_pid = _FIRST_PID
+        self.add_network_row(secrets.token_hex(32), "null", name="none", address_driver="default")
+
+    # Networks
+
+    async def create_network(self, body):
+        name, driver = body["Name"], body.get("Driver") or "bridge"
+        if any(row["Name"] == name for row in self.network_rows):
+            raise RefusedError(409, f"network with name {name} already exists")
+        ipam = body.get("IPAM") or {}
+        address_driver = ipam.get("Driver") or "default"
+        subnet = (ipam.get("Config") or [{"Subnet": f"172.{18 + len(self.network_rows)}.0.0/16"}])[0][
+            "Subnet"
+        ]
+        options = {**(self.bridge_defaults if driver == "bridge" else {}), **(body.get("Options") or {})}
+        network_id = secrets.token_hex(32)
+        for plugin in (driver, address_driver):
+            await self._activate(plugin)
+        pool = {"AddressSpace": "LocalDefault", "Pool": subnet}
+        if address_driver not in _BUILT_IN:
+            pool["AddressSpace"] = "weavelocal"
+            request = {**pool, "SubPool": "", "Options": ipam.get("Options"), "V6": False}
+            reply = await self._call(address_driver, "IpamDriver.RequestPool", request)
+            self._pool_ids[network_id] = reply["PoolID"]
+        generic = {"com.docker.network.generic": options}
+        request = {"NetworkID": network_id, "Options": generic, "IPv4Data": [pool]}
+        await self._call(driver, "NetworkDriver.CreateNetwork", request)
+        row = {
+            "Id": network_id,
+            "Name": name,
+            "Driver": driver,
+            "Scope": "local",
+            "Created": _now(),
+            "IPAM": {
+                "Driver": address_driver,
+                "Config": [{"Subnet": subnet}],
+                "Options": ipam.get("Options"),
+            },
+            "Options": options,
+            "Labels": body.get("Labels") or {},
+            "Internal": bool(body.get("Internal")),
+            "ConfigOnly": bool(body.get("ConfigOnly")),
+        }
+        if row["ConfigOnly"]:
+            row["Driver"] = "null"
+        elif _BRIDGE_NAME in options:
+            self._kernel.add_link(options[_BRIDGE_NAME])
+        self.network_rows.append(row)
+        self._report_network("create", row)
+        return network_id
+
+    async def remove_network(self, key):
+        row = self._get_row(key)
+        if self._endpoints[row["Id"]]:
+            raise RefusedError(
+                403, f"error while removing network: network {row['Name']} has active endpoints"
+            )
+        self.network_rows.remove(row)
+        if pool_id := self._pool_ids.pop(row["Id"], None):
+            await self._release(row, pool_id, _read_subnet(row).network_address)
+            await self._try(row["IPAM"]["Driver"], "IpamDriver.ReleasePool", {"PoolID": pool_id})
+        await self._try(row["Driver"], "NetworkDriver.DeleteNetwork", {"NetworkID": row["Id"]})
+        if not row.get("ConfigOnly"):
+            self._kernel.remove_link((row["Options"] or {}).get(_BRIDGE_NAME))
+        self._report_network("destroy", row)
+
+    async def prune_networks(self):
+        for row in list(self.network_rows):
+            if row["Name"] != "none" and not self._endpoints[row["Id"]]:
+                await self.remove_network(row["Id"])
+        self.report("network", "prune", "")
+
+    async def connect(self, key, container, settings):
+        row = self._get_row(key)
+        async with container.lock:
+            container.networks[row["Name"]] = {"NetworkID": "", **_UNCONNECTED, **settings}
+            if container.is_running:
+                await self._join(container, row)
+
+    async def disconnect(self, key, container):
+        async with container.lock:
+            if key not in container.networks:
+                key = self._get_row(key)["Name"]
+            if key not in container.networks:
+                raise RefusedError(500, f"container {container.id} is not connected to network {key}")
+            await self._leave(container, container.networks[key])
+            del container.networks[key]
+
+    # Containers
+
+    def create_container(self, name, body):
+        if name in self.containers:
+            raise RefusedError(409, f'Conflict. The container name "/{name}" is already in use')
+        self.get_image(body["Image"])
+        container_id = secrets.token_hex(32)
+        container = self.containers[name] = _Container(
+            id=container_id,
+            name=name,
+            entrypoint=tuple(body.get("Entrypoint") or ()),
+            command=body["Cmd"],
+            labels=body.get("Labels") or {},
+            host_config=body["HostConfig"],
+            environment=dict(entry.split("=", 1) for entry in body.get("Env") or ()),
+            hostname=body.get("Hostname") or container_id[:12],
+            domainname=body.get("Domainname") or "",
+            created_at=time.time(),
+        )
+        mode = container.host_config["NetworkMode"]
+        if mode.startswith("container:"):
+            container.host_config["NetworkMode"] = f"container:{self.get_container(mode[10:]).id}"
+        else:
+            settings = (body.get("NetworkingConfig") or {}).get("EndpointsConfig", {}).get(mode, {})
+            container.networks[mode] = {"NetworkID": "", **_UNCONNECTED, **settings}
+        (self.containers_directory / container_id).mkdir()
+        self._report_container("create", container)
+        return container_id
+
+    async def start(self, container):
+        async with container.lock:
+            if container.is_running:
+                return
+            directory = self.containers_directory / container.id
+            (directory / "hostname").write_text(container.hostname)
+            (directory / "hosts").write_text("127.0.0.1\tlocalhost\n")
+            container.hosts_path = f"/var/lib/docker/containers/{container.id}/hosts"
+            try:
+                await self._set_up_networks(container)
+            except RefusedError as error:
+                container.error, container.exit_status = str(error), container.exit_status or 128
+                for settings in container.networks.values():
+                    await self._leave(container, settings)
+                raise
+            finally:
+                (directory / "config.v2.json").write_text("{}")
+            self._next_pid += 1
+            container.status, container.pid = "running", self._next_pid
+            container.error, container.exit_status, container.started_at = "", 0, _now()
+            self._report_container("start", container)
+        if container.name in self.exits_at_once:
+            await self.exit(container, self.exits_at_once[container.name])
+
+    async def stop(self, container):
+        if container.is_running:
+            self._report_container("kill", container, signal="15")
+            if container.name in self.slow_to_stop:
+                await asyncio.sleep(10)
+                await self.kill(container)
+            await self.exit(container, 143)
+
+    async def kill(self, container):
+        if not container.is_running:
+            raise RefusedError(409, f"container {container.id} is not running")
+        self._report_container("kill", container, signal="9")
+        await self.exit(container, 137)
+
+    async def exit(self, container, status):
+        """End the container's program."""
+        async with container.lock:
+            if container.is_running:
+                self._kernel.end_process(container.pid)
+                for settings in container.networks.values():
+                    await self._leave(container, settings)
+                container.status, container.exit_status, container.finished_at = "exited", status, _now()
+                self._report_container("die", container, exitCode=str(status))
+
+    async def remove_container(self, container):
+        if container.is_running:
+            await self.kill(container)
+        del self.containers[container.name]
+        self._report_container("destroy", container)
+
+    def rename(self, container, name):
+        old_name, container.name = container.name, name
+        self.containers[name] = self.containers.pop(old_name)
+        self._report_container("rename", container, oldName=f"/{old_name}")
+
+    def forget(self, container):
+        """Lose a running container without a call or an event, as in a crash."""
+        del self.containers[container.name]
+        for endpoints in self._endpoints.values():
+            if endpoint := endpoints.pop(container.id, None):
+                self._kernel.move_to_host(endpoint["link"])
+
+    # Endpoints
+
+    async def _set_up_networks(self, container):
+        kind, _, owner = container.host_config["NetworkMode"].partition(":")
+        if kind == "container" and not self.get_container(owner).is_running:
+            raise RefusedError(409, f"cannot join network namespace of a non running container: {owner}")
+        for name, settings in container.networks.items():
+            key = settings["NetworkID"] or name
+            if not any(key in (row["Id"], row["Name"]) for row in self.network_rows):
+                raise RefusedError(404, f"failed to set up container networking: network {key} not found")
+            await self._join(container, self._get_row(key))
+
+    async def _join(self, container, row):
+        settings = container.networks[row["Name"]]
+        settings["NetworkID"] = row["Id"]
+        driver = row["Driver"]
+        if driver == "null":
+            return
+        cidr = await self._request_address(row, (settings.get("IPAMConfig") or {}).get("IPv4Address") or "")
+        address, _, prefix_len = cidr.partition("/")
+        ids = {"NetworkID": row["Id"], "EndpointID": secrets.token_hex(32)}
+        endpoint = {
+            "Name": container.name,
+            "EndpointID": ids["EndpointID"],
+            "IPv4Address": cidr,
+            "link": None,
+        }
+        try:
+            interface = {"Address": cidr, "AddressIPv6": "", "MacAddress": ""}
+            request = {**ids, "Interface": interface, "Options": settings.get("DriverOpts") or {}}
+            reply = await self._call(driver, "NetworkDriver.CreateEndpoint", request)
+        except RefusedError:
+            await self._release(row, self._pool_ids.get(row["Id"]), address)
+            raise
+        mac = reply.get("Interface", {}).get("MacAddress", "")
+        self._endpoints[row["Id"]][container.id] = endpoint
+        try:
+            sandbox = f"/var/run/docker/netns/{container.id[:12]}"
+            reply = await self._call(driver, "NetworkDriver.Join", {**ids, "SandboxKey": sandbox})
+        except RefusedError:
+            await self._delete_endpoint(row, container)
+            raise
+        if driver not in _BUILT_IN:
+            endpoint["link"] = reply["InterfaceName"]["SrcName"]
+            routes = [route["Destination"] for route in reply["StaticRoutes"]]
+            self._kernel.move_to_container(endpoint["link"], cidr, routes)
+            await self._join_gateway(container)
+        with (self.containers_directory / container.id / "hosts").open("a") as file:
+            file.write(f"{'' if driver in _BUILT_IN else '::ffff:'}{address}\t{container.hostname}\n")
+        await self._try(driver, "NetworkDriver.EndpointOperInfo", ids)
+        settings |= {"EndpointID": ids["EndpointID"], "IPAddress": address, "MacAddress": mac}
+        settings["IPPrefixLen"] = int(prefix_len)
+        self._report_network("connect", row, container=container.id)
+
+    async def _join_gateway(self, container):
+        if not any(row["Name"] == _GATEWAY for row in self.network_rows):
+            options = {
+                _BRIDGE_NAME: _GATEWAY,
+                "com.docker.network.bridge.enable_icc": "false",
+                "com.docker.network.bridge.enable_ip_masquerade": "true",
+            }
+            await self.create_network({"Name": _GATEWAY, "Options": options})
+        self._endpoints[self._get_row(_GATEWAY)["Id"]][container.id] = {"Name": "gateway", "link": None}
+
+    async def _leave(self, container, settings):
+        if not settings["EndpointID"]:
+            return
+        row = self._get_row(settings["NetworkID"])
+        ids = {"NetworkID": row["Id"], "EndpointID": settings["EndpointID"]}
+        await self._try(row["Driver"], "NetworkDriver.Leave", ids)
+        await self._delete_endpoint(row, container)
+        settings |= _UNCONNECTED
+        if not any(entry["EndpointID"] for entry in container.networks.values()):
+            for endpoints in self._endpoints.values():
+                endpoints.pop(container.id, None)
+        self._report_network("disconnect", row, container=container.id)
+
+    async def _delete_endpoint(self, row, container):
+        endpoint = self._endpoints[row["Id"]].pop(container.id)
+        self._kernel.move_to_host(endpoint["link"])
+        ids = {"NetworkID": row["Id"], "EndpointID": endpoint["EndpointID"]}
+        await self._try(row["Driver"], "NetworkDriver.DeleteEndpoint", ids)
+        await self._release(row, self._pool_ids.get(row["Id"]), endpoint["IPv4Address"].partition("/")[0])
+
+    async def _request_address(self, row, fixed):
+        if pool_id := self._pool_ids.get(row["Id"]):
+            request = {"PoolID": pool_id, "Address": fixed, "Options": None}
+            return (await self._call(row["IPAM"]["Driver"], "IpamDriver.RequestAddress", request))["Address"]
+        subnet = _read_subnet(row)
+        used = {endpoint["IPv4Address"] for endpoint in self._endpoints[row["Id"]].values()}
+        cidrs = (f"{fixed or subnet[number]}/{subnet.prefixlen}" for number in range(2, 255))
+        return next(cidr for cidr in cidrs if cidr not in used)
+
+    async def _release(self, row, pool_id, address):
+        request = {"PoolID": pool_id, "Address": str(address)}
+        await self._try(row["IPAM"]["Driver"], "IpamDriver.ReleaseAddress", request)
+
+    def _get_row(self, key):
+        network_id = self.get_network(key).id
+        return next(row for row in self.network_rows if row["Id"] == network_id)
+
+    def _inspect_network(self, network):
+        return {**self._get_row(network.id), "Containers": self._endpoints[network.id]}
+
+    # Plugins
+
+    async def _activate(self, plugin):
+        if plugin in _BUILT_IN or plugin in self._activated:
+            return
+        if not (self.plugin_directory / f"{plugin}.sock").exists():
+            raise RefusedError(404, f'plugin "{plugin}" not found')
+        for interface in (await self._call(plugin, "Plugin.Activate", None))["Implements"]:
+            await self._call(plugin, f"{interface}.GetCapabilities", None)
+        await self._call(plugin, "IpamDriver.GetDefaultAddressSpaces", None)
+        self._activated.add(plugin)
+
+    async def _call(self, plugin, method, body):
+        if plugin in _BUILT_IN:
+            return {}
+        try:
+            status, data = await send_request(
+                self.plugin_directory / f"{plugin}.sock", "POST", f"/{method}", body
+            )
+        except OSError as error:
+            path = f"/run/docker/plugins/{plugin}.sock"
+            url = f"http://{quote(path, safe='')}/{method}"
+            raise RefusedError(500, f'Post "{url}": dial unix {path}: connect: {error.strerror}') from None
+        if status != 200:
+            raise RefusedError(
+                500, f"{method}: {json.loads(data)['Err'] if status == 500 else data.decode()}"
+            )
+        return json.loads(data)
+
+    async def _try(self, plugin, method, body):
+        with suppress(RefusedError):
+            await self._call(plugin, method, body)
+
+    # Events
+
+    def report(self, kind, action, actor, **attributes):
+        event = {"Type": kind, "Action": action, "Actor": {"ID": actor, "Attributes": attributes}}
+        event["timeNano"] = time.time_ns()
+        self.past_events = [*self.past_events, event][-MAX_EVENTS:]
+        for subscriber in self.subscribers:
+            subscriber.put_nowait(event)
+
+    def _report_container(self, action, container, **attributes):
+        self.report("container", action, container.id, name=container.name, **attributes)
+
+    def _report_network(self, action, row, **attributes):
+        self.report("network", action, row["Id"], name=row["Name"], type=row["Driver"], **attributes)
+
+
+def _read_subnet(row):
+    return IPv4Network(row["IPAM"]["Config"][0]["Subnet"])
+
+
+def _now():
+    return datetime.now(UTC).isoformat()

@@ -1,0 +1,90 @@
+"""What a container gets from the plugin: its interface, its address and its names."""
+
+import pytest
+
+from tests.fakes.docker_commands import RefusedError
+from weave_cli.net.network_config import MULTICAST_FALLBACK_OPTION
+
+
+def test_a_container_has_its_address_until_it_is_removed(host):
+    host.launch()
+    host.docker.run("web")
+    host.wait(0.1)
+    address = host.docker.address("web")
+    (link,) = map(host.kernel.links.get, host.kernel.list_ports())
+    assert (link.bridge, str(link.cidrs[0]), link.routes) == ("weave", f"{address}/12", ("224.0.0.0/4",))
+    assert host.resolve("web") == [address]
+
+    host.docker.stop("web")
+    assert host.resolve("web") == host.kernel.list_ports() == []
+    host.docker.run("other")
+    host.docker.start("web")
+    assert host.docker.address("web") == address != host.docker.address("other")
+
+    host.docker.remove("web")
+    assert host.list_allocated() == [host.docker.address("other")]
+
+
+@pytest.mark.acts("correct `/etc/hosts`")
+@pytest.mark.refrains("correct `/etc/hosts`")
+def test_only_the_own_address_in_the_hosts_file_is_corrected(host):
+    host.launch()
+    host.docker.run("web", "none", Hostname="web")
+    file = host.root / host.docker.inspect("web")["HostsPath"][1:]
+    file.write_text("::ffff:10.32.0.70\tdb\n")
+    host.docker.connect("weave", "web")
+    assert file.read_text().split() == ["::ffff:10.32.0.70", "db", host.docker.address("web"), "web"]
+    host.docker.disconnect("weave", "web")
+    assert file.read_text() == "::ffff:10.32.0.70\tdb\n"
+
+
+def test_the_address_of_a_running_container_is_refused_whichever_driver_it_uses(host):
+    host.launch()
+    host.docker.create_network("lan", "macvlan", "10.32.0.0/12", address_driver="weavemesh")
+    host.docker.run("web", ip="10.32.0.7")
+    host.docker.run("player", "lan", ip="10.32.0.8")
+    host.wait(4)  # until then, the request alone reserves the address
+    for name, address in (("web", "10.32.0.7"), ("player", "10.32.0.8")):
+        with pytest.raises(RefusedError, match=f"{address} .*in use.* {name}"):
+            host.docker.run(f"copy-of-{name}", ip=address)
+
+
+@pytest.mark.acts("release the addresses of stopped containers")
+@pytest.mark.refrains("release the addresses of stopped containers")
+def test_a_full_subnet_takes_addresses_from_stopped_containers_unless_they_are_fixed(
+    host, caplog, monkeypatch
+):
+    monkeypatch.setattr("weave_cli.attach.addresses.table._SPARE_DIVISOR", 1)  # so small a subnet keeps none
+    host.launch()
+    host.docker.create_network("small", "weavemesh", "10.40.0.0/30")
+    host.docker.run("fixed", "small", ip="10.40.0.1")
+    host.docker.run("old", "small")
+    host.docker.stop("fixed", "old")
+    assert host.list_allocated() == ["10.40.0.1", "10.40.0.2"]
+
+    host.docker.run("new", "small")
+    assert host.docker.address("new", "small") == "10.40.0.2"
+    assert "that were kept for stopped containers" in caplog.text
+    assert host.list_allocated() == ["10.40.0.1", "10.40.0.2"]
+
+
+def test_a_container_on_a_lan_keeps_its_multicast_there(host):
+    host.launch()
+    host.create_network("shop", options={MULTICAST_FALLBACK_OPTION: "true"})
+    host.docker.create_network("lan", "macvlan", "192.0.2.0/24", address_driver="default")
+    host.docker.run("web", "shop")
+    host.docker.run("player", "lan")
+    host.docker.connect("shop", "player")
+    assert [host.kernel.links[port].routes for port in host.kernel.list_ports()] == [("224.0.0.0/3",), ()]
+
+
+def test_addresses_and_names_are_corrected_when_the_router_or_docker_returns(host):
+    host.launch()
+    host.docker.run("web")
+    host.replace_router()
+    assert host.list_allocated() == host.resolve("web") == [host.docker.address("web")]
+
+    with host.docker_restarting():
+        host.complete(host.engine.stop(host.engine.containers["web"]))
+        assert host.resolve("web")
+    assert host.resolve("web") == []

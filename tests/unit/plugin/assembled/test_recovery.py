@@ -1,0 +1,121 @@
+"""The plugin starts containers that failed without it, and repairs what crashes leave behind."""
+
+import json
+
+import pytest
+
+from tests.fakes.docker_commands import RefusedError, send_request
+from tests.fakes.docker_daemon import MAX_EVENTS
+from weave_cli.base.names import LEAKS_CALL, host_link
+
+
+@pytest.fixture
+def short_interval(monkeypatch):
+    """As in the lab, compare with Docker every two seconds, which also limits the grace periods."""
+    monkeypatch.setattr("weave_cli.plugin.wiring.RECONCILE_INTERVAL_S", 2.0)
+
+
+def fail_to_start(host, *names):
+    for name in names:
+        with pytest.raises(RefusedError):
+            host.docker.start(name)
+
+
+def list_running(host):
+    return sorted(name for name, container in host.engine.containers.items() if container.is_running)
+
+
+@pytest.mark.acts("start a container", "start a dependent container")
+@pytest.mark.refrains("start a container", "start a dependent container")
+def test_containers_that_failed_without_the_plugin_are_started_with_their_sidecars(host):
+    host.launch()
+    for name in ("failed", "stopped"):
+        host.docker.run(name, restart="always")
+        host.docker.run(f"{name}-sidecar", f"container:{name}", restart="always")
+        host.docker.stop(f"{name}-sidecar", name)
+    host.docker.create("new", restart="always")
+    host.plugin.stop()
+    fail_to_start(host, "failed", "failed-sidecar", "stopped-sidecar", "new")
+    host.start_plugin()
+    assert list_running(host) == ["failed", "failed-sidecar"]
+
+
+@pytest.mark.acts("start a container")
+def test_a_container_that_failed_without_the_router_is_started_when_that_returns(host):
+    host.launch()
+    host.docker.run("web", restart="always")
+    host.docker.stop("web")
+    host.stop_router()
+    fail_to_start(host, "web")
+    host.start_router()
+    host.wait(1)
+    assert list_running(host) == ["web"]
+
+
+def test_many_containers_get_their_last_addresses_without_probes_of_those_that_wait(host, monkeypatch):
+    monkeypatch.setattr("weave_cli.plugin.ipam.last_address._BULK_START_THRESHOLD", 0)
+    names = ("a", "b")
+    host.launch()
+    for name in names:
+        host.docker.run(name, restart="always")
+    addresses = [host.docker.address(name) for name in names]
+    host.docker.stop(*names)
+    host.plugin.stop()
+    fail_to_start(host, *names)
+    host.server.api.requests.clear()
+    host.start_plugin()
+    assert [host.docker.address(name) for name in names] == addresses
+    assert f"probe {host.engine.containers['b'].id}" not in host.server.api.requests
+
+
+@pytest.mark.acts("start a container")
+@pytest.mark.refrains("start a container")
+def test_without_a_restart_policy_only_an_unchanged_container_is_started(host):
+    host.launch()
+    for name in ("unchanged", "changed"):
+        host.docker.run(name)
+        host.docker.stop(name)
+    host.plugin.stop()
+    fail_to_start(host, "unchanged", "changed")
+    host.docker.call("POST", "/containers/changed/rename?name=renamed")
+    for _ in range(MAX_EVENTS):  # health checks push the evidence out of Docker's log
+        host.engine.report("container", "exec_die", "other")
+    host.start_plugin()
+    assert list_running(host) == ["unchanged"]
+
+
+@pytest.mark.acts("reconnect a running container")
+@pytest.mark.refrains("reconnect a running container")
+@pytest.mark.usefixtures("short_interval")
+def test_a_container_that_lost_its_interface_is_reconnected_unless_its_address_is_fixed(host):
+    host.launch()
+    host.docker.run("web")
+    host.docker.run("fixed", ip="10.32.0.7")
+    fixed = host.docker.endpoint("fixed")
+    for port in host.kernel.list_ports():
+        host.kernel.remove_link(port)
+    host.wait(3)
+    assert host.kernel.list_ports() == [host_link(host.docker.endpoint("web")["EndpointID"])]
+    assert host.docker.endpoint("fixed") == fixed
+
+
+@pytest.mark.acts("remove leftovers")
+@pytest.mark.refrains("remove leftovers")
+@pytest.mark.usefixtures("short_interval")
+def test_only_what_docker_has_forgotten_is_removed(host):
+    host.launch()
+    host.docker.run("web")
+    host.docker.run("lost")
+    host.kernel.add_link(host_link("f" * 64), bridge="weave")
+    host.kernel.add_link("veth-other", bridge="weave")
+    host.wait(0.1)
+    host.engine.forget(host.engine.containers["lost"])
+    host.wait(7)
+
+    web = host.docker.endpoint("web")
+    assert host.kernel.list_ports() == [host_link(web["EndpointID"]), "veth-other"]
+    assert host.list_allocated() == host.resolve("web") == [web["IPAddress"]]
+    assert host.resolve("lost") == []
+    path = host.engine.plugin_directory / "weavemesh.sock"
+    _, leaks = host.complete(send_request(path, "POST", f"/{LEAKS_CALL}"))
+    assert json.loads(leaks)["removed"] == {"endpoints": 1, "devices": 1, "names": 1, "addresses": 1}

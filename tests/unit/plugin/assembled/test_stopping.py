@@ -1,0 +1,76 @@
+"""When the plugin exits, and what it leaves."""
+
+import asyncio
+
+import pytest
+
+from tests.fakes.docker_commands import send_request
+from weave_cli.base.errors import HostError
+
+
+def list_sockets(host):
+    return sorted(path.name for path in host.engine.plugin_directory.iterdir())
+
+
+def test_the_plugin_waits_for_the_containers_while_docker_shuts_down(host):
+    host.launch()
+    host.docker.run("web")
+    host.stop_docker()
+    host.plugin.terminate()
+    host.wait(5)
+    host.complete(host.engine.stop(host.engine.containers["web"]))
+    host.wait(1)
+    assert not host.plugin.is_running
+    assert host.kernel.list_ports() == []
+
+
+def test_the_plugin_outlasts_a_container_that_is_stopped_with_it(host):
+    host.launch()
+    host.docker.run("web")
+    host.engine.slow_to_stop.add("web")
+    stopping = host.loop.create_task(host.docker.send("POST", "/containers/web/stop"))
+    host.plugin.terminate()
+    host.complete(stopping)
+    host.wait(1)
+    assert not host.plugin.is_running
+    assert host.kernel.list_ports() == []
+
+
+def test_a_stopped_plugin_has_finished_its_work_and_does_no_more(host, caplog):
+    host.launch()
+    host.create_network("shop")
+    host.docker.run("web", "shop")
+    path = host.engine.plugin_directory / "weavemesh.sock"
+    reader, writer = host.complete(asyncio.open_unix_connection(path))
+    host.kernel.refuses_removals = True
+    host.docker.remove("web")
+    host.kernel.refuses_removals = False
+
+    host.plugin.stop()
+    assert "stopping" in caplog.messages
+    assert host.kernel.list_ports() == list_sockets(host) == []
+    assert host.complete(reader.read()) == b""
+    writer.close()
+    assert host.plugin.tasks == set()
+    assert [file.name for file in host.root.glob("state/plugin.db*")] == ["plugin.db"]
+    host.server.api.requests.clear()
+    host.wait(61)
+    assert host.server.api.requests == []
+
+
+def test_all_sockets_disappear_before_a_call_in_progress_has_ended(host):
+    host.start_plugin()
+    path = host.engine.plugin_directory / "weavemesh.sock"
+    request = send_request(path, "POST", "/IpamDriver.RequestAddress", {"PoolID": "weavepool"})
+    waiting_for_the_router = host.loop.create_task(request)
+    host.wait(0.01)
+    host.plugin.terminate()
+    assert host.plugin.is_running and list_sockets(host) == []
+    with pytest.raises(ConnectionError):
+        host.complete(waiting_for_the_router)
+
+
+def test_a_failed_start_leaves_no_socket(host):
+    with pytest.raises(HostError, match="another process is already listening"):
+        host.start_plugin(f"--socket={host.engine.plugin_directory}/weavemesh.sock")
+    assert list_sockets(host) == []
