@@ -19,6 +19,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.mutants.forked_tests import end_with_parent
 from tests.mutants.judge import BaselineError, Judge, Verdict
 from tests.mutants.removals import ARGUMENT, ROOT, STATEMENT, Mutant, list_mutants
 
@@ -48,7 +49,9 @@ class _Session:
             _judge = Judge(session.items, {mutant.path for mutant in self._mutants})
         except BaselineError as error:
             pytest.exit(str(error))
-        with ProcessPoolExecutor(self._options.jobs, multiprocessing.get_context("fork")) as pool:
+        with ProcessPoolExecutor(
+            self._options.jobs, multiprocessing.get_context("fork"), end_with_parent
+        ) as pool:
             for mutant, verdict in zip(self._mutants, pool.map(_judge_mutant, self._mutants), strict=True):
                 self.verdicts[mutant] = verdict
                 if not verdict.test:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ctypes
 import multiprocessing
 import os
 import signal
@@ -17,6 +18,8 @@ from pathlib import Path
 
 import pytest
 from _pytest.runner import runtestprotocol
+
+_PR_SET_PDEATHSIG = 1
 
 
 @dataclass
@@ -63,6 +66,11 @@ def run_tests(
             os.waitpid(pid, 0)
 
 
+def end_with_parent() -> None:
+    """Have this process killed when its parent ends, or a hanging test would outlive an interrupted run."""
+    ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, ctypes.c_ulong(signal.SIGKILL))
+
+
 def _receive(reader: Connection, pid: int, limit_s: float) -> Result:
     began = _read_unloaded_time(pid)
     while not reader.poll(0.2):
@@ -84,6 +92,7 @@ def _read_unloaded_time(pid: int) -> float:
 
 
 def _detach(directory: str) -> None:
+    end_with_parent()
     os.setpgid(0, 0)
     os.environ["PYTEST_DEBUG_TEMPROOT"] = directory
     null = os.open(os.devnull, os.O_RDWR)

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import inspect
 import re
-from collections.abc import Collection, Sequence
+from collections import Counter
+from collections.abc import Collection, Mapping, Sequence, Set
 from dataclasses import dataclass
 from functools import partial
 
@@ -56,19 +57,29 @@ class Judge:
         return _HANG_S + _HANG_FACTOR * self._baseline[test].seconds
 
     def _select(self, mutant: Mutant) -> list[pytest.Item]:
-        """The tests that execute the mutant. Quick ones that share rare words with it come first."""
+        """The tests that execute the mutant, the likeliest first.
+
+        Those are the tests that share rare words with it, or execute rare lines of its file.
+        """
         file = self._files[mutant.path]
-        tests = [
-            test
+        words = _list_words(f"{mutant.path} {mutant.function} {mutant.text}")
+        lines = {
+            test: executed
             for test, result in self._baseline.items()
-            if any(name == file and (line in mutant.lines or not mutant.lines) for name, line in result.lines)
-        ]
-        likelihood = dict.fromkeys(tests, 0.01)
-        for word in _list_words(f"{mutant.path} {mutant.text}"):
-            users = [test for test in tests if word in self._words[test]]
-            for test in users:
-                likelihood[test] += 1 / len(users)
-        return sorted(tests, key=lambda test: self._baseline[test].seconds / likelihood[test])
+            if (executed := {line for name, line in result.lines if name == file})
+            if not mutant.lines or not executed.isdisjoint(mutant.lines)
+        }
+        by_lines = _rate_rarity(lines)
+        by_words = _rate_rarity({test: words & self._words[test] for test in lines})
+        return sorted(lines, key=lambda test: by_words[test] + by_lines[test], reverse=True)
+
+
+def _rate_rarity(traits: Mapping[pytest.Item, Set[object]]) -> dict[pytest.Item, float]:
+    """Each trait has one point, which the tests that have it share. The best test is rated 1."""
+    counts = Counter(trait for own in traits.values() for trait in own)
+    points = {test: sum(1 / counts[trait] for trait in own) for test, own in traits.items()}
+    best = max(points.values(), default=0) or 1
+    return {test: value / best for test, value in points.items()}
 
 
 def _list_words(text: str) -> set[str]:

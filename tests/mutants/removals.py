@@ -30,6 +30,7 @@ class Mutant:
     index: int
     kind: str
     line: int
+    function: str
     text: str
     #: A test can notice the mutant only if it executes one of these lines. Empty if they run on import.
     lines: range
@@ -43,7 +44,8 @@ class _Removal:
     node: ast.AST
     parent: ast.AST
     statement: ast.stmt
-    is_in_function: bool
+    #: The name of the enclosing function, if any.
+    function: str
 
     def describe(self) -> str:
         if self.node is self.statement:
@@ -67,8 +69,10 @@ def list_mutants(path: str) -> list[Mutant]:
     for index, removal in enumerate(_find_removals(ast.parse((ROOT / path).read_text()))):
         statement = removal.statement
         kind = STATEMENT if removal.node is statement else ARGUMENT
-        lines = range(statement.lineno, statement.end_lineno + 1) if removal.is_in_function else range(0)
-        mutants.append(Mutant(path, index, kind, removal.node.lineno, removal.describe(), lines))
+        lines = range(statement.lineno, statement.end_lineno + 1) if removal.function else range(0)
+        mutants.append(
+            Mutant(path, index, kind, removal.node.lineno, removal.function, removal.describe(), lines)
+        )
     return mutants
 
 
@@ -95,16 +99,17 @@ def install(mutant: Mutant) -> None:
             }
 
 
-def _find_removals(parent: ast.AST, statement=None, *, is_in_function=False) -> Iterator[_Removal]:
-    is_in_function |= isinstance(parent, (ast.FunctionDef, ast.AsyncFunctionDef))
+def _find_removals(parent: ast.AST, statement=None, function="") -> Iterator[_Removal]:
+    if isinstance(parent, (ast.FunctionDef, ast.AsyncFunctionDef)):
+        function = parent.name
     for node in ast.iter_child_nodes(parent):
         if _is_left_out(node):
             continue
         is_statement = isinstance(node, ast.stmt)
         enclosing = node if is_statement else statement
         if (is_statement and not isinstance(node, _DEFINITIONS)) or node in _list_arguments(parent):
-            yield _Removal(node, parent, enclosing, is_in_function)
-        yield from _find_removals(node, enclosing, is_in_function=is_in_function)
+            yield _Removal(node, parent, enclosing, function)
+        yield from _find_removals(node, enclosing, function)
 
 
 def _list_arguments(node: ast.AST) -> list[ast.AST]:

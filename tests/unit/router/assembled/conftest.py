@@ -14,7 +14,7 @@ from tests.unit.router.assembled.hosts import Mesh, create_task
 from tests.unit.router.assembled.skipping_loop import SkippingLoop
 
 #: Simulated time.
-_LIMIT_S = 900
+_LIMIT_S = 3600
 
 
 class _Exceptions(logging.Handler):

@@ -8,6 +8,7 @@ import contextvars
 import json
 import os
 import shutil
+import socket
 import threading
 from contextlib import closing
 from hashlib import sha256
@@ -302,8 +303,10 @@ class Host(assembled_routers.Host):
     # The overlays
 
     def refuse_to_dial(self):
-        """Like a host whose peers are all behind NAT."""
-        self.router._peers.runner.transport.dial = lambda *_: None
+        """Like a host whose peers are all behind NAT. Returns the list of its attempts."""
+        attempts = []
+        self.router._peers.runner.transport.dial = lambda address, _: attempts.append(address)
+        return attempts
 
     def _replace_kernel(self):
         core = self.router._datapath.core
@@ -402,6 +405,12 @@ class Mesh(assembled_routers.Mesh):
 
     def _replace_host(self, monkeypatch):
         install_kernel(monkeypatch)
+
+
+def find_free_port():
+    """For a host that listens on all addresses, and so cannot share the port of the others."""
+    with socket.create_server(("::", 0), family=socket.AF_INET6, dualstack_ipv6=True) as free:
+        return free.getsockname()[1]
 
 
 def find_devices(network):

@@ -162,3 +162,22 @@ async def test_ephemeral_host_is_removed_and_loses_an_address_that_another_uses(
     instance = worker.router.instance
     await eventually(lambda: not worker.kernel.containers)
     await eventually(lambda: worker.router.instance != instance)
+
+
+async def test_ephemeral_host_with_another_password_is_not_removed(mesh):
+    (server,) = await mesh.launch(1, is_encrypted=True)
+    (worker,) = mesh.add_hosts(1)
+    await worker.join(server, "--ephemeral=10s")
+    await worker.allocate("job")
+    worker.use_password("mistyped")
+    await worker.restart("--ephemeral=10s")
+    await asyncio.sleep(40)
+    assert worker.name in server.list_owners()
+
+
+async def test_observer_fetches_no_reserve(mesh):
+    (host,) = await mesh.launch(1)
+    (observer,) = mesh.add_hosts(1)
+    await observer.start("--ipalloc-init=observer", host.address)
+    await asyncio.sleep(10)
+    assert observer.list_owners() == {host.name}

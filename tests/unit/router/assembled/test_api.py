@@ -55,6 +55,7 @@ async def test_ipv6_subnet_follows_the_options(mesh):
         await host.call("GET", "/ipinfo/ipv6subnet")
     await host.restart("--ipv6-subnet=fd00:1::/64")
     assert await host.call("GET", "/ipinfo/ipv6subnet") == "fd00:1::/64"
+    assert host.report()["Router"]["Mtu"]["HasIpv6"]
     assert await host.call("GET", "/ipinfo/ipv6subnet/10.32.0.0/12") == "fd00:1::/64"
 
 

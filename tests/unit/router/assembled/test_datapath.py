@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from tests.unit.router.assembled.hosts import eventually, settle
+from tests.unit.router.assembled.hosts import eventually, find_free_port, settle
 from weave_cli.base.names import IPV6_OPTION
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.net.ipv6 import MIN_IPV6_MTU
@@ -81,14 +81,14 @@ async def test_network_with_ipv6_raises_the_mtu_to_its_minimum(mesh):
 async def test_ipv6_between_two_hosts_lowers_the_mtu_and_is_remembered_by_all(mesh):
     dual, ipv4, ipv6 = mesh.add_hosts(3)
     await dual.start("--host=::")
-    await ipv4.start(f"--port={mesh.port + 1}", dual.address)
+    await ipv4.start(f"--port={find_free_port()}", dual.address)
     await eventually(lambda: ipv4.reaches(dual))
     assert read_mtu(dual) == _MTU and not dual.kernel.config.uses_ipv6
-    await ipv6.start("--host=::1", f"--port={mesh.port + 2}", f"[::1]:{mesh.port}")
+    await ipv6.start("--host=::1", f"--port={find_free_port()}", f"[::1]:{mesh.port}")
     await eventually(lambda: read_mtu(dual) == _MTU - IPV6_OVERHEAD)
     await eventually(lambda: dual.kernel.config.uses_ipv6 and ipv4.kernel.config.uses_ipv6)
     await ipv4.lose_power()
-    await ipv4.start(f"--port={mesh.port + 1}")
+    await ipv4.start(f"--port={find_free_port()}")
     assert ipv4.kernel.configs[0].uses_ipv6
 
 
@@ -101,6 +101,23 @@ async def test_host_without_ipv4_expects_ipv6_unless_it_restarts(mesh, is_restar
     assert read_mtu(host) == _MTU - (0 if is_restart else IPV6_OVERHEAD)
     await host.restart("--host=::")
     assert host.kernel.config.uses_ipv6 != is_restart
+
+
+@pytest.mark.parametrize("uses_ipv6", [True, False])
+async def test_silent_neighbour_is_dialled_by_ipv6_only_if_the_mesh_uses_that(mesh, uses_ipv6):
+    host, other = mesh.add_hosts(2)
+    port = find_free_port()
+    other.kernel.addresses.append("::1")
+    if uses_ipv6:
+        host.kernel.addresses = ["::1"]
+    await host.start("--host=::")
+    await other.start("--host=::", f"--port={port}", host.address)
+    await eventually(lambda: host.reaches(other))
+    attempts = host.refuse_to_dial()
+    host.hear_nothing_from(other)
+    await eventually(lambda: host.report()["Router"]["SilentPeers"])
+    await settle()
+    assert (f"[::1]:{port}" in attempts) == uses_ipv6
 
 
 async def test_host_that_must_not_use_ipv6_does_not_listen_on_it(mesh):

@@ -80,6 +80,7 @@ async def test_settings_are_changed_and_stored(mesh):
     await settle()
     assert await read_labels() == {"traefik.enable"}
     await server.enable_discovery(real_names=True)
+    assert (await server.read_discovery())["realNames"]
     assert await server.discover() == {"site", "web"}
     await server.enable_discovery(real_names=True, prefix="team")
     await settle()
@@ -140,6 +141,17 @@ async def test_network_that_cannot_be_served_is_refused(mesh, monkeypatch):
     with pytest.raises(ApiError, match="limited to 1 networks"):
         await host.call("PUT", "/discovery/shop", id="name:shop")
     assert (await host.read_discovery())["network"] == "weave"
+
+
+async def test_router_starts_although_a_socket_cannot_be_opened(mesh):
+    (host,) = await mesh.launch(1)
+    await host.enable_discovery()
+    await host.stop()
+    directory = host.find_discovery_socket().parent
+    directory.rmdir()
+    directory.touch()
+    await host.start()
+    assert not (await host.read_discovery())["listening"]
 
 
 async def test_restart_waits_for_hosts_that_had_containers_but_a_boot_does_not(mesh):

@@ -9,10 +9,11 @@ import dns.rrset
 import pytest
 
 from tests.fakes.dns_upstream import fake_upstream
-from tests.unit.router.assembled.hosts import ask_dns, eventually, read_answer, settle
+from tests.unit.router.assembled.hosts import eventually, settle
 from weave_cli.base.errors import HostError
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.router.dns import subsystem
+from weave_cli.router.dns.registry.registry import TOMBSTONE_LIFE_S
 from weave_cli.router.dns.server import clients
 from weave_cli.router.dns.server.server import DnsServer
 
@@ -49,7 +50,7 @@ async def test_other_names_are_forwarded_only_for_allowed_clients(mesh, upstream
     assert await host.resolve("example.test", source=_OUTSIDER) == ("REFUSED", [])
     assert await host.resolve("web.weave.local", source=_OUTSIDER) == ("NOERROR", [address])
     assert await host.resolve("db.weave.local") == _MISSING
-    assert (len(upstream.by_udp), len(upstream.by_tcp)) == (2, 1)
+    assert upstream.by_tcp and not any(b"weave" in query for query in upstream.by_udp)
 
 
 async def test_servers_that_weavedns_has_replaced_in_docker_take_precedence(mesh, upstream, monkeypatch):
@@ -68,13 +69,14 @@ async def test_server_follows_the_address_of_dockers_bridge(mesh, upstream):
     (host.directory / "resolv.conf").write_text(f"nameserver {_UPSTREAM}\n")
     host.kernel.bridge_addresses["docker7"] = "127.0.0.17"
     await host.start("--dns-follows-bridge", "--docker-bridge=docker7")
-    port = host.router.names.server.port
-    assert read_answer(await ask_dns("127.0.0.17", port, "example.test", source=_OUTSIDER)) == _FORWARDED
+    assert await host.call("GET", "/dns-address") == "127.0.0.17"
+    assert await host.resolve("example.test", source=_OUTSIDER) == _FORWARDED
 
     host.kernel.bridge_addresses["docker7"] = "127.0.0.18"
     await eventually(lambda: host.kernel.config.firewall.former_dns_addresses == ("127.0.0.17",))
     assert host.kernel.config.firewall.dns_address == "127.0.0.18"
-    assert read_answer(await ask_dns("127.0.0.18", port, "example.test")) == _FORWARDED
+    assert await host.call("GET", "/dns-address") == "127.0.0.18"
+    assert await host.resolve("example.test") == _FORWARDED
 
 
 async def test_only_a_restart_listens_on_an_address_that_the_host_lacks(mesh):
@@ -100,6 +102,16 @@ async def test_names_and_records_reach_other_hosts_and_leave_with_their_host(mes
     await asyncio.sleep(45)
     assert await host.resolve("db.mesh.test") == _MISSING
     assert await host.resolve("web.weave.mesh.test") == _MISSING
+
+
+async def test_removed_name_is_forgotten_after_a_while(mesh):
+    (host,) = await mesh.launch(1)
+    await host.run_container("web")
+    await host.remove_container("web")
+    assert host.report()["DNS"]["Entries"]
+    asyncio.get_running_loop().epoch += 1
+    await asyncio.sleep(TOMBSTONE_LIFE_S + 1)
+    assert not host.report()["DNS"]["Entries"]
 
 
 async def test_silent_host_is_left_out_of_answers(mesh):

@@ -189,6 +189,25 @@ async def test_lost_address_is_claimed_again_or_replaced(mesh):
     assert list_addresses(host) == ["10.32.1.2/24"], "the new address is the stored one"
 
 
+async def test_change_and_repair_keep_the_other_exposures(mesh):
+    host = await expose_shop(mesh)
+    await host.create_network("bank", "10.32.2.0/24")
+    await host.call("PUT", "/exposure/bank")
+    await host.call("DELETE", "/ip/weave:expose:bank")
+    await asyncio.sleep(3)
+    assert sorted(list_addresses(host)) == ["10.32.1.1/24", "10.32.2.1/24"]
+    host.set_writable(False)
+    with pytest.raises(ApiError, match="cannot write"):
+        await host.call("PUT", "/exposure/bank", allow_from="192.168.1.0/24")
+    assert [row["AllowFrom"] for row in host.report()["Exposures"]] == [[], []]
+    with pytest.raises(ApiError, match="cannot write"):
+        await host.call("DELETE", "/exposure/bank")
+    assert list_addresses(host) == ["10.32.1.1/24"]
+    host.set_writable(True)
+    await asyncio.sleep(2)
+    assert [row["Network"] for row in host.report()["Exposures"]] == ["shop"]
+
+
 async def test_exposure_waits_while_no_address_is_free(mesh):
     (host,) = await mesh.launch(1)
     await host.create_network("shop", "10.32.1.0/30")

@@ -189,3 +189,12 @@ async def test_invited_host_without_a_target_does_not_divide_the_range_alone(mes
     await asyncio.sleep(3)
     assert not request.done()
     request.cancel()
+
+
+async def test_invited_host_does_not_wait_for_an_inviter_that_was_revoked(mesh):
+    inviter, new = await start_inviter(mesh, "--ipalloc-init=observer")
+    await new.redeem(await inviter.invite())
+    await inviter.stop()
+    await new.start()
+    await new.call("POST", "/revoke", host=inviter.nickname)
+    assert await new.allocate("web") == "10.32.0.1/12"

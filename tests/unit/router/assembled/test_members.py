@@ -80,7 +80,7 @@ async def test_removed_ephemeral_host_is_not_listed_and_a_revocation_locks_it_ou
     plan = await server.call("POST", "/revoke", host=revoked.nickname)
     assert plan["lockedOut"] == [worker.nickname]
     await worker.start("--ephemeral=10s")
-    await asyncio.sleep(3)
+    await eventually(lambda: not worker.report()["Router"]["IsAdmitted"] or server.knows(worker), 10)
     assert not server.knows(worker)
 
 
@@ -99,6 +99,10 @@ async def test_revoked_host_is_expelled_everywhere_and_cannot_return(mesh):
         assert not host.reaches(revoked) and host.expelled == host.cut_off == {revoked.ip}
     assert server.list_stored_targets() == [other.address]
     await eventually(lambda: revoked.name not in server.list_owners())
+    server.cut_off.clear()
+    await other.restart()
+    await eventually(lambda: server.reaches(other) and other.reaches(server))
+    assert not server.cut_off, "a host is expelled only once"
 
     assert not revoked.report()["Router"]["IsAdmitted"]
     assert (await new.ask_inviter(token))["refusal"] == Refusal.REVOKED

@@ -32,6 +32,15 @@ async def test_chosen_subnet_avoids_the_routes_of_every_host(mesh):
     assert parse_cidr(await other.allocate("_", str(subnet))).subnet == subnet
 
 
+async def test_chosen_subnet_avoids_the_addresses_of_an_absent_host(mesh):
+    host, absent = await mesh.launch(2)
+    await absent.stop()
+    await eventually(lambda: not host.knows(absent))
+    for number in range(6):
+        subnet = await host.create_network(f"shop{number}")
+        assert await host.call("GET", "/ipinfo/unreachable", subnet=subnet) == []
+
+
 async def test_host_of_an_early_release_keeps_a_new_subnet_inside_the_range(mesh):
     host, old = await mesh.launch(2)
     del old.router._inquiries._handlers[FREE_BLOCKS]
@@ -136,6 +145,10 @@ async def test_duplicate_address_is_reported_until_a_host_denies_it_or_is_silent
     await asyncio.sleep(1)
     assert list_duplicates(host) == duplicate
 
+    owner.kernel.remove_link("vethwlweb")
+    await eventually(lambda: not list_duplicates(host))
+    owner.kernel.add_container(f"{address}/12")
+    await eventually(lambda: list_duplicates(host) and list_duplicates(owner))
     host.kernel.remove_link("vethwlcopy")
     await eventually(lambda: not list_duplicates(host) and not list_duplicates(owner))
     host.kernel.add_container(f"{address}/12")

@@ -5,7 +5,7 @@ import shutil
 
 import pytest
 
-from tests.unit.router.assembled.hosts import ApiError, eventually, settle
+from tests.unit.router.assembled.hosts import ApiError, eventually, find_free_port, settle
 from weave_cli.base.password_file import join_passwords
 from weave_cli.base.secret_files import NETWORK_FILE, write_secret_file
 from weave_cli.router.datapath.overlay.interface import PORT_FEATURE
@@ -44,14 +44,15 @@ async def test_handshake_describes_the_host(mesh):
     host, other = mesh.add_hosts(2)
     other.kernel.addresses.append("2001:db8::2")
     await host.start("--no-fastdp")
-    await other.start("--host=", f"--port={mesh.port + 1}", host.address)
+    port = find_free_port()
+    await other.start("--host=", f"--port={port}", host.address)
     await eventually(lambda: host.reaches(other) and other.reaches(host))
     offer = host.offers[other.nickname]
     own = other.report()["Router"]["Peers"][0]
     assert (offer.name, offer.uid, offer.short_id) == (other.name, own["UID"], own["ShortID"])
     assert offer.overlays == ("vxlan", "sleeve") and other.offers[host.nickname].overlays == ("sleeve",)
-    assert offer.extra[PORT_FEATURE] == str(mesh.port + 2)
-    assert offer.extra[OTHER_ADDRESS_FEATURE] == f"[2001:db8::2]:{mesh.port + 1}"
+    assert offer.extra[PORT_FEATURE] == str(port + 1)
+    assert offer.extra[OTHER_ADDRESS_FEATURE] == f"[2001:db8::2]:{port}"
     assert offer.extra[MERGING_FEATURE] == "true"
     assert OTHER_ADDRESS_FEATURE not in other.offers[host.nickname].extra
 
@@ -107,8 +108,9 @@ async def test_member_expects_its_new_port_of_the_other_members(mesh):
     host, other = mesh.add_hosts(2)
     write_secret_file(host.directory / NETWORK_FILE, {"is_member": True})
     await host.start(other.address)
-    await host.restart(f"--port={mesh.port + 1}")
-    assert host.list_targets() == [f"{other.ip}:{mesh.port + 1}"]
+    port = find_free_port()
+    await host.restart(f"--port={port}")
+    assert host.list_targets() == [f"{other.ip}:{port}"]
 
 
 async def test_router_dials_as_soon_as_its_host_address_appears(mesh):
@@ -169,29 +171,32 @@ async def test_silent_host_is_reported_and_not_asked_for_addresses(mesh):
 
 
 async def test_copy_is_kept_out_from_its_start_until_it_rejoins(mesh):
-    original, copy = mesh.add_hosts(2)
-    original.use_password()
-    await original.start("--ipalloc-init=seed=7a::1")
+    original, copy, witness = mesh.add_hosts(3)
+    options = ("--name=7a::1", "--ipalloc-init=seed=7a::1")
+    await original.start(*options)
     taken = await original.allocate("web")
     await original.stop()
     shutil.copytree(original.directory, copy.directory, dirs_exist_ok=True)
-    await original.start("--ipalloc-init=seed=7a::1")
-    options = ("--name=7a::1", "--init-peer-count=1")
+    await original.start(*options)
+    await witness.start(original.address)
+    await eventually(lambda: witness.reaches(original))
     copy.may_finish_start.clear()
     await copy.start(*options)
     with pytest.raises(ApiError, match="run 'weave rejoin' here"):
         await copy.allocate("db")
     await copy.finish_start()
-    (conflict,) = await eventually(lambda: original.report()["Router"].get("NameConflicts"))
+    (conflict,) = await eventually(lambda: witness.report()["Router"].get("NameConflicts"))
     assert (conflict["Original"], conflict["Copy"]) == (original.ip, copy.ip)
 
     assert await copy.call("POST", "/rejoin") == "renamed"
     await copy.lose_power()
+    await witness.stop()
     await original.stop()
     await copy.start(*options)
+    assert not copy.list_owners()
     assert copy.report()["Router"]["Name"] != original.peer
     request = asyncio.create_task(copy.allocate("db"))
     await asyncio.sleep(5)
     assert not request.done(), "the range is divided already"
-    await original.start("--ipalloc-init=seed=7a::1")
+    await original.start(*options)
     assert await request != taken
