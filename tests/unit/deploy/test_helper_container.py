@@ -49,6 +49,7 @@ def test_request_repr_hides_secrets() -> None:
     assert "secret" not in repr(REQUEST) and "password" not in repr(REQUEST)
 
 
+@pytest.mark.guarantees("is not visible in `docker inspect` or in a log")
 def test_helper_has_only_listed_capabilities_and_leaves_nothing() -> None:
     config = make_container_config(read_settings({"WEAVE_PASSWORD": "secret"}), "sha256:1")
     host = config["HostConfig"]

@@ -267,7 +267,7 @@ def test_stopped_containers_are_pruned_before_recovery(machine, points):
 
 @main_changes
 def test_a_change_without_a_record_is_recovered(machine, monkeypatch, name, points):
-    """As after 0.5.0. tests/lab/launch/test_recovery.py runs that release itself."""
+    """As after 0.5.0, which stored no record of its change."""
     for _ in interrupt_everywhere(machine, name, "kill", points):
         record.close()
         with monkeypatch.context() as patch:
