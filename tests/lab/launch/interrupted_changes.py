@@ -3,10 +3,9 @@
 import re
 
 from tests.lab.checks import until, wait_for_ping
+from tests.lab.launch.containers import LIMIT_S
 from tests.lab.operations import address, list_problems, report, start
 from tests.lab.stored_config import read_config
-
-LIMIT_S = 180
 
 
 def wait_for_daemon(name, level):

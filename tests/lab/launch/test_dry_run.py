@@ -1,43 +1,15 @@
-"""`--dry-run` changes nothing and lists exactly what the real command removes. Also `launch --wait`."""
+"""`--dry-run` changes nothing and lists exactly what the real command removes."""
 
 from __future__ import annotations
 
-import json
 import re
 from dataclasses import dataclass
 
 import pytest
 
-from tests.lab.checks import until
 from tests.lab.hosts import LabHost
 
 TwoHosts = tuple[LabHost, LabHost]
-
-
-def test_launch_waits_for_its_peers_or_lists_the_missing_ones(two_hosts: TwoHosts) -> None:
-    host1, host2 = two_hosts
-    timed_out = host2.sh("weave launch --wait=2s $HOST1", timeout=120)
-    assert timed_out.status == 4
-    assert re.search(
-        rf"these are still missing:\n  {host1.ip}: dial tcp {host1.ip}:6783: .*refused", timed_out.stderr
-    )
-    assert "\n  the address range: " in timed_out.stderr
-    assert host1.run("weave launch --wait", timeout=120) == ""
-    until(lambda: " established " in host2.run("weave status connections"), 60, "the router kept retrying")
-    host2.run("weave stop && weave launch --wait=1m $HOST1", timeout=120)
-    assert " established " in host2.run("weave status connections")
-    assert host2.run("weave status ipam") != ""
-
-    drawn = r"(?s)(?=.*2 hosts as seen from host1: 1 of 1 links established\.).*└─ host2  vxlan +[0-9.]+ ms  "
-    until(
-        lambda: re.search(f"{drawn}{host2.ip}:", host1.run("weave status topology")), 30, "the link is drawn"
-    )
-    assert "|" not in host1.run("LC_ALL=C PYTHONUTF8=0 PYTHONCOERCECLOCALE=0 weave status topology").replace(
-        "`-", ""
-    )
-    (link,) = json.loads(host1.run("weave status topology -o json"))["data"]["links"]
-    assert link["roundTripMs"] > 0
-    host1.run("weave status topology --svg /tmp/mesh.svg && grep -q '<svg' /tmp/mesh.svg && rm /tmp/mesh.svg")
 
 
 @dataclass(frozen=True)

@@ -14,25 +14,6 @@ from tests.lab.operations import list_problems, report, start, wait_for_connecti
 _SMALL: Final = "docker volume create -o type=tmpfs -o device=tmpfs -o o=size=16m weavedb"
 
 
-def test_full_disk_is_reported_until_space_is_freed(host: LabHost) -> None:
-    host.run(_SMALL)
-    host.run("weave launch", timeout=120)
-    start(host, "before")
-    assert "Storage" not in host.run("weave status")
-    place = host.run("docker volume inspect -f '{{.Mountpoint}}' weavedb")
-    host.sh(f"cat /dev/zero >{place}/filler")
-    assert host.sh("docker run -d --name during --net=weave busybox sleep 1d").status != 0
-    assert "Storage: disk tmpfs is full" in host.run("weave status")
-    seen = host.sh("weave doctor").stdout
-    assert "disk tmpfs is full" in seen and "free some space on tmpfs" in seen, seen
-    host.run("docker restart weave")
-    until(lambda: "Storage" in host.run("weave status"), 20, "the router starts despite the full disk")
-    host.run(f"rm {place}/filler")
-    until(lambda: "Storage" not in host.run("weave status"), 10, "the database can be written again")
-    host.run("docker rm -f during")
-    assert start(host, "after")
-
-
 @pytest.mark.night
 def test_running_containers_stay_connected_while_the_disk_is_full(two_hosts: tuple[LabHost, LabHost]) -> None:
     server, home = two_hosts
@@ -57,6 +38,8 @@ def test_running_containers_stay_connected_while_the_disk_is_full(two_hosts: tup
     server.run("docker restart weave")
     check_running_containers()
     assert home.sh("docker run -d --name during --net=shop busybox sleep 1d").status != 0
+    assert "Storage: disk tmpfs is full" in home.run("weave status")
+    assert "free some space on tmpfs" in home.sh("weave doctor").stdout
     # The server's second restart leaves it nothing from home's first router.
     home.run("docker restart weave")
     server.run("docker restart weave")

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
@@ -71,17 +70,11 @@ def test_doctor_names_containers_that_use_gateway_addresses(launched_host: LabHo
     ]
 
 
-@pytest.fixture
-def without_userland_proxy(host: LabHost) -> Iterator[LabHost]:
+@pytest.mark.night
+def test_published_ports_without_the_userland_proxy(spare_host: LabHost) -> None:
+    host = spare_host
     host.stop_engine()
     host.start_engine("--userland-proxy=false")
-    yield host
-    host.replace()
-
-
-@on_engines("28.5", night=("20.10",))
-def test_published_ports_without_the_userland_proxy(without_userland_proxy: LabHost) -> None:
-    host = without_userland_proxy
     host.run("weave launch", timeout=200)
     host.run(_RUN_WEB)
     start(host, "client")
@@ -111,7 +104,7 @@ def list_members(host: LabHost) -> set[str]:
 
 
 @pytest.mark.night
-@pytest.mark.parametrize("engine", ["28.5"], indirect=True)
+@on_engines("28.5")
 def test_alertmanager_forms_a_cluster(
     launched_pair: tuple[LabHost, LabHost], image_cache: Path, tmp_path: Path
 ) -> None:

@@ -1,4 +1,4 @@
-"""Changes of a running host that are interrupted, fail, or cannot take effect at once."""
+"""Changes of a running host that fail, cut it off, or cannot take effect at once."""
 
 import re
 from pathlib import Path
@@ -6,81 +6,13 @@ from pathlib import Path
 import pytest
 
 from tests.lab.checks import assert_refused
-from tests.lab.launch.interrupted_changes import LIMIT_S, check_recovers, wait_for_daemon
+from tests.lab.launch.containers import LIMIT_S
 from tests.lab.operations import list_problems, report, start, wait_for_connections
 from tests.lab.stored_config import CONFIG
-from tests.lab.systemd import boot_with_systemd
 
-pytestmark = pytest.mark.timeout(900)
+pytestmark = pytest.mark.night
 
 _BAD_OPTION = "--metrics-addr 192.0.2.99:9100"
-
-
-@pytest.fixture(params=["containers", pytest.param("services", marks=pytest.mark.night)])
-def launched(host, request):
-    """Launches the host, and starts the container `web`."""
-    if request.param == "services":
-        request.addfinalizer(host.replace)
-        boot_with_systemd(host)
-    host.run("weave launch --encrypt --log-level info", timeout=LIMIT_S)
-    if request.param == "services":
-        host.run("weave install-service", timeout=LIMIT_S)
-    start(host, "web", "--net=weave --restart=always")
-
-
-def test_a_relaunch_is_interrupted(host, launched):
-    # `script` owns the terminal, as sshd does.
-    terminal = "script -qc 'weave relaunch --log-level debug' /dev/null"
-    host.run(f"{terminal} & {wait_for_daemon('proxy', 'debug')}; kill -9 $!", timeout=LIMIT_S)
-    check_recovers(host)
-
-    relaunch = f"(exec env weave relaunch --log-level error {_BAD_OPTION})"
-    host.run(f"{relaunch} & {wait_for_daemon('router', 'error')}; kill -9 $!", timeout=LIMIT_S)
-    failed = host.sh(relaunch, timeout=LIMIT_S)
-    assert failed.status == 1 and "192.0.2.99" in failed.stderr, failed
-    check_recovers(host)
-
-    relaunch = "(exec env weave relaunch --log-level warning) >/dev/null 2>&1"
-    host.run(f"{relaunch} & {wait_for_daemon('router', 'warning')}", timeout=LIMIT_S)
-    host.power_off()
-    host.boot()
-    check_recovers(host)
-
-
-@pytest.mark.night
-def test_the_disk_fills_during_a_relaunch(host, launched):
-    if not host.disk.is_mount():
-        pytest.skip("too little memory for a disk of limited size")
-    resize = "mount --options-mode ignore -o remount,size={} /var/lib/docker"
-    fill = resize.format("$(($(df --output=used /var/lib/docker | tail -1) + 4096))k")
-    try:
-        host.run(fill)
-        failed = host.sh(
-            f"weave relaunch --log-level debug & {wait_for_daemon('router', 'debug')};"
-            " head -c 64M /dev/zero >/var/lib/docker/filler 2>/dev/null; wait $!",
-            timeout=LIMIT_S,
-        )
-    finally:
-        host.run(f"rm -f /var/lib/docker/filler; {resize.format('50%')}")
-    assert failed.status == 1 and re.search("(?i)no space|full", failed.stderr), failed
-    check_recovers(host)
-
-
-@pytest.mark.night
-def test_the_power_fails_during_install_service(host):
-    boot_with_systemd(host)
-    try:
-        host.run("weave launch --encrypt --log-level info", timeout=LIMIT_S)
-        start(host, "web", "--net=weave --restart=always")
-        for option, loop in (("", "until"), ("--uninstall", "while")):
-            moment = f"{loop} test -e /etc/systemd/system/weave-router.service; do sleep 0.05; done"
-            host.run(f"weave install-service {option} >/dev/null 2>&1 & {moment}", timeout=LIMIT_S)
-            host.power_off()
-            host.boot()
-            check_recovers(host)
-            host.run(f"weave install-service {option}", timeout=LIMIT_S)
-    finally:
-        host.replace()
 
 
 def test_status_and_doctor_show_what_is_pending(host):
@@ -120,7 +52,6 @@ def test_reset_uses_the_stored_name_and_its_advice_keeps_the_secret(host):
     assert host.run("docker ps -q; docker volume ls -q") == ""
 
 
-@pytest.mark.night
 def test_a_host_that_is_cut_off_is_told_how_to_revert(two_hosts):
     one, two = two_hosts
     one.run("weave launch-router --password right", timeout=LIMIT_S)
@@ -135,7 +66,6 @@ def test_a_host_that_is_cut_off_is_told_how_to_revert(two_hosts):
         wait_for_connections(two, 1, timeout=60)
 
 
-@pytest.mark.night
 def test_the_guide_changes_a_generated_password(three_hosts):
     guide = (Path(__file__).parents[3] / "docs/guides/encryption.md").read_text()
     section = guide.partition("## Changing the password")[2].replace("/root/", "/tmp/")

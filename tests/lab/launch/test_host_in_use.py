@@ -13,14 +13,13 @@ from tests.lab.daemons import install_daemons
 from tests.lab.dns.filtering_resolver import BLOCKED, start_filter
 from tests.lab.dns.probes import list_findings
 from tests.lab.examples.tutorial import read_steps
-from tests.lab.guests import ADD_GUESTS, NO_BRIDGE_FILTER, guests_connect, list_open_paths
+from tests.lab.guests import ADD_GUESTS, guests_connect, list_open_paths
 from tests.lab.host_snapshot import take_snapshot
 from tests.lab.systemd import boot_with_systemd
 
 _PAGE = Path(__file__).parents[3] / "docs/reference/host-network.md"
 _RUN = "docker run -d --init --restart=always"
-_AT_BOOT = f"""{NO_BRIDGE_FILTER}
-{ADD_GUESTS}
+_AT_BOOT = f"""{ADD_GUESTS}
 ip tuntap add tun0 mode tun
 ip link set tun0 up
 ip route add 0.0.0.0/1 dev tun0
@@ -127,16 +126,14 @@ def follow_tutorial(hosts):
 
 
 @pytest.mark.timeout(1200)
-def test_a_host_in_use_keeps_working(request, two_hosts):
-    home, server = two_hosts
-    for host in two_hosts:
-        request.addfinalizer(host.replace)
+def test_a_host_in_use_keeps_working(spare_pair):
+    home, server = spare_pair
     set_up_home(home)
     boot_with_systemd(server)
     check_services(home, server, "before weave")
     before = observe(home)
 
-    follow_tutorial(two_hosts)
+    follow_tutorial(spare_pair)
     home.run(
         f"{_RUN} --name web --net=shop busybox sleep 1d && {_RUN} --name other --net=weave busybox sleep 1d"
     )

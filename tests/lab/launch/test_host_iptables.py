@@ -15,12 +15,6 @@ pytestmark = pytest.mark.night
 _DROPS_ALL_UDP = "-A WEAVE-INPUT -p udp -j DROP"
 
 
-@pytest.fixture
-def server(host):
-    yield host
-    host.replace()
-
-
 def use_old_iptables(host):
     host.run(
         "cd /var/lib/old; for path in usr/sbin/xtables-*-multi usr/lib/*/xtables usr/lib/*/libxtables.so.12;"
@@ -28,8 +22,8 @@ def use_old_iptables(host):
     )
 
 
-def test_launch_warns_if_the_hosts_iptables_cannot_save_the_rules(server, two_hosts, tmp_path):
-    _, laptop = two_hosts
+def test_launch_warns_if_the_hosts_iptables_cannot_save_the_rules(spare_host, lab, tmp_path):
+    server, laptop = spare_host, lab.host(2)
     root = tmp_path / "root"
     debian.unpack(("iptables/bullseye", "libxtables12/bullseye"), "bullseye", root, tmp_path / "apt")
     subprocess.run(["cp", "-a", root, server.outside("/var/lib/old")], check=True)
@@ -57,7 +51,8 @@ def test_launch_warns_if_the_hosts_iptables_cannot_save_the_rules(server, two_ho
     assert _DROPS_ALL_UDP not in saved and "--dport 6783" in saved
 
 
-def test_the_image_gets_an_iptables_that_is_only_on_the_path(server):
+def test_the_image_gets_an_iptables_that_is_only_on_the_path(spare_host):
+    server = spare_host
     script = """set -e
     mkdir /tmp/programs
     cp -a /usr/sbin/ip*tables-nft* /usr/sbin/xtables-nft-multi /tmp/programs
@@ -71,7 +66,8 @@ def test_the_image_gets_an_iptables_that_is_only_on_the_path(server):
     assert "nf_tables" in server.run(f"docker run --rm --net=none {image_name()} iptables --version")
 
 
-def test_the_fix_for_a_final_reject_says_that_it_ends_with_a_reboot(server):
+def test_the_fix_for_a_final_reject_says_that_it_ends_with_a_reboot(spare_host):
+    server = spare_host
     server.run("iptables -A INPUT -i lo -j ACCEPT; iptables -A INPUT -j REJECT")
     server.run("weave launch-router", timeout=180)
     assert "lasts until a reboot" in find_fix(server, "6784")

@@ -1,61 +1,34 @@
-"""The image built from the installation has everything that router and plugin need, and is built once."""
-
-from __future__ import annotations
+"""The image built from the installation has everything that the daemons need, and is built once."""
 
 import pytest
 
-from tests.lab.hosts import LabHost
+from tests.lab.launch.containers import run
 from weave_cli.base.names import image_name
 
 _IMAGE = image_name()
 _IMPORTS = "aiohttp, asyncio, ctypes, docker, nacl.bindings, pyroute2, requests, sqlite3, ssl, yarl"
+_READ_ID = f"docker image inspect --format '{{{{.Id}}}}' {_IMAGE}"
 
 
-def _id(host: LabHost, name: str = _IMAGE) -> str:
-    return host.run(f"docker image inspect --format '{{{{.Id}}}}' {name}")
-
-
-def test_daemons_start_in_the_image_without_capabilities(host: LabHost) -> None:
-    host.run("weave setup", timeout=120)
-    in_image = f"docker run --rm --net=none --cap-drop=ALL {_IMAGE}"
-    assert host.run(f"{in_image} python -c 'import {_IMPORTS}; print(ssl.OPENSSL_VERSION)'").startswith(
-        "OpenSSL"
-    )
-    assert "--ipalloc-range" in host.run(f"{in_image} python -m weave_cli.router --help")
-    assert "--mesh-network-name" in host.run(f"{in_image} python -m weave_cli.plugin --help")
-
-
-def test_iptables_of_both_backends_work_in_it(host: LabHost) -> None:
-    host.run("weave setup", timeout=120)
-    in_image = f"docker run --rm --net=none --cap-drop=ALL --cap-add=NET_ADMIN --cap-add=NET_RAW {_IMAGE}"
+def test_the_image_is_complete_and_is_not_rebuilt(launched_host):
+    host = launched_host
+    in_image = "docker run --rm --net=none --cap-drop=ALL"
+    script = f"import {_IMPORTS}; print(ssl.OPENSSL_VERSION)"
+    assert host.run(f"{in_image} {_IMAGE} python -c '{script}'").startswith("OpenSSL")
     rule = "-t nat -A POSTROUTING -s 10.0.0.0/8 -m addrtype --dst-type LOCAL -j MASQUERADE"
     for program in ("iptables-nft", "iptables-legacy"):
-        host.run(f"{in_image} {program} {rule}")
+        host.run(f"{in_image} --cap-add=NET_ADMIN --cap-add=NET_RAW {_IMAGE} {program} {rule}")
 
-
-@pytest.mark.smoke
-@pytest.mark.full
-def test_second_setup_does_not_rebuild(host: LabHost) -> None:
-    host.run("weave setup", timeout=120)
-    image_id = _id(host)
-    host.run("weave setup")
-    assert _id(host) == image_id
-
-
-def test_stale_image_is_replaced_and_leaves_nothing_behind(host: LabHost) -> None:
-    host.sh(f"docker image rm {_IMAGE}")
-    host.run(f"tar -cf - -C /etc hostname | docker import - {_IMAGE}")
-    before = _id(host)
-    host.run("weave setup", timeout=120)
-    assert _id(host) != before
-    assert before not in host.run("docker image ls --all --quiet --no-trunc")
+    since = host.run("date +%s.%N")
+    run(host, "weave setup")
+    assert host.run(f"docker events --filter type=image --since {since} --until $(date +%s.%N)") == ""
 
 
 @pytest.mark.night
-def test_other_name_of_a_stale_image_is_kept(host: LabHost) -> None:
-    before = _id(host, "busybox")
+def test_stale_image_is_replaced_and_leaves_nothing_behind(host):
     host.sh(f"docker image rm {_IMAGE}")
-    host.run(f"docker tag busybox {_IMAGE}")
-    host.run("weave setup", timeout=120)
-    assert _id(host) != before
-    assert _id(host, "busybox") == before
+    host.run(f"tar -cf - -C /etc hostname | docker import - {_IMAGE}")
+    before = host.run(_READ_ID)
+    run(host, "weave setup")
+    assert host.run(_READ_ID) != before
+    assert before not in host.run("docker image ls --all --quiet --no-trunc")

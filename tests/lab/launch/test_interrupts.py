@@ -1,12 +1,8 @@
-"""An interrupted command is rolled back or completed, and reports which in one line.
-
-WEAVE_LAB_INTERRUPTS multiplies the moments at which each command is interrupted.
-"""
+"""An interrupted command is rolled back or completed, and reports which in one line."""
 
 from __future__ import annotations
 
 import math
-import os
 import re
 import time
 from contextlib import closing
@@ -20,8 +16,7 @@ from tests.lab.operations import report
 from tests.lab.queries import enter
 from tests.lab.shell import Result
 
-_TIMES: Final = int(os.environ.get("WEAVE_LAB_INTERRUPTS", "1"))
-pytestmark = pytest.mark.timeout(900 * _TIMES)
+pytestmark = pytest.mark.night
 
 #: What a command may change outside of Docker, except what router and plugin keep in memory.
 _STATE: Final = r"""
@@ -78,7 +73,6 @@ def launched(launched_host: LabHost) -> LabHost:
     return launched_host
 
 
-@pytest.mark.night
 @pytest.mark.parametrize(
     ("command", "undo", "count"),
     [
@@ -94,7 +88,6 @@ def test_attach_expose_and_run_do_all_or_nothing(
     _check_atomic(launched, command, undo, count)
 
 
-@pytest.mark.night
 def test_detach_and_hide_do_all_or_nothing(launched: LabHost) -> None:
     host = launched
     host.run("weave attach 10.2.1.1/24 net:default web && weave expose 10.2.1.9/24")
@@ -106,7 +99,6 @@ def test_detach_and_hide_do_all_or_nothing(launched: LabHost) -> None:
 
 
 def test_launch_does_all_or_nothing(host: LabHost) -> None:
-    host.run("weave setup", timeout=120)
     _check_atomic(host, "launch", "weave reset --force", 2)
 
 
@@ -125,9 +117,9 @@ def _check_atomic(host: LabHost, command: str, undo: str, count: int) -> None:
     changed = state(host)
     assert changed != unchanged
     host.run(undo, timeout=120)
-    for index in range(count * _TIMES):
+    for index in range(count):
         # Denser towards the end, since a command spends its first half on imports.
-        moment = lasted * math.sqrt((index + 0.5) / (count * _TIMES))
+        moment = lasted * math.sqrt((index + 0.5) / count)
         result = interrupted(host, command, moment)
         if index or result.stderr:  # the first signal can precede Python's own handler on a busy machine
             check_one_line_message(result)

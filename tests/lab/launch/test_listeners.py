@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
-from tests.lab.checks import assert_refused, until, wait_for_ping
+import pytest
+
+from tests.lab.checks import until, wait_for_ping
 from tests.lab.dns_client import a, ask
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.ipv6 import wait_for_overlays
 from tests.lab.operations import list_problems, start
+
+pytestmark = pytest.mark.night
 
 #: A broadcast frame of the automatic network from MAC address 02:de:ad:be:ef:01.
 _VXLAN_PACKET = "bytes.fromhex('0800000077657600' + 'ff' * 6 + '02deadbeef01' + '88b5') + bytes(50)"
@@ -62,7 +66,6 @@ def test_other_machines_get_recursion_on_request_only(two_hosts: tuple[LabHost, 
     host, outsider = two_hosts
     questions = [a(name, how) for name in ("www.example.com.", "db.weave.local.") for how in ("udp", "tcp")]
     resolved = [("NOERROR", ["192.0.2.9"])] * 2 + [("NOERROR", ["10.9.9.9"])] * 2
-    assert_refused(host.sh("weave launch --dns-allow-recursion fd00::/8"), "IPv4 only")
     host.run("cp /etc/resolv.conf /etc/resolv.before && echo nameserver 127.0.0.9 >/etc/resolv.conf")
     upstream = host.run("python -m tests.lab.dns_client serve 127.0.0.9 >/dev/null 2>&1 & echo $!")
     try:

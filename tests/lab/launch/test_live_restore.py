@@ -2,50 +2,63 @@
 
 import pytest
 
-from tests.lab.checks import until
+from tests.lab.checks import until, wait_for_ping
+from tests.lab.launch.containers import DAEMONS, LIMIT_S, ON_SHOP, RUN, SLEEP, run
 from tests.lab.launch.interrupted_changes import check_recovers, wait_for_daemon
-from tests.lab.matrix import on_engines
-from tests.lab.operations import start
+from tests.lab.operations import names, start
+from tests.lab.queries import find_pid
 from tests.lab.remote_docker import has_no_helper
+from tests.lab.stored_config import CONFIG
 from weave_cli.cli.forward.frames import SILENCE_LIMIT_S
-
-pytestmark = pytest.mark.timeout(900)
-
-_LIMIT_S = 180
 
 
 @pytest.fixture
-def restoring(host):
+def restoring(spare_host):
+    restart_docker(spare_host)
+    return spare_host
+
+
+def restart_docker(host, *containers):
+    """Assert that these containers keep their processes."""
+    before = [find_pid(host, name) for name in containers]
     host.stop_engine()
     host.start_engine("--live-restore")
-    yield host
-    host.replace()
+    assert [find_pid(host, name) for name in containers] == before
 
 
-@pytest.mark.night
-@on_engines("28.5", "20.10")
-def test_a_killed_relaunch_is_undone_after_docker_has_restarted(restoring):
+@pytest.mark.guarantees("It opens no port, and only root can read or write its record")
+def test_daemons_and_the_recovery_job_outlast_a_restart_of_docker(restoring):
     host = restoring
-    host.run("weave launch --encrypt --log-level info", timeout=_LIMIT_S)
+    run(host, "weave launch --encrypt --log-level info && weave network create shop")
     start(host, "web", "--net=weave --restart=always")
+    start(host, "db", ON_SHOP)
+    restart_docker(host, *DAEMONS, "web", "db")
+    check_daemons_follow_docker(host)
+
     # The command is stopped first, so that it holds the host lock until Docker has its new socket.
     relaunch = "(exec env weave relaunch --log-level debug) >/dev/null 2>&1"
     moment = f"{{ {wait_for_daemon('router', 'debug')}; }} >/dev/null"
-    pid = host.run(f"{relaunch} & {moment}; kill -STOP $!; echo $!", timeout=_LIMIT_S)
-    job = "docker inspect -f '{{.State.Pid}}' weave-recovery"
-    before = host.run(job)
-    host.stop_engine()
-    host.start_engine("--live-restore")
-    assert host.run(job) == before
+    pid = run(host, f"{relaunch} & {moment}; kill -STOP $!; echo $!")
+    assert host.run(f"stat -c %a:%u {CONFIG} {CONFIG}/change.json").split() == ["700:0", "600:0"]
+    assert f"pid={find_pid(host, 'weave-recovery')}," not in host.run("ss -Hlntup")
+    restart_docker(host, "weave-recovery")
     host.run(f"kill -KILL {pid}")
     check_recovers(host)
 
 
+def check_daemons_follow_docker(host):
+    start(host, "plugged", ON_SHOP)
+    wait_for_ping(host, "plugged", "db", timeout=60)
+    run(host, f"eval $(weave env) && {RUN} --name proxied {SLEEP}")
+    wait_for_ping(host, "proxied", "web", timeout=60)
+    host.run("docker rm -f plugged proxied db")
+    until(lambda: {row["Hostname"] for row in names(host)} == {"web.weave.local."}, 60, "the names are gone")
+
+
 @pytest.mark.night
-@on_engines("28.5", "20.10")
 def test_the_containers_of_forward_end_while_docker_is_down_and_only_then(restoring):
     host = restoring
-    host.run("weave launch --proxy=false", timeout=_LIMIT_S)
+    run(host, "weave launch --proxy=false")
     start(host, "web", "--net=weave")
     with host.terminal("exec weave forward web:80 0") as terminal:
         terminal.wait_for("Forwarding 127.0.0.1")
@@ -54,11 +67,11 @@ def test_the_containers_of_forward_end_while_docker_is_down_and_only_then(restor
         assert terminal.wait_for_end() == 1
         assert "run 'weave forward' again" in " ".join(terminal.seen.lower().split())
     # The relay gets no end of input, and cannot ask Docker to remove the other container when it gives up.
-    host.run(f"while [ -e /proc/{relay}/exe ]; do sleep 1; done", timeout=_LIMIT_S)
+    host.run(f"while [ -e /proc/{relay}/exe ]; do sleep 1; done", timeout=LIMIT_S)
     host.start_engine("--live-restore")
     until(lambda: has_no_helper(host), 60, "Docker has removed both containers")
 
     with host.terminal("exec weave forward web:80 0") as terminal:
         terminal.wait_for("Forwarding 127.0.0.1")
         wait = f"timeout {SILENCE_LIMIT_S + 5} docker wait $(docker ps -qf name=weave-forward-)"
-        assert host.sh(wait, timeout=_LIMIT_S).status == 124, "an idle command keeps its container"
+        assert host.sh(wait, timeout=LIMIT_S).status == 124, "an idle command keeps its container"

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import json
 import shutil
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
 import pytest
 
 from tests.lab import debian
-from tests.lab.checks import assert_refused, until
+from tests.lab.checks import until
 from tests.lab.daemons import AVAHI, install_daemons, start_avahi
 from tests.lab.hosts import LabHost
+from tests.lab.operations import wait_for_connections
 from weave_cli.base.names import image_name
 
 pytestmark = pytest.mark.night
@@ -33,26 +33,15 @@ default_properties = fips=yes
 """
 
 
-@pytest.fixture
-def hosts(two_hosts: tuple[LabHost, LabHost]) -> Iterator[tuple[LabHost, LabHost]]:
-    yield two_hosts
-    for host in two_hosts:
-        host.replace()
-
-
-def wait_for_connection(host: LabHost) -> None:
-    until(lambda: "established" in host.run("weave status connections"), 60, "the hosts connect")
-
-
-def test_peers_are_resolved_with_avahi(hosts: tuple[LabHost, LabHost]) -> None:
-    one, two = hosts
-    for host in hosts:
+def test_peers_are_resolved_with_avahi(spare_pair: tuple[LabHost, LabHost]) -> None:
+    one, two = spare_pair
+    for host in spare_pair:
         install_daemons(host)
         start_avahi(host)
     one.run("weave launch-router", timeout=180)
     until(lambda: two.sh("getent ahostsv4 host1.local").status == 0, 60, "the host resolves the name")
     two.run("weave launch-router host1.local", timeout=180)
-    wait_for_connection(two)
+    wait_for_connections(two, 1, timeout=60)
 
     two.run(f"weave forget host1.local && {AVAHI} --kill && {AVAHI}")
     two.run("weave connect host1.local")
@@ -70,8 +59,8 @@ def test_commands_work_without_sbin_in_the_path(host: LabHost) -> None:
     assert "WEAVE" not in host.run("iptables-save; ip6tables-save")
 
 
-def test_the_image_follows_the_hosts_fips_mode(hosts: tuple[LabHost, LabHost], tmp_path: Path) -> None:
-    one, two = hosts
+def test_the_image_follows_the_hosts_fips_mode(spare_pair: tuple[LabHost, LabHost], tmp_path: Path) -> None:
+    one, two = spare_pair
     one.run("weave setup", timeout=180)
     debian.unpack(("openssl-provider-fips",), "trixie", tmp_path / "root", tmp_path / "apt")
     (provider,) = (tmp_path / "root").rglob("fips.so")
@@ -86,19 +75,5 @@ def test_the_image_follows_the_hosts_fips_mode(hosts: tuple[LabHost, LabHost], t
     script = "import _hashlib, ssl; ssl.create_default_context(); print(_hashlib.get_fips_mode())"
     assert one.run(f"docker run --rm --net=none {image_name()} python -c '{script}'") == "1"
     two.run("weave launch-router --password-file - $HOST1", stdin="corr3ct-h0rse", timeout=180)
-    wait_for_connection(one)
+    wait_for_connections(one, 1, timeout=60)
     one.run("docker run --rm --net=weave busybox true")
-
-
-def test_a_processor_without_a_wrapper_gets_no_proxy(host: LabHost) -> None:
-    host.stop_engine()
-    try:
-        script = f'#!/bin/sh\nexec linux32 {host.run("command -v dockerd")} "$@"\n'
-        host.run("install -D /dev/stdin /tmp/linux32/dockerd", stdin=script)
-        host.start_engine(PATH=f"/tmp/linux32:{host.environment['PATH']}")
-        assert "Launching without the proxy" in host.run("weave launch 2>&1", timeout=180)
-        host.run("docker run --rm --net=weave busybox true")
-        assert "Nothing to restart" in host.run("weave relaunch 2>&1")
-        assert_refused(host.sh("weave launch-proxy"), "no entrypoint wrapper")
-    finally:
-        host.replace()

@@ -10,7 +10,8 @@ from tests.lab.checks import assert_refused, until, wait_for_ping
 from tests.lab.hosts import LabHost
 from tests.lab.operations import address, at_once, launch_joined, wait_for_connections
 from tests.lab.stored_config import LOSE_VOLUME
-from tests.lab.systemd import boot_with_systemd
+
+pytestmark = pytest.mark.night
 
 TwoHosts = tuple[LabHost, LabHost]
 
@@ -123,7 +124,6 @@ def run_four_ways(host: LabHost) -> None:
     )
 
 
-@pytest.mark.night
 def test_merging_meshes_reports_duplicate_addresses_with_working_fixes(two_hosts: TwoHosts) -> None:
     """One of them gives up its database, and keeps its containers."""
     _, host2 = two_hosts
@@ -160,7 +160,8 @@ def test_merging_meshes_reports_duplicate_addresses_with_working_fixes(two_hosts
     assert {line.split()[2] for line in host2.run("weave ps").splitlines()} <= set(given)
 
 
-def _check_dns_socket_stays_open(host: LabHost) -> None:
+def test_dns_socket_stays_open_during_a_relaunch(host: LabHost) -> None:
+    host.run("weave launch-router", timeout=180)
     read_inode = "ss -Hlune sport = :53 | grep -o 'ino:[0-9]*'"
     host.run("weave dns-add 10.32.9.9 -h db.weave.local")
     before = host.run(read_inode)
@@ -169,18 +170,3 @@ def _check_dns_socket_stays_open(host: LabHost) -> None:
     assert host.run("weave dns-lookup db") == "10.32.9.9"
     host.run("weave relaunch --no-dns", timeout=180)
     assert host.sh(read_inode).stdout == ""
-
-
-def test_dns_socket_stays_open_during_a_relaunch(host: LabHost) -> None:
-    host.run("weave launch-router", timeout=180)
-    _check_dns_socket_stays_open(host)
-
-
-@pytest.mark.night
-def test_dns_socket_of_a_service_stays_open_during_a_relaunch(host: LabHost) -> None:
-    boot_with_systemd(host)
-    try:
-        host.run("weave launch && weave install-service", timeout=300)
-        _check_dns_socket_stays_open(host)
-    finally:
-        host.replace()

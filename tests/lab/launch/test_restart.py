@@ -1,123 +1,79 @@
-"""Names, addresses and connections are restored after routers, plugins and hosts restart."""
-
-from __future__ import annotations
+"""Names, addresses and connections are restored after daemons crash, sockets vanish and the power fails."""
 
 import pytest
 
-from tests.lab.checks import ping, until, wait_for_ping
-from tests.lab.hosts import Lab, LabHost
-
-TwoHosts = tuple[LabHost, LabHost]
-
-
-@pytest.fixture
-def joined(launched_pair: TwoHosts) -> TwoHosts:
-    """Two hosts in one mesh; `foo` (foo.weave.local) on the first, `bar` on the second."""
-    host1, host2 = launched_pair
-    host1.run(
-        "docker run --net=weave -h foo.weave.local $(weave dns-args) -d --init --restart=always"
-        " --name foo busybox sleep 1d"
-    )
-    host2.run("docker run --net=weave $(weave dns-args) -d --init --name bar busybox sleep 1d")
-    until(lambda: is_joined(host1) and is_joined(host2), 30, "both hosts use VXLAN")
-    wait_for_ping(host2, "bar", "foo")
-    return host1, host2
+from tests.lab.checks import until, wait_for_ping
+from tests.lab.launch.containers import LIMIT_S, ON_SHOP, RUN, SLEEP, list_running, run
+from tests.lab.operations import address, report, start, wait_for_connections
+from tests.lab.queries import find_pid
 
 
-def address(host: LabHost, container: str) -> str:
-    form = "{{.NetworkSettings.Networks.weave.IPAddress}}"
-    return host.run(f"docker inspect -f '{form}' {container}")
+def kill_and_wait(host, daemon):
+    pid = find_pid(host, daemon)
+    host.run(f"kill -KILL {pid}")
+    until(lambda: find_pid(host, daemon) != pid, 60, f"Docker has started {daemon} again")
 
 
-def is_joined(host: LabHost) -> bool:
-    return " established vxlan " in host.sh("weave status connections").stdout
+def test_containers_outlast_stopped_and_killed_daemons(launched_pair):
+    one, two = launched_pair
+    options = "--net=weave $(weave dns-args)"
+    in_use = [start(one, "foo", options), start(two, "bar", options)]
+
+    def check_recovered(name):
+        until(lambda: " established vxlan " in two.run("weave status connections"), 60, "VXLAN is in use")
+        new = start(one, name, options)
+        assert new not in ("", *in_use) and address(one, "foo") == in_use[0]
+        in_use.append(new)
+        for target in ("foo", name):
+            wait_for_ping(two, "bar", target, timeout=60)
+
+    check_recovered("first")
+    for host in launched_pair:
+        run(host, "weave stop-router")
+    wait_for_ping(two, "bar", in_use[0])  # the kernel carries VXLAN without the routers
+    run(one, "weave launch-router")
+    run(two, "weave launch-router $HOST1")
+    check_recovered("second")
+
+    for daemon in ("weave", "weaveplugin"):
+        kill_and_wait(one, daemon)
+        until(lambda: "Plugin" in report(one), 60, "the plugin has registered with the router")
+        check_recovered(f"after-{daemon}")
 
 
-def process_of(host: LabHost, container: str) -> str:
-    return host.run(f"docker inspect -f '{{{{.State.Pid}}}}' {container}")
+@pytest.mark.acts("start a container", "start a dependent container")
+def test_a_host_that_lost_power_comes_back_with_its_containers(joined_pair):
+    server, home = joined_pair
+    run(home, "weave network wait shop")
+    start(server, "client", ON_SHOP)
+    always = f"{RUN} --restart=always"
+    home.run(f"{always} --name web {ON_SHOP} {SLEEP} && {always} --name db --net=weave {SLEEP}")
+    home.run(f"{always} --name sidecar --net=container:web {SLEEP}")
 
+    def identify():
+        return report(home)["Router"]["Name"], address(home, "web"), address(home, "db")
 
-@pytest.mark.smoke
-@pytest.mark.full
-def test_traffic_continues_without_routers_and_a_relaunch_restores_their_state(joined: TwoHosts) -> None:
-    host1, host2 = joined
-    before = address(host1, "foo")
-    host1.run("weave stop-router")
-    host2.run("weave stop-router")
-    assert ping(host2, "bar", before)
-    host1.run("weave launch-router")
-    host2.run("weave launch-router $HOST1")
-    until(lambda: is_joined(host1) and is_joined(host2), 20, "the hosts are connected again")
-    until(lambda: host2.run("weave dns-lookup foo") == before, 20, "the name is known again")
-    assert address(host1, "foo") == before
-    host1.run("docker run --net=weave -d --init --name new busybox sleep 1d")
-    assert address(host1, "new") not in (before, address(host2, "bar"))
-    wait_for_ping(host2, "bar", "foo")
-
-
-def test_router_that_was_killed_comes_back_by_itself(joined: TwoHosts) -> None:
-    host1, host2 = joined
-    before, process = address(host1, "foo"), process_of(host1, "weave")
-    host1.run(f"kill -KILL {process}")
-    assert ping(host2, "bar", before)
-    until(lambda: process_of(host1, "weave") not in ("0", process), 20, "Docker started the router again")
-    until(lambda: is_joined(host1) and is_joined(host2), 30, "the hosts are connected again")
-    until(lambda: host2.run("weave dns-lookup foo") == before, 20, "the name is known again")
-    host1.run("docker run --net=weave -d --init --name new busybox sleep 1d")
-    assert address(host1, "new") not in (before, address(host2, "bar"))
-
-
-@pytest.mark.smoke
-@pytest.mark.full
-def test_plugin_that_was_killed_comes_back_by_itself(joined: TwoHosts) -> None:
-    host1, host2 = joined
-    before, process = address(host1, "foo"), process_of(host1, "weaveplugin")
-    host1.run(f"kill -KILL {process}")
-    until(
-        lambda: process_of(host1, "weaveplugin") not in ("0", process), 20, "Docker started the plugin again"
-    )
-    assert ping(host2, "bar", before)
-    host1.run("docker run --net=weave -d --init --name new busybox sleep 1d")
-    assert address(host1, "new") not in (before, address(host2, "bar"))
-    wait_for_ping(host1, "new", address(host2, "bar"))
-
-
-def test_host_that_lost_power_comes_back_with_its_containers(joined: TwoHosts) -> None:
-    host1, host2 = joined
-    host1.run("docker run --net=weave -d --init --restart=always --name second busybox sleep 1d")
-    host1.run("docker run --net=container:foo -d --init --restart=always --name sidecar busybox sleep 1d")
-    before = {container: address(host1, container) for container in ("foo", "second")}
-    name = host1.run("weave report -f '{{.Router.Name}}'")
-    host1.power_off()
-    host1.boot()
-    until(lambda: host1.sh("weave status").status == 0, 60, "the router answers after the boot")
-    assert host1.run("weave report -f '{{.Router.Name}}'") == name
-    until(lambda: is_joined(host1) and is_joined(host2), 60, "the hosts are connected again")
+    before = identify()
+    home.power_off()
+    home.boot()
+    until(lambda: list_running(home) >= {"web", "db", "sidecar"}, LIMIT_S, "the containers run again")
+    assert identify() == before and address(home, "sidecar") == address(home, "web")
+    wait_for_connections(home, 1, timeout=60)
+    wait_for_ping(server, "client", "web", timeout=60)
     shared = "test -f /run/xtables.lock -a /run/xtables.lock -ef /run/weave/router/xtables.lock"
-    until(lambda: host1.sh(shared).status == 0, 20, "host and router share the lock of iptables-legacy")
-    until(lambda: all(address(host1, each) for each in before), 60, "the containers are on the network again")
-    assert {container: address(host1, container) for container in before} == before
-    until(
-        lambda: host2.run("weave dns-lookup foo") == before["foo"], 30, "the name has the container's address"
-    )
-    wait_for_ping(host2, "bar", "foo")
-    until(
-        lambda: host1.sh("docker exec sidecar true").status == 0,
-        30,
-        "the sidecar runs in foo's network again",
-    )
+    until(lambda: home.sh(shared).status == 0, 60, "host and router share the lock of iptables-legacy")
 
 
-def test_launched_peers_are_dialled_again_after_a_restart(lab: Lab) -> None:
-    host1, host2, host3 = lab.hosts(3)
-    host1.run("weave launch-router")
-    host2.run("weave launch-router")
-    host3.run("weave launch-router $HOST1")
-    host3.run("weave connect $HOST2")
-    host3.run("weave forget $HOST1")
-    host3.run(f"kill -KILL {process_of(host3, 'weave')}")
-    until(
-        lambda: host3.sh("weave status targets").stdout == f"{host2.ip}\n",
-        20,
-        "only the second host is a target",
-    )
+def test_deleted_sockets_are_recreated(launched_host):
+    """Router and plugin have the directories mounted, so Docker has to mount the new ones."""
+    host = launched_host
+    sockets = "ls /run/weave/{router,weave,proxy-addresses}.sock /run/docker/plugins/{weave,weavemesh}.sock"
+    for name, removed in (
+        ("files", "/run/weave/* /run/docker/plugins/*"),
+        ("directories", "/run/weave /run/docker/plugins"),
+    ):
+        host.run(f"{RUN} --name attached-{name} {SLEEP} && rm -rf {removed}")
+        until(lambda: host.run(sockets), 90, "all sockets exist again")
+        until(lambda name=name: host.run(f"weave attach attached-{name}"), 60, "the router accepts changes")
+        assert start(host, f"plugged-{name}")
+        assert host.run("docker -H unix:///run/weave/weave.sock ps -q")

@@ -1,84 +1,82 @@
 """Boots with a real systemd: all containers come up, whether Docker or systemd starts router and plugin."""
 
-from __future__ import annotations
-
 import json
-from collections.abc import Iterator
 
 import pytest
 
-from tests.lab.checks import until
-from tests.lab.hosts import LabHost
-from tests.lab.matrix import on_engines
+from tests.lab.checks import assert_refused, until, wait_for_ping
+from tests.lab.launch.containers import LIMIT_S, ON_SHOP, RUN, SLEEP, list_running, run
+from tests.lab.launch.interrupted_changes import check_recovers, wait_for_daemon
+from tests.lab.operations import address, report, start
 from tests.lab.systemd import boot_with_systemd
 
-_LIMIT_S = 60.0
 _UNITS = "/etc/systemd/system/weave-router.service /etc/systemd/system/weave-plugin.s*"
+_LIST_FILES = f"ls {_UNITS} /var/lib/weave-service"
 
 
 @pytest.fixture
-def booting(host: LabHost) -> Iterator[LabHost]:
-    """A host with containers `always` and `kept` (unless-stopped) on two networks, and `stopped` by hand."""
+def booting(spare_host):
+    """A host with containers `web` (always) and `kept` (unless-stopped), and one `stopped` by hand."""
+    host = spare_host
     boot_with_systemd(host)
-    host.run("weave launch --nickname boots", timeout=120)
-    host.run("docker network create --driver weave --ipam-driver weave shop")
-    host.run("docker run -d --init --restart=always --net=weave --name always busybox sleep 1d")
-    host.run("docker run -d --init --restart=unless-stopped --net=shop --name kept busybox sleep 1d")
-    host.run("docker run -d --init --restart=unless-stopped --net=weave --name stopped busybox sleep 1d")
-    host.run("docker stop stopped")
-    yield host
-    host.replace()  # removes systemd
+    run(host, "weave launch --encrypt --nickname boots --log-level info && weave network create shop")
+    host.run(f"{RUN} --restart=always --net=weave --name web {SLEEP}")
+    host.run(f"{RUN} --restart=unless-stopped {ON_SHOP} --name kept {SLEEP}")
+    host.run(f"{RUN} --restart=unless-stopped --net=weave --name stopped {SLEEP} && docker stop stopped")
+    return host
 
 
-def running(host: LabHost) -> set[str]:
-    return set(host.run("docker ps --format '{{.Names}}'").split())
-
-
-def wait_until_up(host: LabHost) -> None:
-    """Wait until the expected containers run, and assert that the stopped one stays stopped."""
-    until(lambda: {"always", "kept"} <= running(host), _LIMIT_S, "the containers are up")
-    until(lambda: host.sh("weave status").status == 0, _LIMIT_S, "the router is ready")
-    assert "stopped" not in running(host)
-    own = host.run("docker inspect -f '{{.NetworkSettings.Networks.weave.IPAddress}}' always")
-    assert host.sh("docker exec always ip -o address").stdout.count(f" {own}/") == 1
-
-
-@on_engines("28.5", night=("20.10",))
-def test_no_container_is_left_down(booting: LabHost) -> None:
-    host = booting
-    # As containers, the daemons start after Docker.
+def reboot(host):
     host.power_off()
     host.boot()
+
+
+def wait_until_up(host):
+    """Wait until the expected containers run, and assert that the stopped one stays stopped."""
+    until(lambda: {"web", "kept"} <= list_running(host), LIMIT_S, "the containers are up")
+    until(lambda: report(host)["Ready"], LIMIT_S, "the router is ready")
+    assert "stopped" not in list_running(host)
+    known = host.run("docker inspect -f '{{.NetworkSettings.Networks.weave.IPAddress}}' web")
+    assert address(host, "web") == known
+
+
+def identify(host):
+    router = report(host)["Router"]
+    return router["Name"], router["NickName"], router["Encryption"]
+
+
+@pytest.mark.guarantees("It has a `/run` of its own and writes only its state")
+def test_no_container_is_left_down(booting):
+    host = booting
+    before = identify(host)
+    crash_docker_without_the_plugin(host)
     wait_until_up(host)
-    log = host.run("docker logs weaveplugin 2>&1")
-    assert "container always" in log and "container kept" in log and "container stopped" not in log
+
+    run(host, "weave install-service")
+    assert list_running(host) == {"weaveproxy", "web", "kept"}
+    host.restart_engine()
+    wait_until_up(host)
+    reboot(host)
+    wait_until_up(host)
+    assert identify(host) == before
+    start(host, "late", ON_SHOP)
+    wait_for_ping(host, "late", "kept", timeout=60)
+    check_router_sandbox(host)
+
+
+def crash_docker_without_the_plugin(host):
     # A plugin that is killed leaves nothing that Docker would wait for at its start.
     host.run("docker update --restart=no weaveplugin && docker kill weaveplugin")
     assert host.sh("test -S /run/docker/plugins/weavemesh.sock").status != 0
     host.kill_engine()
     host.start_engine()
     host.run("docker update --restart=always weaveplugin && docker start weaveplugin")
-    until(lambda: "always" in running(host), _LIMIT_S, "the container is up")
-    # After a crash, Docker stops the containers that kept running, and then treats `unless-stopped` ones as
-    # manually stopped, on any network.
+    until(lambda: "web" in list_running(host), LIMIT_S, "the container is up")
+    # After a crash, Docker treats `unless-stopped` containers as manually stopped, on any network.
     host.run("docker start kept")
-    wait_until_up(host)
-    # As services, the daemons start before Docker.
-    before = host.run("weave report -f '{{.Router.Name}}'")
-    host.run("weave install-service", timeout=120)
-    assert running(host) == {"weaveproxy", "always", "kept"}
-    assert host.run("weave report -f '{{.Router.Name}} {{.Router.NickName}}'") == f"{before} boots"
-    host.restart_engine()
-    wait_until_up(host)
-    host.power_off()
-    host.boot()
-    wait_until_up(host)
-    host.run("docker run --rm --net=weave $(weave dns-args) busybox nslookup always.weave.local")
-    host.run("curl -sf --unix-socket /run/weave/router.sock http://localhost/status")
-    _check_router_sandbox(host)
 
 
-def _check_router_sandbox(host: LabHost) -> None:
+def check_router_sandbox(host):
     inside = "nsenter -m -t $(pgrep -of 'weave_cli[.]router ')"
     assert host.run(f"{inside} find /run -type s") == "/run/weave/router/router.sock"
     database = "/var/lib/weave-service/plugin/plugin.db"
@@ -89,57 +87,74 @@ def _check_router_sandbox(host: LabHost) -> None:
 
 
 @pytest.mark.night
-def test_commands_act_on_services(booting: LabHost) -> None:
+def test_services_are_installed_stopped_and_removed(booting):
     host = booting
+    check_failed_installation(host)
+    moment = "until test -e /etc/systemd/system/weave-router.service; do sleep 0.05; done"
+    run(host, f"weave install-service >/dev/null 2>&1 & {moment}")
+    reboot(host)
+    check_recovers(host)
+    run(host, "weave install-service")
+    wait_until_up(host)
+    assert "weavedb" not in host.run("docker volume ls")
+    assert host.sh(f"systemd-analyze verify --man=no {_UNITS}").stderr == ""
+
+    # Stopped services stay stopped across a boot, and a launch applies its own options.
+    run(host, "weave stop")
+    assert host.sh("ls /run/docker/plugins/*.sock").stdout == ""
+    reboot(host)
+    assert "weave-router.service" in run(host, "! weave status")
+    run(host, "weave launch --nickname other --no-restart")
+    assert host.sh("systemctl is-enabled weave-router weave-plugin").stdout == "disabled\ndisabled\n"
+    wait_until_up(host)
+
+    run(host, "weave install-service --uninstall")
+    policies = "docker inspect -f '{{.State.Status}} {{.HostConfig.RestartPolicy.Name}}' weave weaveplugin"
+    assert host.run(policies).splitlines() == ["running no"] * 2
+    assert identify(host)[1:] == ("other", True) and host.sh(_LIST_FILES).stdout == ""
+
+
+def check_failed_installation(host):
     listed = json.loads(host.run("weave install-service --dry-run -o json"))["data"]["deeds"]
     assert [deed["act"] for deed in listed] == ["write"] * 4
-    # A failed installation is rolled back.
     override = "/etc/systemd/system/weave-plugin.service.d"
     host.run(f"mkdir {override}; printf '[Service]\\nExecStartPre=/bin/false\\n' >{override}/fails.conf")
-    failed = host.sh("weave install-service", timeout=120)
-    assert failed.status == 1 and "weave-plugin.service" in failed.stderr
+    assert_refused(host.sh("weave install-service", timeout=LIMIT_S), "weave-plugin.service")
     host.run(f"rm -r {override}")
-    assert running(host) == {"weave", "weaveplugin", "weaveproxy", "always", "kept"}
-    assert host.sh(f"ls {_UNITS} /var/lib/weave-service").stdout == ""
-    # An installation interrupted by a power failure is completed by the next one.
-    host.sh("weave install-service >/dev/null 2>&1 &")
-    until(
-        lambda: host.sh("systemctl is-enabled weave-router").status == 0, _LIMIT_S, "the services are enabled"
-    )
-    host.power_off()
-    host.boot()
-    host.run("weave install-service", timeout=120)
-    wait_until_up(host)
-    assert running(host) == {"weaveproxy", "always", "kept"}
-    assert "weavedb" not in host.run("docker volume ls")
-    host.run("weave install-service", timeout=120)  # idempotent
-    assert host.sh(f"systemd-analyze verify --man=no {_UNITS}").stderr == ""
-    assert "journalctl" not in host.run("weave doctor || test $? = 11", timeout=120)
+    assert list_running(host) == {"weave", "weaveplugin", "weaveproxy", "web", "kept"}
+    assert host.sh(_LIST_FILES).stdout == ""
+
+
+@pytest.mark.night
+def test_commands_act_on_services(booting):
+    host = booting
+    # `chown $USER` is common advice for "permission denied" from the docker command.
+    run(host, "chown 1000 /var/run/docker.sock && docker restart weaveproxy && weave install-service")
+    # A killed service is restarted, and Docker waits on its socket meanwhile.
+    run(host, "kill -KILL $(pgrep -f 'weave_cli[.]plugin') && docker run --rm --net=weave busybox true")
+    assert host.run("docker $(weave config) run --rm busybox hostname -i").startswith("10.")
+    assert "journalctl" in run(host, "! weave logs")
+    check_relaunch_of_services(host)
+
+    run(host, f"weave relaunch --log-level debug >/dev/null 2>&1 & {wait_for_daemon('router', 'debug')}")
+    reboot(host)
+    check_recovers(host)
+    assert identify(host)[1:] == ("changed", True)
     host.stop_engine()
     assert "the plugin is running" in host.sh("weave doctor").stdout
     host.start_engine()
-    # A killed service is restarted, and Docker waits on its socket meanwhile.
-    host.run("kill -KILL $(pgrep -f 'weave_cli[.]plugin')")
-    host.run("docker run --rm --net=weave busybox true")
-    # Stopped services stay stopped across a boot, and a launch applies its own options.
-    host.run("weave stop", timeout=120)
-    assert host.sh("ls /run/docker/plugins/*.sock").stdout == ""
-    assert "weave-router.service" in host.sh("weave status").stderr
-    host.power_off()
-    host.boot()
-    assert host.sh("weave status").status != 0
-    host.run("weave launch --nickname other --no-restart", timeout=120)
-    assert host.sh("systemctl is-enabled weave-router weave-plugin").stdout == "disabled\ndisabled\n"
-    assert host.run("weave report -f '{{.Router.NickName}}'") == "other"
-    wait_until_up(host)
-    # Switch back to containers.
-    host.run("weave install-service --uninstall", timeout=120)
-    assert {"weave", "weaveplugin"} < running(host)
-    policies = "docker inspect -f '{{.HostConfig.RestartPolicy.Name}}' weave weaveplugin"
-    assert host.run(policies).split() == ["no", "no"]
-    assert host.run("weave report -f '{{.Router.NickName}}'") == "other"
-    assert host.sh(f"ls {_UNITS} /var/lib/weave-service").stdout == ""
-    host.run("weave install-service", timeout=120)
-    host.run("weave reset --force", timeout=120)
-    left = f"ls {_UNITS} /etc/systemd/system/docker.service.d /var/lib/weave-service /etc/docker/plugins/*"
-    assert host.sh(left).stdout == ""
+
+    run(host, "weave reset --force")
+    assert host.sh(f"{_LIST_FILES} /etc/systemd/system/docker.service.d /etc/docker/plugins/*").stdout == ""
+
+
+def check_relaunch_of_services(host):
+    def read_processes_and_dns_socket():
+        processes = "systemctl show --value -p MainPID weave-router weave-plugin"
+        return host.run(f"{processes}; ss -Hlune sport = :53 | grep -o 'ino:[0-9]*'").split()
+
+    before = read_processes_and_dns_socket()
+    run(host, "weave relaunch --nickname changed")
+    assert set(before) - set(read_processes_and_dns_socket()) == {before[0]}
+    failure = run(host, "! weave relaunch --nickname lost --metrics-addr 192.0.2.99:9100")
+    assert "The router was rolled back" in failure

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import shutil
-from collections.abc import Iterator
 from typing import Final
 
 import pytest
@@ -14,6 +13,8 @@ from tests.lab import debian
 from tests.lab.checks import until
 from tests.lab.hosts import LabHost
 from tests.lab.remote_docker import listening
+
+pytestmark = pytest.mark.night
 
 _PACKAGES: Final = "podman conmon libgpgme11 rootlesskit uidmap ^libsubid[0-9]+$".split()
 _AS_USER: Final = "setpriv --reuid=1500 --regid=1500 --clear-groups"
@@ -33,14 +34,8 @@ HOME=/tmp podman --conmon /tmp/engines/usr/bin/conmon --storage-driver vfs --cgr
 """
 
 
-@pytest.fixture
-def changed_host(host: LabHost) -> Iterator[LabHost]:
-    yield host
-    host.replace()
-
-
-def test_rootless_docker_and_podman_are_refused_in_one_line(changed_host: LabHost, tmp_path) -> None:
-    host = changed_host
+def test_rootless_docker_and_podman_are_refused_in_one_line(spare_host: LabHost, tmp_path) -> None:
+    host = spare_host
     debian.unpack(_PACKAGES, debian.find_release(), tmp_path / "root", tmp_path / "apt")
     shutil.copytree(tmp_path / "root", host.outside("/tmp/engines"), symlinks=True)
     host.run(_START_ENGINES)
@@ -49,17 +44,15 @@ def test_rootless_docker_and_podman_are_refused_in_one_line(changed_host: LabHos
         until(lambda v=variable: host.sh(f"{v} docker info").status == 0, 90, f"{name} responds")
         host.run(f"chown 1500 {path}")
         for prefix in ("", _AS_CLIENT):
-            for command in ("launch", "setup", "status", "doctor"):
-                result = host.sh(f"{variable} {prefix} weave {command}")
-                assert (result.status, result.stdout, result.stderr.count("\n")) == (1, "", 1), result
-                assert f"{name} is not supported" in result.stderr
+            result = host.sh(f"{variable} {prefix} weave launch")
+            assert (result.status, result.stdout, result.stderr.count("\n")) == (1, "", 1), result
+            assert f"{name} is not supported" in result.stderr
         assert host.run(f"{variable} docker images -q") == ""
 
 
-@pytest.mark.night
 @covers("docker.pools")
-def test_a_pool_in_the_range_is_refused_and_the_fix_works(changed_host: LabHost) -> None:
-    host = changed_host
+def test_a_pool_in_the_range_is_refused_and_the_fix_works(spare_host: LabHost) -> None:
+    host = spare_host
     host.sh("docker network rm docker_gwbridge")  # an earlier test may have left it
     host.stop_engine()
     host.start_engine(

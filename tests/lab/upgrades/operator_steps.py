@@ -40,8 +40,8 @@ class Operator:
         """Their hosts, by name."""
         self._count = 0
 
-    def plan(self, changes: int) -> Iterator[Step]:
-        """Everyday steps, between and during this many changes of hosts."""
+    def plan(self) -> Iterator[Step]:
+        """Everyday steps, before, during and after each kind of change of a host."""
         yield Step(1, _launch(1))
         yield Step(1, "weave prime")
         for name in ("static", "tiny"):
@@ -50,9 +50,9 @@ class Operator:
         yield from (Step(host, _launch(host)) for host in HOSTS[1:])
         kinds = [self._power_off, self._stop, self._reset, self._force_reset, self._relaunch]
         self._rng.shuffle(kinds)
-        for index in range(changes):
-            yield from self._work()
-            yield from kinds[index % len(kinds)](self._rng.choice(HOSTS))
+        yield from self._work()
+        for kind in kinds:
+            yield from kind(self._rng.choice(HOSTS))
         yield from self._work()
 
     def _work(self) -> Iterator[Step]:

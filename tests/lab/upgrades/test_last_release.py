@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 import sys
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
@@ -16,20 +15,20 @@ from tests.lab.checks import until
 from tests.lab.hosts import LabHost
 from tests.lab.operations import at_once, established
 from tests.lab.other_builds import OTHER, install_release
-from tests.lab.upgrades.comparison import Diagnosis
 from tests.lab.upgrades.operator_steps import BOOT, DOCTOR, OFF, Operator
 from tests.releases import RELEASES
 
-_SEED: Final = int(os.environ.get("WEAVE_LAB_SEED", "1"))
-_CHANGES: Final = int(os.environ.get("WEAVE_LAB_HOST_CHANGES", "5"))
 _COMMAND_S: Final = 300
 #: How long doctor's findings may last after a change.
 _SETTLE_S: Final = 90
 _REFERENCE_SETTLE_S: Final = 10
 
-#: Intended differences, each with its reason. Empty both lists after a release.
-#: Parts of commands that may fail now.
-_NEW_REFUSALS: Final[Mapping[str, str]] = {}
+
+class Diagnosis(NamedTuple):
+    """Doctor's exit status, and the texts of its warnings and failures by code."""
+
+    status: int
+    problems: Mapping[str, str]
 
 
 class Player:
@@ -115,16 +114,14 @@ def _replay(player: Player, outcomes: Iterable[Outcome]) -> None:
         _show(f"again: {step}")
         if step.command == DOCTOR:
             at_once(*(lambda entry=entry: _check_doctor(player, *entry) for entry in diagnoses.items()))
-        elif error := player.play(step):
-            assert any(part in step.command for part in _NEW_REFUSALS), (
-                f"the last release could do this: {error}"
-            )
+        else:
+            assert not player.play(step), "the last release could do this"
 
 
 def _check_doctor(player: Player, host: LabHost, reference: Diagnosis) -> None:
     def is_no_worse() -> bool:
         diagnosis = player.diagnose(host)
-        assert not diagnosis.is_worse_than(reference), diagnosis
+        assert diagnosis.status <= reference.status, diagnosis
         return True
 
     until(is_no_worse, _SETTLE_S, f"doctor on {host.name} finds nothing worse than {reference}", every=5)
@@ -136,13 +133,13 @@ def _show(line: str) -> None:
 
 @pytest.mark.night
 @pytest.mark.timeout(3600)
-def test_what_worked_in_the_last_release_still_works(three_hosts: tuple[LabHost, LabHost, LabHost]) -> None:
+def test_what_worked_in_the_last_release_still_works(three_hosts, pytestconfig):
     try:
         for host in three_hosts:
             install_release(host, RELEASES[-1])
         at_once(*(lambda host=host: host.run(f"{OTHER} setup", timeout=_COMMAND_S) for host in three_hosts))
         reference = Player(three_hosts, f'weave() {{ {OTHER} "$@"; }}; ')
-        outcomes = _record(reference, Operator(_SEED).plan(_CHANGES))
+        outcomes = _record(reference, Operator(pytestconfig.getoption("--seed")).plan())
     finally:
         for host in three_hosts:
             host.replace()
