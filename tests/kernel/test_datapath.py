@@ -7,6 +7,8 @@ import socket
 import time
 from collections.abc import Callable
 
+import pytest
+
 from tests.kernel.datapath_process import LINGER_S
 from tests.kernel.datapaths import DataPathProcess, disconnect, join
 from tests.kernel.namespaces import Host, Underlay, packet_socket, udp_socket
@@ -48,7 +50,7 @@ def test_containers_of_two_hosts_reach_each_other(underlay: Underlay, launch: La
     establish(launch(one), launch(two))
     sender, receiver = udp_socket(one.container()), udp_socket(two.container(), port=5000)
     with sender, receiver:
-        for size in (100, 60_000):
+        for size in (100, 65_507):
             sender.sendto(bytes(size), ("10.32.2.1", 5000))
             data, source = receiver.recvfrom(65_536)
             assert len(data) == size
@@ -241,6 +243,7 @@ def test_local_containers_stay_connected_without_a_router(underlay: Underlay, la
         assert receiver.recv(100) == b"hello"
 
 
+@pytest.mark.acts("restore rules and devices")
 def test_deleted_devices_are_recreated_with_their_entries(underlay: Underlay, launch: Launch) -> None:
     one, two = underlay.host(), underlay.host()
     establish(launch(one, upkeep_s=1), launch(two))

@@ -62,6 +62,7 @@ def test_rules_are_created_once(host: Host, backend: str) -> None:
 @pytest.mark.parametrize(
     "damage", ["-F WEAVE-FORWARD", "-F WEAVE-INPUT", "-D INPUT 1", "-F FORWARD", "-A WEAVE-INPUT -j ACCEPT"]
 )
+@pytest.mark.acts("restore rules and devices")
 def test_damaged_rules_are_repaired(host: Host, backend: str, damage: str) -> None:
     add_docker_rules(host, backend)
     ensure(host)

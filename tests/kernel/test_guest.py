@@ -107,6 +107,7 @@ def test_multicast_route_is_added_unless_present_or_unwanted(container: Containe
     assert "224.0.0.0/4 dev ethwe scope link" in container.run("ip route")
 
 
+@pytest.mark.guarantees("only containers of `weave attach` and the proxy ignore them")
 def test_the_interface_ignores_router_advertisements(container: Container) -> None:
     """This also holds on a kernel without the bridge port filter."""
     container.attach(ONE)

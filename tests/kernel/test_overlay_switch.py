@@ -107,6 +107,7 @@ def test_sleeve_is_used_and_the_reason_reported_if_vxlan_is_blocked_from_the_sta
 
 
 @pytest.mark.parametrize("blocked", [(1,), (1, 2)], ids=["one way", "both ways"])
+@pytest.mark.acts("change the overlay")
 def test_stream_continues_over_sleeve_if_vxlan_is_blocked_later(
     underlay: Underlay, launch: Launch, blocked: tuple[int, ...]
 ) -> None:

@@ -62,6 +62,7 @@ def assert_stays_out(container: str, host: Host) -> None:
     assert probe_router_advertisement(inside, outside) == set()
 
 
+@pytest.mark.guarantees("frames to link-local MAC addresses", "IPv6 router advertisements")
 def test_new_ports_are_guarded_without_a_router(underlay: Underlay) -> None:
     host, network = underlay.host(), derive_isolated_network("shop")
     call_in(host.namespace, lambda: ensure_bridge(_MAC, 1450, network))
@@ -124,6 +125,7 @@ def test_large_multicast_dns_datagrams_pass(underlay: Underlay) -> None:
             assert len(receiver.recv(5000)) == size
 
 
+@pytest.mark.guarantees("Ports that Docker creates are guarded by the router")
 def test_the_router_guards_old_and_foreign_ports(router: Callable[[], Router]) -> None:
     local = router()
     host = local.host
@@ -142,6 +144,7 @@ def test_the_router_guards_old_and_foreign_ports(router: Callable[[], Router]) -
     assert probe_router_advertisement(foreign, old) == probe_router_advertisement(old, foreign) == set()
 
 
+@pytest.mark.guarantees("reach no other container or host")
 def test_link_local_frames_do_not_cross_hosts(router: Callable[[], Router]) -> None:
     one, two = router(), router()
     one.start()
@@ -170,6 +173,8 @@ def test_containers_of_any_docker_network_do_not_reach_the_vxlan_port(router: Ca
 
 @pytest.mark.parametrize("br_netfilter", [0, 1])
 @pytest.mark.refrains("isolate a port of `docker_gwbridge`")
+@pytest.mark.acts("isolate a port of `docker_gwbridge`")
+@pytest.mark.guarantees("any frame to another container on `docker_gwbridge`")
 def test_containers_are_isolated_on_the_gateway_bridge(
     router: Callable[[], Router], br_netfilter: int
 ) -> None:
@@ -220,6 +225,7 @@ def test_the_host_does_not_route_ipv6_between_containers_on_the_gateway_bridge(u
 
 
 @pytest.mark.refrains("turn hairpin mode off")
+@pytest.mark.acts("turn hairpin mode off")
 def test_hairpin_mode_on_ports_to_other_hosts_is_logged_and_turned_off(router: Callable[[], Router]) -> None:
     local = router()
     local.start()

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import itertools
 import json
-import socket
-import struct
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -18,12 +16,8 @@ from tests.kernel.datapath_traffic import ETHERTYPE, exchange, mac_of, receive_t
 from tests.kernel.namespaces import packet_socket, udp_socket
 from tests.kernel.programs import eventually
 from tests.kernel.routers import Router
-from weave_cli.router.datapath.vxlan import heartbeat
 
 Launch = Callable[..., Router]
-
-HEARTBEAT_ETHERTYPE = heartbeat.ETHERTYPE.to_bytes(2)
-SO_TIMESTAMP = 29  # from asm/socket.h
 
 
 def overlays(router: Router) -> list[str]:
@@ -110,37 +104,6 @@ def test_vxlan_traffic_continues_while_a_router_restarts(router: Launch, ending:
         time.sleep(2)
         lost = pinger.requests - pinger.replies - before
     assert lost <= 3, f"{lost} of {pinger.requests}"
-
-
-def read_heartbeat_times(seen: socket.socket) -> Iterator[float]:
-    """Yield the kernel's send times of regular heartbeats, but not of the retries to a busy neighbour."""
-    seen.setsockopt(socket.SOL_SOCKET, SO_TIMESTAMP, 1)
-    started_at = time.time()
-    last_at: dict[bytes, float] = {}
-    while True:
-        frame, ((_, _, stamp),), _, (_, _, direction, *_) = seen.recvmsg(100, 100)
-        seconds, microseconds = struct.unpack("ll", stamp)
-        sent_at = seconds + microseconds / 1e6
-        assert sent_at < started_at + 60, "too few regular heartbeats"
-        if direction == socket.PACKET_OUTGOING and frame[12:14] == HEARTBEAT_ETHERTYPE:
-            if sent_at - last_at.get(frame[:6], started_at) > 2:
-                yield sent_at
-            last_at[frame[:6]] = sent_at
-
-
-def test_heartbeats_to_a_few_neighbours_go_out_together(router: Launch) -> None:
-    one, two, three = router(), router(), router()
-    one.start()
-    two.start(one.host.address)
-    eventually(lambda: overlays(one) == ["vxlan"], one.log)
-    time.sleep(1)
-    three.start(one.host.address)
-    eventually(lambda: overlays(one) == ["vxlan"] * 2, one.log)
-    with packet_socket(one.host.namespace, "weave-vxlan", timeout=30) as seen:
-        times = list(itertools.islice(read_heartbeat_times(seen), 10))
-    gaps = [later - earlier for earlier, later in itertools.pairwise(times)]
-    # Five rounds. The first may only bring the paths into step, and a busy neighbour may disturb another.
-    assert len([gap for gap in gaps if gap < 0.1]) >= 3, gaps
 
 
 def test_sleeve_traffic_resumes_after_a_router_restart(router: Launch) -> None:

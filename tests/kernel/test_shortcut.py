@@ -42,6 +42,7 @@ def start_moving_container(host: Host, name: str) -> str:
     return namespace
 
 
+@pytest.mark.guarantees("your own rules also hold")
 def test_frames_take_the_shortcut_only_where_the_bridge_would_send_them(
     router: Callable[..., Router],
 ) -> None:

@@ -1,7 +1,7 @@
-"""Which routes an update of the MTU reads."""
+"""Which routes an update of the MTU reads and sets."""
 
 from types import SimpleNamespace
-from unittest.mock import Mock
+from unittest.mock import Mock, call
 
 import pytest
 
@@ -23,7 +23,8 @@ class Host:
             SimpleNamespace(conn_id=number, name=number, address="192.0.2.1", udp_port=number)
             for number in self.routes
         ]
-        self.measure = MtuService(context, datapath, expects_ipv6=False)._measure_paths
+        self.service = MtuService(context, datapath, expects_ipv6=False)
+        self.measure = self.service._measure_paths
 
 
 def test_a_burst_of_connections_reads_each_new_route_once(monkeypatch):
@@ -43,3 +44,14 @@ def test_a_changed_route_is_seen_before_the_next_regular_update(count, delay_s, 
     host.routes[0] = 1400
     host.now = delay_s
     assert host.measure() == host.routes
+
+
+@pytest.mark.acts("limit packets on a narrow path")
+async def test_a_narrow_path_has_a_route_in_the_tunnel_until_it_widens(monkeypatch, mocker):
+    set_routes = mocker.patch.object(service, "set_tunnel_routes")
+    mtu_service, tunnel = Host(1, monkeypatch).service, Mock(index=7)
+    mtu_service._label = str
+    mtu_service._agreement = Mock(list_narrow_paths=Mock(side_effect=[{1: 1170}, {1: 1170}, {}]))
+    for _ in range(3):
+        await mtu_service._route_narrow_paths(tunnel)
+    assert set_routes.call_args_list == [call(7, {service.tunnel_address(1): 1220}), call(7, {})]

@@ -148,6 +148,7 @@ def test_former_record_is_served_only_if_there_is_no_other(names: Names) -> None
     assert names.ask(SHOP, "api") == "10.32.0.2"
 
 
+@pytest.mark.acts("withhold an address from DNS")
 def test_address_that_two_hosts_use_on_one_network_is_not_served(names: Names) -> None:
     names.put(make_record("db"))
     names.put(make_record("elsewhere", network="blog"), origin=THIRD)

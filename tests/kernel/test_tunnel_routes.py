@@ -1,0 +1,19 @@
+"""The routes that limit the packets to hosts behind a narrow path. A veth pair stands in for WireGuard."""
+
+import json
+
+from tests.kernel.namespaces import call_in
+from weave_cli.host.devices.tunnel_routes import set_tunnel_routes
+from weave_cli.host.devices.wireguard import TUNNEL_TABLE
+from weave_cli.host.netlink.links import get_link
+
+
+def test_routes_are_added_changed_and_removed_but_the_default_route_stays(underlay):
+    host = underlay.host()
+    host.run("ip link add tunnel up type veth peer name far")
+    host.run(f"ip route add default dev tunnel table {TUNNEL_TABLE}")
+    for mtus in ({"192.0.2.1": 1220, "192.0.2.2": 1300}, {"192.0.2.2": 1250}, {}):
+        call_in(host.namespace, lambda mtus=mtus: set_tunnel_routes(get_link("tunnel").index, mtus))
+        routes = json.loads(host.run(f"ip -j route show table {TUNNEL_TABLE}"))
+        seen = {route["dst"]: route.get("metrics", [{}])[0].get("mtu") for route in routes}
+        assert seen == {"default": None, **mtus}
