@@ -8,7 +8,7 @@ from typing import Final
 from tests.lab.checks import until
 from tests.lab.hosts import LabHost
 from tests.lab.lookups import look_up, wait_for_answer
-from tests.lab.operations import address, launch_joined, networks, start
+from tests.lab.operations import address, start
 
 #: The container is starting until /tmp/ok exists, and unhealthy once that is removed.
 _CHECKED: Final = (
@@ -37,11 +37,8 @@ def _wait_for_health(host: LabHost, **expected: str | None) -> None:
     until(is_known, 20, f"{host.name} knows {expected}")
 
 
-def test_names_and_health_follow_containers(two_hosts: tuple[LabHost, LabHost], engine: str) -> None:
-    near, far = two_hosts
-    launch_joined(two_hosts)
-    near.run("weave network create shop")
-    until(lambda: all("shop" in networks(host) for host in two_hosts), 30, "both hosts have the network")
+def test_names_and_health_follow_containers(joined_pair: tuple[LabHost, LabHost]) -> None:
+    near, far = joined_pair
     start(near, "client", "--net=shop --link plain:linked $(weave dns-args)")
     _check_connect(near, far)
     _check_health(near, far)
@@ -109,3 +106,4 @@ def _check_attached(near: LabHost, far: LabHost) -> None:
     wait_for_answer(near, "viewer", "pool.weave.local", attached)
     far.run("weave detach attached && docker rm -f proxied")
     _wait_for_health(near, proxied="absent", attached="absent")
+    far.run("weave launch-plugin")

@@ -81,6 +81,7 @@ def test_names_of_the_lan_and_of_replicas(lan_hosts: tuple[LabHost, LabHost]) ->
     assert _diagnose(one) == ["dns.default ok", "dns.ndots note", "dns.reload failure"]
 
 
+@pytest.mark.night
 def test_container_that_publishes_port_53(host: LabHost) -> None:
     start(host, "pihole", "-p 53:53/udp -p 53:53/tcp")
     assert "-p ADDRESS:53:53" in host.sh("weave launch", timeout=300).stderr

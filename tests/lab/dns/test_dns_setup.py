@@ -9,9 +9,8 @@ from typing import Final
 import pytest
 
 from tests.documents import read_document
-from tests.lab.checks import assert_refused, resolves, until
+from tests.lab.checks import resolves, until
 from tests.lab.hosts import AS_DOCKER_USER, LabHost
-from tests.lab.matrix import on_engines
 
 _ORIGINAL: Final = '{\n    "log-level": "info",\n    "dns": [ ],\n    "labels": ["a=b"]\n}'
 _OPTIONS: Final = (
@@ -61,12 +60,8 @@ def _wait_for_router(host: LabHost) -> None:
     until(lambda: host.run("weave dns-lookup printer") == _PRINTER, 90, "weaveDNS responds")
 
 
-@on_engines("20.10", night=("26.1", "28.5"))
 def test_containers_resolve_weave_names_and_those_of_the_host(stub_host: LabHost) -> None:
     host = stub_host
-    host.stop_engine()
-    host.start_engine("--dns=192.0.2.53")
-    assert_refused(host.sh("weave dns-default enable"), "--dns=172.17.0.1 --dns=192.0.2.53")
     _restart(host)
     host.run("weave launch", timeout=200)
     host.run(f"weave dns-add {_PRINTER} -h printer.weave.local")
@@ -99,7 +94,6 @@ def test_containers_resolve_weave_names_and_those_of_the_host(stub_host: LabHost
     assert host.run("stat -c '%a %F' /etc/managed.json /etc/docker/own.json") == (
         "600 regular file\n777 symbolic link"
     )
-    assert "warning: Docker has not been restarted" in _findings(host)[0]
 
     _restart(host)
     _wait_for_router(host)

@@ -13,22 +13,16 @@ from tests.lab.lookups import look_up, wait_for_answer
 from tests.lab.operations import report
 from tests.lab.systemd import boot_with_systemd
 
-pytestmark = [pytest.mark.night, pytest.mark.timeout(900)]
+pytestmark = pytest.mark.night
 
 _RECORD = "/etc/docker/weave-dns-default.json"
 #: Only the host's name server knows it.
 _WWW = "192.0.2.9"
 
 
-@pytest.fixture
-def home(host):
-    yield host
-    host.replace()
-
-
 @covers("dns.upstream: but does not forward there")
-def test_containers_keep_their_resolver(home):
-    host = home
+def test_containers_keep_their_resolver(spare_host):
+    host = spare_host
     install_daemons(host)
     host.run("python -m tests.lab.dns_client serve 127.0.0.53 >/run/dns 2>&1 & echo $!")
     host.run("echo nameserver 127.0.0.53 >/etc/resolv.conf")
@@ -81,7 +75,8 @@ def test_containers_keep_their_resolver(home):
     until(lambda: report(host)["DNS"]["Upstream"] == ["127.0.0.53"], 30, "the host's servers are used again")
 
 
-def test_router_as_a_service_reads_the_record(home):
+def test_router_as_a_service_reads_the_record(spare_host):
+    home = spare_host
     boot_with_systemd(home)
     home.run("weave launch && weave install-service", timeout=300)
     file = json.loads(home.run("weave dns-default -o json"))["data"]["file"]

@@ -13,17 +13,10 @@ _PHRASE = "asks weaveDNS from the host's address"
 _RESTART = " && systemctl restart docker  # once weave is back: "
 
 
-@pytest.fixture
-def hosts(two_hosts):
-    """The first one is replaced afterwards."""
-    yield two_hosts
-    two_hosts[0].replace()
-
-
 @pytest.mark.night
 @covers("dns.inherited")
-def test_doctor_reports_the_containers_and_its_fix_makes_their_names_resolve(hosts) -> None:
-    one, two = hosts
+def test_doctor_reports_the_containers_and_its_fix_makes_their_names_resolve(spare_pair) -> None:
+    one, two = spare_pair
     one.run("weave launch")
     two.run("weave launch $HOST1")
     one.run("weave network create --subnet 10.48.0.0/24 shop")

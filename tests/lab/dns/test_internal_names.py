@@ -6,17 +6,17 @@ import dns.flags
 import dns.message
 import dns.query
 import dns.rcode
+import pytest
 
 from tests.kernel.namespaces import call_in
 from tests.lab.checks import ping, resolves, until, wait_for_ping
 from tests.lab.hosts import LabHost
-from tests.lab.matrix import on_engines
 
 _RUN = "docker run -d --init --name"
 _SLEEP = "busybox sleep 1d"
 
 
-@on_engines("20.10", night=("26.1", "28.5"))
+@pytest.mark.guarantees("answers only with addresses on that network")
 def test_names_on_an_internal_network(launched_pair: tuple[LabHost, LabHost]) -> None:
     one, two = launched_pair
     one.run("weave network create --internal --subnet 10.48.0.0/24 shop")

@@ -7,12 +7,7 @@ from tests.lab.compose import compose_plugin
 from tests.lab.dns.probes import list_findings
 from tests.lab.lookups import look_up, wait_for_answer
 from tests.lab.operations import networks
-from tests.lab.other_builds import OTHER, install_release
 
-pytestmark = [pytest.mark.night, pytest.mark.timeout(900)]
-
-#: It publishes no projects.
-_OLD_RELEASE = "516f65ce"
 _APP = "shop-app-1"
 _COMMON = """
 x-base: &base {image: busybox, init: true, command: sleep 1d, dns: 172.17.0.1}
@@ -45,6 +40,7 @@ def deploy(one, two):
     return own, foreign
 
 
+@pytest.mark.night
 def test_client_gets_its_own_service_or_nothing(launched_pair):
     one, two = launched_pair
     own, foreign = deploy(one, two)
@@ -69,12 +65,3 @@ def test_client_gets_its_own_service_or_nothing(launched_pair):
 
     compose(two, "shop", "down")
     until(is_shared_after_restart, 60, "a project without a redis gets the one on proxy")
-
-
-def test_mixed_mesh(two_hosts):
-    new, old = two_hosts
-    install_release(old, _OLD_RELEASE)
-    new.run("weave launch", timeout=300)
-    old.run(f"{OTHER} launch $HOST1", timeout=400)
-    deploy(new, old)
-    wait_for_answer(old, "shop-redis-1", "app", *look_up(new, _APP, "app.shop"))

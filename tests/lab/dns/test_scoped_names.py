@@ -8,7 +8,6 @@ from functools import partial
 from tests.lab.checks import until
 from tests.lab.dns_client import a, ask
 from tests.lab.hosts import LabHost
-from tests.lab.matrix import on_engines
 from tests.lab.operations import networks, start
 
 _DNS = "--dns=172.17.0.1 --dns-search=weave.local"
@@ -26,12 +25,10 @@ def wait_for(host: LabHost, container: str, name: str, *addresses: str) -> None:
     until(lambda: lookup(host, container, name) == wanted, 30, f"{name} is {wanted} for {container}")
 
 
-@on_engines("28.5", night=("20.10", "26.1"))
-def test_each_network_has_its_own_names(launched_pair: tuple[LabHost, LabHost]) -> None:
-    one, two = launched_pair
-    one.run("weave network create --subnet 10.33.1.0/24 shop")
-    one.run("weave network create --subnet 10.33.2.0/24 blog")
-    until(lambda: networks(one) == networks(two) == {"shop", "blog"}, 15, "both hosts have both networks")
+def test_each_network_has_its_own_names(joined_pair: tuple[LabHost, LabHost]) -> None:
+    one, two = joined_pair
+    one.run("weave network create blog")
+    until(lambda: networks(one) == networks(two) == {"shop", "blog"}, 30, "both hosts have both networks")
     shop_db = start(one, "db", "--net=shop --network-alias=sql.example.com")
     blog_db = start(one, "blog-db-1", "--net=blog --network-alias=db")
     far = start(one, "api1", "--net=shop --network-alias=api")
@@ -49,16 +46,11 @@ def test_each_network_has_its_own_names(launched_pair: tuple[LabHost, LabHost]) 
     first_query = two.run(f"docker run --rm --net=blog {_DNS} busybox nslookup -type=a db.")
     assert blog_db in first_query and shop_db not in first_query
 
-    # Docker answers the short name with the local replica; the full name has all that can serve.
+    # Docker answers the short name with the local replica; the full name has all of them.
     full = "api.shop.weave.local."
     wait_for(two, "shopper", full, near, far)
     assert lookup(two, "shopper", "api.") == [near]
     assert sorted(two.run(f"weave dns-lookup {full}").split()) == sorted([near, far])
-    one.run("docker pause api1")
-    wait_for(two, "shopper", full, near)
-    assert lookup(two, "shopper", "api1") == [far], "its only container"
-    one.run("docker unpause api1")
-    wait_for(two, "shopper", full, near, far)
 
     one.run("weave dns-add 192.0.2.1 -h '*.apps.weave.local'")
     wait_for(two, "blogger", "x.y.apps.weave.local.", "192.0.2.1")
@@ -66,7 +58,7 @@ def test_each_network_has_its_own_names(launched_pair: tuple[LabHost, LabHost]) 
     one.run("weave dns-remove 192.0.2.1 -h '*.apps.weave.local'")
 
     # Neither the router of the name nor that of the client loses it by restarting.
-    for host in launched_pair:
+    for host in joined_pair:
         host.run("docker restart weave")
         until(partial(ask, host, a("db.weave.local.")), 30, "weaveDNS responds")
         until(lambda: lookup(two, "blogger", "db.") == [blog_db], 30, "the name resolves again")

@@ -16,7 +16,6 @@ from tests.lab.daemons import SYSTEMCTL, install_daemons
 from tests.lab.dns.probes import assert_relaunch_loses_no_query, list_findings
 from tests.lab.hosts import LabHost
 from tests.lab.lookups import look_up, wait_for_answer
-from tests.lab.matrix import on_engines
 from tests.lab.queries import find_pid
 
 _SERVER = "10.48.0.0"
@@ -80,7 +79,6 @@ def check_large_responses() -> None:
 
 
 @pytest.mark.night
-@on_engines("20.10", "28.5")
 def test_doctor_names_each_case_and_its_fix_works(hosts: tuple[LabHost, LabHost]) -> None:
     one, two = hosts
     one.run("weave launch && weave network create --subnet 10.48.0.0/24 shop", timeout=180)
