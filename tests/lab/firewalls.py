@@ -31,17 +31,28 @@ _ACTIONS: Final = "usr/share/polkit-1/actions/org.fedoraproject.FirewallD1"
 
 
 @contextmanager
-def firewalls_on(host: LabHost) -> Iterator[None]:
-    """Make the firewall programs and their configuration available on the host temporarily."""
+def firewalls_on(host: LabHost, *, with_nft: bool = True) -> Iterator[None]:
+    """Make the firewall programs and their configuration available on the host temporarily.
+
+    with_nft: doctor needs that program to probe nftables, but it makes the launch build another image.
+    """
     root = _prepare()
     host.run(
         f"mount -t overlay overlay -o lowerdir={root}/usr:/usr /usr"
         f" && cd {root} && cp -a --parents $(echo {_CONFIGURATION} | sed 's#/etc#etc#g') /"
     )
+    if not with_nft:
+        host.run("mount --bind /dev/null /usr/sbin/nft")
     try:
         yield
     finally:
         host.replace()  # discards all rules and mounts, and the image that a launch has built with nft
+
+
+def run_nft(host: LabHost, arguments: str) -> str:
+    """Run nft on a host that does not have it."""
+    root = _prepare()
+    return host.run(f"LD_LIBRARY_PATH=$(echo {root}/usr/lib/*-linux-gnu) {root}/usr/sbin/nft {arguments}")
 
 
 def start_firewalld(host: LabHost) -> None:

@@ -1,7 +1,5 @@
 """Two guests on a bridge of the host's own, as with KVM or LXC, and probes of docker_gwbridge's isolation."""
 
-#: Like a host that has booted without br_netfilter, which the lab's hosts cannot unload.
-NO_BRIDGE_FILTER = "sysctl -qew net.bridge.bridge-nf-call-{ip,ip6}tables=0"
 ADD_GUESTS = """set -e
 ip link add br0 up type bridge
 for number in 1 2; do

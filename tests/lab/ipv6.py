@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.lab.checks import until
+from tests.lab.checks import until, wait_for_ping
 from tests.lab.hosts import LabHost
 from tests.lab.operations import connections, start
 from tests.lab.queries import enter
@@ -23,6 +23,16 @@ def address6(host: LabHost, container: str) -> str:
 def start6(host: LabHost, name: str, options: str = "--net=weave") -> str:
     start(host, name, f"{options} {DNS}")
     return address6(host, name)
+
+
+def read_mtu(host: LabHost, container: str) -> int:
+    return int(host.run(f"{enter(host, container)} sh -c 'cat /sys/class/net/ethwe*/mtu'"))
+
+
+def check_packet_sizes(host: LabHost, container: str, target: str) -> None:
+    """Ping with sizes around both families' MTUs, and with fragments. Path MTU discovery may lose one."""
+    for size in (1372, 1402, 1403, 1422, 1423, 5000):
+        wait_for_ping(host, container, f"-s {size} {target}")
 
 
 def wait_for_download(

@@ -1,4 +1,4 @@
-"""Changes the daemon.json of a lab host."""
+"""Changes the daemon.json of a lab host, and reads the bridge that follows it."""
 
 import json
 
@@ -21,3 +21,7 @@ def configure(host, settings):
 def wait_for_plugin(host, network="weave"):
     """Wait until a container can start on the network."""
     until(lambda: host.run(f"docker run --rm --net={network} busybox echo up"), 90, "the plugin is back")
+
+
+def inspect_gateway(host):
+    return json.loads(host.run("docker network inspect docker_gwbridge"))[0]

@@ -342,15 +342,10 @@ TOOLS = {
 
 #: Scenarios on an engine with these settings in daemon.json, and an uplink with MTU 1450.
 CONFIGURED_ENGINE = {
-    "20.10": {"userland-proxy": False, "ip": "127.0.0.1", "icc": False},
-    "28.5": {
-        "userland-proxy": False,
-        "ip": "127.0.0.2",
-        "icc": False,
-        **bridge_defaults(
-            {BINDING: "127.0.0.1", MTU: "1400", "com.docker.network.host_ipv4": SECOND_ADDRESS}
-        ),
-    },
+    "userland-proxy": False,
+    "ip": "127.0.0.2",
+    "icc": False,
+    **bridge_defaults({BINDING: "127.0.0.1", MTU: "1400", "com.docker.network.host_ipv4": SECOND_ADDRESS}),
 }
 CONFIGURED = {
     "settings for docker0 only": Scenario("get 127.0.0.1:8080; fetch client web", "served served"),

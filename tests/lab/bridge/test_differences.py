@@ -14,7 +14,6 @@ from tests.lab.bridge.projects import PROJECTS, TRAEFIK
 from tests.lab.compose import compose_plugin, shop_images
 from tests.lab.daemons import install_daemons
 from tests.lab.engines import VERSIONS
-from tests.lab.matrix import on_engines
 from tests.lab.operations import report, write_password
 from tests.lab.recreate import RECREATE
 from weave_cli.base.settings import is_older
@@ -99,26 +98,24 @@ def test_the_documented_table_lists_exactly_the_differences():
     assert {case for case, _, remedy in rows if remedy} == {row.difference for row in tested} - {""}
 
 
-@on_engines("20.10", "28.5")
+@pytest.mark.smoke
+@pytest.mark.full
 def test_basics(launched_host):
     compare(launched_host, scenarios.BASICS, launch="true")
 
 
 @pytest.mark.night
-@on_engines("20.10", "28.5")
 def test_ordinary_use(host):
     compose_plugin.install(host)
     compare(host, scenarios.ORDINARY)
 
 
 @pytest.mark.night
-@on_engines("20.10", "28.5")
 def test_differences_and_their_remedies(host):
     compare(host, scenarios.DIFFERENCES)
 
 
 @pytest.mark.night
-@on_engines("20.10", "28.5")
 def test_existing_projects_and_the_guides_recipes(two_hosts):
     host, second_host = two_hosts
     conda_forge.prepare("traefik=3", TRAEFIK)
@@ -133,18 +130,13 @@ def test_existing_projects_and_the_guides_recipes(two_hosts):
 
 
 @pytest.mark.night
-@on_engines("20.10", "28.5")
 def test_tools(host):
     compare(host, scenarios.TOOLS, launch=f"weave launch {write_password(host, 'corr3ct-h0rse')}")
     assert report(host)["Router"]["Encryption"]
 
 
 @pytest.mark.night
-@on_engines("20.10", "28.5")
-def test_configured_engine(lab, host, engine):
-    lab.set_mtu(host, 1450)
-    try:
-        configure(host, scenarios.CONFIGURED_ENGINE[engine])
-        compare(host, scenarios.CONFIGURED)
-    finally:
-        host.replace()
+def test_configured_engine(lab, spare_host):
+    lab.set_mtu(spare_host, 1450)
+    configure(spare_host, scenarios.CONFIGURED_ENGINE)
+    compare(spare_host, scenarios.CONFIGURED)

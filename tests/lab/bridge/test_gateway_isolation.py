@@ -1,126 +1,134 @@
 """docker_gwbridge isolates its containers without cutting off the guests on the host's other bridges."""
 
-import json
-
 import pytest
 
 from tests.advice import covers
+from tests.lab.bridge.engine_config import inspect_gateway, wait_for_plugin
 from tests.lab.checks import until, wait_for_ping
 from tests.lab.dns.probes import list_findings
-from tests.lab.firewalls import firewalls_on
-from tests.lab.guests import ADD_GUESTS, NO_BRIDGE_FILTER, guests_connect, list_open_paths
-from tests.lab.matrix import on_engines
+from tests.lab.firewalls import run_nft
+from tests.lab.guests import ADD_GUESTS, guests_connect, list_open_paths
 from tests.lab.operations import start
-from tests.lab.other_builds import OTHER, install_release
 
-pytestmark = [pytest.mark.night, pytest.mark.timeout(900)]
-
-#: The last one in which Docker always isolated the bridge.
-_OLD_RELEASE = "516f65ce"
 _TABLE = "inet weave-gateway"
 
 
-@pytest.fixture
-def home(host):
-    with firewalls_on(host):
-        host.run(f"{NO_BRIDGE_FILTER}\n{ADD_GUESTS}")
-        yield host
-
-
 def read_icc(host):
-    (bridge,) = json.loads(host.run("docker network inspect docker_gwbridge"))
-    return bridge["Options"]["com.docker.network.bridge.enable_icc"]
+    return inspect_gateway(host)["Options"]["com.docker.network.bridge.enable_icc"]
 
 
-def start_pair(host, weave="weave"):
-    host.run(f"{weave} network create shop")
+def read_subnet(host):
+    return inspect_gateway(host)["IPAM"]["Config"][0]["Subnet"]
+
+
+def launch_beside_guests(host, *, filters_bridges):
+    """Start the containers `web` and `other` on different networks."""
+    host.set_bridge_filter(filters_bridges)
+    host.run(ADD_GUESTS)
+    host.run("weave launch && weave network create shop", timeout=300)
     start(host, "web", "--net=shop")
     start(host, "other")
 
 
 @covers("gateway.isolation")
-@pytest.mark.refrains("add rules for `docker_gwbridge`")
-def test_isolation_needs_no_router_and_returns_after_a_flush(home):
-    home.run("weave launch", timeout=300)
-    start_pair(home)
-    home.run("docker stop weave")
-    assert guests_connect(home)
-    assert list_open_paths(home, "web", "other") == []
-    home.run(f"nft delete table {_TABLE}")
-    until(lambda: "drop" in home.run(f"nft list table {_TABLE}"), 20, "the plugin has restored the rule")
+@pytest.mark.acts("add rules for `docker_gwbridge`")
+@pytest.mark.guarantees("IP packets to another container on `docker_gwbridge`")
+def test_weave_isolates_the_containers_of_a_host_that_filters_no_bridge(spare_host):
+    host = spare_host
+    launch_beside_guests(host, filters_bridges=False)
+    host.run("docker stop weave")
+    assert guests_connect(host)
+    assert list_open_paths(host, "web", "other") == []
+    run_nft(host, f"delete table {_TABLE}")
+    until(lambda: "drop" in run_nft(host, f"list table {_TABLE}"), 60, "the plugin has restored the rule")
 
-    home.run("weave stop", timeout=120)
-    assert list_open_paths(home, "web", "other") == []
-    home.run(f"nft delete table {_TABLE}")
-    assert list_open_paths(home, "web", "other") == ["bridged", "routed"]
-    (finding,) = list_findings(home, "gateway.isolation")
-    home.run(finding["mend"], timeout=300)
-    until(lambda: not list_findings(home, "gateway.isolation"), 60, "the rule is back")
+    host.run("weave stop", timeout=120)
+    assert list_open_paths(host, "web", "other") == []
+    run_nft(host, f"delete table {_TABLE}")
+    assert list_open_paths(host, "web", "other") == ["bridged", "routed"]
+    (finding,) = list_findings(host, "gateway.isolation")
+    host.run(finding["mend"], timeout=300)
+    until(lambda: not list_findings(host, "gateway.isolation"), 60, "the rule is back")
 
     # Another program's filtering does not make a pruned bridge depend on it.
-    home.run("docker rm -f web other && docker network rm docker_gwbridge")
-    home.run("sysctl -w net.bridge.bridge-nf-call-{ip,ip6}tables=1")
-    start(home, "next")
-    assert read_icc(home) == "true"
+    host.run("docker rm -f web other && docker network rm docker_gwbridge")
+    host.set_bridge_filter(True)
+    start(host, "next")
+    assert read_icc(host) == "true"
 
-    home.run("docker rm -f next")
-    assert f"nftables table {_TABLE.replace(' ', '/')}" in home.run("weave reset --dry-run")
-    home.run("weave reset", timeout=120)
-    assert "docker_gwbridge" not in home.run("docker network ls")
-    assert "weave" not in home.run("nft list tables")
+    host.run("docker rm -f next")
+    assert f"nftables table {_TABLE.replace(' ', '/')}" in host.run("weave reset --dry-run")
+    host.run("weave reset", timeout=120)
+    assert "docker_gwbridge" not in host.run("docker network ls")
+    assert "weave" not in run_nft(host, "list tables")
 
 
 @covers("gateway.guests")
-def test_an_upgrade_opens_nothing_and_names_the_bridge(home):
-    install_release(home, _OLD_RELEASE)
-    home.run(f"{OTHER} launch", timeout=400)
-    start_pair(home, OTHER)
-    assert not guests_connect(home)
+@pytest.mark.refrains("add rules for `docker_gwbridge`")
+@pytest.mark.guarantees("IP packets to another container on `docker_gwbridge`")
+def test_docker_isolates_the_containers_of_a_host_that_filters_all_bridges(spare_host):
+    host = spare_host
+    launch_beside_guests(host, filters_bridges=True)
+    assert read_icc(host) == "false"
 
-    output = home.run("weave relaunch 2>&1", timeout=400)
+    # The bridge stays Docker's when nothing else filters any more, as after an upgrade of Docker or weave.
+    host.stop_engine()
+    host.set_bridge_filter(False)
+    host.start_engine()
+    wait_for_plugin(host)
+    host.run("docker start web other")
+    assert "weave" not in run_nft(host, "list tables")
+    assert not guests_connect(host)
+
+    output = host.run("weave stop && weave launch --resume 2>&1", timeout=300)
     assert "the firewall cuts off the guests on br0" in output
-    start(home, "next")
-    assert not guests_connect(home)
-    assert "weave" not in home.run("nft list tables")
-    (finding,) = list_findings(home, "gateway.guests")
-    assert finding["verdict"] == "note"
-    assert finding["mend"] in output
-    home.run(finding["mend"])
-    assert guests_connect(home)
-    assert not list_findings(home, "gateway.guests")
-    assert list_open_paths(home, "web", "other") == []
+    (finding,) = list_findings(host, "gateway.guests")
+    assert finding["verdict"] == "note" and finding["mend"] in output
+    host.run(finding["mend"])
+    assert guests_connect(host)
+    assert not list_findings(host, "gateway.guests")
+    host.run("weave stop", timeout=120)
+    assert list_open_paths(host, "web", "other") == []
 
 
-def test_a_later_swarm_gets_dockers_isolation(home):
-    home.run("weave launch", timeout=300)
-    start(home, "web")
-    home.run("docker swarm init --advertise-addr $HOST1")
-    until(lambda: "ingress-sbox" in home.run("docker network inspect docker_gwbridge"), 60, "the swarm runs")
-    (finding,) = list_findings(home, "gateway.settings")
+@pytest.mark.night
+def test_a_later_swarm_gets_dockers_isolation(spare_host):
+    host = spare_host
+    host.run("weave launch", timeout=300)
+    start(host, "web")
+    host.run("docker swarm init --advertise-addr $HOST1")
+    until(lambda: "ingress-sbox" in inspect_gateway(host)["Containers"], 60, "the swarm runs")
+    (finding,) = list_findings(host, "gateway.settings")
     assert (finding["verdict"], "enable_icc=false" in finding["seen"]) == ("note", True)
     assert "--opt=com.docker.network.bridge.enable_icc=false" in finding["mend"]
-    home.run("docker rm -f web")
-    assert "nothing isolates its containers" in home.run("weave reset --force 2>&1", timeout=120)
-    assert list_findings(home, "gateway.settings")
+    host.run("docker rm -f web")
+    assert "nothing isolates its containers" in host.run("weave reset --force 2>&1", timeout=120)
+    assert list_findings(host, "gateway.settings")
 
 
-@on_engines("20.10", "28.5")
-@pytest.mark.refrains("move `docker_gwbridge`")
-def test_the_bridge_avoids_the_subnets_of_the_mesh(home):
-    def read_subnet():
-        return home.run("docker network inspect -f '{{(index .IPAM.Config 0).Subnet}}' docker_gwbridge")
-
-    home.run("weave launch && weave network create --subnet 172.18.0.0/16 proxy", timeout=300)
-    start(home, "web")
-    assert read_subnet() == "172.19.0.0/16"
-    assert '"Gateway": "172.19.0.1"' in home.run("docker network inspect docker_gwbridge")
-    start(home, "traefik", "--net=proxy")
-    wait_for_ping(home, "traefik", "$HOST1")
+@pytest.mark.acts("move `docker_gwbridge`")
+@pytest.mark.refrains("move `docker_gwbridge`", "add rules for `docker_gwbridge`")
+def test_the_bridge_avoids_the_subnets_of_the_mesh(launched_host):
+    host = launched_host
+    host.run("docker network rm docker_gwbridge; weave network create --subnet 172.18.0.0/16 proxy")
+    start(host, "traefik", "--net=proxy")
+    assert read_subnet(host) == "172.19.0.0/16"
+    assert inspect_gateway(host)["IPAM"]["Config"][0]["Gateway"] == "172.19.0.1"
+    wait_for_ping(host, "traefik", "$HOST1")
 
     # An existing bridge keeps its subnet until a container needs that.
-    home.run("docker rm -f web traefik && weave network create --subnet 172.19.5.0/24 late")
-    home.run("docker run --rm --net=weave busybox true")
-    assert read_subnet() == "172.19.0.0/16"
-    start(home, "late", "--net=late")
-    assert read_subnet() == "172.20.0.0/16"
-    wait_for_ping(home, "late", "$HOST1")
+    host.run("docker rm -f traefik && weave network create --subnet 172.19.5.0/24 late")
+    wait_for_plugin(host)
+    assert read_subnet(host) == "172.19.0.0/16"
+    start(host, "late", "--net=late")
+    assert read_subnet(host) == "172.20.0.0/16"
+    wait_for_ping(host, "late", "$HOST1")
+
+    # The operator's bridge is neither moved nor isolated.
+    host.run("docker rm -f late && docker network rm docker_gwbridge")
+    named = "-o com.docker.network.bridge.name=docker_gwbridge"
+    own = host.run(f"docker network create --subnet 172.19.0.0/16 {named} docker_gwbridge")
+    host.sh("docker run --rm --net=late busybox true")
+    assert inspect_gateway(host)["Id"] == own
+    assert "weave" not in run_nft(host, "list tables")
+    host.run("docker network rm docker_gwbridge")

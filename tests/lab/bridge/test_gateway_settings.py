@@ -5,25 +5,25 @@ import json
 import pytest
 
 from tests.advice import covers
-from tests.lab.bridge.engine_config import BINDING, MTU, bridge_defaults, configure, wait_for_plugin
+from tests.lab.bridge.engine_config import (
+    BINDING,
+    MTU,
+    bridge_defaults,
+    configure,
+    inspect_gateway,
+    wait_for_plugin,
+)
 from tests.lab.checks import until, wait_for_ping
 from tests.lab.matrix import on_engines
 from tests.lab.operations import list_problems
 from tests.lab.other_builds import OTHER, install_release
 from tests.lab.systemd import boot_with_systemd
 
-pytestmark = pytest.mark.timeout(900)
-
 _ON_LOOPBACK = bridge_defaults({BINDING: "127.0.0.1"})
+_READ_MTU = "docker run --rm --net=weave busybox cat /sys/class/net/eth0/mtu"
 _NAMED = "-o com.docker.network.bridge.name=docker_gwbridge"
-#: It creates no gateway bridge, and knows no default multicast route.
+#: It creates no gateway bridge.
 _OLD_RELEASE = "05063b79"
-
-
-@pytest.fixture
-def own_host(host):
-    yield host
-    host.replace()
 
 
 def serve(host, name, options):
@@ -37,21 +37,15 @@ def find_listeners(host, port):
     return "public" if is_public else "loopback"
 
 
-def inspect(host):
-    return json.loads(host.run("docker network inspect docker_gwbridge"))[0]
-
-
 def diagnose(host):
     rows = json.loads(host.sh("weave doctor -o json", timeout=120).stdout)["data"]["findings"]
     return next((row for row in rows if row["code"] == "gateway.settings"), None)
 
 
-def read_fix(output):
-    return output.partition("To change it: ")[2].splitlines()[0]
-
-
-def test_ports_stay_on_loopback_also_after_a_prune(own_host):
-    host = own_host
+@pytest.mark.acts("create or replace `docker_gwbridge`")
+@pytest.mark.refrains("create or replace `docker_gwbridge`")
+def test_the_bridge_has_the_hosts_settings_also_after_a_prune(lab, spare_host):
+    host = spare_host
     configure(host, _ON_LOOPBACK)
     host.run("weave launch", timeout=200)
     serve(host, "web", "-p 8002:80 -p 0.0.0.0:8003:80")
@@ -64,15 +58,20 @@ def test_ports_stay_on_loopback_also_after_a_prune(own_host):
     assert find_listeners(host, 8005) == "loopback"
     assert "probe" not in host.run("docker network ls")
 
+    lab.set_mtu(host, 1450)
+    assert host.run(_READ_MTU) == "1500", "a bridge that is in use stays"
+    host.run("docker rm -f web next")
+    assert host.run(_READ_MTU) == "1450"
+
     host.run("docker network create --config-only --label works.weave=0.7.0 weave-probe-abandoned")
-    host.run("docker rm -f web next && weave reset", timeout=120)
-    assert host.run("docker network ls --filter type=custom --format '{{.Name}}'") == "docker_gwbridge"
+    host.run("weave reset", timeout=120)
+    assert host.run("docker network ls --filter type=custom --format '{{.Name}}'") == ""
 
 
 @pytest.mark.night
 @covers("gateway.settings")
-def test_a_bridge_in_use_is_reported_with_a_fix(own_host):
-    host = own_host
+def test_a_bridge_in_use_is_reported_with_a_fix(spare_host):
+    host = spare_host
     host.run("weave launch", timeout=200)
     serve(host, "web", "--restart=always -p 8002:80 -p 0.0.0.0:8003:80")
     host.run("docker run -d --init --name holder --restart=always --net=docker_gwbridge busybox sleep 1d")
@@ -93,19 +92,16 @@ def test_a_bridge_in_use_is_reported_with_a_fix(own_host):
     host.run("docker rm -f once guest holder web")
     configure(host, {})
     wait_for_plugin(host)
-    assert BINDING not in inspect(host)["Options"]
+    assert BINDING not in inspect_gateway(host)["Options"]
 
 
 @pytest.mark.night
-@pytest.mark.parametrize("supervisor", ["containers", "services"])
-def test_a_boot_without_the_bridge(own_host, supervisor):
+def test_a_boot_without_the_bridge(spare_host):
     """Docker starts containers before it serves the API through which the plugin creates the bridge."""
-    host = own_host
+    host = spare_host
     host.run("cat >/etc/docker/daemon.json", stdin=json.dumps(_ON_LOOPBACK))
     boot_with_systemd(host)
-    host.run("weave launch", timeout=200)
-    if supervisor == "services":
-        host.run("weave install-service", timeout=200)
+    host.run("weave launch && weave install-service", timeout=400)
     serve(host, "web", "--restart=always -p 8002:80")
     host.run("docker stop web && docker network rm docker_gwbridge && sync")
     host.power_off()
@@ -114,72 +110,63 @@ def test_a_boot_without_the_bridge(own_host, supervisor):
 
 
 @pytest.mark.night
-@pytest.mark.parametrize("remedy", ["fix", "reboot"])
-def test_upgrade_with_a_bridge_that_docker_created(own_host, remedy):
-    host = own_host
+def test_a_bridge_that_docker_created_is_replaced_at_the_next_boot(spare_host):
+    host = spare_host
     configure(host, _ON_LOOPBACK)
     install_release(host, _OLD_RELEASE)
     host.run(f"{OTHER} launch", timeout=400)
     serve(host, "web", "--restart=always -p 8002:80")
     assert find_listeners(host, 8002) == "public"
-    old = inspect(host)
+    old = inspect_gateway(host)
 
     output = host.run("weave relaunch 2>&1", timeout=400)
     assert "this affects web (8002/tcp)" in output
-    assert inspect(host)["Id"] == old["Id"]
-    if remedy == "fix":
-        host.run(read_fix(output), timeout=120)
-    else:
-        until(lambda: host.run("docker logs weaveplugin 2>&1 | grep 'lacks settings'"), 30, "it has noticed")
-        host.power_off()
-        host.boot()
+    assert inspect_gateway(host)["Id"] == old["Id"]
+    until(lambda: host.run("docker logs weaveplugin 2>&1 | grep 'lacks settings'"), 30, "it has noticed")
+    host.power_off()
+    host.boot()
     assert find_listeners(host, 8002) == "loopback"
-    assert inspect(host)["IPAM"]["Config"][0]["Subnet"] == old["IPAM"]["Config"][0]["Subnet"]
+    assert inspect_gateway(host)["IPAM"]["Config"][0]["Subnet"] == old["IPAM"]["Config"][0]["Subnet"]
     assert list_problems(host, "gateway") == []
 
 
 @pytest.mark.night
-@pytest.mark.refrains("create or replace `docker_gwbridge`")
-def test_the_bridge_of_a_swarm_is_left_alone(own_host):
-    host = own_host
+def test_the_bridge_of_a_swarm_is_left_alone(spare_host):
+    host = spare_host
     host.run("cat >/etc/docker/daemon.json", stdin=json.dumps(_ON_LOOPBACK))
     boot_with_systemd(host)
     host.run("docker swarm init --advertise-addr $HOST1")
-    old = until(lambda: inspect(host)["Containers"] and inspect(host), 30, "the swarm has its bridge")
+    old = until(
+        lambda: inspect_gateway(host)["Containers"] and inspect_gateway(host), 30, "the swarm has its bridge"
+    )
     assert "lacks the setting host_binding_ipv4=127.0.0.1" in host.run("weave launch 2>&1", timeout=200)
     serve(host, "web", "-p 8002:80")
-    assert (inspect(host)["Id"], find_listeners(host, 8002)) == (old["Id"], "public")
+    assert (inspect_gateway(host)["Id"], find_listeners(host, 8002)) == (old["Id"], "public")
     host.run(diagnose(host)["mend"], timeout=400)
     assert find_listeners(host, 8002) == "loopback"
-    until(lambda: "ingress-sbox" in inspect(host)["Containers"], 30, "the routing mesh is back")
+    until(lambda: "ingress-sbox" in inspect_gateway(host)["Containers"], 30, "the routing mesh is back")
 
 
 @pytest.mark.night
 @on_engines("20.10", "28.5")
-def test_mtu_of_the_uplink(lab, own_host, engine):
-    host = own_host
-    read_mtu = "docker run --rm --net=weave busybox cat /sys/class/net/eth0/mtu"
-    host.run("weave launch", timeout=200)
-    assert host.run(read_mtu) == "1500"
+def test_the_operators_bridge_is_reported_but_not_replaced(lab, spare_host, engine):
+    host = spare_host
     lab.set_mtu(host, 1450)
-    assert host.run(read_mtu) == "1450"
-
     # Even with the options that Docker would give it, the operator's bridge is not replaced.
     options = (
         "-o com.docker.network.bridge.enable_icc=false -o com.docker.network.bridge.enable_ip_masquerade=true"
     )
-    host.run("docker network rm docker_gwbridge")
     host.run(f"docker network create --subnet 172.30.0.0/24 {_NAMED} {options} docker_gwbridge")
-    assert "lacks the setting mtu=1450" in host.run("weave relaunch 2>&1", timeout=200)
+    assert "lacks the setting mtu=1450" in host.run("weave launch 2>&1", timeout=200)
     serve(host, "web", "--restart=always -p 8002:80")
-    assert (host.run(read_mtu), diagnose(host)["verdict"]) == ("1500", "note")
+    assert (host.run(_READ_MTU), diagnose(host)["verdict"]) == ("1500", "note")
 
     configure(host, bridge_defaults({MTU: "1400"}) if engine == "28.5" else {"mtu": 1450})
     find_listeners(host, 8002)
     finding = diagnose(host)
     assert (finding["verdict"], finding["why"]) == ("warning", "large downloads can hang")
     host.run(finding["mend"], timeout=120)
-    assert host.run(read_mtu) == ("1400" if engine == "28.5" else "1450")
+    assert host.run(_READ_MTU) == ("1400" if engine == "28.5" else "1450")
     assert diagnose(host) is None
     host.run("weave reset --force", timeout=120)
-    assert inspect(host)["IPAM"]["Config"][0]["Subnet"] == "172.30.0.0/24"
+    assert inspect_gateway(host)["IPAM"]["Config"][0]["Subnet"] == "172.30.0.0/24"

@@ -8,10 +8,7 @@ from tests.advice import covers
 from tests.lab.bridge.multicast_hosts import find_network, inside, start
 from tests.lab.checks import until
 from tests.lab.dns.probes import list_findings
-from tests.lab.matrix import on_engines
 from tests.lab.systemd import boot_with_systemd
-
-pytestmark = pytest.mark.timeout(900)
 
 _DATAGRAMS = f"python -I {Path(__file__).with_name('datagrams.py')}"
 _CREATE_LAN = "docker network create -d macvlan -o parent=eth0 --subnet 198.51.100.0/24 lan"
@@ -25,7 +22,7 @@ def apply_fix(host, container):
 
 
 @covers("containers.multicast: instead of the LAN")
-@on_engines("20.10", night=("28.5",))
+@pytest.mark.night
 def test_fallback_route_yields_to_the_lan(launched_host):
     host = launched_host
     host.run(f"{_CREATE_LAN} && weave network create shop")

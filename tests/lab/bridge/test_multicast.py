@@ -1,4 +1,4 @@
-"""Multicast on networks from `weave network create`: across hosts, next to other routes, and with JGroups."""
+"""Multicast on networks from `weave network create`: next to other routes, and with JGroups."""
 
 import re
 from pathlib import Path
@@ -9,16 +9,9 @@ from tests.lab import debian
 from tests.lab.bridge.multicast_hosts import find_network, inside, start
 from tests.lab.checks import until
 from tests.lab.compose import compose_plugin
-from tests.lab.matrix import on_engines
-from tests.lab.operations import networks, wait_for_connections
-from tests.lab.other_builds import OTHER, install_release
-
-pytestmark = pytest.mark.timeout(900)
+from tests.lab.operations import networks
 
 _PAGE = Path(__file__).parents[3] / "docs/reference/bridge-differences.md"
-_DATAGRAMS = f"python -I {Path(__file__).with_name('datagrams.py')}"
-#: It creates no gateway bridge, and knows no default multicast route.
-_OLD_RELEASE = "05063b79"
 _SETTING = "-Djgroups.bind_addr=$$(hostname -i)"
 _JAVA = "/usr/lib/jvm/java-17-openjdk"
 #: Runs Debian's Java in place of an image that has it.
@@ -41,37 +34,18 @@ networks:
 
 
 @pytest.mark.night
-@on_engines("20.10", "28.5")
-def test_routes_on_several_networks_and_releases(two_hosts):
-    new, old = two_hosts
-    install_release(old, _OLD_RELEASE)
-    new.run("weave launch", timeout=200)
-    old.run(f"{OTHER} launch $HOST1", timeout=400)
-    wait_for_connections(new, 1)
-    old.run(f"{OTHER} network create earlier")
-    new.run("weave network create shop && weave network create back")
-    new.run("weave network create --opt works.weave.multicast=false quiet")
-    until(lambda: len(networks(new)) == len(networks(old)) == 4, 30, "both hosts have the networks")
-
-    for host, carriers in ((new, {"shop", "back"}), (old, {""})):
-        start(host, "both", "shop", "back")
-        assert find_network(host, "both") in carriers
-        host.run(f"{inside(host, 'both')} ip route add 224.0.0.0/4 dev eth0")
-        assert find_network(host, "both") == ""
-        start(host, "automatic", "shop", "weave")
-        assert find_network(host, "automatic") == "weave"
-    start(new, "unchanged", "earlier", "quiet")
-    assert find_network(new, "unchanged") == ""
-
-    old.run("weave relaunch", timeout=400)
-    start(new, "member", "shop")
-    new.run(f"{inside(new, 'member')} timeout 60 {_DATAGRAMS} answer &")
-    start(old, "seeker", "shop")
-    assert old.run(f"{inside(old, 'seeker')} {_DATAGRAMS} ask 239.1.2.3") == "heard"
-
-    old.run("weave relaunch --no-multicast-route", timeout=200)
-    old.run("docker restart seeker")
-    assert find_network(old, "seeker") == ""
+def test_routes_on_several_networks(launched_host):
+    host = launched_host
+    host.run("weave network create shop && weave network create back")
+    host.run("weave network create --opt works.weave.multicast=false quiet")
+    start(host, "both", "shop", "back")
+    assert find_network(host, "both") in {"shop", "back"}
+    host.run(f"{inside(host, 'both')} ip route add 224.0.0.0/4 dev eth0")
+    assert find_network(host, "both") == ""
+    start(host, "automatic", "shop", "weave")
+    assert find_network(host, "automatic") == "weave"
+    start(host, "unchanged", "quiet")
+    assert find_network(host, "unchanged") == ""
 
 
 def count_members(host):

@@ -1,16 +1,15 @@
 """Custom firewalls: the commands that doctor suggests unblock the network."""
 
-from __future__ import annotations
-
 import json
-from collections.abc import Callable, Mapping
 
 import pytest
 
 from tests.advice import covers
 from tests.lab.checks import until, wait_for_ping
 from tests.lab.firewalls import firewalls_on, start_firewalld
-from tests.lab.hosts import AS_DOCKER_USER, LabHost
+from tests.lab.hosts import AS_DOCKER_USER
+from tests.lab.ipv6 import DNS
+from tests.lab.operations import address, start
 
 _NFTABLES = """
 table inet filter {
@@ -26,30 +25,20 @@ table inet filter {
     }
 }
 """
+_CUT_OFF = "containers on this host cannot reach each other"
 
 
-def start_ufw(host: LabHost) -> None:
-    host.run("ufw --force enable")
+def launch_with_containers(host, peer=""):
+    """Start the containers `one` and `two`, with the host's name as a suffix. Returns the launch's output."""
+    output = host.run(f"weave launch {peer} 2>&1", timeout=300)
+    for name in ("one", "two"):
+        start(host, f"{name}-{host.name}", f"--net=weave {DNS}")
+    return output
 
 
-def start_firewalld_first(host: LabHost) -> None:
-    """Start firewalld before Docker, as at boot, because it removes existing rules."""
-    host.stop_engine()
-    start_firewalld(host)
-    host.start_engine()
-
-
-def start_nftables(host: LabHost) -> None:
-    host.run("nft -f -", stdin=_NFTABLES)
-
-
-def run_container(host: LabHost, name: str) -> None:
-    host.run(f"docker run -d --init --net=weave $(weave dns-args) --name {name} busybox sleep 1d")
-
-
-def find_fixes(host: LabHost, prefix: str = "") -> Mapping[str, str]:
-    """The fix for each of doctor's firewall findings that is not ok, by code."""
-    findings = json.loads(host.sh(f"{prefix} weave doctor -o json").stdout)["data"]["findings"]
+def find_fixes(host, prefix=""):
+    """Return the fix for each of doctor's firewall findings that is not ok, by code."""
+    findings = json.loads(host.sh(f"{prefix} weave doctor -o json", timeout=120).stdout)["data"]["findings"]
     return {
         finding["code"]: finding["mend"]
         for finding in findings
@@ -57,53 +46,63 @@ def find_fixes(host: LabHost, prefix: str = "") -> Mapping[str, str]:
     }
 
 
-@covers("firewall.bridge")
-@pytest.mark.parametrize(
-    ("start", "blocked"),
-    [
-        (start_ufw, {"firewall.policy"}),
-        pytest.param(start_firewalld_first, {"firewall.policy"}, marks=pytest.mark.night),
-        pytest.param(
-            start_nftables, {"firewall.policy", "firewall.bridge", "firewall.dns"}, marks=pytest.mark.night
-        ),
-    ],
-)
-def test_doctors_commands_let_the_network_through(
-    two_hosts: tuple[LabHost, LabHost], start: Callable[[LabHost], None], blocked: set[str]
-) -> None:
-    host1, host2 = two_hosts
-    with firewalls_on(host1):
-        start(host1)
-        launched = host1.sh("weave launch", timeout=120)
-        assert launched.status == 0
-        assert ("containers on this host cannot reach each other" in launched.stderr) == (
-            "firewall.bridge" in blocked
-        )
-        run_container(host1, "foo")
-        run_container(host1, "bar")
-        fixes = find_fixes(host1)
-        assert set(fixes) == blocked
-        if start is start_nftables:  # without root, doctor uses the programs of the image
-            assert find_fixes(host1, AS_DOCKER_USER) == fixes
-        stderr = host1.sh("weave status connections").stderr
-        assert all(fix in stderr for fix in fixes.values())
-        for fix in fixes.values():
-            host1.run(fix)
-        assert find_fixes(host1) == {}
-        assert host1.sh("weave status connections").stderr == ""
-        wait_for_ping(host1, "foo", "bar.weave.local")
-        host2.run("weave launch $HOST1", timeout=120)
-        run_container(host2, "far")
-        until(lambda: "vxlan" in host2.run("weave status connections"), 60, "the hosts are connected")
-        wait_for_ping(host2, "far", "foo.weave.local")
-        if start is start_ufw:
-            check_wireguard_port_with_trusted_subnets(host1)
+def apply_fixes(host, *codes):
+    fixes = find_fixes(host)
+    assert set(fixes) == set(codes)
+    stderr = host.sh("weave status connections").stderr
+    for fix in fixes.values():
+        assert fix in stderr
+        host.run(fix)
+    assert find_fixes(host) == {}
+    wait_for_ping(host, f"one-{host.name}", f"two-{host.name}.weave.local")
 
 
-def check_wireguard_port_with_trusted_subnets(host: LabHost) -> None:
+def check_connection(first, second):
+    until(lambda: "vxlan" in second.run("weave status connections"), 120, "the hosts are connected")
+    assert first.sh("weave status connections").stderr == ""
+    wait_for_ping(second, "one-host2", "one-host1.weave.local")
+
+
+def check_wireguard_port_with_trusted_subnets(host):
     host.run("ufw allow 6783:6784/tcp; ufw allow 6783:6784/udp")
     host.run("weave stop-router && weave launch-router --password guess --trusted-subnets 10.0.0.0/8")
     fix = find_fixes(host)["firewall.policy"]
     assert "6785" in fix and "6784" not in fix
     host.run(fix)
     assert find_fixes(host) == {}
+
+
+@covers("firewall.bridge")
+def test_a_host_with_ufw_and_one_with_its_own_nftables_rules(two_hosts):
+    first, second = two_hosts
+    with firewalls_on(first, with_nft=False), firewalls_on(second):
+        first.run("ufw --force enable")
+        assert _CUT_OFF not in launch_with_containers(first)
+        apply_fixes(first, "firewall.policy")
+
+        # The chain `forward` sees the traffic between containers only while bridges are filtered.
+        second.run("nft -f -", stdin=_NFTABLES)
+        second.set_bridge_filter(True)
+        assert _CUT_OFF in launch_with_containers(second, "$HOST1")
+        second.set_bridge_filter(False)
+        wait_for_ping(second, "one-host2", address(second, "two-host2"))
+        # Without root, doctor uses the programs of the image.
+        assert set(find_fixes(second, AS_DOCKER_USER)) == {"firewall.policy", "firewall.dns"}
+        second.set_bridge_filter(True)
+        apply_fixes(second, "firewall.policy", "firewall.bridge", "firewall.dns")
+
+        check_connection(first, second)
+        check_wireguard_port_with_trusted_subnets(first)
+
+
+@pytest.mark.night
+def test_a_host_with_firewalld(two_hosts):
+    first, second = two_hosts
+    with firewalls_on(first):
+        first.stop_engine()  # firewalld starts first at boot, and removes existing rules
+        start_firewalld(first)
+        first.start_engine()
+        assert _CUT_OFF not in launch_with_containers(first)
+        apply_fixes(first, "firewall.policy")
+        launch_with_containers(second, "$HOST1")
+        check_connection(first, second)

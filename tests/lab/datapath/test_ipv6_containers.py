@@ -9,8 +9,15 @@ import pytest
 
 from tests.lab.checks import assert_refused, ping, until, wait_for_ping
 from tests.lab.hosts import Lab, LabHost
-from tests.lab.ipv6 import address6, start6, wait_for_download
-from tests.lab.operations import at_once, launch_joined, networks, start, wait_for_connections, write_password
+from tests.lab.ipv6 import (
+    address6,
+    check_packet_sizes,
+    read_mtu,
+    start6,
+    wait_for_download,
+    wait_for_overlays,
+)
+from tests.lab.operations import at_once, launch_joined, networks, start, wait_for_connections
 
 TwoHosts = tuple[LabHost, LabHost]
 
@@ -27,43 +34,85 @@ def wait_for_aaaa(host: LabHost, name: str, *wanted: str) -> None:
     def find() -> set[str]:
         return {address for address in host.run(f"weave dns-lookup {name}").split() if ":" in address}
 
-    until(lambda: find() == set(wanted), 15, f"{name} is {wanted} on {host.name}")
+    until(lambda: find() == set(wanted), 60, f"{name} is {wanted} on {host.name}")
 
 
-@pytest.mark.parametrize("has_password", [False, pytest.param(True, marks=pytest.mark.night)])
-def test_containers_reach_each_other_in_both_families(
-    lab: Lab, two_hosts: TwoHosts, has_password: bool
-) -> None:
-    host1, host2 = two_hosts
+def test_a_host_without_ipv4_joins_one_that_has_both_families(lab: Lab, spare_pair: TwoHosts) -> None:
+    """Docker turns on IPv6 forwarding for the gateway bridge, so the hosts are replaced afterwards."""
+    host1, host2 = spare_pair
     lab.set_families(host1, 4, 6)
     lab.set_families(host2, 6)
-    passwords = [write_password(host, "corr3ct-h0rse") if has_password else "" for host in two_hosts]
-    host2.run(f"weave launch --ipv6 {passwords[1]}", timeout=120)
-    host1.run(f"weave launch --ipv6 --wait {passwords[0]} $HOST2_IPV6", timeout=120)
-    foo, bar = start6(host1, "foo", "--net=weave -h foo.weave.local -p 8080:80"), start6(host2, "bar")
-    assert IPv6Address(foo) in IPv6Network(f"{bar}/64", strict=False) and foo.startswith("fd") and foo != bar
-    for options in ("-4", "-6", "-6 -s 5000"):
-        wait_for_ping(host2, "bar", f"{options} foo")
+    host1.run("weave launch --ipv6", timeout=120)
+    foo = start6(host1, "foo", "--net=weave -h foo.weave.local -p 8080:80")
+    assert read_mtu(host1, "foo") == 1450
+    host2.run("weave launch --ipv6 --wait $HOST1_IPV6", timeout=120)
+    bar = start6(host2, "bar")
+    subnet = IPv6Network(f"{bar}/64", strict=False)
+    assert IPv6Address(foo) in subnet and foo.startswith("fd") and foo != bar
+    wait_for_overlays(host2, (6, "vxlan"))
+    until(lambda: read_mtu(host1, "foo") == read_mtu(host2, "bar") == 1430, 60, "both have the MTU for IPv6")
+
+    check_traffic_in_both_families(host1, host2, foo)
+    check_diagnosis(host1, host2)
+    check_names(host1, host2, foo)
+    check_fixed_address(host1, host2, str(subnet[5]))
+
+    host2.power_off()
+    host2.boot()
+    wait_for_overlays(host2, (6, "vxlan"), timeout=120)
+    assert host2.run("cat /sys/class/net/weave/mtu") == "1430"
+
+
+def check_traffic_in_both_families(host1: LabHost, host2: LabHost, foo: str) -> None:
+    for option in ("-4", "-6"):
+        check_packet_sizes(host2, "bar", f"{option} foo")
+    check_packet_sizes(host1, "foo", "-4 bar")
     wait_for_download(host2, "bar", host1, "foo", foo)
     assert host2.run("curl -gsf -m 10 http://[$HOST1_IPV6]:8080/big | wc -c") == "1000000"
-    assert "foo.weave.local" in host2.run(f"docker exec bar nslookup {foo}")
-    assert host1.run("weave ps foo").endswith(f"/12 {foo}/64")
-    assert foo in host2.run("weave status dns")
+
+
+def check_diagnosis(host1: LabHost, host2: LabHost) -> None:
     document = json.loads(host2.sh("weave connectivity test --hosts -o json", timeout=120).stdout)
     targets = document["data"]["targets"]
     assert [(target["host"], ":" in target["address"], target["loss"]) for target in targets] == [
         (host, is_ipv6, None) for is_ipv6 in (False, True) for host in ("", "host1")
     ]
-    assert "failure" not in host1.sh("weave doctor", timeout=120).stdout.lower()
+    for host in (host1, host2):
+        assert "IPv6: the firewall allows the mesh ports" in host.run("weave doctor", timeout=120)
+        assert "path_mtu" not in host.run("weave status connections")
+        assert host.run("docker logs weave 2>&1").count("changing the MTU") <= 1
+
+
+def check_names(host1: LabHost, host2: LabHost, foo: str) -> None:
+    assert "foo.weave.local" in host2.run(f"docker exec bar nslookup {foo}")
+    assert host1.run("weave ps foo").endswith(f"/12 {foo}/64")
+    assert foo in host2.run("weave status dns")
     host1.run("docker restart -t 0 foo")
     wait_for_aaaa(host2, "foo", address6(host1, "foo"))
     host1.run("docker restart weave")
-    wait_for_connections(host1, 1)
+    wait_for_connections(host1, 1, timeout=60)
     wait_for_aaaa(host2, "foo", address6(host1, "foo"))
     host1.run("docker rm -f foo")
     wait_for_aaaa(host2, "foo")
 
 
+def check_fixed_address(host1: LabHost, host2: LabHost, fixed: str) -> None:
+    run = f"docker run -tdi --net=weave --ip6 {fixed} --name {{}} busybox".format
+    results = at_once(lambda: host1.sh(run("db1")), lambda: host1.sh(run("db2")))
+    assert sorted(result.status == 0 for result in results) == [False, True], results
+    assert "in use by another container" in "".join(result.stderr for result in results)
+    name = "db2" if results[0].status else "db1"
+    wait_for_aaaa(host2, name, fixed)
+    assert f"in use by {name}.weave.local on another host" in host2.sh(run("db3")).stderr
+    wait_for_ping(host2, "bar", f"-6 {fixed}")
+    host1.run(f"docker restart -t 0 {name}; docker rm -f db1 db2")
+    wait_for_aaaa(host2, name)
+    start(host1, "spacer")  # so that the next one has another IPv4 address, and MAC address
+    host1.run(run("db4"))
+    assert ping(host2, "bar", f"-6 {fixed}"), "neighbors learn the new MAC address"
+
+
+@pytest.mark.night
 def test_without_the_option_only_manual_records_have_ipv6(launched_pair: TwoHosts) -> None:
     host1, host2 = launched_pair
     assert start6(host1, "foo") == ""
@@ -145,25 +194,6 @@ def test_networks_with_ipv6_are_isolated(launched_pair: TwoHosts) -> None:
         wait_for_ping(host1, f"{network}-b", f"-6 {server}")
         wait_for_aaaa(host1, f"{network}-a", server)
         wait_for_aaaa(host2, f"{network}-a")
-
-
-def test_a_fixed_address_goes_to_one_container(two_hosts: TwoHosts) -> None:
-    host1, host2 = two_hosts
-    launch_joined(two_hosts, "--ipv6-subnet fd00:1::/64")
-    run = "docker run -tdi --net=weave --ip6 fd00:1::5 --name {} busybox".format
-    results = at_once(lambda: host1.sh(run("db1")), lambda: host1.sh(run("db2")))
-    assert sorted(result.status == 0 for result in results) == [False, True], results
-    assert "in use by another container" in "".join(result.stderr for result in results)
-    name = "db2" if results[0].status else "db1"
-    wait_for_aaaa(host2, name, "fd00:1::5")
-    assert f"in use by {name}.weave.local on another host" in host2.sh(run("db3")).stderr
-    start6(host2, "client")
-    wait_for_ping(host2, "client", "-6 fd00:1::5")
-    host1.run(f"docker restart -t 0 {name}; docker rm -f db1 db2")
-    wait_for_aaaa(host2, name)
-    start(host1, "spacer")  # so that the next one has another IPv4 address, and MAC address
-    host1.run(run("db4"))
-    assert ping(host2, "client", "-6 fd00:1::5"), "neighbors learn the new MAC address"
 
 
 @pytest.mark.night

@@ -10,6 +10,7 @@ import pytest
 from tests.lab.checks import assert_refused, until, wait_for_ping
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.ipv6 import start6, wait_for_download
+from tests.lab.matrix import on_engines
 from tests.lab.operations import list_problems, start
 
 TwoHosts = tuple[LabHost, LabHost]
@@ -45,6 +46,7 @@ def test_doctor_and_web_page_work_on_an_exposed_host(lab: Lab, host: LabHost) ->
     assert host.run("ip6tables -S WEAVE-ROUTED; ip6tables -t nat -S WEAVE") == rules
 
 
+@pytest.mark.night
 def test_the_mtu_never_falls_below_the_minimum_of_ipv6(lab: Lab, two_hosts: TwoHosts) -> None:
     host1, host2 = two_hosts
     limit = "IPv6 needs an MTU of at least 1280"
@@ -85,7 +87,7 @@ def check_external_ipv6(lab: Lab, host: LabHost, client: LabHost) -> None:
     assert list_problems(host, "gateway", "firewall") == []
 
 
-@pytest.mark.parametrize("engine", ["28.5"], indirect=True)
+@pytest.mark.night
 def test_the_gateway_bridge_gets_ipv6_when_that_is_safe(lab: Lab, dual_stack: TwoHosts) -> None:
     host, client = dual_stack
     host.run(
@@ -106,7 +108,7 @@ def test_the_gateway_bridge_gets_ipv6_when_that_is_safe(lab: Lab, dual_stack: Tw
 
 
 @pytest.mark.night
-@pytest.mark.parametrize("engine", ["20.10"], indirect=True)
+@on_engines("20.10")
 def test_engine_without_ip6tables_is_reported_with_a_fix(lab: Lab, dual_stack: TwoHosts) -> None:
     host, client = dual_stack
     assert '"ip6tables": true and "experimental": true' in host.run("weave launch --ipv6 2>&1", timeout=120)

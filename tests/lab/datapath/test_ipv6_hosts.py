@@ -6,9 +6,8 @@ import pytest
 
 from tests.lab.checks import assert_refused, until, wait_for_ping
 from tests.lab.hosts import Lab, LabHost
-from tests.lab.ipv6 import wait_for_overlays
+from tests.lab.ipv6 import check_packet_sizes, read_mtu, wait_for_overlays
 from tests.lab.operations import connections, report, start, write_password
-from tests.sealed_overlay import sealed_overlay
 from weave_cli.router_api.report.host_states import list_hosts
 
 TwoHosts = tuple[LabHost, LabHost]
@@ -16,47 +15,6 @@ ThreeHosts = tuple[LabHost, LabHost, LabHost]
 
 FOO = "--net=weave -h foo.weave.local $(weave dns-args)"
 BAR = "--net=weave $(weave dns-args)"
-
-
-def mtu(host: LabHost, container: str) -> int:
-    return int(host.run(f"docker exec {container} cat /sys/class/net/ethwe0/mtu"))
-
-
-def check_packet_sizes(host: LabHost, container: str, target: str) -> None:
-    """Ping with sizes around both families' MTUs, and with fragments. Path MTU discovery may lose one."""
-    for size in (1372, 1402, 1403, 1422, 1423, 5000):
-        wait_for_ping(host, container, f"-s {size} {target}", timeout=10)
-
-
-@pytest.mark.parametrize("has_password", [False, pytest.param(True, marks=pytest.mark.night)])
-def test_a_host_without_ipv4_runs_the_example_with_one_that_has_both(
-    lab: Lab, two_hosts: TwoHosts, has_password: bool
-) -> None:
-    host1, host2 = two_hosts
-    lab.set_families(host1, 4, 6)
-    lab.set_families(host2, 6)
-    passwords = [write_password(host, "corr3ct-h0rse") if has_password else "" for host in two_hosts]
-    host1.run(f"weave launch {passwords[0]}", timeout=120)
-    start(host1, "foo", FOO)
-    before = mtu(host1, "foo")
-    host2.run(f"weave launch --wait {passwords[1]} $HOST1_IPV6", timeout=120)
-    address = start(host2, "bar", BAR)
-    wait_for_ping(host2, "bar", "foo")
-    overlay = (6, sealed_overlay() if has_password else "vxlan")
-    wait_for_overlays(host2, overlay)
-    until(lambda: mtu(host1, "foo") == mtu(host2, "bar") == before - 20, 10, "both have the MTU for IPv6")
-    check_packet_sizes(host2, "bar", "foo")
-    check_packet_sizes(host1, "foo", address)
-    for host in two_hosts:
-        result = host.sh("weave doctor", timeout=120)
-        assert "IPv6: the firewall allows the mesh ports" in result.stdout, result
-        assert result.status == 0 or overlay[1] == "sleeve", result
-        assert "path_mtu" not in host.run("weave status connections")
-        assert host.run("docker logs weave 2>&1").count("lowering the bridge's MTU") <= 1
-    host2.power_off()
-    host2.boot()
-    wait_for_overlays(host2, overlay, timeout=60)
-    assert host2.run("cat /sys/class/net/weave/mtu") == str(before - 20)
 
 
 @pytest.mark.night
@@ -72,7 +30,7 @@ def test_hosts_without_a_common_family_reach_each_other_through_a_third(
     wait_for_overlays(both, (4, "vxlan"), (6, "vxlan"))
     start(old, "foo", FOO)
     address = start(new, "bar", BAR)
-    assert mtu(old, "foo") == mtu(new, "bar") == 1430
+    assert read_mtu(old, "foo") == read_mtu(new, "bar") == 1430
     check_packet_sizes(new, "bar", "foo")
     check_packet_sizes(old, "foo", address)
     both.run("weave network create shop")

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import json
 
+import pytest
+
 from tests.lab.checks import until
 from tests.lab.dns_client import a, ask
 from tests.lab.hosts import Lab, LabHost
@@ -15,6 +17,7 @@ _WEAVE = "WEAVE_HTTP_ADDR='[::1]:6784' weave"
 _STATUS_OF = "curl -gs --noproxy '*' -o /dev/null -w '%{http_code}'"
 
 
+@pytest.mark.night
 def test_all_listeners_take_ipv6(lab: Lab, two_hosts: tuple[LabHost, LabHost]) -> None:
     host, outsider = two_hosts
     for machine in two_hosts:

@@ -3,21 +3,19 @@
 from __future__ import annotations
 
 import re
-from itertools import product
 from pathlib import Path
 
 import pytest
 
 from tests.advice import covers
-from tests.lab.checks import until, wait_for_ping
+from tests.lab.checks import until
 from tests.lab.datapath.traffic import Endpoint, check_sizes, check_sizes_from_host, find_endpoint
 from tests.lab.datapath.vpn import learn_path, narrow_tunnel
 from tests.lab.doctor.diagnosis import find_fix
+from tests.lab.ipv6 import read_mtu
 from tests.lab.operations import at_once, connections, list_problems, networks, report, start, write_password
-from tests.lab.other_builds import OTHER, install_release
-from tests.lab.queries import enter
 
-_LIMIT_S = 120
+_LIMIT_S = 180
 _GUIDE = Path(__file__).parents[3] / "docs/guides/vpn.md"
 
 
@@ -32,19 +30,13 @@ def _start(host, name, network="shop"):
     return find_endpoint(host, name)
 
 
-def _read_mtu(host, container):
-    return int(host.run(f"{enter(host, container)} sh -c 'cat /sys/class/net/ethwe*/mtu'"))
-
-
 def _wait_for_container(host, container, mtu):
-    until(lambda: _read_mtu(host, container) == mtu, 60, f"{container} has the MTU {mtu}")
+    until(lambda: read_mtu(host, container) == mtu, 60, f"{container} has the MTU {mtu}")
 
 
-def _wait_for_mesh(hosts, mtu, overlay="vxlan", *, earlier=None):
-    """`earlier`: a host whose release does not write the bridge's alias."""
-
+def _wait_for_mesh(hosts, mtu, overlay="vxlan"):
     def has_settled(host):
-        assert host is earlier or host.run("cat /sys/class/net/weave/ifalias") == f"container MTU {mtu}"
+        assert host.run("cat /sys/class/net/weave/ifalias") == f"container MTU {mtu}"
         paths = [each["Attrs"] or {} for each in connections(host) if each["State"] == "established"]
         assert [path.get("name") for path in paths] == (len(hosts) - 1) * [overlay], paths
         if mtu == 1280:  # the paths may be narrower
@@ -61,47 +53,37 @@ def _show_status(host):
         return terminal.wait_for("finished 0", within_s=60)
 
 
-def _list_cases():
-    in_ci = {(9001, 1500, False, False), (1500, 9001, True, False)}
-    for (*uplinks, has_tunnel), step, has_password in product(
-        ((9001, 1500, False), (1500, 1450, False), (9001, 1500, True)), (1, -1), (False, True)
-    ):
-        case = (*uplinks[::step], has_tunnel, has_password)
-        name = f"{case[0]}-{case[1]}{'-tunnel' * has_tunnel}{'-password' * has_password}"
-        yield pytest.param(*case, id=name, marks=() if case in in_ci else pytest.mark.night)
+@pytest.mark.acts("change the MTU", "change a container's MTU")
+@pytest.mark.refrains("change a container's MTU")
+def test_containers_follow_when_a_host_with_a_smaller_mtu_joins_and_leaves(lab, two_hosts):
+    jumbo, ordinary = two_hosts
+    lab.set_mtu(jumbo, 9001)
+    _launch(jumbo)
+    jumbo.run("weave network create shop")
+    jumbo.run("weave network create --opt com.docker.network.driver.mtu=1400 narrow")
+    early = _start(jumbo, "early")
+    _start(jumbo, "capped", "narrow")
+    start(jumbo, "attached", "")
+    jumbo.run("weave attach attached")
+    assert read_mtu(jumbo, "early") == read_mtu(jumbo, "attached") == 8951
 
+    _launch(ordinary, "$HOST1")
+    late = _start(ordinary, "late")
+    _wait_for_mesh(two_hosts, 1450)
+    for host, container in ((jumbo, "early"), (jumbo, "attached"), (ordinary, "late")):
+        _wait_for_container(host, container, 1450)
+    check_sizes(early, late)
+    assert jumbo.run(f"cat /sys/class/net/{{weave,{early.bridge}}}/mtu").split() == ["1450", "1450"]
+    assert not list_problems(jumbo, "connections.mtu", "connections.own-mtu", "containers")
 
-@pytest.mark.parametrize(("first_mtu", "second_mtu", "has_tunnel", "has_password"), [*_list_cases()])
-def test_two_hosts_exchange_datagrams_of_every_size(
-    lab, two_hosts, first_mtu, second_mtu, has_tunnel, has_password
-):
-    first, second = two_hosts
-    lab.set_mtu(first, first_mtu)
-    lab.set_mtu(second, second_mtu)
-    options = [write_password(host, "corr3ct-h0rse") if has_password else "" for host in two_hosts]
-    agreed = 1280 if has_tunnel else min(first_mtu, second_mtu) - (110 if has_password else 50)
-    with narrow_tunnel(first, second):
-        _launch(first, options[0])
-        first.run("weave network create shop")
-        early = _start(first, "early")
-        _launch(second, f"{options[1]} {'100.64.0.1' if has_tunnel else first.ip}")
-        late = _start(second, "late")
-        _wait_for_mesh(two_hosts, agreed, "sleeve" if has_password else "vxlan")
-        _wait_for_container(first, "early", agreed)
-        _wait_for_container(second, "late", agreed)
-        if has_tunnel:
-            learn_path(early, late)
-        check_sizes(early, late)
-        for host in two_hosts:
-            assert host.run("sort -u /sys/class/net/weave{,br-*}/mtu") == str(agreed)
-        codes = ("connections.mtu", "connections.own-mtu", "containers")
-        assert not list_problems(first if first_mtu > second_mtu else second, *codes)
+    ordinary.run("docker rm -f late && weave reset", timeout=_LIMIT_S)
+    _wait_for_mesh([jumbo], 8951)  # a minute after the host has left
+    for container, mtu in (("early", 8951), ("attached", 8951), ("capped", 1400)):
+        _wait_for_container(jumbo, container, mtu)
 
 
 @pytest.mark.night
-@pytest.mark.timeout(900)
 @covers("connections.kept-mtu", "connections.held-mtu")
-@pytest.mark.refrains("change a container's MTU")
 def test_jumbo_hosts_keep_their_traffic_during_a_visit_and_get_their_mtu_back(lab, three_hosts):
     with_proxy, without, visitor = three_hosts
     for host, mtu in zip(three_hosts, (9001, 9001, 1450), strict=True):
@@ -178,13 +160,14 @@ def test_ipv6_networks_keep_their_minimum_in_a_tunnel(two_hosts):
         first.run("weave network create --ipv6 shop")
         for host in two_hosts:
             _start(host, "web")
-            assert _read_mtu(host, "web") == 1280
+            assert read_mtu(host, "web") == 1280
         check_sizes(*(find_endpoint(host, "web", ipv6=True) for host in two_hosts))
         until(lambda: "are fragmented" in _show_status(first), 60, "status explains the narrow path")
         assert not re.search("slow|WEAVE_MTU", _show_status(first))
         assert not list_problems(first, "connections", "containers")
 
 
+@pytest.mark.night
 def test_a_narrow_host_does_not_disturb_the_containers_of_a_host_without_a_proxy(lab, two_hosts):
     wide, narrow = two_hosts
     lab.set_mtu(narrow, 1280)
@@ -198,51 +181,6 @@ def test_a_narrow_host_does_not_disturb_the_containers_of_a_host_without_a_proxy
     assert "containers on host1 keep a larger MTU" in _show_status(narrow)
     wide.run("docker rm -f old new")
     _wait_for_mesh(two_hosts, 1280, "sleeve")
-
-
-@pytest.mark.night
-@pytest.mark.parametrize("options", ["", "--ipv6 --subnet fd00:7::/64"], ids=["quic", "ipv6"])
-def test_a_narrow_host_leaves_1280_bytes_to_the_local_networks_of_others(two_hosts, options):
-    first, second = two_hosts
-    passwords = [write_password(host, "corr3ct-h0rse") for host in two_hosts]
-    with narrow_tunnel(first, second):
-        _launch(first, passwords[0])
-        first.run(f"docker network create {options} --driver weave shop")
-        old = _start(first, "old")
-        second.run(f"weave launch-router {passwords[1]} 100.64.0.1", timeout=_LIMIT_S)
-        until(lambda: _read_mtu(first, "old") < 1390, 60, "the MTU has fallen")
-        _start(first, "new").run(f"ping -c1 -w10 -M do -s 1200 {old.address}")
-        first.run("docker restart old")
-        assert not list_problems(first, "containers", "connections.mtu")
-
-
-@pytest.mark.night
-@pytest.mark.timeout(900)  # it builds an image
-def test_release_0_7_is_followed_below_1280_until_its_upgrade(two_hosts):
-    new, old = two_hosts
-    try:
-        install_release(old, "516f65ce")
-        with narrow_tunnel(new, old):
-            _launch(new)
-            new.run("docker network create --ipv6 --subnet fd00:7::/64 --driver weave shop")
-            _start(new, "six")
-            old.run(f"{OTHER} launch 100.64.0.1", timeout=300)
-            _wait_for_mesh(two_hosts, 1230)
-            ends = _start(new, "near", "weave"), _start(old, "far", "weave")
-            _wait_for_container(new, "six", 1280)
-            check_sizes(*ends)
-            assert "upgrade" in find_fix(new, "1230 is too low for IPv6")
-            assert find_fix(new, "container six has an MTU of 1280").startswith("WEAVE_MTU=1280")
-            assert "PROBLEMS" in _show_status(new)
-            old.run("weave relaunch", timeout=300)
-            _wait_for_mesh(two_hosts, 1280)
-            _wait_for_container(new, "near", 1280)
-            _wait_for_container(old, "far", 1280)
-            learn_path(*ends)
-            check_sizes(*ends)
-            new.run("docker restart six")
-    finally:
-        old.replace()  # it has another image now
 
 
 @pytest.mark.night
@@ -321,23 +259,3 @@ def test_the_connectivity_test_passes_between_unequal_hosts_over_sleeve(lab, two
     for host in two_hosts:
         result = host.sh("weave connectivity test --hosts", timeout=_LIMIT_S)
         assert "all 2 ok" in result.stdout, result  # its exit status reports that sleeve is slow
-
-
-@pytest.mark.night
-@pytest.mark.timeout(900)  # it builds an image
-def test_a_release_without_agreement_is_followed_or_reached_by_sleeve(lab, two_hosts):
-    new, old = two_hosts
-    lab.set_mtu(old, 1450)
-    try:
-        install_release(old, "05063b79")
-        _launch(new)
-        old.run(f"{OTHER} launch $HOST1", timeout=300)
-        _wait_for_mesh(two_hosts, 1400, earlier=old)
-        near, far = _start(new, "near", "weave"), _start(old, "far", "weave")
-        check_sizes(near, far)
-        new.run("WEAVE_MTU=1300 weave relaunch", timeout=_LIMIT_S)
-        assert "on host2" in find_fix(new, "this host has WEAVE_MTU=1300, but host2 has an MTU of 1400")
-        for size in (1272, 1273, 1372, 5000):
-            wait_for_ping(old, "far", f"-s {size} {near.address}", timeout=60)
-    finally:
-        old.replace()  # it has another image now

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.lab.checks import until, wait_for_ping
 from tests.lab.hosts import LabHost
 
@@ -24,6 +26,7 @@ def manages(host: LabHost, device: str) -> bool:
     return state != "unmanaged"
 
 
+@pytest.mark.night
 def test_networkd_leaves_our_interfaces_alone(host: LabHost) -> None:
     host.run(_START)
     try:

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.lab.checks import until
 from tests.lab.hosts import LabHost
 from tests.lab.isolation_probes import Namespace, probe_vxlan_as_user
 
 
-def test_a_bridge_is_closed_once_the_router_has_seen_it(two_hosts: tuple[LabHost, LabHost]) -> None:
-    one, two = two_hosts
-    one.run("weave launch-router")
-    two.run("weave launch $HOST1 && docker run -d --init --name target --net=weave busybox sleep 1d")
+@pytest.mark.night
+def test_a_bridge_is_closed_once_the_router_has_seen_it(launched_pair: tuple[LabHost, LabHost]) -> None:
+    one, two = launched_pair
+    two.run("docker run -d --init --name target --net=weave busybox sleep 1d")
 
     def start_on_new_bridge(name: str) -> None:
         one.run(f"docker network create {name}")
@@ -22,10 +24,10 @@ def test_a_bridge_is_closed_once_the_router_has_seen_it(two_hosts: tuple[LabHost
     start_on_new_bridge("early")
     until(lambda: not gets_through("early"), 60, "the router closes the bridge")
 
-    one.run("weave stop-router")
+    one.run("docker stop weave")
     start_on_new_bridge("late")
     until(lambda: gets_through("late"), 30, "the probe passes a bridge that the router has not seen")
     assert not gets_through("early")
 
-    one.run("weave launch-router")
+    one.run("docker start weave")
     until(lambda: not gets_through("late"), 60, "the restarted router closes the bridge")
