@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from typing import Final
 
 import pytest
@@ -13,8 +12,7 @@ from tests.lab.operations import at_once, ps_addresses, report
 from tests.lab.shell import Result
 
 _CONTAINERS: Final = 3
-#: A larger number is limited by the startup time of Docker and Python.
-_COMMANDS: Final = int(os.environ.get("WEAVE_LAB_CROWD", "9"))
+_COMMANDS: Final = 9
 
 
 def orphaned_veths(host: LabHost) -> str:

@@ -7,8 +7,9 @@ import re
 from tests.lab.hosts import LabHost
 
 
-def test_hostname_resolves_to_the_plain_address(host: LabHost) -> None:
-    host.run("weave launch --proxy=false && weave network create --internal --subnet 10.48.0.0/24 shop")
+def test_hostname_resolves_to_the_plain_address(launched_host: LabHost) -> None:
+    host = launched_host
+    host.run("weave network create --internal --subnet 10.48.0.0/24 shop")
     for options in ("--net weave", "--net weave -p 80 -h a.weave.local --read-only", "--net shop"):
         assert re.fullmatch(r"10\.[\d.]+", host.run(f"docker run --rm {options} busybox hostname -i"))
 
