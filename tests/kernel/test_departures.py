@@ -27,6 +27,7 @@ def wipe(router: Router) -> None:
 
 
 @pytest.mark.parametrize("is_revoked", [False, True], ids=["left", "revoked"])
+@pytest.mark.acts("stop dialling an inviter")
 def test_members_drop_their_inviter_and_find_each_other(
     router: Callable[..., Router], is_revoked: bool
 ) -> None:

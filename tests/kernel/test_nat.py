@@ -42,6 +42,7 @@ def wait_for_ping(container: str, target: Router) -> None:
 
 
 @both_modes
+@pytest.mark.acts("dial other hosts")
 def test_two_hosts_at_home_connect_directly_and_outlast_the_uplink(
     underlay: Underlay, router: Callable[..., Router], is_encrypted: bool
 ) -> None:

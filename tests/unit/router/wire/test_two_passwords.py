@@ -60,6 +60,7 @@ def meet(initiator: str, acceptor: str, *, version: int = 2) -> tuple[WireConnec
         ("NO", "XO", (True, True)),
     ],
 )
+@pytest.mark.guarantees("one host at a time")
 def test_hosts_connect_if_they_have_a_password_in_common(
     initiator: str, acceptor: str, is_old: tuple[bool, bool]
 ) -> None:
