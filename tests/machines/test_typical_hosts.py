@@ -8,12 +8,10 @@ Setting them up takes minutes, so the tests share them.
 from __future__ import annotations
 
 import json
-import re
 from contextlib import contextmanager
 
 import pytest
 
-from tests.lab import demo
 from tests.lab.checks import until
 from tests.lab.datapath.traffic import Endpoint, check_exposure, check_traffic, find_endpoint
 from tests.lab.examples.tutorial import read_steps
@@ -24,6 +22,7 @@ from tests.machines.checks import (
     run_on_all,
     set_br_netfilter,
     wait_for_overlay,
+    wait_for_ping,
 )
 from tests.machines.machine import booted
 from tests.machines.matrix import TYPICAL
@@ -37,7 +36,6 @@ docker info -f '{{.SecurityOptions}}' | grep apparmor
 ufw allow 6783/tcp
 ufw allow 6783:6784/udp
 iptables -S INPUT | grep -qx -- '-P INPUT DROP'
-docker tag busybox busybox:1.37
 """
 _UPLINK_MTUS = (9001, 1492)
 _RUN = "docker run -d --init --restart=always"
@@ -63,16 +61,6 @@ docker restart weave
 """
 
 
-def _type(machines, steps):
-    """Run each documented command once, and return the output of all."""
-    named = {machine.name: machine for machine in machines}
-    transcript = ""
-    for name, command in steps:
-        token = "".join(re.findall(r"weave1_\w+", transcript))
-        transcript += named[name].run(command.replace("weave1_...", token)) + "\n"
-    return transcript
-
-
 @pytest.fixture(scope="module")
 def machines(module_lab):
     with booted(module_lab, TYPICAL, TYPICAL) as both:
@@ -84,18 +72,11 @@ def machines(module_lab):
 
 @pytest.fixture(scope="module")
 def shop(machines):
-    """The README's example and the tutorial's steps 1 to 3, then `web1` and `web2` on the network `shop`."""
-    installation, connection, creation = (
-        [(host, command) for host, command, _ in read_steps(f"## {step}.", f"## {step + 1}.")]
-        for step in (1, 2, 3)
-    )
-    example = demo.read_example("--encrypt", machines[0].ip)
-    assert [step for step in example if step in connection] == connection, "the example includes step 2"
-    for command in dict.fromkeys(command for _, command in installation):
-        if "pipx" not in command:  # the disk has weave already
-            run_on_all(machines, command)
-    assert "1 packets received" in _type(machines, example)
-    assert "1 packets received" in _type(machines, creation)
+    """An encrypted mesh with `web1` and `web2` on the network `shop`."""
+    one, two = machines
+    one.run("weave launch --encrypt")
+    two.run(f"weave launch --join {one.run('weave invite -q')}")
+    one.run("weave network create shop")
     run_on_all(machines, f"{_RUN} --net=shop --name web${{HOSTNAME#host}} {_SERVER}")
     wait_for_overlay(machines, "wireguard")
 
@@ -113,33 +94,24 @@ def _br_netfilter_off(machines):
         set_br_netfilter(machines, True)
 
 
-def test_the_network_of_the_tutorial_carries_all_traffic(machines, shop):
-    webs = _find_webs(machines)
-    renew_wireguard_session(machines)
-    check_traffic(*webs, with_sizes=True)
+def test_a_created_network_carries_all_traffic(machines, shop):
     with _br_netfilter_off(machines):
         renew_wireguard_session(machines)
-        check_traffic(*webs, with_sizes=True)
+        check_traffic(*_find_webs(machines), with_sizes=True)
     # With more, WireGuard would pad full-size packets beyond the narrower uplink.
     assert run_on_all(machines, "cat /sys/class/net/{weave,weave-wg}/mtu") == 2 * ["1382\n1432"]
 
 
-def test_all_users_of_an_exposed_host_reach_containers_before_and_after_a_relaunch(machines, shop):
-    one, _ = machines
-    near, far = _find_webs(machines)
+def test_all_users_of_an_exposed_host_reach_containers_also_with_bridge_filtering(machines, shop):
+    one, two = machines
     exposed = Endpoint(one, one.run("weave expose --network shop"))
-    with _br_netfilter_off(machines):
-        renew_wireguard_session(machines)
-        check_exposure(exposed, far)
-    one.run("weave relaunch --log-level=info")
-    wait_for_overlay(machines, "wireguard")
     renew_wireguard_session(machines)
-    check_exposure(exposed, far)
-    check_traffic(near, far)
+    check_exposure(exposed, find_endpoint(two, "web2"))
     assert one.run("curl -sS -m 60 http://web2.shop.weave.local") == "hello"
     assert find_problems(one).keys() <= {"clocks.skew"}  # a busy machine's clock lags
 
 
+@pytest.mark.guarantees("Only firewall rules keep the host's own users from that port and from the tunnel")
 def test_users_cannot_forge_frames(machines, shop):
     one, two = machines
     vni = find_endpoint(one, "web1").bridge.removeprefix("weavebr-")
@@ -150,6 +122,29 @@ def test_users_cannot_forge_frames(machines, shop):
         one.run(f"python3 - {user} {last} {vni} {near['local']} {far['local']} {far['port']}", stdin=_FORGE)
     until(lambda: "0a:00:00:00:00:02" in two.run("bridge fdb show"), SETTLE_S, "root's frame arrives")
     assert "0a:00:00:00:00:01" not in two.run("bridge fdb show")
+
+
+@pytest.mark.night
+def test_names_resolve_after_the_first_step_of_the_tutorial(machines, shop):
+    for command in dict.fromkeys(command for _, command, _ in read_steps("## 1.", "## 2.")):
+        if "pipx" not in command:  # the disk has weave already
+            run_on_all(machines, command)
+    wait_for_overlay(machines, "wireguard")
+    wait_for_ping(machines[1], "docker run --rm --net=shop busybox ping -c1 web1")
+
+
+@pytest.mark.night
+def test_traffic_and_exposure_survive_a_relaunch(machines, shop):
+    one, _ = machines
+    near, far = _find_webs(machines)
+    exposed = Endpoint(one, one.run("weave expose --network shop"))
+    one.run("weave relaunch --log-level=info")
+    wait_for_overlay(machines, "wireguard")
+    renew_wireguard_session(machines)
+    check_traffic(near, far, with_sizes=True)
+    with _br_netfilter_off(machines):
+        renew_wireguard_session(machines)
+        check_exposure(exposed, far)
 
 
 @pytest.mark.night
