@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from contextlib import ExitStack, suppress
 from functools import partial
-from unittest.mock import Mock, patch
+from unittest.mock import patch
 
 from tests.fakes.router_disk import DiskCopy, MemoryStore
 from tests.sim.addresses.daemon import MemoryJournal
@@ -37,6 +37,19 @@ _CHANNELS = (RECORDS, host_reports.CHANNEL, channel.CHANNEL, INQUIRIES)
 _MOMENT_S = 0.001
 
 
+class _Stub:
+    """A part that is not simulated, and accepts any use. A Mock would slow the simulation down."""
+
+    def __init__(self, **attributes) -> None:
+        vars(self).update(attributes)
+
+    def __getattr__(self, _name: str) -> _Stub:
+        return _Stub()
+
+    def __call__(self, *_, **__) -> _Stub:
+        return _Stub()
+
+
 class Router(assembly.Router):
     """One run of the real assembly around the simulated cores, without data path, connections and API."""
 
@@ -48,21 +61,21 @@ class Router(assembly.Router):
         self.node = core.node
         self.allocator = core.allocator
         self.records = RecordReplicator(core.node.local_peer.name, core.node)
-        datapath = Mock()
-        datapath.core.upkeep.find_mtu = lambda: None
-        datapath.core.set_isolated_members = lambda members: None
-        datapath.core.report_isolated_networks_to = partial(setattr, self, "_announce")
-        peers = Mock(contacts=Mock(find_refusal=lambda peer: "", nicknames=dict))
+        datapath = _Stub(
+            upkeep=_Stub(find_mtu=lambda: None),
+            report_isolated_networks_to=partial(setattr, self, "_announce"),
+        )
+        peers = _Stub(contacts=_Stub(find_refusal=lambda peer: "", nicknames=dict))
         subsystems = _replace(
             assembly,
             Store=None,
-            SqliteJournal=Mock(),
-            DataPathSubsystem=datapath,
-            DnsSubsystem=Mock(registry=core.registry, records=self.records),
+            SqliteJournal=_Stub(),
+            DataPathSubsystem=_Stub(core=datapath),
+            DnsSubsystem=_Stub(registry=core.registry, records=self.records),
             PeersSubsystem=peers,
-            DiscoverySubsystem=Mock(),
-            ExposeSubsystem=Mock(),
-            ApiSubsystem=Mock(),
+            DiscoverySubsystem=_Stub(),
+            ExposeSubsystem=_Stub(),
+            ApiSubsystem=_Stub(),
         )
         cores = _replace(
             ipam,
@@ -126,7 +139,7 @@ class Router(assembly.Router):
             to_unix=same_time,
             store=self._host.mesh.hosts[self._host.number].store,
             node=self.node,
-            pump=Mock(run=self._pump, run_for_caller=self._pump),
+            pump=_Stub(run=self._pump, run_for_caller=self._pump),
         )
 
     def _open_channel(self, open_channel, name: str, gossiper) -> None:
@@ -281,7 +294,7 @@ class Mesh(LeaseNetwork):
     def __enter__(self) -> Mesh:
         seed, kinds, discovery = self._arguments
         self._loop = self._stack.enter_context(SimulatedLoop(lambda: self.now, self._later))
-        self._stack.enter_context(patch("weave_cli.router.networks.subsystem.InternalDnsSockets", Mock()))
+        self._stack.enter_context(patch("weave_cli.router.networks.subsystem.InternalDnsSockets", _Stub()))
         self._stack.enter_context(
             patch.multiple(assembly, survey_blocks=_survey_blocks, report_facts=_report_facts)
         )
