@@ -6,10 +6,9 @@ Router N listens on 127.0.0.N. Every connection works at once, and no frames flo
 from __future__ import annotations
 
 import asyncio
-import os
 import socket
-from collections.abc import AsyncIterator, Mapping
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator
+from contextlib import ExitStack, asynccontextmanager
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -18,19 +17,14 @@ import pytest
 
 from tests.fakes.until import until
 from weave_cli.base.names import PeerName
-from weave_cli.base.secret_files import MEMBERS_FILE, write_secret_file
 from weave_cli.host.network import HostNetwork
 from weave_cli.host.system.tcp_info import Silence
-from weave_cli.net.addresses import Cidr
-from weave_cli.net.host_keys import SEED_SIZE, HostKey
 from weave_cli.router import assembly
 from weave_cli.router.assembly import Router
 from weave_cli.router.datapath.overlay.interface import Neighbour
 from weave_cli.router.http.discovery_server import DiscoveryServer
 from weave_cli.router.options import parse_options
 from weave_cli.router.wire.intro import Features
-from weave_cli.router_api.container_records import ContainerRecord, EndpointRecord
-from weave_cli.router_api.discovery import ContainerDetails
 
 UNDERLAY_MTU = 1500
 
@@ -99,17 +93,6 @@ class Host:
         (self.directory / "password").touch(mode=0o600)
         (self.directory / "password").write_text(password)
 
-    def admit(self, other: Host) -> None:
-        """Leave both hosts as `weave launch --join` does before it starts the router."""
-        members = self.router.members
-        assert members is not None
-        roster = members._roster
-        key = HostKey(os.urandom(SEED_SIZE))
-        members._channel.publish(roster.admit(key.public, other.nickname, self.router._context.unix_time()))
-        other.use_password()
-        state = {"key": key.seed.hex(), "secret": (roster.secret or b"").hex(), "records": roster.texts()}
-        write_secret_file(other.directory / MEMBERS_FILE, state)
-
     def reaches(self, other: Host) -> bool:
         """Whether frames have a route to the other host."""
         return other.name in self.router._context.node.frame_routes
@@ -123,26 +106,6 @@ class Host:
             if runner._links[conn_id].peer == other.name
             else read_silence(conn_id)
         )
-
-    async def allocate(self, ident: str, subnet: Cidr | None = None) -> Cidr:
-        addresses = self.router.addresses
-        assert addresses is not None
-        cidr = await addresses.allocate(ident, subnet or addresses.default_subnet, is_container=False)
-        assert cidr is not None
-        return cidr
-
-    async def run_container(self, name: str, labels: Mapping[str, str] | None = None) -> None:
-        """Register a container on the network `shop`, as the plugin does."""
-        cidr = await self.allocate(name)
-        endpoint = EndpointRecord("shop", "shop", (cidr.address,))
-        record = ContainerRecord(os.urandom(32).hex(), name, endpoints=(endpoint,))
-        assert self.router.names is not None
-        self.router.names.add(f"{name}.weave.local.", record.id, cidr.address)
-        self.router.names.put_container(record)
-        self.router.discovery.put_container(record, ContainerDetails(labels=labels or {}))
-
-    def list_discovered(self) -> set[str]:
-        return {entry.record.name for entry in self.router.discovery._networks["shop"].containers.values()}
 
     def list_owners(self) -> set[PeerName]:
         assert self.router._ipam is not None
@@ -194,9 +157,19 @@ class Host:
 class Mesh:
     def __init__(self, directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         self.directory = directory
-        with socket.create_server(("127.0.0.1", 0)) as free:
-            self.port: int = free.getsockname()[1]
+        self._reservations = ExitStack()
+        self.port = self.reserve_port()
         self._replace_host(monkeypatch)
+
+    def reserve_port(self) -> int:
+        """A port on which routers can listen, and which the kernel gives to no other socket meanwhile."""
+        holder = self._reservations.enter_context(socket.socket())
+        holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        holder.bind(("", 0))
+        return holder.getsockname()[1]
+
+    def release_ports(self) -> None:
+        self._reservations.close()
 
     def _replace_host(self, monkeypatch: pytest.MonkeyPatch) -> None:
         directory = self.directory
@@ -226,6 +199,7 @@ class Mesh:
         try:
             yield hosts
         finally:
+            self.release_ports()
             await asyncio.gather(*(host.stop() for host in hosts if host.is_running))
         assert errors == []
 

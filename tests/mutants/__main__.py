@@ -96,10 +96,7 @@ def _parse_options() -> argparse.Namespace:
 
 
 def _find_tests(mutant: Mutant) -> str:
-    directory = f"tests/unit/{Path(mutant.path).parts[1]}"
-    return (
-        f"{directory}/assembled" if Path(directory, "assembled").is_dir() else f"{directory}/test_wiring.py"
-    )
+    return f"tests/unit/{Path(mutant.path).parts[1]}/assembled"
 
 
 def _judge_mutant(mutant: Mutant) -> Verdict:

@@ -8,7 +8,6 @@ import contextvars
 import json
 import os
 import shutil
-import socket
 import threading
 from contextlib import closing
 from hashlib import sha256
@@ -109,7 +108,7 @@ class Host(assembled_routers.Host):
     # The process
 
     async def start(self, *options):
-        """A host that has run before restarts, as its router would after a crash."""
+        """If a router has been ready on this host before, the new one resumes."""
         self._context = contextvars.copy_context()
         self._context.run(current_kernel.set, self.kernel)
         self._context.run(current_host.set, self)
@@ -392,6 +391,7 @@ class Mesh(assembled_routers.Mesh):
         self.monkeypatch.setattr(configured_peers, "resolve_target", wait_and_resolve)
 
     async def stop(self):
+        self.release_ports()
         stops = [host.stop() for host in self._hosts if host.is_running]
         for host in self._hosts:
             host.kernel.is_relaunching = True  # so that discovery does not wait for containers
@@ -405,12 +405,6 @@ class Mesh(assembled_routers.Mesh):
 
     def _replace_host(self, monkeypatch):
         install_kernel(monkeypatch)
-
-
-def find_free_port():
-    """For a host that listens on all addresses, and so cannot share the port of the others."""
-    with socket.create_server(("::", 0), family=socket.AF_INET6, dualstack_ipv6=True) as free:
-        return free.getsockname()[1]
 
 
 def find_devices(network):

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from tests.unit.router.assembled.hosts import eventually, find_free_port, settle
+from tests.unit.router.assembled.hosts import eventually, settle
 from weave_cli.base.names import IPV6_OPTION
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.net.ipv6 import MIN_IPV6_MTU
@@ -81,14 +81,14 @@ async def test_network_with_ipv6_raises_the_mtu_to_its_minimum(mesh):
 async def test_ipv6_between_two_hosts_lowers_the_mtu_and_is_remembered_by_all(mesh):
     dual, ipv4, ipv6 = mesh.add_hosts(3)
     await dual.start("--host=::")
-    await ipv4.start(f"--port={find_free_port()}", dual.address)
+    await ipv4.start(f"--port={mesh.reserve_port()}", dual.address)
     await eventually(lambda: ipv4.reaches(dual))
     assert read_mtu(dual) == _MTU and not dual.kernel.config.uses_ipv6
-    await ipv6.start("--host=::1", f"--port={find_free_port()}", f"[::1]:{mesh.port}")
+    await ipv6.start("--host=::1", f"--port={mesh.reserve_port()}", f"[::1]:{mesh.port}")
     await eventually(lambda: read_mtu(dual) == _MTU - IPV6_OVERHEAD)
     await eventually(lambda: dual.kernel.config.uses_ipv6 and ipv4.kernel.config.uses_ipv6)
     await ipv4.lose_power()
-    await ipv4.start(f"--port={find_free_port()}")
+    await ipv4.start(f"--port={mesh.reserve_port()}")
     assert ipv4.kernel.configs[0].uses_ipv6
 
 
@@ -106,7 +106,7 @@ async def test_host_without_ipv4_expects_ipv6_unless_it_restarts(mesh, is_restar
 @pytest.mark.parametrize("uses_ipv6", [True, False])
 async def test_silent_neighbour_is_dialled_by_ipv6_only_if_the_mesh_uses_that(mesh, uses_ipv6):
     host, other = mesh.add_hosts(2)
-    port = find_free_port()
+    port = mesh.reserve_port()
     other.kernel.addresses.append("::1")
     if uses_ipv6:
         host.kernel.addresses = ["::1"]

@@ -5,7 +5,7 @@ import shutil
 
 import pytest
 
-from tests.unit.router.assembled.hosts import ApiError, eventually, find_free_port, settle
+from tests.unit.router.assembled.hosts import ApiError, eventually, settle
 from weave_cli.base.password_file import join_passwords
 from weave_cli.base.secret_files import NETWORK_FILE, write_secret_file
 from weave_cli.router.datapath.overlay.interface import PORT_FEATURE
@@ -44,7 +44,7 @@ async def test_handshake_describes_the_host(mesh):
     host, other = mesh.add_hosts(2)
     other.kernel.addresses.append("2001:db8::2")
     await host.start("--no-fastdp")
-    port = find_free_port()
+    port = mesh.reserve_port()
     await other.start("--host=", f"--port={port}", host.address)
     await eventually(lambda: host.reaches(other) and other.reaches(host))
     offer = host.offers[other.nickname]
@@ -108,7 +108,7 @@ async def test_member_expects_its_new_port_of_the_other_members(mesh):
     host, other = mesh.add_hosts(2)
     write_secret_file(host.directory / NETWORK_FILE, {"is_member": True})
     await host.start(other.address)
-    port = find_free_port()
+    port = mesh.reserve_port()
     await host.restart(f"--port={port}")
     assert host.list_targets() == [f"{other.ip}:{port}"]
 
