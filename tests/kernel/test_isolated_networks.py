@@ -289,6 +289,8 @@ def test_devices_are_repaired_like_those_of_the_automatic_network(router: Router
         assert RED.vxlan in here.host.run(f"ip -br link show up master {RED.bridge}")
 
 
+@pytest.mark.acts("remove a network's devices")
+@pytest.mark.refrains("remove a network's devices")
 def test_idle_isolated_network_is_removed(underlay: Underlay) -> None:
     host = underlay.host()
 

@@ -41,6 +41,7 @@ def check_one_mesh(*routers: Router) -> None:
     assert [status for status, _ in responses] == [200] * len(routers), responses
 
 
+@pytest.mark.acts("adopt another mesh's ranges")
 def test_unused_pairs_merge_and_store_the_result(router: Make) -> None:
     one, two, three, four = routers = [router() for _ in range(4)]
     start_pair(one, two)

@@ -1,14 +1,17 @@
 """The daemons change only their own settings in systemd-resolved."""
 
+import asyncio
 import logging
 import socket
 from contextlib import nullcontext
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 
 from weave_cli.attach import host_dns
 from weave_cli.host.system.resolved import LinkDns
+from weave_cli.router_api import aio
 
 
 class FakeResolved:
@@ -23,6 +26,31 @@ class FakeResolved:
 
     def revert(self, link_index):
         del self.links[link_index]
+
+
+@pytest.mark.acts("configure systemd-resolved")
+@pytest.mark.guarantees("`--no-dns` prevents this")
+async def test_a_link_is_registered_while_the_host_is_exposed_with_dns(monkeypatch):
+    resolved = FakeResolved()
+    exposure = {"Device": "lo", "DNSServer": "10.33.0.1", "Domain": "shop.weave.local"}
+    responses = [[exposure | {"DNSServer": ""}], [exposure], []]
+    seen = []
+
+    def respond(_request):
+        seen.append(list(resolved.links.values()))
+        if not responses:
+            raise asyncio.CancelledError
+        return responses.pop(0)
+
+    monkeypatch.setattr(
+        aio, "AsyncRouterClient", lambda _: nullcontext(AsyncMock(**{"send.side_effect": respond}))
+    )
+    monkeypatch.setattr(host_dns, "open_resolved", lambda _: nullcontext(resolved))
+    monkeypatch.setattr(host_dns, "has_run", lambda _: True)
+    monkeypatch.setattr(host_dns, "time_to_tick", lambda _: 0)
+    with pytest.raises(asyncio.CancelledError):
+        await host_dns.keep_resolved_current("", Path("/"))
+    assert seen == [[], [], [LinkDns(socket.if_nametoindex("lo"), "10.33.0.1", "shop.weave.local")], []]
 
 
 @pytest.mark.refrains("configure systemd-resolved")

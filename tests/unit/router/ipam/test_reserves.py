@@ -77,6 +77,7 @@ def test_a_share_that_has_arrived_does_not_delay_the_next_request():
     assert list_asked(host) == [first.name, first.name]
 
 
+@pytest.mark.acts("fetch reserves")
 def test_a_subnet_is_used_even_if_only_the_part_below_a_smaller_one_is():
     mesh = ReserveMesh("10.32.9.0/24")
     mesh.join()

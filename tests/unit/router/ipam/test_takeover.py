@@ -36,6 +36,7 @@ def remove_and_return(mesh: FakeAllocatorMesh, host1: FakePeer, host2: FakePeer)
     mesh.gossip()
 
 
+@pytest.mark.refrains("rejoin after a removal")
 def test_removed_host_allocates_nothing_until_it_rejoins(
     mesh: FakeAllocatorMesh, hosts: tuple[FakePeer, FakePeer]
 ) -> None:
