@@ -2,22 +2,18 @@
 
 from __future__ import annotations
 
-import json
+import pytest
 
 from tests.lab.checks import resolves, until, wait_for_ping
 from tests.lab.hosts import LabHost
-from tests.lab.operations import start, wait_for_connections
-
-
-def findings(host: LabHost) -> dict[str, tuple[str, str]]:
-    rows = json.loads(host.sh("weave doctor -o json").stdout)["data"]["findings"]
-    return {row["code"]: (row["verdict"], row["seen"]) for row in rows}
+from tests.lab.operations import list_problems, start, wait_for_connections
 
 
 def wait_for_name(host: LabHost, name: str, address: str) -> None:
     until(lambda: address in host.run(f"weave dns-lookup {name}").split(), 30, f"{name} is {address}")
 
 
+@pytest.mark.night
 def test_an_address_from_docker_is_not_used_on_two_hosts(launched_pair: tuple[LabHost, LabHost]) -> None:
     host1, host2 = launched_pair
     for host in launched_pair:
@@ -39,7 +35,6 @@ def test_an_address_from_docker_is_not_used_on_two_hosts(launched_pair: tuple[La
             in refused.stderr
         )
     assert "already in use on host1" in host2.run("docker logs weaveplugin 2>&1")
-    wait_for_ping(host1, "mall-db", start(host1, "mall-web", "--net=mall"))
 
     # Addresses that the user keeps apart work, and so do their names.
     for network, options in (("divided", ""), ("mall", "--ip 172.29.0.77")):
@@ -47,10 +42,12 @@ def test_an_address_from_docker_is_not_used_on_two_hosts(launched_pair: tuple[La
         start(host1, f"{network}-near", f"--net={network} $(weave dns-args)")
         wait_for_ping(host1, f"{network}-near", f"{network}-far.weave.local")
     assert not host2.sh("weave dns-lookup shop-db").stdout.strip()
-    by_code = findings(host1)
-    assert by_code["containers.ipam"][0] == "warning" and "containers.duplicate" not in by_code
+    assert {problem.partition(":")[0] for problem in list_problems(host1, "containers")} == {
+        "containers.ipam"
+    }
 
 
+@pytest.mark.night
 def test_duplicates_created_while_disconnected_are_reported(
     two_hosts: tuple[LabHost, LabHost],
 ) -> None:
@@ -66,9 +63,7 @@ def test_duplicates_created_while_disconnected_are_reported(
     wait_for_connections(host2, 1)
     wait_for_name(host2, "cache", alone)
     assert resolves(host2, "web", "db.weave.local") is None
-    assert findings(host2)["containers.duplicate"] == (
-        "failure",
-        f"container web has the address {shared}, which is also in use on host1",
-    )
+    duplicate = f"containers.duplicate: container web has the address {shared}, which is also in use on host1"
+    assert duplicate in list_problems(host2)
     host2.run("docker rm -f web")
     wait_for_name(host2, "db", shared)

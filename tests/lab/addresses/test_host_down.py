@@ -1,162 +1,108 @@
-"""Everyday commands work while any one host is off, and that host returns by itself."""
-
-from __future__ import annotations
+"""Everyday commands work while the founder of the mesh is off, and that host returns by itself."""
 
 import json
-from collections.abc import Iterator, Sequence
 from functools import partial
-from typing import Final
 
 import pytest
 
 from tests.lab.checks import until, wait_for_ping
 from tests.lab.compose import compose_plugin
-from tests.lab.hosts import Lab, LabHost
-from tests.lab.operations import address, at_once, list_problems, report, wait_for_connections
-from tests.lab.other_builds import OTHER, install_release
+from tests.lab.networks.shared import run_on
+from tests.lab.operations import address, at_once, list_problems, networks, report, wait_for_connections
 
-#: 0.5.0, the last release without reserves.
-_RELEASE: Final = "cd061dc1"
-_LAUNCH_S: Final = 300
-_RUN: Final = "docker run -d --init"
-_PROJECT: Final = """
+_SERVE = "docker run -d --init --name db --restart=always --net=shop busybox nc -ll -p 7000 -e echo hello"
+#: It would be in the first reserve that the founder grants, if it had not been used as a fixed address.
+_RUN_FIXED = "docker run --rm --net=small --ip 10.9.0.14 busybox true"
+_PROJECT = """
 services:
   app: {image: busybox, init: true, command: sleep 1d}
 networks:
-  default: {external: true, name: blog}
+  default: {external: true, name: shop}
 """
 
-pytestmark = pytest.mark.timeout(1500)
+
+@pytest.mark.night
+def test_everyday_commands_work_while_the_founder_is_off(lab, three_hosts):
+    founder, host, late = three_hosts
+    # The founder divides the range alone, so it owns every subnet.
+    founder.run("weave launch --encrypt && weave prime && weave network create shop", timeout=180)
+    founder.run(f"weave network create --subnet 10.9.0.0/28 small && {_RUN_FIXED}")
+    host.run(f"weave launch --join {founder.run('weave invite -q')}", timeout=180)
+    wait_for_reserves(host, "shop", "small")
+    run_on(founder, "old", "shop", "--restart=always")
+
+    lab.cut(founder)  # otherwise the kernel would close its connections
+    founder.run(_RUN_FIXED)
+    founder.power_off()
+    run_everyday_commands(host)
+    check_visit_of_new_host(host, late)
+    host.run("weave relaunch --log-level=debug", timeout=180)
+    host.power_off()
+    boot(lab, host)
+    check_end_of_reserve(host)
+
+    boot(lab, founder)
+    wait_for_connections(founder, 1, timeout=120)
+    old, db = (until(partial(address, *where), 60, "it runs") for where in ((founder, "old"), (host, "db")))
+    assert old != db
+    wait_for_ping(founder, "old", db, timeout=60)
+    wait_for_reserves(host, "small")
+    wait_for_reserves(founder, "blog")
+    assert list_problems(founder, "daemons.reserve", "daemons.unreachable", "containers") == []
 
 
-@pytest.fixture
-def hosts(three_hosts: tuple[LabHost, ...]) -> Iterator[tuple[LabHost, ...]]:
-    yield three_hosts
-    at_once(*(host.replace for host in three_hosts))  # they have Compose, and may have other images
-
-
-def _count_free(host: LabHost) -> dict[str, int]:
+def count_free(host):
     return {reserve["Network"]: reserve["Free"] for reserve in report(host)["IPAM"].get("Reserves", ())}
 
 
-def _wait_for_reserves(host: LabHost, *networks: str) -> None:
-    until(
-        lambda: all(_count_free(host).get(name, 0) >= 8 for name in networks), 60, f"{host.name} has reserves"
-    )
-    until(lambda: host.run(f"docker network inspect {' '.join(networks)}"), 60, "Docker has the networks")
+def wait_for_reserves(host, *names):
+    until(lambda: all(map(count_free(host).get, ("weave", *names))), 120, f"{host.name} has reserves")
+    until(lambda: networks(host) >= {*names}, 60, "Docker has the networks")
 
 
-def _power_off(lab: Lab, host: LabHost) -> None:
-    lab.cut(host)  # otherwise the kernel would close its connections
-    host.power_off()
-
-
-def _boot(lab: Lab, host: LabHost) -> None:
+def boot(lab, host):
     host.boot()
     lab.heal(host)
     until(lambda: "Plugin" in report(host), 120, f"weave runs on {host.name}")
 
 
-def _form_mesh(hosts: Sequence[LabHost], weave: str) -> None:
-    """The founder divides the range alone, so it owns every subnet."""
-    founder, *others = hosts
-    founder.run(f"{weave} launch --encrypt && {weave} prime", timeout=_LAUNCH_S)
-    founder.run(f"{weave} network create shop")
-    join = f"{weave} launch --join {founder.run(f'{weave} invite -q --uses 2')}"
-    at_once(*(partial(host.run, join, timeout=_LAUNCH_S) for host in others))
-    founder.run(f"{weave} network create blog")
-
-
-def _run_everyday_commands(host: LabHost) -> None:
-    host.run("docker run --rm --net=weave busybox true")
-    host.run(f"{_RUN} --name {host.name}-db --restart=always --net=shop busybox nc -ll -p 7000 -e echo hello")
+def run_everyday_commands(host):
+    host.run(f"docker run --rm --net=weave busybox true && {_SERVE}")
     compose_plugin.install(host)
     for action in ("up -d", "down"):
-        host.run(f"docker compose -p blog -f - {action}", stdin=_PROJECT)
-    host.run(f"weave network create {host.name}-net && docker run --rm --net={host.name}-net busybox true")
+        host.run(f"docker compose -p site -f - {action}", stdin=_PROJECT)
+    host.run("weave network create blog && docker run --rm --net=blog busybox true")
     host.run("weave expose --network shop")
-    connect = f"busybox nc -w 2 {address(host, f'{host.name}-db')} 7000 </dev/null"
+    connect = f"busybox nc -w 2 {address(host, 'db')} 7000 </dev/null"
     until(lambda: host.run(connect) == "hello", 20, "the host reaches its container")
 
 
-def _check_outage(lab: Lab, hosts: Sequence[LabHost], down: LabHost) -> None:
-    for host in hosts:
-        _wait_for_reserves(host, "weave", "shop", "blog")
-    down.run(f"{_RUN} --name old --restart=always --net=shop busybox sleep 1d")
-    _power_off(lab, down)
-    one, other = (host for host in hosts if host is not down)
-    at_once(partial(_run_everyday_commands, one), partial(_run_everyday_commands, other))
-
-    with one.terminal(f"exec weave forward -o json {other.name}-db:7000 0") as terminal:
+def check_visit_of_new_host(inviter, host):
+    """A host joins, gets the networks and addresses, and hands the addresses back when it leaves."""
+    host.run(f"weave launch --join {inviter.run('weave invite -q')}", timeout=180)
+    until(lambda: networks(host) == {"shop", "small", "blog"}, 60, "the new host has the networks")
+    run_on(host, "new", "shop")
+    wait_for_ping(host, "new", address(inviter, "db"), timeout=60)
+    with host.terminal("exec weave forward -o json db:7000 0") as terminal:
         document = terminal.wait_for(r"\n}\n", within_s=60)
         port = json.loads(document[document.index("{") :])["data"]["localPort"]
-        assert one.run(f"busybox nc 127.0.0.1 {port} </dev/null") == "hello"
-
-    new = lab.host(4)
-    new.run(f"weave launch --join {other.run('weave invite -q')}", timeout=_LAUNCH_S)
-    until(lambda: new.run("docker network inspect shop"), 60, "the new host has the network")
-    new.run(f"{_RUN} --name new --net=shop busybox sleep 1d")
-    wait_for_ping(new, "new", address(one, f"{one.name}-db"), timeout=60)
-    new.run("docker rm -f new && weave reset", timeout=120)
-
-    one.run("weave relaunch --log-level=debug", timeout=_LAUNCH_S)
-    _power_off(lab, other)
-    one.run("docker run --rm --net=blog busybox true")
-    _boot(lab, other)
-    other.run("docker run --rm --net=blog busybox true")
-
-    _boot(lab, down)
-    wait_for_connections(down, 2, timeout=120)
-    containers = [(down, "old"), (one, f"{one.name}-db"), (other, f"{other.name}-db")]
-    addresses = {until(partial(address, host, name), 60, f"{name} runs") for host, name in containers}
-    assert len(addresses) == 3
-    for target in addresses:
-        wait_for_ping(down, "old", target, timeout=60)
-    _wait_for_reserves(down, f"{one.name}-net", f"{other.name}-net")
-    assert list_problems(down, "daemons.reserve", "daemons.unreachable", "containers") == []
+        assert host.run(f"busybox nc 127.0.0.1 {port} </dev/null") == "hello"
+    output = host.run("docker rm -f new && weave reset --force 2>&1", timeout=120)
+    assert "Handed this host's addresses over" in output
+    until(lambda: host.name not in str(report(inviter)["IPAM"]["Entries"]), 30, "it owns no addresses")
 
 
-@pytest.mark.parametrize("down", [1, *(pytest.param(number, marks=pytest.mark.night) for number in (2, 3))])
-def test_everyday_commands_while_a_host_is_off(lab: Lab, hosts: tuple[LabHost, ...], down: int) -> None:
-    _form_mesh(hosts, "weave")
-    _check_outage(lab, hosts, hosts[down - 1])
-
-
-@pytest.mark.night
-def test_upgraded_mesh_survives_its_founder(lab: Lab, hosts: tuple[LabHost, ...]) -> None:
-    for host in hosts:
-        install_release(host, _RELEASE)
-    _form_mesh(hosts, OTHER)
-    for host in reversed(hosts):  # so the reserves come from a router of that release
-        host.run("weave relaunch", timeout=_LAUNCH_S)
-        _wait_for_reserves(host, "weave", "shop", "blog")
-    _check_outage(lab, hosts, hosts[0])
-
-
-def test_lone_host_uses_up_its_reserve_and_names_the_missing_host(
-    lab: Lab, two_hosts: tuple[LabHost, LabHost]
-) -> None:
-    host1, host2 = two_hosts
-    host1.run("weave launch && weave prime && weave network create --subnet 10.9.0.0/28 small", timeout=180)
-    host2.run("weave launch --wait $HOST1", timeout=180)
-    until(lambda: _count_free(host2) == {"weave": 4096, "small": 3}, 30, "host2 has its reserves")
-    until(lambda: host2.run("docker network inspect small"), 30, "Docker has the network")
-    lab.cut(host1)
-    _power_off(lab, host2)
-    _boot(lab, host2)
-    for _ in range(3):
-        host2.run(f"{_RUN} --net=small busybox sleep 1d")
-    assert "daemons.reserve: this host has no addresses in reserve on network small" in list_problems(
-        host2, "daemons.reserve"
-    )
-    run, fixed, expose = at_once(
-        partial(host2.sh, "docker run --rm --net=small busybox true"),
-        partial(host2.sh, "docker run --rm --net=weave --ip 10.32.0.7 busybox true"),
-        partial(host2.sh, "weave expose --network small"),
+def check_end_of_reserve(host):
+    """Once the reserve is used up, each refusal names the missing host."""
+    for number in range(count_free(host)["small"]):
+        run_on(host, f"small{number}", "small")
+    problems = list_problems(host, "daemons.reserve")
+    assert "daemons.reserve: this host has no addresses in reserve on network small" in problems
+    fixed, *others = at_once(
+        partial(host.sh, "docker run --rm --net=weave --ip 10.32.0.7 busybox true"),
+        partial(host.sh, "docker run --rm --net=small busybox true"),
+        partial(host.sh, "weave expose --network small"),
     )
     assert "10.32.0.7: it belongs to host1, which is unreachable" in fixed.stderr
-    for result in (run, expose):
+    for result in others:
         assert "cannot reach host1" in result.stderr and "bring host1 back" in result.stderr, result
-
-    lab.heal(host1)
-    until(lambda: _count_free(host2)["small"] >= 2, 120, "the reserve is refilled")

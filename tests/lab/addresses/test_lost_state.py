@@ -15,6 +15,7 @@ def attach(host: LabHost, name: str) -> str:
     return host.run(f"docker run -d --init --name {name} busybox sleep 1d >/dev/null && weave attach {name}")
 
 
+@pytest.mark.night
 def test_addresses_in_use_are_not_allocated_again(two_hosts: tuple[LabHost, LabHost]) -> None:
     host1, host2 = two_hosts
     launch_joined(two_hosts)

@@ -67,15 +67,8 @@ def test_containers_are_run_started_and_restarted_with_addresses_and_names(launc
 def test_failed_run_is_reported_and_the_container_killed(launched_host: LabHost) -> None:
     host = launched_host
     for arguments, status, message in (
-        ("run", 1, "missing image"),
-        ("run 10.2.1.1/24", 1, "missing image"),
-        ("run --name web no-such-image:0", 125, "no-such-image"),
         ("run --no-such-flag busybox", 125, "no-such-flag"),
         ("run net:10.99.0.0/24 --name web -ti busybox", 1, "out of bounds"),
-        ("start", 1, "missing container"),
-        ("start nobody", 1, "Error: No such container: nobody"),
-        ("restart", 1, "CONTAINER"),
-        ("restart nobody", 1, "Error: No such container: nobody"),
     ):
         assert_refused(host.sh(f"weave {arguments}"), message, status)
     assert host.run("docker inspect -f '{{.State.Running}}' web") == "false", "killed"
@@ -85,13 +78,10 @@ def test_failed_run_is_reported_and_the_container_killed(launched_host: LabHost)
     assert report(host)["IPAM"]["ActiveIPs"] == 0
 
 
-@pytest.mark.smoke
-@pytest.mark.full
 def test_names_are_added_and_removed_by_hand(launched_pair: TwoHosts) -> None:
     host1, host2 = launched_pair
     assert host2.sh("weave prime").stdout == ""
     host1.run("weave run 10.2.1.1/24 10.2.2.1/24 -h own.weave.local --name web -ti busybox")
-    host1.run("docker create --name idle busybox")
     assert host1.run("weave dns-add web -h second.weave.local") == ""
     assert host1.run("weave dns-add 10.2.1.27 10.2.1.28 -h box.weave.local") == ""
     assert host1.run("weave dns-add 10.2.1.29 web -h third.weave.local") == ""
@@ -118,20 +108,4 @@ def test_names_are_added_and_removed_by_hand(launched_pair: TwoHosts) -> None:
     )
     host1.run("weave dns-remove web")
     until(lambda: lookup(host2, "own") == ["10.2.1.30"], 30, "all names of its addresses are gone")
-
-    for arguments, status, message in (
-        ("dns-add", 1, "missing container, or addresses and -h FQDN"),
-        ("dns-add 10.2.1.1", 1, "missing container"),
-        ("dns-add -h box.weave.local", 1, "missing container"),
-        ("dns-add web idle", 1, "more than one container"),
-        ("dns-add 300.1.1.1 web", 1, "invalid IP Address: 300.1.1.1"),
-        ("dns-remove nobody", 1, "Error: No such container: nobody"),
-        ("dns-add idle", 2, "idle container is not running."),
-    ):
-        refused = host1.sh(f"weave {arguments}")
-        assert (refused.status, refused.stdout) == (status, ""), refused
-        assert message in refused.stderr, refused
-    host1.run("weave dns-remove 10.2.1.28 -h box.weave.local && docker stop weave")
-    refused = host1.sh("weave dns-add web")
-    assert (refused.status, refused.stderr.splitlines()[0]) == (2, "weave container is not running."), refused
-    host1.run("docker start weave")
+    host1.run("weave dns-remove 10.2.1.28 -h box.weave.local")

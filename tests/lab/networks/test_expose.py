@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from tests.lab.checks import until, wait_for_ping
+from tests.lab.checks import assert_refused, ping, until, wait_for_ping
 from tests.lab.hosts import LabHost
-from tests.lab.operations import names, report
+from tests.lab.operations import names, networks, report
 
 TwoHosts = tuple[LabHost, LabHost]
 
@@ -59,8 +59,8 @@ def test_the_host_reaches_only_the_subnets_that_it_is_exposed_to(launched_pair: 
     assert exposed(host1) == ["10.2.1.101/24", f"{given[0]}/12", f"{given[1]}/24"]
     blue = host2.run("weave attach blue")
     wait_until_reachable(host1, blue)
-    assert not host2.sh("docker exec blue ping -c1 -W1 -q 10.2.1.1").status == 0, "subnets stay apart"
-    assert not host2.sh("docker exec far ping -c1 -W1 -q 10.2.2.1").status == 0
+    assert not ping(host2, "blue", "10.2.1.1", timeout=1), "subnets stay apart"
+    assert not ping(host2, "far", "10.2.2.1", timeout=1)
 
     # Outbound traffic is masqueraded by the host; inbound traffic needs a route through it.
     host1.run("nsenter -t $(docker inspect -f '{{.State.Pid}}' red) -n ip route add default via 10.2.1.101")
@@ -82,26 +82,32 @@ def test_the_host_reaches_only_the_subnets_that_it_is_exposed_to(launched_pair: 
     host1.run("weave hide")
 
 
-def test_exposed_addresses_survive_crashes_and_reboots(host: LabHost) -> None:
+@pytest.mark.night
+def test_addresses_from_before_the_launch_are_claimed_and_exposures_survive_a_reboot(host: LabHost) -> None:
     assert host.run("weave expose 10.2.1.101/24 10.2.2.101/24") == "10.2.1.101 10.2.2.101"
-    run_attached(host, "red", "10.2.1.1/24")
-    assert reaches(host, "10.2.1.1"), "before any launch"
+    host.run("docker run -tdi --name red -h red.weave.local --net=none busybox")
+    host.run("weave attach 10.32.0.1/12 10.2.1.1/24 red")
+    wait_until_reachable(host, "10.2.1.1")
     assert host.run("weave hide 10.2.2.101/24") == "10.2.2.101"
-    refused = host.sh("weave expose net:default")
-    assert refused.status == 1 and "weave container is not present. Have you launched it?" in refused.stderr
+    for command in ("expose net:default", "attach red"):
+        assert_refused(host.sh(f"weave {command}"), "weave container is not present. Have you launched it?")
 
     host.run("weave launch", timeout=120)
     assert exposed(host) == ["10.2.1.101/24"]
+    assert report(host)["IPAM"]["ActiveIPs"] == 1
+    assert "10.32.0.1" in host.run("weave dns-lookup red").split()
     given = host.run("weave expose")
+    assert given == "10.32.0.2"
+    host.run("weave detach 10.32.0.1/12 red")
     wanted, expected_rules = exposed(host), rules(host)
     assert expected_rules.count("MASQUERADE") == 4
     host.run("docker kill weave && ip link del weave && iptables -w -t nat -F WEAVE && docker start weave")
-    until(lambda: host.sh("weave status").status == 0, 30, "the router is back")
+    until(lambda: report(host)["Ready"], 30, "the router is back")
     assert (exposed(host), rules(host)) == (wanted, expected_rules)
 
     host.power_off()
     host.boot()
-    until(lambda: host.sh("weave status").status == 0, 60, "the router is back")
+    until(lambda: report(host)["Ready"], 60, "the router is back")
     # Rules for weaveDNS follow Docker's bridge, which Docker makes after the router's start.
     until(lambda: rules(host) == expected_rules, 30, "its rules are back")
     assert exposed(host) == wanted
@@ -113,11 +119,12 @@ def test_exposed_addresses_survive_crashes_and_reboots(host: LabHost) -> None:
     assert report(host)["IPAM"]["ActiveIPs"] == 1
 
 
+@pytest.mark.night
 def test_exposing_a_part_of_the_range_cuts_no_container_off(launched_pair: TwoHosts) -> None:
     """Containers inside and outside that part stay connected, also on an isolated network."""
     host1, host2 = launched_pair
     host1.run("weave network create works --subnet 10.32.0.0/16")
-    until(lambda: "works" in host2.run("docker network ls --format '{{.Name}}'").split(), 20, "network works")
+    until(lambda: "works" in networks(host2), 20, "both hosts have the network")
     for host, number in ((host1, 1), (host2, 2)):
         host.run(f"docker run -tdi --name isolated --net=works --ip=10.32.{number}.5 busybox")
         run_attached(host, "shared", f"10.32.{number}.6/16")

@@ -55,6 +55,12 @@ def delivers(client, server, address):
     return False
 
 
+def reaches_router(client, address):
+    with client.socket(socket.AF_INET6 if ":" in address else socket.AF_INET, socket.SOCK_STREAM) as sender:
+        sender.settimeout(2)
+        return sender.connect_ex((address, 6783)) == 0
+
+
 def wait_for_path(*path):
     until(partial(connects, *path), 60, f"a connection to {path[-1]} succeeds")
 
@@ -75,6 +81,18 @@ def hosts(lab, three_hosts):
     three_hosts[2].sh("ip route flush proto static; ip -6 route flush proto static")
 
 
+@pytest.mark.guarantees(
+    "all ports of shop's containers, on all hosts",
+    "the same, and programs on the host at its address on shop, including shop's names",
+    "blocked; containers even if `--allow-from` covers them",
+    "as the host's firewall allows; the ports between hosts are closed",
+    "blocked: they can only respond to TCP and ping",
+    "other networks and machines, through that address",
+    "They hold while weave is stopped and the firewall is flushed",
+    "on any interface that does not lead to containers",
+    "`--no-dns` prevents this",
+    "Only firewall rules keep other machines from the host's own address on shop",
+)
 def test_only_the_host_and_admitted_machines_get_in(lab, hosts):
     host1, host2, client = hosts
     host, outside = Namespace.of(host1), Namespace.of(client)
@@ -85,8 +103,9 @@ def test_only_the_host_and_admitted_machines_get_in(lab, hosts):
     api, db = run(host2, "api", "shop"), run(host2, "db", "vault")
     assert not connects(host, *to(api))
 
-    result = host1.sh("weave expose --network shop -h gate.weave.local")
-    server = own_address(host1, "shop", 4)
+    server = host1.run("weave expose --network shop --no-dns")
+    assert not read_exposure(host1, "shop")["DNSServer"], "it is what systemd-resolved would get"
+    result = host1.sh("weave expose --network shop --dns -h gate.weave.local")
     assert result.stdout.strip() == server and f"server=/shop.weave.local/{server}" in result.stderr
     host1.run("weave expose --network vault")
     for container, family in product((api, db), FAMILIES):
@@ -111,10 +130,14 @@ def test_only_the_host_and_admitted_machines_get_in(lab, hosts):
             client.run(f"ip route add {subnet[index]} via {lan(1)} proto static")
         host2.run(f"docker exec api ip route add {subnets['vault'][index]} via {at_shop}")
         host2.run(f"docker exec db ip -{family} route replace default via {at_vault}")
+        host2.run(f"docker exec api ip route add {lan(3)} via {at_shop}")
         assert connects(api.namespace, host, at_shop) and delivers(host, *to(api, family))
+        assert reaches_router(outside, lan(1)) and not reaches_router(api.namespace, at_shop)
+        assert not connects(outside, host, at_shop)
         admitted[f"LAN to shop, IPv{family}"] = (outside, *to(api, family))
         closed |= {
             f"shop to vault, IPv{family}": (api.namespace, *to(db, family)),
+            f"shop to LAN, IPv{family}": (api.namespace, outside, lan(3)),
             f"vault to shop, IPv{family}": (db.namespace, *to(api, family)),
             f"vault to the host, IPv{family}": (db.namespace, host, at_vault),
             f"vault to the host's LAN address, IPv{family}": (db.namespace, host, lan(1)),
@@ -166,7 +189,6 @@ def test_only_the_host_and_admitted_machines_get_in(lab, hosts):
 
 
 @pytest.mark.night
-@pytest.mark.refrains("end an exposure")
 def test_an_exposure_lasts_until_it_is_hidden(two_hosts):
     host1, host2 = two_hosts
     launch_joined(two_hosts)

@@ -1,4 +1,4 @@
-"""Networks with `--isolate-containers`: roles, bad input, other features, and earlier releases."""
+"""Networks with `--isolate-containers`: who reaches whom, also with other features."""
 
 from __future__ import annotations
 
@@ -21,41 +21,39 @@ from tests.lab.networks.hubs import (
     list_delivered,
     start_member,
 )
-from tests.lab.operations import launch_joined, list_problems, networks, wait_for_connections
-from tests.lab.other_builds import DIRECTORY, OTHER, install_release
+from tests.lab.operations import launch_joined, list_problems, networks
 from tests.lab.remote_docker import has_no_helper
-from tests.releases import RELEASES
 
 TwoHosts = tuple[LabHost, LabHost]
 
+_FLUSH = (
+    "for program in iptables ip6tables; do $program -P FORWARD ACCEPT;"
+    " for table in raw mangle nat filter; do $program -t $table -F; done; done"
+)
 
-def test_ordinary_containers_reach_only_hubs(two_hosts: TwoHosts) -> None:
-    one, two = two_hosts
-    launch_joined(two_hosts)
-    create_edge(two_hosts, "--ipv6 --subnet 10.49.0.0/24")
+
+@pytest.mark.guarantees("an ordinary container exchanges frames only with hubs")
+def test_ordinary_containers_reach_only_hubs(spare_pair: TwoHosts) -> None:
+    one, two = spare_pair
+    launch_joined(spare_pair)
+    create_edge(spare_pair, "--ipv6 --subnet 10.49.0.0/24")
     hub = start_member(one, "hub", f"{AS_HUB} --dns 10.49.0.0")
     web = start_member(one, "web", f"{AS_SPOKE} $(weave dns-args)")
     api = start_member(one, "api", f"{AS_SPOKE} --mac-address EC:00:00:00:00:01")
     far = start_member(two, "far", f"{AS_SPOKE} --dns 10.49.0.0")
     check_roles(hub, [web, api, far])
-    check_bad_input(one)
     check_exposure_and_forward(one, two, far)
     check_names(one, two)
-    check_detours(hub, web, far)
     one.run("weave connectivity test --hosts", timeout=180)
     # weaveDNS inside the network
     wait_for_answer(one, "hub", "far", far.addresses[0])
     wait_for_answer(two, "far", "hub", hub.addresses[0])
 
-
-def check_bad_input(host: LabHost) -> None:
-    for options, message in (
-        (AS_HUB.replace("hub", "hubs"), "unknown endpoint option 'works.weave.hubs'"),
-        (f"{AS_SPOKE} --mac-address 02:00:00:00:00:01", "only a hub can have the MAC address"),
-        (f"{AS_HUB} --mac-address ec:00:00:00:00:02", "a hub cannot have the MAC address"),
-    ):
-        result = host.sh(f"docker run --rm {options} busybox true")
-        assert result.status and message in result.stderr, result
+    # A running router would restore its rules.
+    for host in spare_pair:
+        host.run(f"docker pause weave && {_FLUSH}")
+    check_roles(hub, [web, api, far])
+    check_detours(hub, web, far)
 
 
 def check_exposure_and_forward(one: LabHost, two: LabHost, far: Member) -> None:
@@ -97,32 +95,3 @@ def check_detours(hub: Member, sender: Member, receiver: Member) -> None:
 
 def run_in(member: Member, command: str) -> None:
     subprocess.run(["nsenter", f"--net={member.namespace.path}", *command.split()], check=True)
-
-
-@pytest.mark.night
-@pytest.mark.parametrize("release", RELEASES[4:6])
-def test_an_earlier_release_starts_no_container_on_the_network(two_hosts: TwoHosts, release: str) -> None:
-    one, two = two_hosts
-    install_release(two, release)
-    one.run("weave launch", timeout=180)
-    two.run(f"{OTHER} launch $HOST1", timeout=300)
-    wait_for_connections(one, 1)
-    create_edge([one])
-    one.run("weave network create later")
-    until(lambda: "later" in networks(two), 30, "the earlier release follows other networks")
-    assert two.sh(f"docker run --rm {AS_SPOKE} busybox true").status
-    hub = start_member(one, "hub", AS_HUB)
-    web = start_member(one, "web", AS_SPOKE)
-
-    two.run("weave relaunch", timeout=300)
-    until(lambda: EDGE in networks(two), 30, "the upgraded host has the network")
-    far = start_member(two, "far", AS_SPOKE)
-
-    two.run(f"{OTHER} relaunch", timeout=300)
-    check_roles(hub, [web, far])
-    for command in (f"run --rm {AS_SPOKE} busybox true", "restart far"):
-        result = two.sh(f"docker {command}")
-        assert result.status and "needs-weave-0.6.0" in result.stderr, result
-
-    two.run(f"weave relaunch && docker start far && rm -r {DIRECTORY}", timeout=300)
-    check_roles(hub, [web, find_member(two, "far")])

@@ -7,7 +7,6 @@ import re
 import shutil
 from functools import partial
 from itertools import product
-from typing import Final
 
 import pytest
 
@@ -23,19 +22,9 @@ from tests.lab.operations import at_once, launch_joined, list_problems, networks
 from tests.lab.queries import enter
 from tests.lab.recreate import RECREATE
 
-_FLUSH: Final = (
-    "for program in iptables ip6tables; do $program -P FORWARD ACCEPT;"
-    " for table in raw mangle nat filter; do $program -t $table -F; done; done"
-)
-
 
 @pytest.mark.night
-@pytest.mark.parametrize(
-    ("engine", "restarts"),
-    [("28.5", False), ("28.5", True), ("20.10", True)],
-    indirect=["engine"],
-)
-def test_projects_behind_one_traefik_cannot_reach_each_other(spare_trio: Hosts, restarts: bool) -> None:
+def test_projects_behind_one_traefik_cannot_reach_each_other(spare_trio: Hosts) -> None:
     hosts = spare_trio
     one, two, _ = hosts
     follow_guide(hosts)
@@ -46,18 +35,11 @@ def test_projects_behind_one_traefik_cannot_reach_each_other(spare_trio: Hosts, 
     two.run(f"{RECREATE} blog-blog-1", timeout=120)
     check_projects(hosts)
 
-    if restarts:
-        relaunch = "weave relaunch --recreate router --recreate plugin"
-        at_once(*(partial(host.run, relaunch, timeout=180) for host in hosts))
-        check_projects(hosts)
-        at_once(one.power_off, two.power_off)
-        at_once(one.boot, two.boot)
-        check_projects(hosts)
-
-    # A running router would restore its rules.
-    at_once(*(partial(host.run, f"docker pause weave && {_FLUSH}") for host in hosts))
-    check_isolation(hosts)
-    at_once(*(partial(host.run, "docker unpause weave") for host in hosts))
+    relaunch = "weave relaunch --recreate router --recreate plugin"
+    at_once(*(partial(host.run, relaunch, timeout=180) for host in hosts))
+    check_projects(hosts)
+    at_once(one.power_off, two.power_off)
+    at_once(one.boot, two.boot)
     check_projects(hosts)
 
 

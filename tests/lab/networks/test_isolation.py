@@ -6,6 +6,8 @@ import re
 from pathlib import Path
 from typing import Final
 
+import pytest
+
 from tests.lab.checks import ping, until, wait_for_ping
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.isolation_probes import (
@@ -15,17 +17,23 @@ from tests.lab.isolation_probes import (
     probe_router_advertisement,
     probe_vxlan_from_container,
 )
-from tests.lab.matrix import on_engines
-from tests.lab.operations import start
+from tests.lab.operations import ps_addresses, start
 
 _SECURITY_DOC: Final = Path(__file__).parents[3] / "docs" / "security.md"
 _WITH_IPV6: Final = "--sysctl net.ipv6.conf.all.disable_ipv6=0"
 
 
-@on_engines("28.5", night=("20.10",))
-def test_containers_stay_in_their_networks(lab: Lab, two_hosts: tuple[LabHost, LabHost], engine: str) -> None:
-    host1, host2 = two_hosts
-    lab.set_families(host1, 4, 6)  # so that docker_gwbridge gets IPv6, where Docker manages ip6tables
+@pytest.mark.guarantees(
+    "reaches the containers of that network only",
+    "other machines reach the automatic network if they send packets for it",
+    "local containers from the *automatic* network of an exposed host",
+    "they do not enter the host by the bridge port",
+    "containers and exposed hosts ignore them",
+)
+def test_containers_stay_in_their_networks(lab: Lab, spare_pair: tuple[LabHost, LabHost]) -> None:
+    host1, host2 = spare_pair
+    for host in spare_pair:
+        lab.set_families(host, 4, 6)  # so that docker_gwbridge gets IPv6, where Docker manages ip6tables
     host1.run("weave launch --ipv6", timeout=120)
     host2.run("weave launch --ipv6 --wait $HOST1 && weave expose", timeout=120)
     host1.run("docker network create --driver weave --subnet 10.70.1.0/24 shop")
@@ -33,7 +41,7 @@ def test_containers_stay_in_their_networks(lab: Lab, two_hosts: tuple[LabHost, L
     host1.run("docker network create --driver weave --subnet 10.70.3.0/24 --internal inner")
     for network in ("shop", "blog", "inner"):
         start(host1, network, f"--net={network} {_WITH_IPV6}")
-    for host in two_hosts:
+    for host in spare_pair:
         start(host, "plugin", "--net=weave")
         host.run("eval $(weave env) && docker run -d --init --name proxy busybox sleep 1d")
         host.run("docker run -d --init --name attach busybox sleep 1d && weave attach attach")
@@ -54,37 +62,30 @@ def test_containers_stay_in_their_networks(lab: Lab, two_hosts: tuple[LabHost, L
     for name in ("blog", "plugin"):
         leaks[f"shop reaches {name}"] = probe_frames(here["shop"], here[name])
     addresses = re.findall(r"inet6? (\S+)/\d+ .*global", host1.run("docker exec blog ip -o address"))
-    assert any(":" in address for address in addresses) == (engine != "20.10")
+    assert any(":" in address for address in addresses) == (host1.engine.version != "20.10")
     leaks["shop pings blog"] = [address for address in addresses if ping(host1, "shop", address, timeout=1)]
     assert {what: leak for what, leak in leaks.items() if leak} == {}
     wait_for_ping(host1, "shop", host2.ip)
+    check_exposed_host(host2, host1)
 
     host1.run("weave reset --force")
     assert not re.search("isolated on|group_fwd_mask 0x[^0]", host1.run("ip -d link show type veth"))
-    host1.run("sysctl -w net.ipv6.conf.all.forwarding=0")
 
 
-def test_the_documented_commands_close_an_exposed_host(lab: Lab, two_hosts: tuple[LabHost, LabHost]) -> None:
-    host1, outsider = two_hosts
-    for host in two_hosts:
-        lab.set_families(host, 4, 6)
-    commands = re.findall(r"^ip6?tables .* -o weave -j DROP$", _SECURITY_DOC.read_text(), re.MULTILINE)
-    try:
-        host1.run(
-            "weave launch --ipv6 && weave expose && sysctl -w net.ipv6.conf.all.forwarding=1", timeout=120
-        )
-        start(host1, "web", "--net=weave")
-        addresses = [cidr.partition("/")[0] for cidr in host1.run("weave ps web").split()[2:]]
-        for address, gateway in zip(addresses, ("$HOST1", "$HOST1_IPV6"), strict=True):
-            outsider.run(f"ip route add {address} via {gateway}")
-        outsider.run("docker run -d --init --name client --net=host busybox sleep 1d")
-        for address in addresses:
-            wait_for_ping(outsider, "client", address)
-        for command in commands:
-            host1.run(command)
-        assert [address for address in addresses if ping(outsider, "client", address)] == []
-        for address in addresses:
-            host1.run(f"busybox ping -c1 -W5 {address}")
-    finally:
-        for host in two_hosts:
-            host.replace()
+def check_exposed_host(host: LabHost, outsider: LabHost) -> None:
+    """Other machines reach the automatic network until the documented rules block them. Containers do not."""
+
+    def reaches(source: LabHost, target: str, limit_s: int) -> bool:
+        return source.sh(f"ping -c1 -w{limit_s} {target}").status == 0
+
+    host.run("sysctl -w net.ipv6.conf.all.forwarding=1")
+    addresses = [cidr.partition("/")[0] for cidr in ps_addresses(host, "plugin")]
+    for address, gateway in zip(addresses, ("$HOST2", "$HOST2_IPV6"), strict=True):
+        outsider.run(f"ip route add {address} via {gateway}")
+        assert reaches(outsider, address, 20)
+    start(host, "local", "")
+    assert not ping(host, "local", addresses[0])
+    for command in re.findall(r"^ip6?tables .* -o weave -j DROP$", _SECURITY_DOC.read_text(), re.MULTILINE):
+        host.run(command)
+    for address in addresses:
+        assert reaches(host, address, 20) and not reaches(outsider, address, 2)

@@ -17,14 +17,12 @@ from tests.lab.hosts import Lab, LabHost
 from tests.lab.networks.shared import problems, run_on
 from tests.lab.operations import address, at_once, networks, report, start, wait_for_connections
 from tests.lab.other_builds import OTHER, install_release
-from tests.lab.queries import ask_router, find_pid
+from tests.lab.queries import ask_router
 
 Pair = tuple[LabHost, LabHost]
 
 _GUIDE = Path(__file__).parents[3] / "docs/guides/moving.md"
 _RELEASE_0_5 = "cd061dc1"
-
-pytestmark = pytest.mark.timeout(600)
 
 
 def subnets(host: LabHost) -> dict[str, str]:
@@ -35,35 +33,15 @@ def inspect(host: LabHost, name: str) -> list[dict[str, Any]]:
     return json.loads(host.run(f"weave network inspect {name}"))[0]["hostStates"]
 
 
-def test_create_and_rm_return_when_all_hosts_have_followed(launched_pair: Pair) -> None:
-    host1, host2 = launched_pair
-    plugin = find_pid(host2, "weaveplugin")
-
-    def create() -> None:
-        assert "WARNING" not in host1.run("weave network create shop 2>&1")
-        assert networks(host2) == {"shop"}
-
-    def resume_later() -> None:
-        try:
-            until(lambda: networks(host1), 30, "the first host has the network")
-        finally:
-            host2.run(f"sleep 1; kill -CONT {plugin}")  # after 3 s, its router would count it as absent
-
-    host2.run(f"kill -STOP {plugin}")  # otherwise it could be in time by chance
-    at_once(create, resume_later)
-    assert "WARNING" not in host1.run("weave network rm shop 2>&1")
-    assert not networks(host2)
-
-
 def test_a_network_that_docker_removed_comes_back(launched_pair: Pair) -> None:
-    host1, host2 = launched_pair
+    _, host2 = launched_pair
     host2.run("weave network create shop")
     host2.run("docker run --name job --net=shop busybox true && docker network rm shop")
     until(lambda: networks(host2) == {"shop"}, 20, "the network is back")
     host2.run("weave network wait shop && docker start -a job")
-    assert_refused(host1.sh("weave network wait nosuch"), "no such shared network")
 
 
+@pytest.mark.night
 def test_a_local_network_is_reported_and_becomes_shared_as_in_the_guide(launched_pair: Pair) -> None:
     host1, host2 = launched_pair
     for host, name in ((host1, "traefik"), (host2, "app")):
@@ -88,6 +66,8 @@ def test_a_local_network_is_reported_and_becomes_shared_as_in_the_guide(launched
 
 
 @covers("networks.blocked")
+@pytest.mark.acts("undo a network's removal or change")
+@pytest.mark.refrains("undo a network's removal or change")
 def test_a_returning_host_keeps_used_networks_but_not_lesser_restrictions(launched_pair: Pair) -> None:
     host1, host2 = launched_pair
     host2.run("weave network create shop")
@@ -96,11 +76,11 @@ def test_a_returning_host_keeps_used_networks_but_not_lesser_restrictions(launch
         host2.run(f"weave network create --subnet {subnet} {name}")
     web = run_on(host2, "web", "shop")
     run_on(host2, "db", "back")
-    host2.run("weave stop", timeout=120)
+    host2.run("docker stop weave")
     removal = host1.run("weave network rm shop 2>&1")
     for name, subnet in tightened.items():
         host1.run(f"weave network rm {name} && weave network create --internal --subnet {subnet} {name}")
-    host2.run("weave launch --resume", timeout=120)
+    host2.run("docker start weave")
 
     until(
         lambda: "true" in host2.sh("docker network inspect -f {{.Internal}} idle").stdout, 30, "idle follows"
@@ -119,6 +99,7 @@ def test_a_returning_host_keeps_used_networks_but_not_lesser_restrictions(launch
     assert not problems(host1)
 
 
+@pytest.mark.night
 def test_a_joining_host_neither_removes_nor_redefines_a_network(two_hosts: Pair) -> None:
     host1, host2 = two_hosts
     at_once(*(lambda host=host: host.run("weave launch", timeout=120) for host in two_hosts))

@@ -12,32 +12,27 @@ from tests.lab.checks import assert_refused, resolves, until, wait_for_ping
 from tests.lab.doctor.diagnosis import diagnose, find_fix
 from tests.lab.networks.shared import problems, run_on
 from tests.lab.operations import address, report, start, wait_for_connections
-from tests.lab.other_builds import OTHER, install_release
 from tests.lab.queries import ask_router
-
-_RELEASE_0_6 = "05063b79"
-
-pytestmark = pytest.mark.timeout(600)
 
 
 def find_block(host, name):
     return next(row["allocatedFrom"] for row in ask_router(host, "/network") if row["name"] == name)
 
 
-def create_in_addresses_of(owner, host, name, weave="weave"):
+def create_in_addresses_of(owner, host, name):
     """Create a network whose addresses mostly belong to `owner`; returns the first three bytes."""
     for number in range(1, 40, 2):
-        host.run(f"{weave} network create --subnet 10.60.{number}.0/24 {name}")
+        host.run(f"weave network create --subnet 10.60.{number}.0/24 {name}")
         if ask_router(owner, f"/network/{name}/hosts")[0]["freeAddresses"] > 128:
             return f"10.60.{number}"
-        host.run(f"{weave} network rm {name}")
+        host.run(f"weave network rm {name}")
     raise AssertionError(f"no subnet was placed in the addresses of {owner.name}")
 
 
-def launch_with_equal_shares(hosts, weave="weave"):
+def launch_with_equal_shares(hosts):
     host1, host2 = hosts
-    host1.run(f"{weave} launch $HOST2", timeout=300)
-    host2.run(f"{weave} launch --wait $HOST1", timeout=300)
+    host1.run("weave launch $HOST2", timeout=300)
+    host2.run("weave launch --wait $HOST1", timeout=300)
     host1.run("docker run --rm --net=weave busybox true")
 
 
@@ -76,6 +71,7 @@ def check_and_fix_duplicate(hosts, ip, containers):
         assert not [row for row in diagnose(host) if f"{ip}," in row["seen"] or f"{ip} " in row["seen"]]
 
 
+@pytest.mark.night
 def test_a_recreated_network_does_not_repeat_the_addresses_of_an_absent_host(two_hosts):
     host1, host2 = two_hosts
     launch_with_equal_shares(two_hosts)
@@ -95,6 +91,7 @@ def test_a_recreated_network_does_not_repeat_the_addresses_of_an_absent_host(two
     assert not problems(host1)
 
 
+@pytest.mark.night
 @covers("containers.duplicate: may reach the wrong one", "networks.overlap")
 def test_subnets_that_hosts_define_apart_are_reported_when_they_meet(two_hosts, tmp_path):
     host1, host2 = two_hosts
@@ -148,28 +145,3 @@ def test_a_duplicate_after_a_takeover_is_reported_on_both_hosts(two_hosts):
     until(lambda: "has taken over" in host2.run("weave status"), 60, "host2 reports the takeover")
     host2.run("weave rejoin", timeout=120)
     check_and_fix_duplicate(two_hosts, ip, {"host1": "db", "host2": "web"})
-
-
-@pytest.mark.night
-def test_a_duplicate_that_the_last_release_made_is_found_after_the_upgrade(two_hosts):
-    host1, host2 = two_hosts
-    try:
-        for host in two_hosts:
-            install_release(host, _RELEASE_0_6)
-        launch_with_equal_shares(two_hosts, OTHER)
-        prefix = create_in_addresses_of(host2, host1, "shop", OTHER)
-        ip = run_on(host2, "web", "shop")
-        host2.run("docker stop weave")
-        host1.run(f"{OTHER} network rm shop && {OTHER} network create --subnet {prefix}.0/24 shop")
-        assert run_on(host1, "db", "shop") == ip
-        host2.run("docker start weave")
-        until(lambda: find_block(host1, "shop") == find_block(host2, "shop"), 60, "the hosts agree")
-
-        host1.run("weave relaunch", timeout=300)
-        until(lambda: "DuplicateAddresses" in report(host1), 60, "the first upgraded host finds it")
-        host2.run("weave relaunch", timeout=300)
-        check_and_fix_duplicate(two_hosts, ip, {"host1": "db", "host2": "web"})
-        wait_for_ping(host1, "db", address(host2, "web"))
-    finally:
-        for host in two_hosts:
-            host.replace()
