@@ -22,6 +22,7 @@ from tests.lab.networks.hubs import (
     start_member,
 )
 from tests.lab.operations import launch_joined, list_problems, networks
+from tests.lab.queries import find_pid
 from tests.lab.remote_docker import has_no_helper
 
 TwoHosts = tuple[LabHost, LabHost]
@@ -51,7 +52,7 @@ def test_ordinary_containers_reach_only_hubs(spare_pair: TwoHosts) -> None:
 
     # A running router would restore its rules.
     for host in spare_pair:
-        host.run(f"docker pause weave && {_FLUSH}")
+        host.run(f"kill -STOP {find_pid(host, 'weave')} && {_FLUSH}")
     check_roles(hub, [web, api, far])
     check_detours(hub, web, far)
 
