@@ -1,10 +1,11 @@
 """The fake Docker engine: its state, and the JSON documents that it serves.
 
-Tests reach it in one of three ways:
+Tests reach it in one of four ways:
 
 - `FakeEngine.client`, a stand-in for the SDK client;
 - `FakeDocker`, a stand-in for the daemons' asyncio client;
-- `docker_api.running_docker`, an HTTP server on a Unix socket.
+- `docker_api.running_docker`, an HTTP server on a Unix socket;
+- `docker_daemon.DockerDaemon`, which also calls plugins and reports events, for the assembled daemons.
 """
 
 from __future__ import annotations

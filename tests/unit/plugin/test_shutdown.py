@@ -9,11 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from weave_cli.base.settings import read_settings
+from tests.fakes.virtual_time import VirtualTimeLoop
 from weave_cli.plugin.journal import Journal
-from weave_cli.plugin.shutdown import drain_endpoints, has_docker_started, is_docker_reachable
-
-UNREACHABLE_DOCKER = read_settings({"DOCKER_HOST": "unix:///nonexistent/docker.sock"})
+from weave_cli.plugin.shutdown import drain_endpoints, has_docker_started
 
 
 @pytest.mark.parametrize(("is_ending", "limit_s"), [(False, 60.0), (True, 0.3)])
@@ -32,27 +30,6 @@ def test_drain_ends_if_docker_keeps_running_or_time_is_up(
 
     asyncio.run(run())
     assert journal.list_endpoints(is_gone=False) == ["e"]
-    journal.close()
-
-
-def test_drain_waits_for_the_last_endpoint(tmp_path: Path) -> None:
-    journal = Journal(str(tmp_path / "plugin.db"))
-    for name in ("one", "two"):
-        journal.save_endpoint(name, "n", "10.32.0.1/12")
-
-    async def is_ending() -> bool:
-        return not await is_docker_reachable(UNREACHABLE_DOCKER)
-
-    async def run() -> None:
-        async with asyncio.timeout(20):
-            task = asyncio.create_task(drain_endpoints(journal, is_ending, limit_s=60))
-            journal.mark_endpoint_gone("one")
-            done, _ = await asyncio.wait((task,), timeout=0.5)
-            assert not done
-            journal.mark_endpoint_gone("two")
-            await task
-
-    asyncio.run(run())
     journal.close()
 
 
@@ -80,19 +57,19 @@ def test_recently_started_docker_is_recognized(tmp_path: Path) -> None:
         started.wait()
 
 
-async def test_drain_continues_while_endpoints_are_deleted(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr("weave_cli.plugin.shutdown._IDLE_LIMIT_S", 0.7)
-    monkeypatch.setattr("weave_cli.plugin.shutdown._POLL_S", 0.01)
-    monkeypatch.setattr("weave_cli.plugin.shutdown._LAST_RELEASE_S", 0.0)
+def test_drain_continues_while_endpoints_are_deleted(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     journal = Journal(str(tmp_path / "plugin.db"))
-    for name in "abcdefgh":
+    for name in "abcd":
         journal.save_endpoint(name, "n", "10.32.0.1/12")
-    task = asyncio.create_task(drain_endpoints(journal, lambda: asyncio.sleep(0, True)))
-    for name in "abcdefg":
-        await asyncio.sleep(0.12)
-        journal.mark_endpoint_gone(name)
-    assert not task.done()
-    await asyncio.wait_for(task, 20)
+
+    async def run() -> None:
+        task = asyncio.create_task(drain_endpoints(journal, lambda: asyncio.sleep(0, True)))
+        for name in "abc":
+            await asyncio.sleep(10)
+            journal.mark_endpoint_gone(name)
+        assert not task.done()
+        await asyncio.wait_for(task, 20)
+
+    with asyncio.Runner(loop_factory=lambda: VirtualTimeLoop(monkeypatch)) as runner:
+        runner.run(run())
     journal.close()

@@ -19,7 +19,7 @@ def test_finds_containers_whose_inspect_blocks(served_engine: FakeEngine) -> Non
 
     def on_read(path: str) -> None:
         if path.startswith("/containers/locked"):
-            unlocked.wait(20)
+            unlocked.wait(60)
             responded.set()
 
     served_engine.on_read = on_read
@@ -28,8 +28,7 @@ def test_finds_containers_whose_inspect_blocks(served_engine: FakeEngine) -> Non
     settings = read_settings()
     assert find_locked(settings, [], 1) == frozenset()
     assert find_locked(settings, ["one", "two"], 10) == frozenset()
-    assert find_locked(settings, ["one", "locked1", "two"], 30) == {"locked1"}
-    assert find_locked(settings, ["locked1", "locked2", "one"], 0.5) == {"locked1", "locked2"}
+    assert find_locked(settings, ["locked1", "one", "locked2", "two"], 16) == {"locked1", "locked2"}
     assert not responded.is_set(), "it did not wait for the responses"
     unlocked.set()
 

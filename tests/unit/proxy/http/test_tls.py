@@ -134,7 +134,7 @@ async def test_unfinished_handshakes_are_limited(
     async with running_proxy(tmp_path, _respond_after_eof, tls=_server(certificates), port=port):
         connections = [await asyncio.open_connection("127.0.0.1", port) for _ in range(5)]
         for reader, _ in connections[:2]:
-            async with asyncio.timeout(5):
+            async with asyncio.timeout(25):  # less than the limit of a handshake
                 assert await reader.read() == b""
         assert not any(reader.at_eof() for reader, _ in connections[2:])
         assert await asyncio.to_thread(_try_request, port, _client(certificates))
