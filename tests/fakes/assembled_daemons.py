@@ -103,16 +103,16 @@ class DockerHost:
         self.proxy = Daemon(self, proxy_program, monkeypatch)
         #: What is registered with systemd-resolved.
         self.resolved = set()
-        self._mesh = Mesh(root / "state", monkeypatch)
-        with socket.create_server(("127.0.0.1", 0)) as free:
-            self.http_address = f"127.0.0.1:{free.getsockname()[1]}"
+        self.http_address = f"127.0.0.1:{_reserve_port(stack)}"
+        #: A port for the proxy.
+        self.spare_port = _reserve_port(stack)
         self._replace_host(monkeypatch)
         runner = stack.enter_context(asyncio.Runner(loop_factory=partial(VirtualTimeLoop, monkeypatch)))
         self.loop = runner.get_loop()
         self.loop.set_task_factory(_create_task)
         self.start_docker()
         stack.callback(self.stop_docker)
-        routers = self._mesh.hosts(1)
+        routers = Mesh(root / "state", monkeypatch).hosts(1)
         (self.router_host,) = self.complete(routers.__aenter__())
         stack.callback(lambda: self.complete(routers.__aexit__(None, None, None)))
         stack.callback(self.plugin.abort)
@@ -260,6 +260,14 @@ class DockerHost:
         bridge = derive_isolated_network(key).bridge
         is_unused = all(link.bridge != bridge for link in self.kernel.links.values())
         return is_unused and self.kernel.links.pop(bridge, None) is not None
+
+
+def _reserve_port(stack):
+    """A socket that does not listen keeps the kernel from choosing the port, but lets a server bind it."""
+    sock = stack.enter_context(socket.socket())
+    sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    sock.bind(("127.0.0.1", 0))
+    return sock.getsockname()[1]
 
 
 def _create_task(loop, coroutine, **options):

@@ -44,6 +44,21 @@ def test_options_apply_to_new_containers(host):
     assert host.resolve("shop-1") == ["10.32.0.1"]
 
 
+def test_the_wrapper_can_be_hidden_from_clients(host):
+    host.start_proxy("--rewrite-inspect")
+    host.proxied.create("web", "none")
+    assert not host.proxied.inspect("web")["Config"]["Entrypoint"]
+    assert host.proxied.call("GET", "/containers/json?all=1")[0]["Command"] == "sleep 1d"
+
+
+def test_a_command_waits_for_the_network_of_its_container(host):
+    host.start_proxy()
+    host.proxied.create("web", "none")
+    host.docker.start("web")
+    with pytest.raises(RefusedError, match=r"web is still waiting for the network: .*router is not running"):
+        host.proxied.call("POST", "/containers/web/exec", {"Cmd": ["true"]})
+
+
 def test_missed_starts_and_exits_are_handled_when_docker_returns(host, docker):
     docker.run("old", "none")
     docker.run("removed", "none")

@@ -24,8 +24,7 @@ async def read_all(connecting, request=b""):
 
 
 def test_clients_find_the_proxy_and_need_a_certificate_on_its_port(host, certificates, caplog):
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        port = free.getsockname()[1]
+    port = host.spare_port
     addresses = [f"tcp://127.0.0.1:{port}", SOCKET]
     cert, key, ca = (certificates / f"{name}.pem" for name in ("cert", "key", "ca"))
     host.start_router()
@@ -92,5 +91,6 @@ def test_a_stopped_proxy_has_no_sockets_and_does_no_more(host, caplog):
     assert [path for path in host.root.glob("run/weave/*") if path.is_socket()] == []
     assert host.proxy.tasks == set()
     api.requests.clear()
-    host.wait(61)
+    host.start_router()
+    host.wait(6)
     assert api.requests == []
