@@ -14,11 +14,13 @@ from weave_cli.router_api.container_records import Health
 from weave_cli.router_api.discovery import ContainerDetails
 
 
+@pytest.mark.guarantees("It sends them only to hosts that have enabled")
 def test_only_chosen_labels_of_the_chosen_network_are_sent_and_only_once():
     pair, shared = Pair(), {"Traefik.enable": "true", "caddy_1": "a", "com.docker.compose.project": "shop"}
     pair.put("api", {**shared, "token": "secret", "com.docker.compose.project.working_dir": "/secret"})
     pair.put("other", {"traefik.enable": "secret"}, network="bank")
     pair.put("leaving", health=Health.STOPPING)
+    assert not list(pair.publisher.take_messages(0)), "no host has subscribed yet"
     assert pair.run(100) == ["api"]
     assert pair.subscription.listings[THEM].containers[0].details.labels == shared
     assert b"secret" not in b"".join(pair.sent)

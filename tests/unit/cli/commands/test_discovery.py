@@ -1,0 +1,63 @@
+"""`weave discovery`: refusals, and the settings that `enable` keeps or replaces."""
+
+import json
+from contextlib import nullcontext
+
+import pytest
+
+from tests.fakes.docker_engine import FakeEngine
+from tests.fakes.reporter import FakeReporter
+from weave_cli.base.settings import read_settings
+from weave_cli.cli import root
+from weave_cli.cli.commands import discovery_actions
+from weave_cli.router_api.discovery import DEFAULT_PREFIXES
+
+
+@pytest.fixture
+def served(api, heard_signals, monkeypatch):
+    """The status of the network `weave`, which a router has stored and changes on request."""
+    status = {
+        "network": "weave",
+        "directory": "/var/lib/weave-discovery/weave",
+        "labelPrefixes": list(DEFAULT_PREFIXES),
+        "listening": True,
+        "ready": True,
+        "missingHosts": [],
+        "omittedContainers": [],
+    }
+    enable = discovery_actions.endpoints.enable_discovery
+
+    def store(name, network_id, prefixes, *, has_real_names):
+        status.update(labelPrefixes=list(prefixes), realNames=has_real_names)
+        api.answers["GET /discovery"] = (200, json.dumps([status]))
+        return enable(name, network_id, prefixes, has_real_names=has_real_names)
+
+    api.answers = {"GET /discovery": (200, json.dumps([status])), "PUT /discovery/weave": (200, "")}
+    session = (FakeEngine().client, read_settings(), FakeReporter())
+    monkeypatch.setattr(discovery_actions, "docker_session", lambda: nullcontext(session))
+    monkeypatch.setattr(discovery_actions.endpoints, "enable_discovery", store)
+    return status
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [("bridge", "is not a weave network"), ("--label-prefix * weave", "invalid label prefix")],
+)
+def test_invalid_arguments_are_refused(served, capsys, arguments, message):
+    assert root.run(["discovery", "enable", *arguments.split()]) == 1
+    assert message in capsys.readouterr().err
+
+
+def test_settings_that_are_not_given_are_kept(served):
+    assert root.run("discovery enable --real-names --label-prefix key weave".split()) == 0
+    assert root.run("discovery enable weave".split()) == 0
+    assert (served["labelPrefixes"], served["realNames"]) == (["key"], True)
+
+
+def test_dropped_prefixes_are_named_with_the_command_that_restores_them(served, capsys):
+    assert root.run("discovery enable --label-prefix homepage. weave".split()) == 0
+    warning, _, command = capsys.readouterr().err.partition("To share them too: weave ")
+    assert "no longer shared" in warning and "traefik.* caddy* prometheus*" in warning
+    assert root.run(command.split()) == 0
+    out, err = capsys.readouterr()
+    assert "traefik.* caddy* prometheus* homepage.*" in out and not err

@@ -1,0 +1,15 @@
+"""What plugin and proxy tell the router about a container."""
+
+import pytest
+
+from weave_cli.attach.records import make_details
+from weave_cli.engine.facts import require_running
+from weave_cli.router_api.discovery import format_details
+
+
+@pytest.mark.guarantees("Environment variables never reach the router")
+def test_details_have_labels_but_no_environment():
+    config = {"Image": "nginx", "Env": ["TOKEN=private"], "Labels": {"traefik.enable": "true"}}
+    inspection = {"Id": "a", "Name": "/a", "State": {"Pid": 7}, "HostConfig": {}, "Config": config}
+    details = format_details(make_details(require_running(inspection, "a")))
+    assert details["Labels"] == config["Labels"] and "private" not in str(details)
