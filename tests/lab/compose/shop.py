@@ -32,18 +32,12 @@ def show(measurement: str) -> None:
     sys.stdout.write(f"\n{measurement}")
 
 
-def asks_fallback(host: LabHost) -> bool:
-    """Docker 20.10 passes an unknown short name on to the next name server, which must then respond."""
-    return host.engine.version == "20.10"
-
-
-def prepare_host(host: LabHost, compose: str) -> None:
+def prepare_host(host: LabHost) -> None:
     """Give the host its images, Compose and the files, and make weaveDNS its default."""
-    host.run("weave dns-default enable" + (" --fallback $HOST1" if asks_fallback(host) else ""))
+    host.run("weave dns-default enable")
     host.restart_engine()
     shop_images.load(host, *IMAGES[host.number - 1])
-    if compose == "5":
-        compose_plugin.install(host)
+    compose_plugin.install(host)
     shutil.copytree(DOCS / "examples/shop", host.outside("/tmp/shop"))
 
 

@@ -1,102 +1,71 @@
-"""A Compose file on the network of docs/guides/networks.md, also on an engine with live-restore."""
-
-from __future__ import annotations
+"""Compose on the network `weave`, as in docs/guides/networks.md, and through the proxy."""
 
 import json
-from pathlib import Path
 
-from tests.lab.checks import resolves, until, wait_for_ping
-from tests.lab.hosts import LabHost
+from tests.lab.checks import until, wait_for_ping
+from tests.lab.compose import compose_plugin
+from tests.lab.compose.shop import DOCS
 from tests.lab.leftovers import owned
-from tests.lab.operations import address
+from tests.lab.operations import address, names, start
 
-PAGE = Path(__file__).parents[3] / "docs/guides/networks.md"
-LIVE = "mkdir -p /etc/docker && cat >/etc/docker/daemon.json && kill -HUP $(cat /run/docker.pid)"
-
-SITE = """
-version: "3.5"
+_CONFIGURE = "mkdir -p /etc/docker && cat >/etc/docker/daemon.json && kill -HUP $(cat /run/docker.pid)"
+_READ_PIDS = "docker inspect -f '{{.State.Pid}}' site-web-1 weave weaveplugin"
+_SITE = """
 services:
   web:
     image: busybox
+    init: true
     command: httpd -f -p 8000 -h /etc
     hostname: web.weave.local
     dns: 172.17.0.1
     dns_search: weave.local.
 """
-SHOP = """
-version: "3.7"
+_PROXIED = """
 services:
   web: {image: busybox, command: sleep 1d, init: true, environment: [WEAVE_CIDR=net:default]}
   db: {image: busybox, command: sleep 1d, init: true}
 """
 
 
-def read_example() -> str:
-    """The first YAML block of the page."""
-    return PAGE.read_text().partition("\n```yaml\n")[2].partition("```\n")[0]
-
-
-def test_the_compose_file_of_the_documentation(launched_pair: tuple[LabHost, LabHost]) -> None:
+def test_the_compose_file_of_the_documentation(launched_pair):
     host1, host2 = launched_pair
-    host1.run("mkdir -p /tmp/site && cat >/tmp/site/docker-compose.yml", stdin=SITE + read_example())
-    host1.run("cd /tmp/site && docker-compose up -d")
-    web_ip = host1.run("docker exec site_web_1 ip -o -4 address show ethwe0").split()[3].split("/")[0]
-    host1.run("docker run -d --init --name near --net=weave $(weave dns-args) busybox sleep 1d")
-    host2.run("docker run -d --init --name far --net=weave $(weave dns-args) busybox sleep 1d")
-    check_service_reachable(host1, "near", web_ip)
-    check_service_reachable(host2, "far", web_ip)
-    until(
-        lambda: resolves(host1, "site_web_1", "far.weave.local"), 30, "the service resolves through weaveDNS"
-    )
-
-    # With live-restore, containers survive an engine restart, which recreates Docker's socket.
-    try:
-        host1.run(LIVE, stdin=json.dumps({"live-restore": True}))
-        until(
-            lambda: "true" in host1.run("docker info -f '{{.LiveRestoreEnabled}}'"), 30, "live-restore is on"
-        )
-        before = host1.run("docker inspect -f '{{.State.Pid}}' site_web_1 near weave weaveplugin")
-        host1.restart_engine()
-        assert host1.run("docker inspect -f '{{.State.Pid}}' site_web_1 near weave weaveplugin") == before
-    finally:
-        host1.run(LIVE, stdin="{}")
-    until(
-        lambda: address(host1, "site_web_1") == web_ip and host1.run("weave dns-lookup web") == web_ip,
-        30,
-        "address and name are unchanged",
-    )
+    compose_plugin.install(host1)
+    example = (DOCS / "guides/networks.md").read_text().partition("\n```yaml\n")[2].partition("```\n")[0]
+    host1.run("docker compose -p site -f - up -d", stdin=_SITE + example)
+    start(host2, "far", "--net=weave $(weave dns-args)")
     wait_for_ping(host2, "far", "web.weave.local")
-    host1.run("docker run -d --init --name late --net=weave busybox sleep 1d")
-    wait_for_ping(host1, "late", web_ip)
-    late_ip = address(host1, "late")
-    until(
-        lambda: host1.sh("weave dns-lookup late").stdout.strip() == late_ip,
-        60,
-        "the plugin handles the start",
-    )
-    host1.run("docker rm -f late")
-    until(lambda: not host1.sh("weave dns-lookup late").stdout.strip(), 60, "the plugin handles the removal")
-    until(lambda: late_ip not in owned(host1), 60, "its address is free")
-    host1.run("eval $(weave env) && docker run -d --init --name attached busybox sleep 1d")
-    wait_for_ping(host1, "attached", web_ip)
+    assert host2.run("docker exec far wget -qO- http://web.weave.local:8000/hostname") == "web.weave.local"
+    wait_for_ping(host1, "site-web-1", "far.weave.local")
+
+    check_live_restore(host1, host2)
     check_project_on_both_networks(host1, host2)
-    host1.run("cd /tmp/site && docker-compose down")
+    host1.run("docker compose -p site down")
     assert host1.run("docker network ls -q --filter name=^weave$")
 
 
-def check_project_on_both_networks(host1: LabHost, host2: LabHost) -> None:
+def check_live_restore(host1, host2):
+    """The daemons outlive an engine restart, which recreates Docker's socket, and follow its events again."""
+    before = host1.run(_READ_PIDS), address(host1, "site-web-1")
+    try:
+        host1.run(_CONFIGURE, stdin=json.dumps({"live-restore": True}))
+        until(lambda: "true" in host1.run("docker info -f '{{.LiveRestoreEnabled}}'"), 30, "it is on")
+        host1.restart_engine()
+    finally:
+        host1.run(_CONFIGURE, stdin="{}")
+    assert (host1.run(_READ_PIDS), address(host1, "site-web-1")) == before
+    wait_for_ping(host2, "far", "web.weave.local")
+
+    late = start(host1, "late")
+    wait_for_ping(host2, "far", "late", timeout=60)
+    host1.run("docker rm -f late")
+    until(lambda: late not in [entry["Address"] for entry in names(host1)], 60, "its name is gone")
+    until(lambda: f"{late}/" not in str(owned(host1)), 60, "its address is free")
+
+
+def check_project_on_both_networks(host1, host2):
     """Compose creates a project network; through the proxy, WEAVE_CIDR also attaches a service to weave."""
-    host1.run("mkdir -p /tmp/shop && cat >/tmp/shop/docker-compose.yml", stdin=SHOP)
-    host1.run('eval "$(weave env)" && cd /tmp/shop && docker-compose up -d')
-    wait_for_ping(host2, "far", "shop_web_1.weave.local")
-    wait_for_ping(host1, "shop_web_1", "db")
-    assert "ethwe" not in host1.run("docker exec shop_db_1 ip link")
-    host1.run("cd /tmp/shop && docker-compose down")
-
-
-def check_service_reachable(host: LabHost, name: str, web_ip: str) -> None:
-    """The container reaches the service by name and fetches a page from it."""
-    until(lambda: resolves(host, name, "web.weave.local") == web_ip, 30, "weaveDNS knows the service")
-    wait_for_ping(host, name, "web.weave.local")
-    page = host.run(f"docker exec {name} wget -q -O - http://web.weave.local:8000/hostname")
-    assert page == "web.weave.local"
+    host1.run('eval "$(weave env)" && docker compose -p shop -f - up -d', stdin=_PROXIED)
+    wait_for_ping(host2, "far", "shop-web-1.weave.local")
+    wait_for_ping(host1, "shop-web-1", "db")
+    assert not address(host1, "shop-db-1")
+    host1.run("docker compose -p shop down")

@@ -6,11 +6,10 @@ from typing import Final
 
 import pytest
 
-from tests.lab.checks import until
 from tests.lab.compose import compose_plugin
 from tests.lab.hosts import LabHost
 from tests.lab.lookups import look_up, wait_for_answer
-from tests.lab.operations import address, networks
+from tests.lab.operations import address
 
 _FILE: Final = """
 services:
@@ -41,11 +40,9 @@ networks:
     [("28.5", "docker compose"), pytest.param("20.10", "docker-compose", marks=pytest.mark.night)],
     indirect=["engine"],
 )
-def test_names_from_a_compose_file(launched_pair: tuple[LabHost, LabHost], compose: str) -> None:
-    near, far = launched_pair
-    near.run("weave network create shop")
-    until(lambda: "shop" in networks(far), 30, "both hosts have the network")
-    for host in launched_pair:
+def test_names_from_a_compose_file(joined_pair: tuple[LabHost, LabHost], compose: str) -> None:
+    near, far = joined_pair
+    for host in joined_pair:
         compose_plugin.install(host)
         host.run("mkdir -p /tmp/keys && cat >/tmp/keys/docker-compose.yml", stdin=_FILE)
     project = f"cd /tmp/keys && {compose}"

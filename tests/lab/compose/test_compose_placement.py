@@ -4,34 +4,24 @@ from __future__ import annotations
 
 import re
 import shutil
-from collections.abc import Iterator
-from pathlib import Path
 from typing import Final
 
 import pytest
 
 from tests.lab.checks import ping, until
 from tests.lab.compose import compose_plugin
+from tests.lab.compose.shop import DOCS
 from tests.lab.hosts import LabHost
-from tests.lab.matrix import on_engines
-from tests.lab.operations import address, launch_joined, list_problems, networks
+from tests.lab.operations import address, launch_invited, list_problems, networks
 
-_DOCS: Final = Path(__file__).parents[3] / "docs"
 _COMPOSE: Final = "cd /tmp/placement && docker compose"
 
 
-@pytest.fixture
-def hosts(two_hosts: tuple[LabHost, LabHost]) -> Iterator[tuple[LabHost, LabHost]]:
-    """Prepared hosts, which are replaced afterwards because Docker's settings have changed."""
-    for host in two_hosts:
-        host.run("weave dns-default enable")
-        host.restart_engine()
-        compose_plugin.install(host)
-        shutil.copytree(_DOCS / "examples/placement", host.outside("/tmp/placement"))
-    launch_joined(two_hosts)
-    yield two_hosts
-    for host in two_hosts:
-        host.replace()
+def prepare(host: LabHost) -> None:
+    host.run("weave dns-default enable")
+    host.restart_engine()
+    compose_plugin.install(host)
+    shutil.copytree(DOCS / "examples/placement", host.outside("/tmp/placement"))
 
 
 def list_services(host: LabHost) -> set[str]:
@@ -44,10 +34,12 @@ def wait_for_service(host: LabHost, client: str, service: str) -> None:
 
 
 @pytest.mark.night
-@on_engines("28.5", "26.1")
-def test_profiles_keep_services_on_their_hosts(hosts: tuple[LabHost, LabHost]) -> None:
-    one, two = hosts
-    section = (_DOCS / "guides/compose.md").read_text().partition("\n## Placement\n")[2].partition("\n## ")[0]
+def test_profiles_keep_services_on_their_hosts(spare_pair: tuple[LabHost, LabHost]) -> None:
+    hosts = one, two = spare_pair
+    for host in hosts:
+        prepare(host)
+    launch_invited(hosts)
+    section = (DOCS / "guides/compose.md").read_text().partition("\n## Placement\n")[2].partition("\n## ")[0]
     for number, command in re.findall(r"^host(\d)\$ (.*)$", section, re.MULTILINE):
         hosts[int(number) - 1].run(f"cd /tmp/placement && {command}")
     until(lambda: {"front", "back"} <= networks(two), 30, "both hosts have the networks")

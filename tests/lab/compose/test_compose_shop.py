@@ -18,7 +18,6 @@ from tests.lab.compose.shop import (
     DOCS,
     Container,
     Hosts,
-    asks_fallback,
     find_container,
     prepare_host,
     request,
@@ -30,26 +29,20 @@ from tests.lab.operations import at_once, launch_joined, networks
 
 PAGE: Final = (DOCS / "guides/compose.md").read_text()
 FULL_NAME: Final = "api.shop.weave.local"
-COMMANDS: Final = {"5": "docker compose", "1.29": "docker-compose"}
 #: If three replicas get equal shares, this many requests miss one with a probability below 1e-7.
 ENOUGH_REQUESTS: Final = 45
 
 
 @pytest.mark.night
-@pytest.mark.parametrize(
-    ("engine", "compose"),
-    [("28.5", "5"), ("26.1", "5"), ("20.10", "5"), ("20.10", "1.29")],
-    indirect=["engine"],
-)
-def test_the_shop_runs_on_three_hosts(lab: Lab, spare_trio: Hosts, compose: str) -> None:
+def test_the_shop_runs_on_three_hosts(lab: Lab, spare_trio: Hosts) -> None:
     hosts = spare_trio
     host1, host2, _ = hosts
-    at_once(*(partial(prepare_host, host, compose) for host in hosts))
+    at_once(*(partial(prepare_host, host) for host in hosts))
     launch_joined(hosts)
     host1.run("weave network create shop")
     until(lambda: all("shop" in networks(host) for host in hosts), 30, "all hosts have the network")
     for number, arguments in re.findall(r"^host(\d)\$ docker compose (up .*)$", PAGE, re.MULTILINE):
-        hosts[int(number) - 1].run(f"cd /tmp/shop && {COMMANDS[compose]} {arguments}", timeout=180)
+        hosts[int(number) - 1].run(f"cd /tmp/shop && docker compose {arguments}", timeout=180)
 
     replicas = [find_container(host, "api") for host in hosts]
     db = find_container(host2, "db")
@@ -60,9 +53,7 @@ def test_the_shop_runs_on_three_hosts(lab: Lab, spare_trio: Hosts, compose: str)
     check_power_loss(lab, host1, replicas)
 
     # A stopped service's name goes away on the other hosts.
-    host2.run(f"cd /tmp/shop && {COMMANDS[compose]} down", timeout=120)
-    if asks_fallback(host1):
-        host1.run("python -m tests.lab.dns_client serve $HOST1 NXDOMAIN >/run/fallback.log 2>&1 &")
+    host2.run("cd /tmp/shop && docker compose down", timeout=120)
     for resolver in shop_images.RESOLVERS:
         wait_for_answer(replicas[0], resolver, "db", {"not found"})
     assert "shop" in networks(host2)

@@ -1,12 +1,30 @@
-"""Reads a host's discovery socket."""
+"""Enables discovery on a host, and reads its socket and doctor's findings about it."""
 
 from __future__ import annotations
 
 import json
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any
 
 from tests.lab.checks import until
 from tests.lab.hosts import LabHost
+from tests.lab.operations import list_problems
+
+
+@contextmanager
+def discovering(host: LabHost, network: str, options: str = "") -> Iterator[None]:
+    """Enable discovery for a while, since a shared mesh would keep it for later tests."""
+    host.run(f"weave discovery enable {options} {network}")
+    try:
+        yield
+    finally:
+        host.sh(f"weave discovery disable {network}")
+
+
+def list_codes(host: LabHost) -> set[str]:
+    """The codes of doctor's failures, and of its warnings about discovery."""
+    return {problem.partition(":")[0] for problem in list_problems(host, "discovery")}
 
 
 def directory(network: str) -> str:

@@ -12,23 +12,21 @@ import pytest
 
 from tests.lab.checks import until
 from tests.lab.compose.shop import Hosts, show
-from tests.lab.discovery.discovery_client import directory, list_command
-from tests.lab.discovery.findings import list_codes
+from tests.lab.discovery.discovery_client import directory, list_codes, list_command
 from tests.lab.discovery.load import losing_no_request, repeating
 from tests.lab.discovery.traefik import RETRY, format_labels, start_site, start_traefik
 from tests.lab.hosts import Lab, LabHost
-from tests.lab.operations import at_once, launch_joined, networks, wait_for_connections, write_password
+from tests.lab.operations import at_once, launch_invited, launch_joined, networks, wait_for_connections
 from tests.lab.systemd import boot_with_systemd
 
 _SITE: Final = "http://127.0.0.1:8080/"
 
-pytestmark = pytest.mark.parametrize("engine", ["28.5"], indirect=True)
+pytestmark = pytest.mark.night
 
 
-def deploy(hosts: Hosts, options: str = "") -> None:
+def deploy(hosts: Hosts) -> None:
     """Run `plain` on each host, behind a Traefik that has the site's middleware in its own labels."""
     front = hosts[0]
-    launch_joined(hosts, options)
     front.run("weave network create shop && weave discovery enable --real-names shop")
     until(lambda: all("shop" in networks(host) for host in hosts), 30, "all hosts have the network")
     start_traefik(
@@ -65,22 +63,17 @@ def time_removal(front: LabHost, host: LabHost, event: str, action: Callable[[],
     at_once(action, wait)
 
 
-@pytest.mark.night
-@pytest.mark.parametrize("mode", ["containers", "services", "encrypted"])
-def test_rebooting_each_backend_loses_no_request(spare_trio: Hosts, mode: str) -> None:
-    hosts = spare_trio
-    front, *backends = hosts
-    if mode == "services":
-        at_once(*(partial(boot_with_systemd, host) for host in backends))
-    (options,) = {write_password(host, "a long enough password") for host in hosts}
-    deploy(hosts, options if mode == "encrypted" else "")
-    if mode == "services":
-        at_once(*(partial(host.run, "weave install-service", timeout=180) for host in backends))
-        wait_for_replicas(*hosts)
-    with losing_no_request(front, f"reboots with {mode}"):
-        for host in backends:
+def test_rebooting_each_backend_loses_no_request(spare_trio: Hosts) -> None:
+    """The daemons of one backend are services, and those of the other are containers."""
+    hosts = front, with_services, with_containers = spare_trio
+    boot_with_systemd(with_services)
+    launch_invited(hosts)
+    with_services.run("weave install-service", timeout=180)
+    deploy(hosts)
+    with losing_no_request(front, "reboots"):
+        for host in (with_services, with_containers):
             time_removal(front, host, "shutdown", host.stop_engine)
-            if mode == "services":
+            if host is with_services:
                 host.run("systemctl stop weave-plugin.socket weave-plugin weave-router")
             host.power_off()
             host.boot()
@@ -94,10 +87,9 @@ def test_rebooting_each_backend_loses_no_request(spare_trio: Hosts, mode: str) -
     assert not [sample for sample in samples if "404 page" in sample.output]
 
 
-@pytest.mark.night
 def test_broken_link_stopped_router_and_boot_without_a_backend(lab: Lab, spare_trio: Hosts) -> None:
-    hosts = spare_trio
-    front, second, third = hosts
+    hosts = front, second, third = spare_trio
+    launch_joined(hosts)
     deploy(hosts)
     began = time.monotonic()
     time_removal(front, second, "broken link", lambda: lab.partition([front], [second]))

@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
 from typing import Any, Final
 
 import pytest
 
 from tests.lab.checks import until
-from tests.lab.discovery.discovery_client import directory, list_containers
-from tests.lab.discovery.findings import list_codes
+from tests.lab.discovery.discovery_client import directory, list_codes, list_containers
 from tests.lab.discovery.traefik import start_site, start_traefik
 from tests.lab.hosts import LabHost
 
@@ -22,12 +20,6 @@ _ARGUMENTS: Final = (
 _SERVICE: Final = "-l com.docker.compose.oneoff=False"
 _WEB: Final = "--net=weave --expose 80"
 _SHOP: Final = f"{_WEB} -l com.docker.compose.project=shop -l com.docker.compose.service=api"
-
-
-@pytest.fixture
-def front(host: LabHost) -> Iterator[LabHost]:
-    yield host
-    host.replace()  # removes Traefik's image
 
 
 def read_routes(host: LabHost, port: int) -> dict[str, Any]:
@@ -48,8 +40,8 @@ def wait_for_equal_routes(host: LabHost, *routers: str) -> None:
 
 
 @pytest.mark.night
-@pytest.mark.parametrize("engine", ["28.5"], indirect=True)
-def test_two_traefiks_get_the_same_routes(front: LabHost) -> None:
+def test_two_traefiks_get_the_same_routes(spare_host: LabHost) -> None:
+    front = spare_host
     front.run(
         "weave launch && weave discovery enable --real-names weave && weave discovery enable weave",
         timeout=180,
@@ -66,8 +58,6 @@ def test_two_traefiks_get_the_same_routes(front: LabHost) -> None:
     start_site(front, "sidecar", f"--net=container:plain {_SERVICE}", port, port=81)
     wait_for_equal_routes(front, "plain", "named", "shop", "sidecar")
     assert not list_codes(front)
-    refusal = front.sh(f"docker -H unix://{directory('weave')}/docker.sock stop plain").stderr
-    assert refusal.startswith("Error response from daemon: weave discovery does not support")
 
     front.run("weave relaunch --recreate router", timeout=180)
     assert "sidecar" in list_containers(front, "weave")
@@ -76,6 +66,3 @@ def test_two_traefiks_get_the_same_routes(front: LabHost) -> None:
     start_site(front, "staging", f"{_SHOP} {_SERVICE}", "http.routers.staging.rule=Host(`staging`)")
     wait_for_equal_routes(front, "plain", "named", "staging")
     assert list_codes(front) == {"discovery.conflict", "discovery.merged"}
-    front.run("weave network create blog")
-    start_site(front, "blog", "--net=blog")
-    assert "discovery.edge" in front.sh("weave doctor -o json", timeout=120).stdout

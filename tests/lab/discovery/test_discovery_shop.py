@@ -27,11 +27,10 @@ _COMPOSE: Final = "cd /tmp/shop && COMPOSE_FILE=docker-compose.yml:traefik.yml:l
 
 
 @pytest.mark.night
-@pytest.mark.parametrize("engine", ["28.5"], indirect=True)
 def test_one_traefik_serves_the_replicas_of_three_hosts(lab: Lab, spare_trio: Hosts) -> None:
     hosts = spare_trio
     front = hosts[0]
-    at_once(*(partial(prepare_host, host, "5") for host in hosts))
+    at_once(*(partial(prepare_host, host) for host in hosts))
     install_traefik(hosts)
     launch_joined(hosts)
     front.run("weave network create shop")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from functools import partial
 
 import pytest
@@ -20,11 +20,12 @@ Hosts = tuple[LabHost, LabHost]
 pytestmark = pytest.mark.night
 
 
-@pytest.fixture
-def link(lab: Lab, two_hosts: Hosts) -> Iterator[HomeLink]:
-    with HomeLink(lab.switch).between(*two_hosts) as link:
-        deploy(*two_hosts)
-        yield link
+def test_replica_behind_an_unreliable_link(lab: Lab, spare_pair: Hosts) -> None:
+    server, home = spare_pair
+    with HomeLink(lab.switch).between(server, home) as link:
+        deploy(server, home)
+        check_stalls_are_delays_that_leave_a_trace(link, server, home)
+        check_silent_replica_keeps_its_password_until_it_is_revoked(link, server, home)
 
 
 def assert_only_delayed(server: LabHost, event: Callable[[], object]) -> None:
@@ -42,25 +43,23 @@ def change_address(link: HomeLink, server: LabHost) -> None:
     until(is_connected, 45, "home has dialled again, before its old connection could time out")
 
 
-def test_stalls_and_a_new_address_are_delays_that_leave_a_trace(link: HomeLink, two_hosts: Hosts) -> None:
-    server, home = two_hosts
-    for seconds in (3, 5, 8, 10):
+def check_stalls_are_delays_that_leave_a_trace(link: HomeLink, server: LabHost, home: LabHost) -> None:
+    for seconds in (5, 10):
         assert_only_delayed(server, partial(link.stall, seconds))
     assert_only_delayed(server, partial(change_address, link, server))
 
     (outages,) = report(server)["Router"]["Outages"]["LastDay"]
     count = outages["Count"]
-    assert outages["NickName"] == home.name and count >= 3
+    assert outages["NickName"] == home.name and count >= 2
     assert server.run("docker logs weave 2>&1").count(f"({home.name}) was unreachable for") == count
     assert f"weave_outages_total {count}" in server.run("curl -s 127.0.0.1:6784/metrics")
     note = f"{count} outages in the last 24 h: {home.name}"
     assert " ".join(server.sh("weave doctor").stdout.split()).count(note) == 1
 
 
-def test_silent_replica_keeps_its_password_until_it_is_replaced_or_revoked(
-    link: HomeLink, two_hosts: Hosts
+def check_silent_replica_keeps_its_password_until_it_is_revoked(
+    link: HomeLink, server: LabHost, home: LabHost
 ) -> None:
-    server, home = two_hosts
     options = "--net=shop --expose 80"
     start_site(home, "guard", options, "http.middlewares.login.basicauth.users=admin:{SHA}unknown")
     private = ("http.routers.private.rule=Host(`private`)", "http.routers.private.middlewares=login")

@@ -1,0 +1,71 @@
+"""One Compose replica behind one Traefik, through a redeployment, an outage, a relaunch and reboots."""
+
+import json
+
+from tests.lab.checks import until
+from tests.lab.compose import compose_plugin
+from tests.lab.discovery.discovery_client import directory, discovering, list_codes, list_containers
+from tests.lab.discovery.load import REQUEST, repeating
+from tests.lab.discovery.traefik import RETRY, start_traefik
+from tests.lab.operations import report
+
+
+def deploy(host, version):
+    """Create the site, or replace its only replica."""
+    site = {
+        "image": "busybox",
+        "init": True,
+        "restart": "always",
+        "command": ["sh", "-c", f"mkdir -p /www; echo {version} >/www/index.html; exec httpd -f -h /www"],
+        "expose": [80],
+        "labels": [
+            "traefik.enable=true",
+            "traefik.http.routers.site.rule=PathPrefix(`/`)",
+            "traefik.http.routers.site.middlewares=retry",
+            f"traefik.{RETRY}",
+        ],
+    }
+    project = {"services": {"site": site}, "networks": {"default": {"external": True, "name": "shop"}}}
+    host.run("docker compose -p blog -f - up -d", stdin=json.dumps(project), timeout=120)
+
+
+def wait_for_site(server, version):
+    until(lambda: server.run(REQUEST) == version, 120, f"Traefik serves {version}")
+
+
+def test_site_follows_its_only_replica(lab, joined_pair):
+    server, home = joined_pair
+    compose_plugin.install(home)
+    with discovering(server, "shop", "--real-names"):
+        start_traefik(server, "traefik", directory("shop"), "--net=shop -p 8080:80")
+        deploy(home, "first")
+        wait_for_site(server, "first")
+        deploy(home, "second")
+        wait_for_site(server, "second")
+
+        check_route_stays_while_the_link_is_down(lab, server, home)
+        check_route_stays_during_a_relaunch(server)
+
+        for host in (home, server):
+            host.stop_engine()
+            host.power_off()
+            host.boot()
+            wait_for_site(server, "second")
+        assert not list_codes(server)
+    server.run("docker rm -f traefik && docker rmi busybox:1.37")
+
+
+def check_route_stays_while_the_link_is_down(lab, server, home):
+    lab.cut(home)
+    until(lambda: report(server)["Router"]["SilentPeers"], 30, "home is silent")
+    assert "blog-site-1" in list_containers(server, "shop")
+    lab.heal(home)
+    wait_for_site(server, "second")
+
+
+def check_route_stays_during_a_relaunch(server):
+    """Requests may fail while the router forwards nothing, but Traefik must not forget the site."""
+    with repeating(server, f"sleep 0.5; {REQUEST}") as samples:
+        server.run("weave relaunch --recreate router --recreate plugin", timeout=180)
+        wait_for_site(server, "second")
+    assert samples and not [sample for sample in samples if "404 page" in sample.output]
