@@ -124,9 +124,9 @@ def list_calls(path: Path, *functions: str) -> Iterator[ast.Call]:
 
 
 def list_declarations() -> Iterator[str]:
-    """Yield the arguments of `covers` in all tests, and the findings of the lab's table of cases."""
-    for call in list_calls(ROOT / "tests/lab/doctor/test_host_fixes.py", "Case"):
-        yield ast.literal_eval(call.args[0])
+    """Yield the arguments of `covers` in all tests, and the findings that test_host_fixes.py fixes."""
+    for call in list_calls(ROOT / "tests/lab/doctor/test_host_fixes.py", "follow"):
+        yield ast.literal_eval(call.args[1])
     for path in (ROOT / "tests").rglob("test_*.py"):
         if "@covers(" in path.read_text():
             for call in list_calls(path, "covers"):

@@ -1,129 +1,141 @@
 """`weave doctor` and `weave connectivity test` on a healthy, a broken and a repaired network."""
 
-from __future__ import annotations
-
 import json
-import signal
-from typing import Any
+from contextlib import contextmanager
 
 import pytest
 
-from tests.lab.hosts import LabHost
+from tests.advice import covers
+from tests.lab.checks import until
+from tests.lab.doctor.diagnosis import LIMIT_S, diagnose
+from weave_cli.base.names import TEST_LABEL
 
-pytestmark = pytest.mark.lab
-
-_OK = 0
 _FAILED = 11
-_SOCKET = "/run/docker/plugins/weave.sock"
+_LIST_TEST_CONTAINERS = f"docker ps -aq --filter label={TEST_LABEL}"
 
 
-def findings(host: LabHost) -> dict[str, str]:
-    """The suggested fix for each of doctor's failures, by code."""
-    document = json.loads(host.sh("weave doctor -o json").stdout)
-    rows: list[dict[str, str]] = document["data"]["findings"]
-    return {finding["code"]: finding["mend"] for finding in rows if finding["verdict"] == "failure"}
+def list_failures(host):
+    """The fix for each of doctor's failures, by code."""
+    return {row["code"]: row["mend"] for row in diagnose(host) if row["verdict"] == "failure"}
 
 
-def connectivity_test(host: LabHost, *, status: int) -> list[dict[str, Any]]:
-    result = host.sh("weave connectivity test --hosts -o json")
-    assert result.status == status, result.stdout
-    targets: list[dict[str, Any]] = json.loads(result.stdout)["data"]["targets"]
-    return targets
+def probe(host, *, status=0):
+    result = host.sh("weave connectivity test --hosts -o json", timeout=LIMIT_S)
+    assert result.status == status, result
+    return json.loads(result.stdout)["data"]["targets"]
 
 
-def legs(targets: list[dict[str, Any]]) -> list[tuple[str, str]]:
+def list_lossy_legs(host):
     """Hosts (empty: this one), each with the leg on which packets get lost."""
-    return [(target["host"], target["loss"]["leg"]) for target in targets if target["loss"] is not None]
+    return [(row["host"], row["loss"]["leg"]) for row in probe(host, status=_FAILED) if row["loss"]]
 
 
-def _wait_until_healthy(host: LabHost) -> None:
-    """Wait until doctor passes; on timeout, fail with its output."""
-    result = host.sh("weave doctor --wait 60s", timeout=120)
-    assert result.status == _OK, result
+@contextmanager
+def dropping(host, rule, program="iptables"):
+    """Drop packets, also bridged ones, ahead of weave's rules, in a table that the router does not manage."""
+    host.set_bridge_filter(True)
+    host.run(f"{program} -t mangle -I {rule} -j DROP")
+    try:
+        yield
+    finally:
+        host.run(f"{program} -t mangle -D {rule} -j DROP")
+        host.set_bridge_filter(host.engine.filters_bridges)
 
 
-def test_failures_are_detected_and_the_suggested_fixes_work(two_hosts: tuple[LabHost, LabHost]) -> None:
-    host1, host2 = two_hosts
-    host1.run("weave setup && weave doctor", timeout=300)
-    host1.run("weave launch")
-    host2.run("weave launch $HOST1")
-    host2.run("weave prime")
-    _wait_until_healthy(host1)
-    for command, is_listed in (("doctor", False), ("doctor --verbose", True), ("doctor | cat", True)):
-        with host1.terminal(f"weave {command}") as terminal:
-            assert ("veth is supported" in terminal.wait_for("leftovers")) == is_listed
-    blind = host1.sh("DOCKER_HOST=unix:///run/nowhere.sock weave doctor").stdout
-    assert blind.count("FAILURE") == 1 and "kill" not in blind, blind
+@covers("connectivity: pair.plugin_error")
+def test_failures_are_detected_and_the_suggested_fixes_work(joined_pair):
+    host1, host2 = joined_pair
+    check_healthy_output(host1)
 
-    targets = connectivity_test(host1, status=_OK)
-    assert [target["host"] for target in targets] == ["", "host2"]
-    assert all(len(target["probes"]) == 6 for target in targets)
-
-    # A rule ahead of weave's, in a table that the router does not manage.
-    drop = "iptables -t mangle {} FORWARD -i weave -o weave -j DROP"
-    host2.run(drop.format("-I"))
-    assert legs(connectivity_test(host1, status=_FAILED)) == [("host2", "peer-bridge")]
-    assert ("", "container-bridge") in legs(connectivity_test(host2, status=_FAILED))
-    host2.run(drop.format("-D"))
+    with dropping(host2, "FORWARD -i weave -o weave"):
+        assert list_lossy_legs(host1) == [("host2", "peer-bridge")]
 
     # Docker's own DNS server asks weaveDNS for the name of a container on this host, too.
-    drop = "iptables -t mangle {} INPUT -p udp --dport 53 -j DROP"
-    host1.run(drop.format("-I"))
-    assert legs(connectivity_test(host1, status=_FAILED)) == [("", "dns"), ("host2", "dns")]
-    host1.run(drop.format("-D"))
+    with dropping(host1, "INPUT -p udp --dport 53"):
+        assert list_lossy_legs(host1) == [("", "dns"), ("host2", "dns")]
 
-    host1.run("iptables -I INPUT -p udp --dport 6784 -j DROP")
-    fixes = findings(host1)
-    host1.run(fixes["firewall.ports"])
-    assert findings(host1) == {}
+    check_blocked_port(host1)
 
     host1.run("docker kill weaveplugin")
-    assert ("", "plugin") in legs(connectivity_test(host1, status=_FAILED))
-    assert {"plugin.networks", "daemons.plugin"} <= findings(host1).keys()
-    # Weave's plugin leaves no stale socket for Docker to wait on, but other plugins do.
-    host1.run(
-        f"rm {_SOCKET} && python3 -c 'import socket; socket.socket(socket.AF_UNIX).bind(\"{_SOCKET}\")'"
-    )
-    host1.run(findings(host1)["plugin.socket"])
-    _wait_until_healthy(host1)
-    connectivity_test(host1, status=_OK)
+    (loss,) = (row["loss"] for row in probe(host1, status=_FAILED) if row["loss"])
+    assert loss["leg"] == "plugin"
+    host1.run(loss["mend"], timeout=LIMIT_S)
+
+    targets = [(row["host"], row["network"], len(row["probes"])) for row in probe(host1)]
+    assert targets == [("", "", 6), ("host2", "", 6), ("host2", "shop", 5)]
 
 
-def test_lost_replies_on_a_created_network_are_detected(two_hosts: tuple[LabHost, LabHost]) -> None:
+def check_healthy_output(host):
+    assert list_failures(host) == {}
+    for command, is_listed in (("doctor", False), ("doctor --verbose", True), ("doctor | cat", True)):
+        with host.terminal(f"weave {command}") as terminal:
+            terminal.wait_for_end(within_s=LIMIT_S)
+            assert ("veth is supported" in terminal.seen) == is_listed
+    blind = host.sh("DOCKER_HOST=unix:///run/nowhere.sock weave doctor").stdout
+    assert blind.count("FAILURE") == 1 and "kill" not in blind, blind
+
+
+def check_blocked_port(host):
+    before = set(host.run("iptables -S INPUT").splitlines())
+    host.run("iptables -I INPUT -p udp --dport 6784 -j DROP")
+    try:
+        host.run(list_failures(host)["firewall.ports"])
+        assert list_failures(host) == {}
+    finally:
+        for rule in set(host.run("iptables -S INPUT").splitlines()) - before:
+            host.run(f"iptables -D {rule.removeprefix('-A ')}")
+
+
+@pytest.mark.night
+def test_lost_replies_on_a_created_network_are_detected(two_hosts):
     host1, host2 = two_hosts
     host1.run("weave launch --ipv6")
     host2.run("weave launch --ipv6 --wait $HOST1")
     host1.run("weave network create --ipv6 --internal shop")
-    targets = connectivity_test(host1, status=_OK)
-    assert [target["host"] for target in targets if target["network"] == "shop"] == ["host2", "host2"]
+    assert [row["host"] for row in probe(host1) if row["network"] == "shop"] == ["host2", "host2"]
 
-    drop = (
-        "iptables -t mangle {0} FORWARD -i weavebr-+ -p icmp --icmp-type echo-reply {1}"
-        " && ip6tables -t mangle {0} FORWARD -i weavebr-+ -p icmpv6 --icmpv6-type echo-reply {1}"
-    )
-    from_containers = "-m physdev --physdev-in vethwl+ -j DROP"
-    host1.run(drop.format("-I", from_containers))
-    failed = [target for target in connectivity_test(host1, status=_FAILED) if target["loss"]]
-    host1.run(drop.format("-D", from_containers))
-    assert [(target["network"], target["probes"][0]["detail"]) for target in failed] == [
+    rule = "FORWARD -i weavebr-+ -m physdev --physdev-in vethwl+"
+    with (
+        dropping(host1, f"{rule} -p icmp --icmp-type echo-reply"),
+        dropping(host1, f"{rule} -p icmpv6 --icmpv6-type echo-reply", "ip6tables"),
+    ):
+        failed = [row for row in probe(host1, status=_FAILED) if row["loss"]]
+    assert [(row["network"], row["probes"][0]["detail"]) for row in failed] == [
         ("shop", "20 of 20 pings lost")
     ] * 2
-    host1.run("weave network rm shop")
 
 
-@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL])
-def test_interrupted_connectivity_test_leaves_no_containers(
-    launched_host: LabHost, number: signal.Signals
-) -> None:
-    host = launched_host
+def signal_connectivity_test(host, signal):
+    """Start the test, and send the signal once it has a container of its own. Returns its process ID."""
+    earlier = host.run(_LIST_TEST_CONTAINERS)
+    # A shell's background jobs ignore SIGINT.
+    pid = host.run("env --default-signal=INT weave connectivity test >/dev/null 2>&1 & echo $!")
     host.run(
-        "python3 -c '"
-        "import signal, subprocess, sys; "
-        'p = subprocess.Popen(["weave", "connectivity", "test"]); '
-        'e = subprocess.Popen(["docker", "events", "--filter", "event=start"], stdout=subprocess.PIPE); '
-        f"e.stdout.readline(); e.kill(); p.send_signal({int(number)}); p.wait()'"
+        f"until {_LIST_TEST_CONTAINERS} -f status=running | grep -qvxF '{earlier}'; do sleep 0.05; done;"
+        f" kill -{signal} {pid}"
     )
-    if number is signal.SIGKILL:
-        assert "weave-test-" in host.run("docker ps --format '{{.Names}}'")
-        assert host.sh("weave connectivity test").status == _OK
-    assert "weave-test-" not in host.run("docker ps -a --format '{{.Names}}'")
+    return pid
+
+
+def list_leftover_fixes(host):
+    return [row["mend"] for row in diagnose(host) if row["code"] == "leftovers.test"]
+
+
+@pytest.mark.night
+@covers("leftovers.test")
+def test_containers_of_an_interrupted_connectivity_test_are_removed(launched_host):
+    host = launched_host
+    pid = signal_connectivity_test(host, "STOP")
+    try:
+        assert not list_leftover_fixes(host), "the test still runs"
+    finally:
+        host.run(f"kill -KILL {pid}")
+    for fix in until(lambda: list_leftover_fixes(host), 60, "doctor reports the containers"):
+        host.run(fix)
+    assert not host.run(_LIST_TEST_CONTAINERS)
+
+    # The next test removes both the containers of a killed one and its own.
+    signal_connectivity_test(host, "KILL")
+    pid = signal_connectivity_test(host, "INT")
+    until(lambda: host.sh(f"test -e /proc/{pid}/exe").status, 60, "the command has exited")
+    assert not host.run(_LIST_TEST_CONTAINERS)

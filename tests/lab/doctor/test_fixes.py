@@ -14,11 +14,9 @@ from tests.lab.checks import until
 from tests.lab.copies import copy_host
 from tests.lab.doctor.diagnosis import LIMIT_S, diagnose, find_fix
 from tests.lab.hosts import Lab, LabHost
-from tests.lab.operations import report, start, wait_for_connections, write_password
+from tests.lab.operations import address, report, start, wait_for_connections, write_password
 from tests.lab.systemd import boot_with_systemd
 from weave_cli.base.names import CONTENT_LABEL, image_name
-
-pytestmark = pytest.mark.lab
 
 #: One option of each daemon.
 _OPTIONS = "--no-discovery --mesh-network-name=corp --no-rewrite-hosts"
@@ -75,29 +73,36 @@ def members(two_hosts: tuple[LabHost, LabHost]) -> tuple[LabHost, LabHost]:
 
 
 def test_stopped_daemons(host: LabHost) -> None:
+    host.run("weave doctor", timeout=LIMIT_S)
     launch(host)
     host.run("weave stop", timeout=LIMIT_S)
     follow(host, "is stopped")
 
-    host.run("weave stop && iptables -F WEAVE-INPUT", timeout=LIMIT_S)
-    follow(host, "rules are incomplete", "bridge without router")
-
     host.run("docker stop weave")
     follow(host, "available until it runs")
-
-    host.run("docker stop weave && iptables -I FORWARD -i absent -j DROP")
-    follow(host, "no router is running to reorder")
-    host.run("iptables -D FORWARD -i absent -j DROP")
 
     path = "/run/docker/plugins/weave.sock"
     host.run(f"docker kill weaveplugin && rm {path}")
     host.run(f"python3 -c 'import socket; socket.socket(socket.AF_UNIX).bind(\"{path}\")'")
     follow(host, "Docker has plugin networks", "call that needs the plugin")
 
+
+@pytest.mark.night
+def test_rules_and_containers_without_their_daemons(host: LabHost) -> None:
+    launch(host)
+    host.run("weave stop && iptables -F WEAVE-INPUT", timeout=LIMIT_S)
+    follow(host, "rules are incomplete", "bridge without router")
+
+    host.run("docker stop weave && iptables -I FORWARD -i absent -j DROP")
+    follow(host, "no router is running to reorder")
+    host.run("iptables -D FORWARD -i absent -j DROP")
+
     host.run("docker $(weave config) create --init --name proxied busybox sleep 1d && weave stop-proxy")
     follow(host, "the proxy is not running")
     host.run("weave stop-proxy && docker start proxied")
     follow(host, "have not started yet")
+    until(lambda: host.run("docker exec proxied pidof sleep"), 60, "the container's program runs")
+    assert address(host, "proxied")
 
 
 @pytest.mark.night

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import json
-import re
 from typing import Final
 
+from tests.advice import covers
 from tests.lab.checks import until
 from tests.lab.hosts import LabHost
 from tests.lab.operations import at_once
@@ -16,6 +16,7 @@ _COMMANDS: Final = ("status", "status connections", "status -o json", "doctor", 
 _PATIENCE_S: Final = 40
 
 
+@covers("daemons.router: will wait for it")
 def test_status_and_doctor_say_that_it_hangs_and_how_to_restart_it(launched_host: LabHost) -> None:
     host = launched_host
     host.run(f"kill -STOP {find_pid(host, 'weave')}")
@@ -24,8 +25,7 @@ def test_status_and_doctor_say_that_it_hangs_and_how_to_restart_it(launched_host
         output = " ".join((result.stdout + result.stderr).split())
         assert result.status != 0 and "hangs" in output and "docker restart weave" in output, result
     findings = json.loads(results[-1].stdout)["data"]["findings"]
-    assert [finding["code"] for finding in findings if finding["verdict"] == "failure"] == ["daemons.router"]
-
-    (fix,) = re.findall("'(.*)'", results[0].stderr)
-    host.run(fix)
+    (failure,) = (finding for finding in findings if finding["verdict"] == "failure")
+    assert failure["code"] == "daemons.router"
+    host.run(failure["mend"])
     until(lambda: host.run("weave status"), 60, "the router responds again")

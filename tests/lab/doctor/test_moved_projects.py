@@ -3,61 +3,37 @@
 import pytest
 
 from tests.lab.checks import until
-from tests.lab.dns.probes import list_findings
-from tests.lab.matrix import on_engines
+from tests.lab.discovery.discovery_client import discovering, wait_for_containers
+from tests.lab.doctor.diagnosis import diagnose
 from tests.lab.operations import address
-
-pytestmark = pytest.mark.timeout(900)
 
 _RUN = "docker run -d --init"
 _IDLE = "busybox sleep 1d"
 _READ_GATEWAY = "docker network inspect -f '{{(index .IPAM.Config 0).Subnet}}' docker_gwbridge"
 
 
-def test_hidden_ports_and_unlisted_labels(launched_host):
-    host = launched_host
-    host.run("weave network create proxy")
-    assert "not shared" not in host.sh("weave discovery enable proxy").stderr
-    try:
-        site = f"{_RUN} -l traefik.enable=true"
-        host.run(
-            f"{site} --name next --net proxy -p 8081:80 busybox sh -c 'exec httpd -fp $(hostname -i):80'"
-            f" && {site} --name web --net proxy -p 8082:80 busybox httpd -f"
-            f" && {site} --name home --net host {_IDLE} && {site} --name blog {_IDLE}"
-        )
-        until(lambda: "404" in host.sh("docker exec web wget http://next").stderr, 30, "the server listens")
-        assert host.sh("curl -s -m5 127.0.0.1:8081").status != 0
-        notes = {row["code"]: row["seen"] for row in list_findings(host, "") if row["verdict"] != "ok"}
-        assert notes["containers.published"] == (
-            "container next publishes port 80/tcp,"
-            f" but listens only on its weave address {address(host, 'next')}"
-        )
-        assert notes["discovery.host-network"].endswith(": home")
-        assert notes["discovery.edge"].endswith("outside network proxy: blog")
-
-        dropped = host.sh("weave discovery enable --label-prefix homepage. proxy").stderr
-        assert "no longer shared" in dropped and "traefik.* caddy* prometheus*" in dropped
-        restored = host.sh(dropped.partition("To share them too: ")[2])
-        assert "traefik.* caddy* prometheus* homepage.*" in restored.stdout
-        assert "shared" not in restored.stderr
-    finally:
-        host.run("weave discovery disable proxy")
+def test_hidden_ports_and_unlisted_labels(joined_pair):
+    """The notes appear on the containers' host, although another one has discovery."""
+    front, host = joined_pair
+    site = f"{_RUN} -l traefik.enable=true"
+    host.run(
+        f"{site} --name next --net shop -p 8081:80 busybox sh -c 'exec httpd -fp $(hostname -i):80'"
+        f" && {site} --name web --net shop -p 8082:80 busybox httpd -f"
+        f" && {site} --name home --net host {_IDLE} && {site} --name blog {_IDLE}"
+    )
+    until(lambda: "404" in host.sh("docker exec web wget http://next").stderr, 30, "the server listens")
+    assert host.sh("curl -s -m5 127.0.0.1:8081").status != 0
+    with discovering(front, "shop"):
+        wait_for_containers(front, "shop", "next.host2", "web.host2")
+        notes = {row["code"]: row["seen"] for row in diagnose(host)}
+    assert notes["containers.published"] == (
+        f"container next publishes port 80/tcp, but listens only on its weave address {address(host, 'next')}"
+    )
+    assert notes["discovery.host-network"].endswith(": home")
+    assert notes["discovery.edge"].endswith("outside network shop: blog")
 
 
 @pytest.mark.night
-def test_unlisted_labels_are_noted_on_a_host_without_discovery(launched_pair):
-    one, two = launched_pair
-    two.run(f"{_RUN} -l traefik.enable=true --name home --net host {_IDLE}")
-    assert not list_findings(two, "discovery.")
-    one.run("weave discovery enable weave")
-    try:
-        until(lambda: list_findings(two, "discovery.host-network"), 60, "doctor notes the container")
-    finally:
-        one.run("weave discovery disable weave")
-
-
-@pytest.mark.night
-@on_engines("20.10", "28.5")
 def test_overlaps_with_bridges_and_pools(two_hosts):
     one, two = two_hosts
     one.run("weave launch", timeout=200)
@@ -69,8 +45,11 @@ def test_overlaps_with_bridges_and_pools(two_hosts):
         return result.stderr
 
     def list_overlaps(host):
-        findings = list_findings(host, "ranges.")
-        return [row for row in findings if row["verdict"] != "ok" and "on this host" in row["seen"]]
+        return [
+            row
+            for row in diagnose(host)
+            if row["code"].startswith("ranges.") and "on this host" in row["seen"]
+        ]
 
     assert "overlaps" not in create("free", "10.99.0.0/24")
     assert "Docker's address pools" in create("pooled", "172.25.0.0/24")

@@ -53,7 +53,6 @@ def test_page_and_terminal_follow_real_hosts(
     at_once(
         lambda: host1.run("weave launch-router", timeout=240),
         lambda: host2.run(f"weave launch --nickname '{_MARKUP}' $HOST1", timeout=240),
-        lambda: host3.run("weave setup", timeout=240),
     )
     address = start(host2, "web")
     url = host1.run("weave status --web")
