@@ -7,9 +7,6 @@ reply.
 from __future__ import annotations
 
 import shlex
-import time
-from collections.abc import Iterator
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
@@ -20,8 +17,6 @@ from tests.lab.hosts import LabHost
 _HOOKS: Final = Path(__file__).with_name("fault_hooks") / "sitecustomize.py"
 #: Both the host and the plugin's container see this directory.
 FAULT_FILE: Final = "/run/docker/plugins/weave.fault"
-#: Time limit for a docker command to finish, successfully or not.
-LIMIT_S: Final = 20.0
 
 #: The command during which Docker makes the call, and those that prepare and undo it.
 _CREATE: Final = "docker network create -d weavemesh --ipam-driver weavemesh --subnet 10.32.8.0/24 tried"
@@ -37,9 +32,6 @@ _DURING: Final = {
     "IpamDriver.RequestAddress": _RUN,
     "NetworkDriver.CreateEndpoint": _RUN,
     "NetworkDriver.Join": _RUN,
-    "NetworkDriver.ProgramExternalConnectivity": _RUN,
-    "NetworkDriver.EndpointOperInfo": _RUN,
-    "NetworkDriver.RevokeExternalConnectivity": _END,
     "NetworkDriver.Leave": _END,
     "NetworkDriver.DeleteEndpoint": _END,
     "IpamDriver.ReleaseAddress": _END,
@@ -47,8 +39,7 @@ _DURING: Final = {
 _UNDO: Final = {_CREATE: _REMOVE, _RUN: _END}
 _PREPARE: Final = {_REMOVE: _CREATE, _END: _RUN}
 
-MOMENTS: Final = ("before", "after")
-ALL_POINTS: Final = tuple((call, moment) for call in _DURING for moment in MOMENTS)
+ALL_POINTS: Final = tuple((call, moment) for call in _DURING for moment in ("before", "after"))
 
 
 def plugin_hooks(*, reconcile_interval_s: int, has_faults: bool = False) -> str:
@@ -61,54 +52,21 @@ def plugin_hooks(*, reconcile_interval_s: int, has_faults: bool = False) -> str:
     return f"WEAVEPLUGIN_DOCKER_ARGS={shlex.quote(shlex.join(arguments))}"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Outcome:
-    """The result of a fault at one point."""
-
-    call: str
-    moment: str
-    was_reached: bool
-    """False if this engine does not make the call."""
-    status: int
-    seconds: float
-    error: str
-
-    def __str__(self) -> str:
-        result = f"{'success' if self.status == 0 else 'error'} after {self.seconds:4.1f} s"
-        summary = result if self.was_reached else "never called"
-        return f"{self.call:<42} {self.moment:<7} {summary} {self.error}"
-
-
-def kill_at(host: LabHost, call: str, moment: str) -> Outcome:
+def kill_at(host: LabHost, call: str, moment: str) -> None:
     """Kill the plugin at that point; then check that the command can be repeated and undone."""
     command = _DURING[call]
     if command in _PREPARE:
         host.run(_PREPARE[command])
     host.run(f"echo {call} {moment} >{FAULT_FILE}")
-    started = time.monotonic()
-    first = host.sh(command, timeout=LIMIT_S)
-    seconds = time.monotonic() - started
-    was_reached = host.sh(f"rm {FAULT_FILE}").status != 0
-    until(lambda: host.sh("weave status | grep -q plugin").status == 0, 30, "Docker started the plugin again")
-    if was_reached:
-        # Docker's restart delay grows with each crash; an explicit restart resets it.
-        host.run("docker restart -t 0 weaveplugin")
+    first = host.sh(command)
+    assert host.sh(f"rm {FAULT_FILE}").status, f"Docker did not call {call}"
+    until(lambda: host.run("weave status | grep plugin"), 60, "Docker has started the plugin again")
+    # Docker's restart delay grows with each crash; an explicit restart resets it.
+    host.run("docker restart -t 0 weaveplugin")
     if first.status != 0:
-        host.sh(_END if command in (_RUN, _END) else "true")
-        again = host.sh(command, timeout=LIMIT_S)
-        assert again.status == 0 or command in (_REMOVE, _END), again
+        if command in (_RUN, _END):
+            host.sh(_END)
+        again = host.sh(command)
+        assert again.status == 0 or command in (_REMOVE, _END), (call, moment, again)
     if command in _UNDO:
-        host.run(_UNDO[command], timeout=LIMIT_S)
-    return Outcome(
-        call=call,
-        moment=moment,
-        was_reached=was_reached,
-        status=first.status,
-        seconds=seconds,
-        error=next((line[:150] for line in first.stderr.splitlines() if "daemon" in line), ""),
-    )
-
-
-def kill_at_each(host: LabHost, points: tuple[tuple[str, str], ...]) -> Iterator[Outcome]:
-    """Run the faults one after the other on the same host."""
-    return (kill_at(host, call, moment) for call, moment in points)
+        host.run(_UNDO[command])

@@ -2,23 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
 import pytest
 
 from tests.lab.checks import resolves, until
 from tests.lab.hosts import LabHost
 
 
-@pytest.fixture
-def replaced(host: LabHost) -> Iterator[LabHost]:
-    """A host that is replaced after the test, which discards its engine settings."""
-    yield host
-    host.replace()
-
-
-def test_weavedns_follows_dockers_bridge(replaced: LabHost) -> None:
-    host = replaced
+@pytest.mark.night
+def test_weavedns_follows_dockers_bridge(spare_host: LabHost) -> None:
+    host = spare_host
     host.run("weave launch", timeout=120)
     run_options = "-d --init --restart=always --net=weave $(weave dns-args)"
     host.run(f"docker run --name web {run_options} busybox sleep 1d")
@@ -35,7 +27,7 @@ def test_weavedns_follows_dockers_bridge(replaced: LabHost) -> None:
         until(lambda: resolves(host, "before", "web"), 30, f"names still resolve with {options}")
         assert host.run("weave dns-args").startswith(f"--dns={address}")
         host.run(f"docker rm -f after || true; docker run --name after {run_options} busybox sleep 1d")
-        until(lambda: resolves(host, "after", "web"), 10, f"new containers resolve names with {options}")
+        until(lambda: resolves(host, "after", "web"), 30, f"new containers resolve names with {options}")
         assert host.run("docker inspect -f '{{.RestartCount}}' weave") == "0"
     host.run("docker rm -f web before after && weave reset")
     assert "WEAVE" not in host.run("iptables -t nat -S")

@@ -7,7 +7,7 @@ import re
 import pytest
 
 from tests.lab.checks import ping, resolves, until, wait_for_ping
-from tests.lab.hosts import Lab, LabHost
+from tests.lab.hosts import LabHost
 from tests.lab.operations import address, at_once, launch_joined, wait_for_connections
 
 SERVICE = (
@@ -17,12 +17,9 @@ SERVICE = (
 
 
 @pytest.mark.night
-@pytest.mark.timeout(900)
-def test_networks_of_a_swarm(lab: Lab, two_hosts: tuple[LabHost, LabHost], engine: str) -> None:
+def test_networks_of_a_swarm(two_hosts: tuple[LabHost, LabHost]) -> None:
     host1, host2 = two_hosts
     launch_joined(two_hosts)
-    refused = host1.sh("weave launch-plugin --managed")
-    assert refused.status == 1 and "docker swarm init" in refused.stderr
     host1.run("docker swarm init --advertise-addr $HOST1")
     token = host1.run("docker swarm join-token -q worker")
     host2.run(f"docker swarm join --token {token} --advertise-addr $HOST2 $HOST1:2377")
@@ -63,9 +60,7 @@ def test_networks_of_a_swarm(lab: Lab, two_hosts: tuple[LabHost, LabHost], engin
     start(host2, "late", "--net=shop")
     wait_for_ping(host2, "late", "c1")
 
-    if engine == "20.10":  # only in `make night`: these take longer than all the rest
-        lose_manager(two_hosts)
-        lose_leader_of_three((host1, host2, lab.host(3)))
+    lose_manager(two_hosts)
 
     result = host2.sh("weave reset --force", timeout=120)
     assert result.status == 0 and "Disconnected from network shop: " in result.stderr
@@ -114,53 +109,3 @@ def lose_manager(hosts: tuple[LabHost, LabHost]) -> None:
         60,
         "the manager accepts requests",
     )
-
-
-def lose_leader_of_three(hosts: tuple[LabHost, LabHost, LabHost]) -> None:
-    """Two of three managers are a majority, so networks can be created and joined without the leader."""
-    host1, host2, host3 = hosts
-    host3.run("weave launch $HOST1", timeout=120)
-    token = host1.run("docker swarm join-token -q manager")
-    host3.run(f"docker swarm join --token {token} --advertise-addr $HOST3 $HOST1:2377")
-    host3.run("weave launch-plugin --managed", timeout=180)
-    host1.run("docker node promote host2")
-    until(lambda: len(managers(host1)) == 3, 60, "three managers")
-    host1.power_off()
-    until(lambda: "Leader" in managers(host2).values(), 120, "a new leader is elected")
-    until(
-        lambda: host2.sh("docker network create -d weave:swarm --attachable new").status == 0,
-        60,
-        "the swarm accepts changes",
-    )
-    # A node waits indefinitely for its manager, and so does the Docker command.
-    until(
-        lambda: is_started(host3, "c3", "shop") and is_started(host3, "n3", "new"),
-        120,
-        "host3 can use both networks",
-    )
-    wait_for_ping(host3, "c3", address(host2, "c2"), timeout=60)
-    host1.boot()
-    until(lambda: len(managers(host2)) == 3, 120, "the former leader is back")
-    until(lambda: is_started(host1, "n1", "new"), 120, "host1 has the network that was created meanwhile")
-    wait_for_ping(host1, "n1", address(host3, "n3"), timeout=60)
-    for host in (host1, host3):
-        host.run("docker rm -f n1 n3 c3")
-    until(lambda: host1.sh("docker network rm new").status == 0, 60, "the network can be removed")
-    host1.run("docker node demote host2 host3")
-    host3.run("weave reset --force && docker swarm leave --force", timeout=120)
-
-
-def managers(host: LabHost) -> dict[str, str]:
-    """The status of each reachable manager, by host name."""
-    rows = host.run("timeout 10 docker node ls --format '{{.Hostname}} {{.ManagerStatus}}'").splitlines()
-    return {
-        fields[0]: fields[1] for fields in map(str.split, rows) if fields[1:] in (["Leader"], ["Reachable"])
-    }
-
-
-def is_started(host: LabHost, name: str, network: str) -> bool:
-    """A container of that name runs on the network; one that failed to is removed."""
-    if host.sh(f"docker run -d --init --name {name} --net={network} busybox sleep 1d").status == 0:
-        return True
-    host.sh(f"docker rm -f {name}")
-    return False

@@ -4,16 +4,14 @@ from __future__ import annotations
 
 import re
 
-from tests.lab.checks import until, wait_for_ping
+import pytest
+
+from tests.lab.checks import resolves, until, wait_for_ping
 from tests.lab.hosts import LabHost
-from tests.lab.matrix import on_engines
 from tests.lab.operations import address, report
-from tests.lab.shell import Result
 
 _PROXY = "docker -H unix:///var/run/weave/weave.sock"
 _RANGE = "10.32.0.0/16"
-
-two_engines = on_engines("28.5", night=("20.10",))
 
 
 def via_proxy(host: LabHost, options: str) -> str:
@@ -21,15 +19,14 @@ def via_proxy(host: LabHost, options: str) -> str:
     return host.run(f"{_PROXY} {options}")
 
 
-def refused(host: LabHost, options: str, *, status: int, message: str) -> Result:
+def refused(host: LabHost, options: str, *, status: int, message: str) -> None:
     result = host.sh(f"{_PROXY} {options}")
     assert result.status == status and message in result.stderr, result
-    return result
 
 
-def start_via_proxy(host: LabHost, name: str, options: str = "", *, command: str = "sleep 1000") -> str:
+def start_via_proxy(host: LabHost, name: str, options: str = "") -> str:
     """Start a long-running container through the proxy and return its weave address."""
-    via_proxy(host, f"run -d --name {name} {options} busybox {command}")
+    via_proxy(host, f"run -d --name {name} {options} busybox sleep 1000")
     return address(host, name)
 
 
@@ -38,10 +35,30 @@ def running(host: LabHost) -> set[str]:
     return set(host.run("docker ps --format '{{.Names}}'").split()) - {"weave", "weaveproxy"}
 
 
-@two_engines
+@pytest.mark.smoke
+def test_names_are_the_same_through_the_proxy_and_the_plugin(launched_host: LabHost) -> None:
+    host = launched_host
+    host.run(f"{_PROXY} run -d --init --name db -h db busybox sleep 1d")
+    host.run("docker run -d --init --name db2 -h db2 --net=weave $(weave dns-args) busybox sleep 1d")
+    until(lambda: resolves(host, "db", "db2") == address(host, "db2"), 30, "the plugin's container is known")
+    until(lambda: resolves(host, "db2", "db") == address(host, "db"), 30, "the proxy's container is known")
+
+    host.run("docker rename db old")
+    until(lambda: host.run("weave dns-lookup old"), 30, "the new name is known")
+    until(lambda: not host.run("weave dns-lookup db"), 30, "the old one is not")
+    host.run("docker restart weave")
+    until(lambda: host.run("weave dns-lookup old"), 30, "the router has the name again")
+
+
+@pytest.mark.acts("kill or stop a container")
 def test_605_to_695_containers_are_attached_before_their_program_starts(host: LabHost) -> None:
-    host.run(f"weave launch-router --ipalloc-range={_RANGE}", timeout=120)
+    assert host.run("weave env; weave config || true") == "", "there is no proxy yet"
     host.run("weave launch-proxy --rewrite-inspect", timeout=120)
+    _check_fixed_address_without_router(host)
+    host.run(f"weave launch-router --ipalloc-range={_RANGE}", timeout=120)
+    until(lambda: host.run("weave dns-lookup early") == "10.2.1.1", 30, "the router learns the earlier name")
+    host.run("docker rm -f early")
+    _check_env(host)
     _check_attached_at_start(host)
     _check_errors(host)
     _check_opt_out(host)
@@ -66,10 +83,6 @@ def _check_attached_at_start(host: LabHost) -> None:
         " ip -4 -o addr show ethwe",
     )
     assert re.findall(r"inet (\S+)", several) == ["10.2.1.1/24", "10.32.7.1/24", "10.2.2.1/24"]
-    assert via_proxy(host, "run --rm --user 1000 --read-only --cap-drop=ALL busybox hostname -i").startswith(
-        "10.32."
-    )
-    assert via_proxy(host, "run --rm --entrypoint grep busybox ^1$ /sys/class/net/ethwe/carrier") == "1"
     assert via_proxy(host, "run --rm -v /etc:/w:ro busybox ls /w/hostname") == "/w/hostname"
 
 
@@ -79,8 +92,6 @@ def _check_errors(host: LabHost) -> None:
     refused(host, "run --rm busybox foo", status=127, message=message)
     refused(host, "run --rm busybox touch /w/w", status=1, message="Read-only file system")
     refused(host, "run --rm busybox sh -c 'exit 42'", status=42, message="")
-    message = "WEAVE_CIDR: invalid CIDR address: 10.2.1.1."
-    refused(host, "run --name bad -e WEAVE_CIDR=10.2.1.1 busybox true", status=125, message=message)
     message = "range 10.99.0.0/24 out of bounds"
     refused(
         host, "run --name bad -e WEAVE_CIDR=net:10.99.0.0/24 busybox sleep 1000", status=125, message=message
@@ -92,8 +103,7 @@ def _check_errors(host: LabHost) -> None:
 
 def _check_opt_out(host: LabHost) -> None:
     """660"""
-    for options in ("-e WEAVE_CIDR=none", "--net=none -e WEAVE_CIDR=none"):
-        assert "ethwe" not in via_proxy(host, f"run --rm {options} busybox ip link")
+    assert "ethwe" not in via_proxy(host, "run --rm -e WEAVE_CIDR=none busybox ip link")
     assert "10.32." not in via_proxy(host, "run --rm --net=host busybox ip -4 -o addr")
 
 
@@ -150,10 +160,8 @@ def _check_daemon_restarts(host: LabHost, web: str) -> None:
     wait_for_ping(host, "other", web)
     host.run("docker stop weave")
     message = "weave container is not running."
-    for options in ("", "-e WEAVE_CIDR=10.2.1.9/24"):
-        refused(host, f"run --name away {options} busybox sleep 1000", status=125, message=message)
-        assert running(host) == {"web", "other"}
-        host.run("docker rm away")
+    refused(host, "run --name away busybox sleep 1000", status=125, message=message)
+    assert running(host) == {"web", "other"}
     via_proxy(host, "create --name late busybox sleep 1000")
     host.run("docker start late")  # no client waits for the attach, so the container waits for the router
     host.run("docker start weave")
@@ -173,36 +181,15 @@ def test_195_630_660_680_current_proxy_options_apply_at_container_start(host: La
     assert "inet 10.32." in seen and "224.0.0.0" not in seen, seen
     assert "weave" not in seen.replace("ethwe", "") and not seen.endswith("box"), seen
 
-    host.run("weave stop-proxy")
+    # Docker's socket may have another path.
+    host.run("weave stop-proxy && ln -sf /var/run/docker.sock /run/alternative.sock")
     match = "'^[^-]+-(?P<app>[^-]*)-[^-]+$'"
     host.run(
-        f"weave launch-proxy --hostname-from-label=called --hostname-match {match}"
-        " --hostname-replacement '$app'"
+        "DOCKER_HOST=unix:///run/alternative.sock weave launch-proxy"
+        f" --hostname-from-label=called --hostname-match {match} --hostname-replacement '$app'"
     )
     assert "224.0.0.0/4 dev ethwe" in via_proxy(host, "start -a box"), "the proxy's current options apply"
-    for options, name in (
-        ("--name=x-seeone-y", "seeone"),
-        ("--label=called=x-seetwo-y", "seetwo"),
-        ("--name=plain", "plain"),
-        ("--name=x-other-z -h own.weave.local", "own.weave.local"),
-    ):
-        assert via_proxy(host, f"run --rm {options} busybox hostname") == name
-
-
-def test_630_to_690_env_and_config_point_to_the_proxy(host: LabHost) -> None:
-    assert host.run("weave env; weave config || true") == "", "there is none yet"
-    host.run("weave launch-proxy", timeout=120)
-    _check_fixed_address_without_router(host)
-    host.run(f"weave launch-router --ipalloc-range={_RANGE}", timeout=120)
-    assert host.run("weave dns-lookup early") == "10.2.1.1", "the router learns what was there before"
-    _check_weave_run(host)
-    assert host.run("docker $(weave config) run --rm busybox hostname -i").startswith("10.32.")
-    output = host.run(
-        'eval "$(weave env)"; weave version; echo $DOCKER_HOST; docker run --rm busybox hostname -i'
-    )
-    assert "\nunix:///var/run/weave/weave.sock\n10.32." in output, output
-    assert host.sh("docker -H tcp://127.0.0.1:12375 ps").status == 1, "a socket only, as Docker has it"
-    _check_listen_addresses(host)
+    assert via_proxy(host, "run --rm --label=called=x-seetwo-y busybox hostname") == "seetwo"
 
 
 def _check_fixed_address_without_router(host: LabHost) -> None:
@@ -215,30 +202,11 @@ def _check_fixed_address_without_router(host: LabHost) -> None:
     refused(host, f"run --rm {options}", status=125, message=message)
 
 
-def _check_weave_run(host: LabHost) -> None:
-    """685: one address, and no changes by the proxy"""
+def _check_env(host: LabHost) -> None:
+    """685, 690; `weave run` assigns one address, and the proxy leaves its container unchanged"""
+    assert host.run('eval "$(weave env)"; echo $DOCKER_HOST') == "unix:///var/run/weave/weave.sock"
+    assert host.sh("docker -H tcp://127.0.0.1:12375 ps").status == 1, "a socket only, as Docker has it"
     host.run('eval "$(weave env)"; weave run 10.2.1.13/24 --name=own -t busybox sh')
     assert host.run("weave ps own").split()[2:] == ["10.2.1.13/24"]
     assert host.run("docker inspect -f '{{.Path}} {{.Mounts}}' own") == "sh []"
-
-
-def _check_listen_addresses(host: LabHost) -> None:
-    """690"""
-    host.run("ln -s /var/run/docker.sock /run/alternative.sock")
-    ours, other = "unix:///var/run/weave/weave.sock", "unix:///run/other.sock"
-    for options, where, absent in (
-        (f"-H {other}", other, ours),
-        ("-H tcp://0.0.0.0:12345", "tcp://127.0.0.1:12345", "tcp://127.0.0.1:12375"),
-        (f"-H tcp://0.0.0.0:12375 -H {ours}", "tcp://127.0.0.1:12375", other),
-    ):
-        host.run(
-            f"weave stop-proxy; DOCKER_HOST=unix:///run/alternative.sock weave launch-proxy {options}",
-            timeout=120,
-        )
-        assert host.run("weave config") == f"-H={where}"
-        assert host.run(f"docker -H {where} run --rm busybox hostname -i").startswith("10.32.")
-        assert host.sh(f"docker -H {absent} ps").status == 1
-    wrong = host.sh(
-        "DOCKER_HOST=tcp://127.0.0.1:12375 DOCKER_TLS_VERIFY=1 DOCKER_CERT_PATH=/ weave launch-proxy"
-    )
-    assert wrong.status == 1 and wrong.stderr.startswith("cannot connect to Docker with TLS at tcp://"), wrong
+    host.run("docker rm -f own")

@@ -1,19 +1,17 @@
-"""The proxy is killed repeatedly while many containers start. None may be left partially attached.
-
-WEAVE_LAB_PROXY_RUNS=50 tests the documented number of concurrent runs.
-"""
+"""The proxy is killed repeatedly while many containers start. None may be left partially attached."""
 
 from __future__ import annotations
 
-import os
 import re
 from typing import Final
+
+import pytest
 
 from tests.lab.checks import until
 from tests.lab.hosts import LabHost
 from tests.lab.operations import names, report
 
-_RUNS: Final = int(os.environ.get("WEAVE_LAB_PROXY_RUNS", "12"))
+_RUNS: Final = 12
 _PROXY: Final = "unix:///var/run/weave/weave.sock"
 _SHOWN: Final = "ip -4 -o addr show ethwe"
 
@@ -41,6 +39,7 @@ _CONNECTION_ERROR: Final = re.compile(
 )
 
 
+@pytest.mark.night
 def test_a_proxy_that_dies_during_many_runs_leaves_none_half_attached(host: LabHost) -> None:
     host.run("weave launch-router --ipalloc-range=10.32.0.0/16", timeout=120)
     host.run("weave launch-proxy", timeout=120)

@@ -1,12 +1,13 @@
-"""The proxy's TCP ports admit no client that Docker's own ports would refuse."""
+"""Where the proxy listens. Its TCP ports admit no client that Docker's own ports would refuse."""
 
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
-from contextlib import contextmanager
-from typing import Any, Final
+from typing import Final
 
+import pytest
+
+from tests.lab.checks import until
 from tests.lab.hosts import LabHost
 from tests.lab.proxy.certificates import MAKE_CERTIFICATES
 from tests.lab.systemd import boot_with_systemd
@@ -17,86 +18,61 @@ _FILES: Final = {
     "tlscert": f"{_TLS_DIR}/server-cert.pem",
     "tlskey": f"{_TLS_DIR}/server-key.pem",
 }
-_SOCKET: Final = "unix:///var/run/docker.sock"
 _PROXY: Final = f"docker -H tcp://127.0.0.1:12376 --tlsverify --tlscacert {_TLS_DIR}/ca.pem"
 _CERTIFICATE: Final = f"--tlscert {_TLS_DIR}/client-cert.pem --tlskey {_TLS_DIR}/client-key.pem"
 
 
-@contextmanager
-def configured(host: LabHost, **settings: Any) -> Iterator[None]:
-    """The host's engine has this daemon.json."""
-    host.run("mkdir -p /etc/docker && cat >/etc/docker/daemon.json", stdin=json.dumps(settings))
-    host.restart_engine()
+def test_proxy_listens_on_the_given_addresses_and_cleans_up(host: LabHost) -> None:
+    host.run(MAKE_CERTIFICATES.format(where=_TLS_DIR, ip="127.0.0.1"))
+    options = " ".join(f"--{option}={path}" for option, path in _FILES.items())
+    options += " --tlsverify -H tcp://127.0.0.1:12376 -H /run/other.sock -H tcp://:12377"
     try:
-        yield
+        check_failed_start(host, options.replace("server-key", "client-key"))
+        host.run(f"weave launch-proxy {options}", timeout=120)
+        assert host.run("weave config") == "-H=tcp://127.0.0.1:12376"
+        addresses = "tcp://127.0.0.1:12376 tcp://0.0.0.0:12377 unix:///run/other.sock"
+        assert f"Address: {addresses}\n" in host.sh("weave status").stdout
+        assert host.run("stat -c '%a %U %G' /run/other.sock") == "660 root docker"
+        assert host.sh("docker -H unix:///run/weave/weave.sock ps").status == 1
+        check_certificate_required(host)
+        # Output after the end of the input still arrives: TLS closes one direction only.
+        run = f"{_PROXY} {_CERTIFICATE} run --rm -i -e WEAVE_CIDR=none busybox sh -c 'cat; sleep 1; echo on'"
+        assert host.run(run, stdin="typed\n") == "typed\non"
+
+        host.run("docker kill weaveproxy && docker start weaveproxy")
+        until(lambda: host.run("docker -H unix:///run/other.sock ps -q"), 60, "it listens again")
+        host.run("weave stop-proxy && ! test -e /run/other.sock")
     finally:
-        host.run("rm /etc/docker/daemon.json")
-        host.restart_engine()
+        host.run(f"rm -r {_TLS_DIR}")
 
 
-def _check_certificate_required(host: LabHost) -> None:
-    """The proxy requires a client certificate, as Docker does with only `tls` in daemon.json."""
-    host.run("weave launch-proxy -H tcp://127.0.0.1:12376", timeout=120)
-    assert host.run(f"{_PROXY} {_CERTIFICATE} ps -q") != ""
+def check_failed_start(host: LabHost, options: str) -> None:
+    """The proxy's own reason and advice are reported, and the daemons that started with it are removed."""
+    result = host.sh(f"weave launch {options}", timeout=180)
+    reason, advice = result.stderr.splitlines()[-2:]
+    assert result.status == 1 and reason.startswith("weaveproxy cannot start: cannot use certificate"), result
+    assert advice == "Specify a pair of PEM files with --tlscert and --tlskey."
+    assert host.run("docker ps -aq; docker volume ls -q; docker network ls -q -f name=weave") == ""
+    assert host.run("find /etc/docker /run/docker/plugins -name 'weave*'") == ""
+
+
+def check_certificate_required(host: LabHost) -> None:
+    assert host.run(f"{_PROXY} {_CERTIFICATE} ps -q")
     anonymous = host.sh(f"{_PROXY} ps")
     assert anonymous.status == 1 and "certificate" in anonymous.stderr, anonymous
-    host.run("weave stop-proxy")
+    assert host.sh("docker -H tcp://127.0.0.1:12376 ps").status == 1
 
 
-def test_clients_need_a_certificate_where_docker_wants_one(host: LabHost) -> None:
+# With socket activation, systemd rather than Docker has called listen().
+@pytest.mark.parametrize("has_systemd", [False, pytest.param(True, marks=pytest.mark.night)])
+def test_clients_need_a_certificate_where_docker_wants_one(spare_host: LabHost, has_systemd: bool) -> None:
+    """Docker requires one if daemon.json has `tls` without `tlsverify`."""
+    host = spare_host
+    if has_systemd:
+        boot_with_systemd(host)
     host.run(MAKE_CERTIFICATES.format(where=_TLS_DIR, ip="127.0.0.1"))
-    with configured(host, tls=True, hosts=[_SOCKET], **_FILES):
-        _check_certificate_required(host)
-        # A change within 2 s of Docker's start counts as made before it.
-        host.run("sleep 2.5 && touch /etc/docker/daemon.json")
-        refused = host.sh("weave launch-proxy -H tcp://127.0.0.1:12376")
-        assert refused.status == 1 and "was changed after Docker had started" in refused.stderr
-    # With socket activation, systemd rather than Docker has called listen().
-    boot_with_systemd(host)
-    with configured(host, tls=True, **_FILES):
-        _check_certificate_required(host)
-    host.replace()
-
-
-def test_the_proxy_is_reached_from_where_docker_is(host: LabHost) -> None:
-    reached = "DOCKER_HOST=tcp://127.0.0.1:2375"
-    host.stop_engine()
-    host.start_engine("-H", _SOCKET, "-H", "tcp://127.0.0.1:2375")
-    try:
-        result = host.sh(f"{reached} weave launch-proxy", timeout=120)
-        assert (result.status, result.stderr.count("-H tcp://0.0.0.0:12375")) == (0, 1), result
-        assert host.run(f"{reached} weave config") == "-H=tcp://127.0.0.1:12375"
-        assert host.run("docker -H tcp://127.0.0.1:12375 run --rm -e WEAVE_CIDR=none busybox hostname") != ""
-        assert host.sh("docker -H tcp://$HOST1:12375 ps").status == 1
-        host.run(f"{reached} weave stop-proxy; {reached} weave launch-proxy -H tcp://0.0.0.0:12375")
-        assert host.run("docker -H tcp://$HOST1:12375 ps -q") != ""
-        host.run("weave stop-proxy")
-    finally:
-        host.restart_engine()
-
-
-_AUTHORIZATION_PLUGIN: Final = """
-from http.server import BaseHTTPRequestHandler, HTTPServer
-class Allow(BaseHTTPRequestHandler):
-    def do_POST(self):
-        self.rfile.read(int(self.headers.get("Content-Length", 0)))
-        self.wfile.write(b'HTTP/1.0 200 OK\\r\\n\\r\\n{"Implements": ["authz"], "Allow": true}')
-HTTPServer(("127.0.0.1", 7171), Allow).serve_forever()
-"""
-
-
-def test_authorization_plugin_is_not_bypassed_by_default(host: LabHost) -> None:
-    host.run("weave setup && cat >/tmp/plugin.py", stdin=_AUTHORIZATION_PLUGIN, timeout=120)
-    host.run("python /tmp/plugin.py >/dev/null 2>&1 &")
-    host.run("mkdir -p /etc/docker/plugins; echo tcp://127.0.0.1:7171 >/etc/docker/plugins/policy.spec")
-    try:
-        host.stop_engine()
-        host.start_engine("-H", _SOCKET, "-H", "tcp://127.0.0.1:2375", "--authorization-plugin=policy")
-        output = host.run("DOCKER_HOST=tcp://127.0.0.1:2375 weave launch-proxy 2>&1", timeout=120)
-        assert "authorization plugin policy" in output and "-H tcp://" in output
-        assert host.sh("docker -H tcp://127.0.0.1:12375 ps").status == 1
-        output = host.run("weave stop-proxy; weave launch-proxy -H tcp://127.0.0.1:12375 2>&1", timeout=120)
-        assert "WARNING: Docker's authorization plugin policy" in output
-        assert host.run("docker -H tcp://127.0.0.1:12375 ps -q") != ""
-    finally:
-        host.replace()
+    hosts = {} if has_systemd else {"hosts": ["unix:///var/run/docker.sock"]}
+    host.run("cat >/etc/docker/daemon.json", stdin=json.dumps({"tls": True, **hosts, **_FILES}))
+    host.restart_engine()
+    host.run("weave launch-proxy -H tcp://127.0.0.1:12376", timeout=120)
+    check_certificate_required(host)

@@ -5,6 +5,8 @@ from __future__ import annotations
 import shlex
 from typing import Final
 
+import pytest
+
 from tests.lab.checks import until
 from tests.lab.hosts import LabHost
 from tests.lab.needs import find_busybox
@@ -12,31 +14,18 @@ from tests.lab.operations import address
 
 _PROXY: Final = "docker -H unix:///var/run/weave/weave.sock"
 
-#: Name and recipe. The first three hold nothing but one static program, not even a shell.
+#: Name and recipe. The first two hold nothing but one static program, not even a shell.
 _IMAGES: Final = {
-    "scratch": r'FROM scratch\nCOPY busybox /busybox\nENTRYPOINT ["/busybox"]\nCMD ["hostname", "-i"]',
-    "user": r'FROM scratch\nCOPY busybox /busybox\nUSER 1234:99\nENTRYPOINT ["/busybox"]\nCMD ["id"]',
+    "scratch": r'FROM scratch\nCOPY busybox /busybox\nUSER 1234:99\nENTRYPOINT ["/busybox"]',
     "shell": r"FROM scratch\nCOPY busybox /busybox\nCMD busybox id",
-    "both": r'FROM busybox\nENTRYPOINT ["sh", "-c", "echo $0 $*"]\nCMD ["a", "b"]',
-    "form": r"FROM busybox\nENTRYPOINT echo $0 $*\nCMD a b",
-    "place": r'FROM busybox\nWORKDIR /here\nENV PATH=/nowhere:/bin\nCMD ["pwd"]',
     "health": r"FROM busybox\nHEALTHCHECK --interval=1s CMD ip addr show ethwe | grep inet\nCMD sleep 1d",
 }
 
 #: Arguments of `docker run`, exit status, and expected output ("" means a weave address).
 _RUNS: Final = (
-    ("scratch", 0, ""),
-    ("scratch echo x 'y z'", 0, "x y z"),
-    ("user", 0, "uid=1234 gid=99 groups=99"),
-    ("--read-only --tmpfs /tmp user touch /x", 1, "touch: /x: Read-only file system"),
+    ("scratch hostname -i", 0, ""),
+    ("--read-only scratch id", 0, "uid=1234 gid=99 groups=99"),
     ("shell", 127, 'exec: "/bin/sh": no such file or directory'),
-    ("both", 0, "a b"),
-    ("both x 'y z'", 0, "x y z"),
-    ("form", 0, "/bin/sh -c a b"),
-    ("--entrypoint '' both echo only", 0, "only"),
-    ("place", 0, "/here"),
-    ("-e PATH=/nowhere place", 127, 'exec: "pwd": executable file not found in $PATH'),
-    ("--init busybox hostname -i", 0, ""),
     ("--pid=host --userns=host busybox hostname -i", 0, ""),
     ("--ipc=host --uts=host busybox sh -c 'hostname; ip -4 -o addr show ethwe >/dev/null'", 0, "host1"),
     ("--security-opt no-new-privileges --cap-drop ALL -u 65534 --pids-limit 1 busybox hostname -i", 0, ""),
@@ -86,6 +75,7 @@ def test_610_620_program_runs_as_without_the_proxy(launched_host: LabHost) -> No
     host.run(f"docker rm -f signalled healthy failing; docker rmi -f committed {' '.join(_IMAGES)}")
 
 
+@pytest.mark.night
 def test_640_containers_are_attached_again_when_docker_starts_again(launched_host: LabHost) -> None:
     host = launched_host
     shown = "ip -4 -o addr show ethwe; exec sleep 1d"

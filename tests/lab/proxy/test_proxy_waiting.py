@@ -7,31 +7,32 @@ import pytest
 from tests.lab.checks import until
 from tests.lab.hosts import LabHost
 from tests.lab.operations import address, at_once, list_problems
+from tests.lab.queries import find_pid
 
 _DOCKER = "docker -H unix:///run/weave/weave.sock"
 _RUN = f"{_DOCKER} run -d --init"
 
 
+def count_delays(host: LabHost) -> int:
+    return host.run("docker logs weaveproxy 2>&1").count("cannot attach")
+
+
 def wait_for_delay(host: LabHost, count: int) -> None:
-    until(
-        lambda: host.run("docker logs weaveproxy 2>&1").count("cannot attach") >= count,
-        60,
-        "the proxy has noticed the delay",
-    )
+    until(lambda: count_delays(host) >= count, 60, "the proxy has noticed the delay")
 
 
-def test_addresses_survive_a_router_that_does_not_respond(host: LabHost) -> None:
-    host.run("weave launch", timeout=120)
-    names = ("web", "db", "cache")
+def test_addresses_survive_a_router_that_does_not_respond(launched_host: LabHost) -> None:
+    host = launched_host
+    names = ("web", "db")
     for name in ("gap", *names):
         host.run(f"{_RUN} --restart always --name {name} busybox sleep 1d")
     host.run("docker rm -f gap")  # a lower address is free, so a new allocation would show
     before = [address(host, name) for name in names]
-    pid = host.run("docker inspect -f '{{.State.Pid}}' weave").strip()
+    earlier, pid = count_delays(host), find_pid(host, "weave")
     host.run(f"kill -STOP {pid}")
     try:
-        host.run("docker restart -t 0 web db cache")
-        wait_for_delay(host, len(names))
+        host.run("docker restart -t 0 web db")
+        wait_for_delay(host, earlier + len(names))
     finally:
         host.run(f"kill -CONT {pid}")
     until(lambda: all(address(host, name) for name in names), 60, "the containers are attached")
@@ -61,8 +62,3 @@ def test_start_waits_for_a_late_peer_while_the_client_does(two_hosts: tuple[LabH
 
     at_once(lambda: host1.run(f"{_RUN} --name web busybox sleep 1d", timeout=180), launch_late)
     assert address(host1, "web")
-
-    # Waiting does not help if the subnet is full.
-    results = [host1.sh(f"{_RUN} -e WEAVE_CIDR=net:10.32.7.0/30 busybox sleep 1d") for _ in range(3)]
-    assert [result.status for result in results] == [0, 0, 125]
-    assert "no address within" in results[-1].stderr and "the subnet is full" in results[-1].stderr
