@@ -10,7 +10,7 @@ from tests.lab.checks import until
 from tests.lab.doctor.diagnosis import LIMIT_S, diagnose
 from weave_cli.base.names import TEST_LABEL
 
-_FAILED = 11
+_WARNED, _FAILED = 10, 11
 _LIST_TEST_CONTAINERS = f"docker ps -aq --filter label={TEST_LABEL}"
 
 
@@ -19,15 +19,18 @@ def list_failures(host):
     return {row["code"]: row["mend"] for row in diagnose(host) if row["verdict"] == "failure"}
 
 
-def probe(host, *, status=0):
+def probe(host, *, fails=False):
     result = host.sh("weave connectivity test --hosts -o json", timeout=LIMIT_S)
-    assert result.status == status, result
-    return json.loads(result.stdout)["data"]["targets"]
+    targets = json.loads(result.stdout)["data"]["targets"]
+    # An encrypted mesh is slow if the kernel has no WireGuard.
+    is_slow = any(row["notice"] for row in targets)
+    assert result.status == (_FAILED if fails else _WARNED if is_slow else 0), result
+    return targets
 
 
 def list_lossy_legs(host):
     """Hosts (empty: this one), each with the leg on which packets get lost."""
-    return [(row["host"], row["loss"]["leg"]) for row in probe(host, status=_FAILED) if row["loss"]]
+    return [(row["host"], row["loss"]["leg"]) for row in probe(host, fails=True) if row["loss"]]
 
 
 @contextmanager
@@ -57,7 +60,7 @@ def test_failures_are_detected_and_the_suggested_fixes_work(joined_pair):
     check_blocked_port(host1)
 
     host1.run("docker kill weaveplugin")
-    (loss,) = (row["loss"] for row in probe(host1, status=_FAILED) if row["loss"])
+    (loss,) = (row["loss"] for row in probe(host1, fails=True) if row["loss"])
     assert loss["leg"] == "plugin"
     host1.run(loss["mend"], timeout=LIMIT_S)
 
@@ -99,7 +102,7 @@ def test_lost_replies_on_a_created_network_are_detected(two_hosts):
         dropping(host1, f"{rule} -p icmp --icmp-type echo-reply"),
         dropping(host1, f"{rule} -p icmpv6 --icmpv6-type echo-reply", "ip6tables"),
     ):
-        failed = [row for row in probe(host1, status=_FAILED) if row["loss"]]
+        failed = [row for row in probe(host1, fails=True) if row["loss"]]
     assert [(row["network"], row["probes"][0]["detail"]) for row in failed] == [
         ("shop", "20 of 20 pings lost")
     ] * 2
