@@ -31,6 +31,8 @@ MAX_EVENTS = 256
 class _Container(FakeContainer):
     networks: dict = field(default_factory=dict)
     """Docker's EndpointSettings by network name."""
+    stale_networks: dict | None = None
+    """What the list of containers shows after a failed Join, until the next start."""
     exit_status: int = 0
     started_at: str = "0001-01-01T00:00:00Z"
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
@@ -38,7 +40,8 @@ class _Container(FakeContainer):
 
     def to_row(self):
         status = f"Exited ({self.exit_status})" if self.status == "exited" else self.status
-        return {**super().to_row(), "Labels": self.labels, "Status": status}
+        networks = {"Networks": self.stale_networks or self.networks}
+        return {**super().to_row(), "Labels": self.labels, "Status": status, "NetworkSettings": networks}
 
     def to_details(self):
         details = super().to_details()
@@ -76,6 +79,11 @@ class DockerDaemon(FakeEngine):
     # Networks
 
     async def create_network(self, body):
+        row = await self._add_network(body)
+        self._report_network("create", row)
+        return row["Id"]
+
+    async def _add_network(self, body):
         name, driver = body["Name"], body.get("Driver") or "bridge"
         if any(row["Name"] == name for row in self.network_rows):
             raise RefusedError(409, f"network with name {name} already exists")
@@ -118,8 +126,7 @@ class DockerDaemon(FakeEngine):
         elif _BRIDGE_NAME in options:
             self._kernel.add_link(options[_BRIDGE_NAME])
         self.network_rows.append(row)
-        self._report_network("create", row)
-        return network_id
+        return row
 
     async def remove_network(self, key):
         row = self._get_row(key)
@@ -195,12 +202,13 @@ class DockerDaemon(FakeEngine):
             (directory / "hostname").write_text(container.hostname)
             (directory / "hosts").write_text("127.0.0.1\tlocalhost\n")
             container.hosts_path = f"/var/lib/docker/containers/{container.id}/hosts"
+            container.stale_networks = None
             try:
                 await self._set_up_networks(container)
             except RefusedError as error:
                 container.error, container.exit_status = str(error), container.exit_status or 128
                 for settings in container.networks.values():
-                    await self._leave(container, settings)
+                    await self._leave(container, settings, has_failed=True)
                 raise
             finally:
                 (directory / "config.v2.json").write_text("{}")
@@ -288,12 +296,19 @@ class DockerDaemon(FakeEngine):
             await self._release(row, self._pool_ids.get(row["Id"]), address)
             raise
         mac = reply.get("Interface", {}).get("MacAddress", "")
+        connected = {
+            "EndpointID": ids["EndpointID"],
+            "IPAddress": address,
+            "IPPrefixLen": int(prefix_len),
+            "MacAddress": mac,
+        }
         self._endpoints[row["Id"]][container.id] = endpoint
         try:
             sandbox = f"/var/run/docker/netns/{container.id[:12]}"
             reply = await self._call(driver, "NetworkDriver.Join", {**ids, "SandboxKey": sandbox})
         except RefusedError:
             await self._delete_endpoint(row, container)
+            container.stale_networks = {**container.networks, row["Name"]: settings | connected}
             raise
         if driver not in _BUILT_IN:
             endpoint["link"] = reply["InterfaceName"]["SrcName"]
@@ -301,10 +316,9 @@ class DockerDaemon(FakeEngine):
             self._kernel.move_to_container(endpoint["link"], cidr, routes)
             await self._join_gateway(container)
         with (self.containers_directory / container.id / "hosts").open("a") as file:
-            file.write(f"{'' if driver in _BUILT_IN else '::ffff:'}{address}\t{container.hostname}\n")
+            file.write(_format_host(row, address, container))
         await self._try(driver, "NetworkDriver.EndpointOperInfo", ids)
-        settings |= {"EndpointID": ids["EndpointID"], "IPAddress": address, "MacAddress": mac}
-        settings["IPPrefixLen"] = int(prefix_len)
+        settings |= connected
         self._report_network("connect", row, container=container.id)
 
     async def _join_gateway(self, container):
@@ -314,15 +328,21 @@ class DockerDaemon(FakeEngine):
                 "com.docker.network.bridge.enable_icc": "false",
                 "com.docker.network.bridge.enable_ip_masquerade": "true",
             }
-            await self.create_network({"Name": _GATEWAY, "Options": options})
+            await self._add_network({"Name": _GATEWAY, "Options": options})
         self._endpoints[self._get_row(_GATEWAY)["Id"]][container.id] = {"Name": "gateway", "link": None}
 
-    async def _leave(self, container, settings):
+    async def _leave(self, container, settings, *, has_failed=False):
         if not settings["EndpointID"]:
+            if has_failed and settings["NetworkID"] in self.networks:
+                self._report_network(
+                    "disconnect", self._get_row(settings["NetworkID"]), container=container.id
+                )
             return
         row = self._get_row(settings["NetworkID"])
         ids = {"NetworkID": row["Id"], "EndpointID": settings["EndpointID"]}
         await self._try(row["Driver"], "NetworkDriver.Leave", ids)
+        file = self.containers_directory / container.id / "hosts"
+        file.write_text(file.read_text().replace(_format_host(row, settings["IPAddress"], container), ""))
         await self._delete_endpoint(row, container)
         settings |= _UNCONNECTED
         if not any(entry["EndpointID"] for entry in container.networks.values()):
@@ -404,6 +424,11 @@ class DockerDaemon(FakeEngine):
 
     def _report_network(self, action, row, **attributes):
         self.report("network", action, row["Id"], name=row["Name"], type=row["Driver"], **attributes)
+
+
+def _format_host(row, address, container):
+    """The container's own line in /etc/hosts."""
+    return f"{'' if row['Driver'] in _BUILT_IN else '::ffff:'}{address}\t{container.hostname}\n"
 
 
 def _read_subnet(row):
