@@ -3,11 +3,10 @@
 import pytest
 
 GATEWAY = "docker_gwbridge"
-RULES = "add rules for `docker_gwbridge`"
 BINDING = "com.docker.network.bridge.host_binding_ipv4"
 
 
-@pytest.mark.acts(RULES)
+@pytest.mark.acts("add rules for `docker_gwbridge`")
 def test_flushed_rules_are_restored(host):
     host.launch()
     host.docker.run("web")
@@ -17,7 +16,7 @@ def test_flushed_rules_are_restored(host):
     assert host.kernel.is_gateway_isolated
 
 
-@pytest.mark.refrains(RULES)
+@pytest.mark.refrains("add rules for `docker_gwbridge`")
 def test_the_operators_bridge_gets_no_rules(host):
     host.launch()
     host.docker.run("web")

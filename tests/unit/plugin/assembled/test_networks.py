@@ -11,8 +11,6 @@ from weave_cli.base.names import ISOLATED_OPTION
 from weave_cli.net.container_isolation import ISOLATE_CONTAINERS
 from weave_cli.router_api import endpoints
 
-SHARED = "create, replace or remove a shared network"
-
 
 @pytest.fixture
 def harmless_sighup():
@@ -110,7 +108,7 @@ def test_only_a_duplicate_without_containers_is_removed(host):
     assert len(host.docker.list_networks("shop")) == 1
 
 
-@pytest.mark.acts(SHARED)
+@pytest.mark.acts("create, replace or remove a shared network")
 def test_dockers_copy_follows_the_definition(host):
     host.launch()
     host.create_network("shop", subnet="10.40.1.0/24")
@@ -132,7 +130,7 @@ def test_dockers_copy_follows_the_definition(host):
     assert list_subnets(host, "shop") == []
 
 
-@pytest.mark.refrains(SHARED)
+@pytest.mark.refrains("create, replace or remove a shared network")
 def test_an_outdated_copy_takes_no_new_containers_and_is_replaced_after_its_last_one(host):
     host.launch()
     host.create_network("shop", subnet="10.40.1.0/24")

@@ -5,8 +5,6 @@ import pytest
 from tests.fakes.docker_commands import RefusedError
 from weave_cli.net.addresses import format_address
 
-ENDS = "kill or stop a container"
-
 
 @pytest.fixture
 def docker(host):
@@ -79,8 +77,8 @@ def test_a_router_that_has_lost_its_data_gets_addresses_and_names_again(host, do
     assert host.list_allocated() == host.resolve("web") == ["10.32.0.1"]
 
 
-@pytest.mark.acts(ENDS)
-@pytest.mark.refrains(ENDS)
+@pytest.mark.acts("kill or stop a container")
+@pytest.mark.refrains("kill or stop a container")
 def test_without_a_router_only_a_container_that_needs_an_address_is_killed(host, caplog):
     host.start_proxy()
     host.proxied.run("plain", "none", Env=["WEAVE_CIDR=none"])
@@ -90,7 +88,7 @@ def test_without_a_router_only_a_container_that_needs_an_address_is_killed(host,
     assert (host.docker.is_running("plain"), host.docker.is_running("web")) == (True, False)
 
 
-@pytest.mark.acts(ENDS)
+@pytest.mark.acts("kill or stop a container")
 def test_a_container_whose_program_is_missing_is_stopped(host, docker):
     host.engine.exits_at_once["web"] = 127
     with pytest.raises(RefusedError, match='"sleep": executable file not found'):
@@ -98,7 +96,7 @@ def test_a_container_whose_program_is_missing_is_stopped(host, docker):
     assert any("/stop" in request for request in host.server.api.requests)
 
 
-@pytest.mark.refrains(ENDS)
+@pytest.mark.refrains("kill or stop a container")
 def test_a_container_that_docker_has_started_waits_for_the_router_and_no_longer(host):
     host.start_proxy()
     host.proxied.create("web", "none")
