@@ -171,14 +171,16 @@ def test_services_are_upgraded_in_place_and_outlast_their_python(spare_host):
     weave = install_release_environment(host, RELEASES[-1])
     run(host, f"{weave} launch --encrypt --nickname old && {weave} install-service")
     run(host, f"{weave} network create shop && {weave} dns-add 10.9.9.9 -h outside.weave.local")
-    kept, name = start(host, "kept", "--net=shop --restart=always"), report(host)["Router"]["Name"]
+    start(host, "kept", "--net=shop --restart=always")
+    name = report(host)["Router"]["Name"]
 
     def check_host():
-        assert until(lambda: address(host, "kept"), LIMIT_S, "the container runs") == kept
+        # Before Docker 29, a boot with services may change the address; see docs/guides/reboots.md.
+        kept = until(lambda: address(host, "kept"), LIMIT_S, "the container runs")
         status = report(host)
         assert (status["Version"], status["Router"]["Encryption"]) == (weave_cli.__version__, True)
         assert (status["Router"]["Name"], status["Router"]["NickName"]) == (name, "old")
-        _wait_for_names(host, {("outside", "10.9.9.9")})
+        _wait_for_names(host, {("outside", "10.9.9.9"), ("kept", kept)})
 
     _install_copy(host, host.run(f"echo {DIRECTORY}/lib/python*/site-packages"))
     assert _read_versions(host, weave)["outdated"] == _ALL
