@@ -115,8 +115,8 @@ def test_containers_that_were_changed_after_the_failure_stay_down(host, engine):
 def test_a_backup_on_a_busy_host_gets_its_containers_back(host):
     """A backup may take hours, and a restart of Docker does not make an old failure recent."""
     run(host, "weave launch --proxy=false")
-    for name in ("old", "db", "retired"):
-        run(host, f"{RUN} --name {name} --net weave {SLEEP}")
+    for name, policy in (("old", "no"), ("db", "no"), ("retired", "unless-stopped")):
+        run(host, f"{RUN} --name {name} --net weave --restart {policy} {SLEEP}")
     run(host, "docker stop $(docker ps -q) && ! docker start old && docker update --restart=no weaveplugin")
     files = " ".join(find_state_file(host, name) for name in ("old", "db"))
     host.stop_engine()
@@ -124,7 +124,6 @@ def test_a_backup_on_a_busy_host_gets_its_containers_back(host):
     host.start_engine()
     # Without events, a failure right after Docker's start looks like an old one that Docker has saved again.
     until(lambda: int(host.run("ps -o etimes= $(cat /run/docker.pid)")) > 30, 60, "Docker has run for 30 s")
-    run(host, "docker update --restart=always retired")
     _fail_to_start(host, "db", "retired")
     run(host, "docker update --restart=no retired")
     tag = "curl -sf --unix-socket /run/docker.sock -X POST http://docker/images/busybox/tag?repo=busybox"
