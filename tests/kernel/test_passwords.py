@@ -15,6 +15,7 @@ from pytest_mock import MockerFixture
 
 from tests.fakes.sleeve_frames import PeerFrame, encode_frames
 from tests.kernel.forged_frames import is_delivered, socket_of
+from tests.kernel.members import report
 from tests.kernel.namespaces import Host, Underlay, call_in, udp_socket
 from tests.kernel.passwords import PASSWORD, connections, logs_of, password_option
 from tests.kernel.programs import eventually
@@ -26,6 +27,10 @@ from weave_cli.host.firewall.iptables import ensure_rules_without_router
 from weave_cli.host.firewall.rules import FirewallFacts
 from weave_cli.host.network import ensure_network, tear_down
 from weave_cli.router.datapath.settings import DataPathSettings, make_network_config
+from weave_cli.router.wire.gob_encode import encode_stream
+from weave_cli.router.wire.gob_types import BYTES
+from weave_cli.router.wire.intro import PROTOCOL_MAGIC, Features
+from weave_cli.router.wire.session_keys import KEY_SIZE, Secret
 
 _ALL_PROTOCOLS = 3
 
@@ -100,6 +105,7 @@ def test_same_password_connects_and_is_never_revealed(router: Callable[..., Rout
 
 
 @pytest.mark.parametrize("is_trusting", [False, True], ids=["untrusted", "trusted"])
+@pytest.mark.guarantees("sees which hosts communicate, and how much")
 def test_frames_are_encrypted_unless_both_hosts_trust_each_other(
     router: Callable[[], Router], underlay: Underlay, is_trusting: bool
 ) -> None:
@@ -120,6 +126,10 @@ def test_frames_are_encrypted_unless_both_hosts_trust_each_other(
 
 
 @pytest.mark.parametrize(("is_trusting", "port"), [(False, 6785), (True, 6784)], ids=["untrusted", "trusted"])
+@pytest.mark.guarantees(
+    "holds even if weave is stopped and the firewall is flushed",
+    "sends frames to the containers of other hosts that trust it",
+)
 def test_forged_unencrypted_frames_reach_no_container(
     router: Callable[[], Router], underlay: Underlay, is_trusting: bool, port: int
 ) -> None:
@@ -254,3 +264,32 @@ def test_router_refuses_a_password_file_that_others_can_read(router: Callable[[]
     assert one.fail_to_start(option) == 1
     assert "is accessible to other users (mode 0644)" in one.log()
     assert "chmod 600" in one.log()
+
+
+@pytest.mark.guarantees("is disconnected before any of its data is used")
+def test_handshake_without_the_password_displaces_no_peer(router: Callable[[], Router]) -> None:
+    """Protocol version 1 sends the name before it has proved the password."""
+    one, two = connect_pair(router, "--conn-limit=5")
+    before = report(one)["Router"]["TerminationCount"]
+    with contextlib.ExitStack() as stack:
+        clients = []
+        # Half use the name of the real peer. The unknown names are enough to exhaust the limit.
+        for number in range(40):
+            name = PeerName(0x7A0000000000 + two.host.number if number % 2 else 0x020000000001 + number)
+            features = Features(name=name, nickname="unproven", uid=number + 1, conn_id=number)
+            key = Secret(b"a guess", os.urandom(KEY_SIZE)).public_key
+            client = call_in(
+                two.host.namespace, lambda: socket.create_connection((one.host.address, 6783), 30)
+            )
+            clients.append(stack.enter_context(client))
+            with contextlib.suppress(ConnectionError):
+                client.sendall(PROTOCOL_MAGIC + b"\1\1" + features.encode_version_1(key))
+        # The others stay open, as if they were about to authenticate.
+        for client in clients[::3]:
+            with contextlib.suppress(ConnectionError):
+                client.sendall(encode_stream((BYTES, os.urandom(40))))
+                while client.recv(4096):
+                    pass
+        assert report(one)["Router"]["TerminationCount"] == before
+        assert connections(one).count("established") == connections(two).count("established") == 1
+        assert "unproven" not in one.ask("GET", "/status/peers")[1] + one.log()

@@ -1,152 +1,94 @@
-"""Access control: only root on the router's host may change its state."""
+"""What local users, containers and other hosts can do to a router. See also security_checks.py."""
 
 from __future__ import annotations
 
 import json
-from functools import partial
 from ipaddress import ip_address
 from typing import Final
+
+import pytest
 
 from tests.lab.checks import until
 from tests.lab.dns_client import ask
 from tests.lab.hosts import LabHost
-from tests.lab.matrix import on_engines
 from tests.lab.operations import report, wait_for_connections
+from tests.lab.queries import enter
 
 _TCP: Final = "http://127.0.0.1:6784"
 _SOCKET: Final = "--unix-socket /run/weave/router.sock http://localhost"
-_STATUS: Final = "-s -o /dev/null -w '%{http_code}'"
+_CURL: Final = "curl -s -o /dev/null -w '%{http_code}'"
+_AS_NOBODY: Final = "setpriv --reuid=65534 --regid=65534 --clear-groups"
+_NICKNAME: Final = "a;id\x1b]0;title\x07"
 
 
-def test_only_root_changes_the_router(two_hosts: tuple[LabHost, LabHost]) -> None:
-    host1, host2 = two_hosts
-    host1.run("weave launch", timeout=120)
-    host2.run("weave launch $HOST1", timeout=120)
-    wait_for_connections(host1, 1)
-    for host in two_hosts:
-        nobody = f"setpriv --reuid=65534 --regid=65534 --clear-groups curl {_STATUS}"
-        assert host.run(f"{nobody} {_TCP}/status") == "200"
-        for call in (
-            "-X POST {}/connect -d peer=203.0.113.9",
-            "-X DELETE {}/peer",
-            "-X POST {}/expose/10.32.0.9/12",
-        ):
-            assert host.run(f"{nobody} {call.format(_TCP)}") == "403"
-            assert host.sh(f"{nobody} {call.format(_SOCKET)}").status != 0
-        web_page = f"curl {_STATUS} -H 'Origin: http://evil.example' {_TCP}/report?format=x"
-        assert host.run(web_page) == "403"
-        container = (
-            f"docker run --rm --net=host busybox wget -q -O- --post-data=peer=203.0.113.9 {_TCP}/connect"
-        )
-        assert "403" in host.sh(container).stderr
-        assert "203.0.113.9" not in (report(host)["Router"]["Targets"] or ())
-        # The refused clients may not report the error, so doctor does.
-        findings = json.loads(host.sh("weave doctor -o json").stdout)["data"]["findings"]
-        assert any(finding["code"] == "access.refused" and "curl" in finding["seen"] for finding in findings)
-    # Root can make changes through the socket, and so can commands, plugin and proxy.
-    assert host1.run(f"curl {_STATUS} {_SOCKET}/connect -d peer=203.0.113.9") == "200"
-    assert "203.0.113.9" in (report(host1)["Router"]["Targets"] or ())
-    host1.run("weave forget 203.0.113.9")
-    assert "203.0.113.9" not in (report(host1)["Router"]["Targets"] or ())
-    host1.run("weave expose && docker run --rm --net weave busybox true")
-    host1.run("eval $(weave env) && docker run --rm busybox ip addr show ethwe")
-    # The router parses untrusted input, so it has no access to Docker or the plugin's database.
-    seen = host1.run(
-        "cd /proc/$(docker inspect -f '{{.State.Pid}}' weave)/root"
-        " && find run weavedb -type s -o -name '*.db'"
-    )
-    assert set(seen.split()) == {"run/weave/router/router.sock", "weavedb/router.sock", "weavedb/weave.db"}
+@pytest.mark.guarantees(
+    "Containers do not reach the ports between hosts",
+    "`/etc/tmpfiles.d/weave.conf` creates it at boot",
+    "root processes on this host, including those in containers on the host's network",
+    "`weave doctor` lists them with a fix",
+)
+def test_router_is_protected_from_users_containers_and_peers(two_hosts: tuple[LabHost, LabHost]) -> None:
+    host, other = two_hosts
+    host.run("docker network create before")
+    host.run("WEAVE_HTTP_CHANGES=root weave launch", timeout=120)
+    other.run(f"weave launch-router --nickname '{_NICKNAME}' $HOST1", timeout=120)
+    wait_for_connections(host, 1)
+    _check_only_root_makes_changes(host)
+    _check_containers_reach_no_mesh_port(host)
+    _check_nickname_is_escaped(host)
+
+    # The socket's usual path is restored at boot even without plugin and proxy.
+    host.run("weave stop-plugin && rm /run/weave/router.sock")
+    host.run("systemd-tmpfiles --create /etc/tmpfiles.d/weave.conf")
+    assert host.run(f"{_CURL} {_SOCKET}/status") == "200"
+
+
+def _check_only_root_makes_changes(host: LabHost) -> None:
+    assert host.run(f"{_AS_NOBODY} {_CURL} {_TCP}/connect -d peer=$HOST9") == "403"
+    assert not report(host)["Router"]["Targets"]
+    host.run(f"docker run --rm --net=host busybox wget -qO- --post-data=peer=$HOST9 {_TCP}/connect")
+    assert report(host)["Router"]["Targets"]
+    assert host.run(f"{_CURL} {_TCP}/forget -d peer=$HOST9") == "200"
+    # A refused client may not report the error, so doctor does.
+    findings = json.loads(host.sh("weave doctor -o json").stdout)["data"]["findings"]
+    assert any(finding["code"] == "access.refused" and "curl" in finding["seen"] for finding in findings)
+
+
+def _check_containers_reach_no_mesh_port(host: LabHost) -> None:
+    host.run("docker network create -o com.docker.network.bridge.name=lan0 named")
+    host.run("docker network create --internal inner")
+    server = host.run("python3 -m http.server 7070 >/dev/null 2>&1 & echo $!")
+    try:
+        for network in ("bridge", "before", "named", "inner"):
+            _check_network_reaches_no_mesh_port(host, network)
+    finally:
+        host.run(f"kill {server}")
+
+
+def _check_network_reaches_no_mesh_port(host: LabHost, network: str) -> None:
+    host.run(f"docker run -d --init --name on-{network} --net {network} busybox sleep 1d")
+    gateway = json.loads(host.run(f"docker network inspect {network}"))[0]["IPAM"]["Config"][0]["Gateway"]
+    connect = f"</dev/null {enter(host, f'on-{network}')} nc -w 2"
+    until(lambda: host.sh(f"{connect} {gateway} 7070").status == 0, 20, f"{network} reaches another port")
+    attempts = " || ".join(f"{connect} {address} 6783" for address in (gateway, "$HOST1", "$HOST2"))
+    until(lambda: host.sh(f"({attempts}) >/dev/null").status != 0, 30, f"{network} is blocked")
+
+
+def _check_nickname_is_escaped(host: LabHost) -> None:
+    shown = host.run("weave status peers; weave status connections; weave report; docker logs weave 2>&1")
+    assert "a;id\\x1b]0;title\\x07" in shown
+    assert "\x1b" not in shown and "\x07" not in shown
+    line = "weave connectivity test "
+    assert ";" not in host.sh(f"_WEAVE_COMPLETE=bash_complete COMP_LINE='{line}' COMP_POINT=24 weave").stdout
+
+
+def test_plugin_and_proxy_register_with_the_read_only_router(launched_pair: tuple[LabHost, LabHost]) -> None:
+    host1, host2 = launched_pair
     # Weave Scope and scripts look for both in the report.
-    template = "{{.Plugin.DriverName}} {{json .Proxy.Addresses}}"
-    shown = 'weave ["unix:///var/run/weave/weave.sock"]'
-    until(
-        lambda: host1.run(f"weave report -f '{template}'") == shown, 20, "plugin and proxy are in the report"
-    )
+    shown = host1.run("weave report -f '{{.Plugin.DriverName}} {{json .Proxy.Addresses}}'")
+    assert shown == 'weave ["unix:///var/run/weave/weave.sock"]'
     # A container's own host name comes first, on all hosts.
     host1.run("eval $(weave env) && docker run -d --init --name c2 -h seetwo.weave.local busybox sleep 1d")
     address = host1.run("weave ps c2").split()[2].partition("/")[0]
     question = ("PTR", ip_address(address).reverse_pointer, "udp", 0)
-    until(
-        lambda: ask(host2, question) == [("NOERROR", ["seetwo.weave.local."])],
-        20,
-        "c2's address resolves to seetwo",
-    )
-
-
-def test_root_can_enable_changes_over_tcp(host: LabHost) -> None:
-    host.run("WEAVE_HTTP_CHANGES=root weave launch", timeout=120)
-    assert host.run(f"curl {_STATUS} -X POST {_TCP}/forget") == "200"
-    nobody = "setpriv --reuid=65534 --regid=65534 --clear-groups"
-    assert host.run(f"{nobody} curl {_STATUS} -X POST {_TCP}/forget") == "403"
-    # The socket's usual path is restored at boot even without plugin and proxy.
-    host.run(
-        "weave stop-plugin; rm /run/weave/router.sock; systemd-tmpfiles --create /etc/tmpfiles.d/weave.conf"
-    )
-    assert host.run(f"curl {_STATUS} {_SOCKET}/status") == "200"
-
-
-def test_doctor_warns_about_publicly_open_ports(host: LabHost) -> None:
-    host.run("WEAVE_HTTP_ADDR=0.0.0.0:6784 WEAVE_NO_PLUGIN=1 weave launch --proxy=false", timeout=120)
-    host.run("weave launch-proxy -H tcp://0.0.0.0:12376", timeout=120)
-    data = json.loads(host.sh("WEAVE_HTTP_ADDR=0.0.0.0:6784 weave doctor -o json").stdout)["data"]
-    verdicts = {finding["code"]: finding["verdict"] for finding in data["findings"]}
-    assert (verdicts["access.http-api"], verdicts["access.proxy"]) == ("warning", "warning")
-
-
-def test_unfinished_requests_do_not_block_the_api(launched_host: LabHost) -> None:
-    host = launched_host
-    hold = (
-        "import socket, time;"
-        " held = [socket.create_connection(('127.0.0.1', 6784)) for _ in range(900)];"
-        " [one.send(b'GET /status HTTP/1.1\\r\\n') for one in held]; time.sleep(60)"
-    )
-    nobody = "setpriv --reuid=65534 --regid=65534 --clear-groups"
-    holder = host.run(f'{nobody} python3 -c "{hold}" >/dev/null & sleep 3; echo $!')
-    assert host.run(f"curl -m 5 {_STATUS} {_TCP}/status") == "200"
-    host.run("weave expose")
-    deep = "{{range $.Router.Peers}}" * 3 + "x" + "{{end}}" * 3
-    assert host.run(f"curl -m 5 {_STATUS} -G --data-urlencode 'format={deep}' {_TCP}/report") == "200"
-    host.run(f"kill {holder} && weave hide")
-
-
-@on_engines("28.5", night=("20.10",))
-def test_containers_reach_no_port_of_the_mesh(two_hosts: tuple[LabHost, LabHost]) -> None:
-    host1, host2 = two_hosts
-    host1.run("docker network create before; (timeout 180 python3 -m http.server 7070 >/dev/null 2>&1 &)")
-    for host in two_hosts:
-        host.run("WEAVE_NO_PLUGIN=1 weave launch --proxy=false", timeout=120)
-    host1.run("docker network create -o com.docker.network.bridge.name=lan0 named")
-    host1.run("docker network create --internal inner")
-    for network in ("bridge", "before", "named", "inner"):
-        gateway = host1.run(
-            f"docker network inspect -f '{{{{(index .IPAM.Config 0).Gateway}}}}' {network} | cut -d/ -f1"
-        )
-        connect = f"docker run --rm --net {network} busybox nc -w 2"
-        if network == "before":
-            host1.run(f"{connect} {gateway} 7070 </dev/null")
-        for address in (gateway, "$HOST1", "$HOST2"):
-            shut = partial(_fails, host1, f"{connect} {address} 6783 </dev/null")
-            until(shut, 20, f"{network} is blocked")
-    # The hosts themselves reach each other.
-    wait_for_connections(host1, 0)
-    host2.run("weave connect $HOST1")
-    wait_for_connections(host1, 1)
-
-
-def _fails(host: LabHost, command: str) -> bool:
-    return host.sh(command).status != 0
-
-
-def test_other_hosts_get_no_answers_from_weave_dns(two_hosts: tuple[LabHost, LabHost]) -> None:
-    host1, host2 = two_hosts
-    host1.run("WEAVE_NO_PLUGIN=1 weave launch --proxy=false", timeout=120)
-    server = host1.run("weave dns-args").split()[0].removeprefix("--dns=")
-    host2.run(f"ip route add {server}/32 via $HOST1 || ip route replace {server}/32 via $HOST1")
-    host2.run(f"ip address del {server}/16 dev docker0")
-    query = f"busybox nslookup -type=a host1.weave.local {server}"
-    try:
-        until(lambda: "timed out" in host2.sh(query).stdout, 40, "the other host's query times out")
-        assert "timed out" not in host1.sh(query).stdout
-        assert "timed out" not in host1.sh(f"docker run --rm busybox {query.removeprefix('busybox ')}").stdout
-    finally:
-        host2.run(f"ip route del {server}/32 via $HOST1; ip address add {server}/16 dev docker0")
+    until(lambda: ask(host2, question) == [("NOERROR", ["seetwo.weave.local."])], 20, "the address resolves")

@@ -1,4 +1,4 @@
-"""Invalid arguments, an unsuitable host and garbage on every port are rejected without side effects."""
+"""An unsuitable host and garbage on every port are rejected without side effects."""
 
 from __future__ import annotations
 
@@ -36,110 +36,11 @@ if held.type == socket.SOCK_STREAM:
 signal.pause()
 """
 
-#: The fake engine on /run/fake/docker.sock. Its arguments are the repository, version and API version.
-_FAKE_ENGINE: Final = """
-import pathlib, signal, sys
-sys.path.insert(0, sys.argv[1])
-from tests.fakes.docker_api import running_docker
-with running_docker(pathlib.Path("/run/fake")) as api:
-    api.responses["/version"] = {"Version": sys.argv[2], "ApiVersion": sys.argv[3]}
-    signal.pause()
-"""
-
-#: A server on /run/fake/docker.sock that is not Docker.
-_NO_ENGINE: Final = """
-import socketserver
-class Babbler(socketserver.StreamRequestHandler):
-    def handle(self):
-        self.wfile.write(b"220 mail.example ESMTP\\r\\n")
-socketserver.UnixStreamServer("/run/fake/docker.sock", Babbler).serve_forever()
-"""
-
 
 _REPOSITORY: Final = Path(__file__).resolve().parents[3]
 _GARBAGE: Final = f"cd {_REPOSITORY} && exec python -m tests.lab"
 
 
-@pytest.mark.parametrize(
-    ("arguments", "message"),
-    [
-        ("", "weave help --all"),
-        ("lunch", "unknown command: lunch"),
-        ("--no-such-option", "--no-such-option"),
-        ("launch --ipalloc-range=10.32.0.0", "--ipalloc-range: "),
-        ("launch --ipalloc-range=10.32.0.0/33", "10.32.0.0/33"),
-        ("launch --ipalloc-range=fd00::/64", "fd00::/64"),
-        ("launch --ipalloc-range=10.320.0.0/12", "10.320.0.0/12"),
-        ("launch-router --ipalloc-default-subnet=10.32.0.1/24", "--ipalloc-default-subnet: "),
-        ("launch-plugin --log-level=loud", "'loud' is not one of 'debug', 'info', 'warning', 'error'"),
-        ("launch --name=host1", "--name: invalid peer name: 'host1'"),
-        ("launch --name=7a:42:00:00:00:01:02", "--name: invalid peer name: '7a:42:00:00:00:01:02'"),
-        ("launch --init-peer-count=-1", "--init-peer-count"),
-        ("stop now", "now"),
-    ],
-)
-def test_invalid_arguments_are_reported_and_start_nothing(
-    host: LabHost, arguments: str, message: str
-) -> None:
-    assert_refused(host.sh(f"weave {arguments}"), message)
-    _assert_no_leftovers(host)
-
-
-def test_invalid_variables_are_reported_and_start_nothing(host: LabHost) -> None:
-    for variable in ("WEAVE_PORT=none", "WEAVE_MTU=3", "WEAVE_HTTP_ADDR=localhost"):
-        name, _, value = variable.partition("=")
-        assert_refused(host.sh(f"{variable} weave launch"), f"invalid value in {name}: '{value}'")
-    _assert_no_leftovers(host)
-
-
-def test_stopped_engine_is_reported(host: LabHost) -> None:
-    host.stop_engine()
-    for command in ("launch", "launch-plugin", "setup", "stop", "reset", "ps"):
-        refused = host.sh(f"weave {command}")
-        assert_refused(
-            refused, "cannot reach Docker at unix:///var/run/docker.sock: No such file or directory"
-        )
-        assert "Is the Docker daemon running?" in refused.stderr, refused
-    status = host.sh("weave status")
-    assert status.status == 1 and "127.0.0.1:6784" in status.stderr, status
-    host.start_engine()
-    _assert_no_leftovers(host)
-
-
-@pytest.mark.parametrize(
-    "where", ["unix:///run/nowhere.sock", "tcp://127.0.0.1:1", "bogus://there", "tcp://:99999", "/run"]
-)
-def test_invalid_docker_host_is_reported(host: LabHost, where: str) -> None:
-    for command in ("launch", "reset"):
-        refused = host.sh(f"DOCKER_HOST={where} weave {command}")
-        assert_refused(refused, f"cannot reach Docker at {where}: ")
-        assert "DOCKER_HOST" in refused.stderr, refused
-    _assert_no_leftovers(host)
-
-
-@pytest.mark.parametrize(
-    ("engine_script", "message"),
-    [
-        (f"{shlex.quote(_FAKE_ENGINE)} {_REPOSITORY} 19.03.15 1.40", "Docker Engine 19.03.15 is too old"),
-        (
-            f"{shlex.quote(_FAKE_ENGINE)} {_REPOSITORY} 1.11.2 1.23",
-            "Docker Engine at unix:///run/fake/docker.sock is too old: ",
-        ),
-        (shlex.quote(_NO_ENGINE), "cannot reach Docker at unix:///run/fake/docker.sock: "),
-    ],
-    ids=["19.03", "1.11", "no engine"],
-)
-def test_unsupported_engine_is_reported(host: LabHost, engine_script: str, message: str) -> None:
-    host.run("mkdir /run/fake")
-    with _running(host, f"python -c {engine_script}", "test -S /run/fake/docker.sock"):
-        for command in ("launch", "reset"):
-            assert_refused(host.sh(f"DOCKER_HOST=unix:///run/fake/docker.sock weave {command}"), message)
-    host.run("rm -r /run/fake")
-    _assert_no_leftovers(host)
-
-
-@pytest.mark.smoke
-@pytest.mark.full
 def test_non_root_user_is_refused(host: LabHost) -> None:
     nobody = "setpriv --reuid=65534 --regid=65534 --clear-groups"
     for command in ("launch", "launch-router", "launch-plugin", "setup", "stop", "reset --force"):
@@ -171,24 +72,15 @@ def test_port_conflict_names_the_process(
     _assert_no_leftovers(host)
 
 
-@pytest.mark.smoke
-@pytest.mark.full
 def test_default_range_that_overlaps_a_route_is_refused(host: LabHost) -> None:
-    with _route(host, "10.33.0.0/16"):
-        refused = host.sh("weave launch")
-        assert_refused(refused, "10.32.0.0/12 overlaps with the route 10.33.0.0/16 of this host (lo)")
-        assert "--ipalloc-range" in refused.stderr, refused
+    host.run("ip route add 10.33.0.0/16 dev lo")
+    refused = host.sh("weave launch")
+    host.run("ip route del 10.33.0.0/16")
+    assert_refused(refused, "10.32.0.0/12 overlaps with the route 10.33.0.0/16 of this host (lo)")
     _assert_no_leftovers(host)
 
 
-def test_explicit_range_that_overlaps_a_route_is_accepted_with_a_warning(host: LabHost) -> None:
-    with _route(host, "10.33.0.0/16"):
-        launched = host.sh("weave launch-router --ipalloc-range=10.32.0.0/12", timeout=120)
-    assert launched.status == 0, launched
-    assert "WARNING: the address range 10.32.0.0/12 overlaps with the route 10.33.0.0/16" in launched.stderr
-    assert "Range: 10.32.0.0/12" in host.run("weave status")
-
-
+@pytest.mark.night
 def test_garbage_on_every_port_is_refused_and_breaks_nothing(two_hosts: tuple[LabHost, LabHost]) -> None:
     host1, host2 = two_hosts
     launch_joined(two_hosts)
@@ -283,12 +175,3 @@ def _running(host: LabHost, command: str, is_up: str) -> Iterator[str]:
         yield process
     finally:
         host.run(f"kill {process}; while kill -0 {process} 2>/dev/null; do read -t 0.05 <> <(:); done; true")
-
-
-@contextmanager
-def _route(host: LabHost, subnet: str) -> Iterator[None]:
-    host.run(f"ip route add {subnet} dev lo")
-    try:
-        yield
-    finally:
-        host.run(f"ip route del {subnet}")

@@ -6,9 +6,10 @@ import json
 from pathlib import Path
 from typing import Final
 
+import pytest
+
 from tests.lab.checks import assert_refused, until
 from tests.lab.hosts import AS_DOCKER_USER, LabHost
-from tests.lab.matrix import on_engines
 from tests.lab.remote_docker import has_no_helper, listening
 
 _CLIENT: Final = Path(__file__).with_name("forward_client.py").read_text()
@@ -32,7 +33,7 @@ def wait_for_name(host: LabHost, container: str) -> None:
     until(lambda: container in host.run("weave report"), 20, f"{host.name} knows {container}")
 
 
-@on_engines("28.5", night=("20.10", "26.1"))
+@pytest.mark.night
 def test_forwarding_through_a_host_that_has_no_container_on_the_network(
     two_hosts: tuple[LabHost, LabHost],
 ) -> None:

@@ -5,8 +5,6 @@ from __future__ import annotations
 import json
 from typing import Any, Final
 
-import pytest
-
 from tests.documents import read_document
 from tests.lab.hosts import LabHost
 
@@ -48,16 +46,15 @@ _REFUSED: Final = {
     "dns-add idle": (2, "container-not-running", "idle container is not running."),
     "run nowhere.invalid/image": (125, "docker-command", ""),
     "expose net:192.168.7.0/24": (1, "router", ""),
+    "connect nowhere.invalid": (1, "router", "lookup nowhere.invalid"),
     "rmpeer host2": (1, "takeover-refused", ""),
     "status weather": (1, "unknown-page", "unknown status page: weather"),
 }
 
 
-@pytest.mark.smoke
-@pytest.mark.full
 def test_output_while_weave_is_running(two_hosts: tuple[LabHost, LabHost]) -> None:
     host1, host2 = two_hosts
-    host2.run("weave launch", timeout=120)
+    host2.run("weave launch-router", timeout=120)
     launched = _run_json(host1, f"launch {host2.ip}", "Launched")
     assert launched["router"] and launched["plugin"]
     host1.run("docker run -tdi --name box -h box.weave.local busybox")
@@ -83,6 +80,8 @@ def test_output_while_weave_is_running(two_hosts: tuple[LabHost, LabHost]) -> No
 
     for arguments in ("hide", "detach net:default box"):
         _run_json(host1, arguments, "Addresses")
+    _run_json(host1, "connect --replace $HOST2:6783", "Done", stderr=None)
+    assert host1.run("weave status targets") == f"{host2.ip}:6783"
     for arguments in ("forget nobody", "dns-add box", "dns-remove box", "stop"):
         assert _run_json(host1, arguments, "Done") == {"command": arguments.split()[0]}
     _check_stopped(host1)
