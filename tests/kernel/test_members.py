@@ -105,6 +105,7 @@ def read_records(router: Router) -> str:
     return "\n".join(json.loads((router.state / MEMBERS_FILE).read_text())["records"])
 
 
+@pytest.mark.guarantees("join, or decrypt a recorded join", "send 10 join requests per second, of 2 kB each")
 def test_each_bad_token_has_its_own_error(router: Make, monkeypatch: pytest.MonkeyPatch) -> None:
     one, two = found(router(), "--ipalloc-range=10.2.0.0/16", "--dns-domain=shop.test"), router()
     removed, token, expiring = post(one, "/invitation"), invite(one), invite(one, seconds=1)
@@ -150,6 +151,12 @@ def test_each_bad_token_has_its_own_error(router: Make, monkeypatch: pytest.Monk
 
 
 @pytest.mark.refrains("reclaim a revoked host's addresses")
+@pytest.mark.acts("reclaim a revoked host's addresses")
+@pytest.mark.guarantees(
+    "connect to a host that knows of the revocation, under any name",
+    "**The hosts in `weave status members` stay**",
+    "hosts that the revoked one admitted meanwhile are locked out",
+)
 def test_a_revoked_host_stays_out_and_a_member_that_was_off_returns(router: Make) -> None:
     one, two, three, four = found(router()), router(), router(), router()
     join(two, one)
@@ -211,11 +218,15 @@ def test_revocations_on_both_sides_of_a_partition_and_a_renamed_copy(router: Mak
     one = found(router())
     two, three, four = (found(router(), one.host.address) for _ in range(3))
     wait_for_mesh(one, two, three, four)
+    for here in (one, two, three, four):
+        assert here.ask("POST", f"/ip/{'a' * 12}", timeout_s=30)[0] == 200
+    eventually(lambda: len(list_owners(one)) == len(list_owners(two)) == 4, one.log)
     for near in (one, three):
         for far in (two, four):
             near.host.cut_from(far.host)
     assert post(one, "/revoke", host="host3")["isDone"] and post(two, "/revoke", host="host4")["isDone"]
     secrets = {read_secret(one), read_secret(two)}
+    assert len(list_owners(one)) == len(list_owners(two)) == 4, "neither side reclaims alone"
     two.stop()  # so that the hosts have to meet in a new connection
     for near in (one, three):
         for far in (two, four):
@@ -224,6 +235,7 @@ def test_revocations_on_both_sides_of_a_partition_and_a_renamed_copy(router: Mak
     wait_for_mesh(one, two)
     assert read_secret(one) not in secrets
     assert list_inviters(one) == {"host1": "", "host2": ""}
+    eventually(lambda: list_owners(one) == list_owners(two) == {"host1", "host2"}, one.log, timeout_s=90)
 
     # A wrong password at one launch loses nothing.
     two.stop()

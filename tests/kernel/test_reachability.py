@@ -1,9 +1,8 @@
-"""Real routers on broken, congested and lossy links. `-s` shows the measurements."""
+"""Real routers on broken, congested and lossy links."""
 
 from __future__ import annotations
 
 import json
-import sys
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
@@ -44,6 +43,7 @@ def list_silent(router: Router) -> list[str]:
 
 
 @pytest.mark.parametrize("is_encrypted", [False, pytest.param(True, marks=pytest.mark.night)])
+@pytest.mark.acts("treat a host as unreachable", "close a broken connection")
 def test_broken_link_is_bypassed_but_an_outage_ends_no_connection(
     underlay: Underlay, tmp_path: Path, is_encrypted: bool
 ) -> None:
@@ -53,9 +53,7 @@ def test_broken_link_is_bypassed_but_an_outage_ends_no_connection(
         exchange(client, server, "10.32.2.1")
         logged = len(one.log())
         two.host.cut()
-        began = time.monotonic()
         eventually(lambda: list_silent(one) == ["host2"], one.log)
-        sys.stdout.write(f"\nlost host: noticed after {time.monotonic() - began:.1f} s")
         time.sleep(6)  # longer than a bypass takes
         two.host.heal()
         eventually(lambda: not any(map(list_silent, routers)), one.log)
@@ -63,13 +61,9 @@ def test_broken_link_is_bypassed_but_an_outage_ends_no_connection(
         assert "shutting down" not in one.log()[logged:]
 
         one.host.cut_from(two.host)
-        began = time.monotonic()
         eventually(lambda: list_silent(one), one.log)
         eventually(lambda: not list_silent(one) and not list_silent(two), lambda: logs_of(one, two))
         exchange(client, server, "10.32.2.1")
-        sys.stdout.write(
-            f"\nbroken link right after an outage: relayed after {time.monotonic() - began:.1f} s"
-        )
         assert connections(three).count("established") == 2
         one.host.heal_from(two.host)
         wait_for_mesh(routers)
@@ -77,7 +71,6 @@ def test_broken_link_is_bypassed_but_an_outage_ends_no_connection(
 
 
 @pytest.mark.night
-@pytest.mark.refrains("treat a host as unreachable")
 def test_full_queue_does_not_make_a_host_unreachable(underlay: Underlay, tmp_path: Path) -> None:
     with full_mesh(underlay, tmp_path, is_encrypted=True) as routers:
         one, two, _ = routers
@@ -85,7 +78,7 @@ def test_full_queue_does_not_make_a_host_unreachable(underlay: Underlay, tmp_pat
         underlay.run_in(client, "ip route replace 10.32.0.0/16 dev eth0 congctl cubic")  # BBR fills no queue
         underlay.run_in(underlay.router, "tc qdisc add dev h1 root tbf rate 5mbit burst 16k latency 1500ms")
         with stream(client, server, "10.32.1.1"):
-            sys.stdout.write(two.host.run(f"ping -q -w 50 {one.host.address}"))
+            two.host.run(f"ping -q -w 50 {one.host.address}")
         assert logs_of(*routers).count("no response") == 0
 
 
@@ -99,5 +92,4 @@ def test_packet_loss_ends_no_connection(underlay: Underlay, tmp_path: Path) -> N
         loss = "-m statistic --mode random --probability 0.1"
         underlay.run_in(underlay.router, f"iptables -w -A FORWARD {loss} -j DROP")
         underlay.run_in(client, "ping -q -i 0.2 -w 60 10.32.2.1")
-        sys.stdout.write(f"\n10 % loss: {logs_of(*routers).count('no response')} false alarms in 60 s")
         assert logs_of(*routers).count("shutting down") == ended

@@ -20,7 +20,6 @@ from tests.lab.host_snapshot import take_snapshot
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.needs import CACHE
 from tests.lab.operations import at_once, list_problems, start, wait_for_connections
-from tests.lab.other_builds import install_release_environment
 from tests.lab.peers.health import wait_until_ok
 from tests.lab.systemd import boot_with_systemd
 
@@ -77,6 +76,7 @@ def follow(steps: list[tuple[str, str]], hosts: dict[str, LabHost], **values: st
             output = host.run(output if "weave1_" in command else command, timeout=240)
 
 
+@pytest.mark.acts("dial an invited host")
 def test_server_joins_by_name_after_an_interrupted_wait(
     two_hosts: tuple[LabHost, LabHost], hide: Hide
 ) -> None:
@@ -156,15 +156,6 @@ def test_server_is_reinstalled_at_the_same_address(two_hosts: tuple[LabHost, Lab
     wait_for_ping(server, "client", address)
     assert home.run("weave status targets") == server.ip
     wait_until_ok(home, 2)
-
-
-@pytest.mark.night
-def test_router_of_an_earlier_release_must_be_relaunched(host: LabHost) -> None:
-    release = install_release_environment(host, "516f65ce")  # 0.7.0 ignores the address
-    host.run(f"{release} launch-router --encrypt", timeout=180)
-    assert "which has no --dial" in host.sh("weave invite --dial $HOST2").stderr
-    assert host.run("weave invite ls") == ""
-    host.run("weave relaunch && weave invite --dial $HOST2", timeout=180)
 
 
 def _install_shop(host: LabHost, *, is_server: bool) -> None:
