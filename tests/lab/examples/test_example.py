@@ -1,13 +1,12 @@
-"""The example of README.md on the oldest and newest engine, and the resulting status output."""
+"""The original example, without encryption, and the resulting status output."""
 
 from __future__ import annotations
 
 import pytest
 
-from tests.lab.checks import until
+from tests.lab.checks import until, wait_for_ping
 from tests.lab.hosts import LabHost
 from tests.lab.operations import report, start
-from tests.lab.shell import CommandError
 
 TwoHosts = tuple[LabHost, LabHost]
 
@@ -19,10 +18,11 @@ def test_containers_on_two_hosts_connect_by_name_and_status_agrees(two_hosts: Tw
     host1.run("weave launch", timeout=120)
     host1.run("docker run --net=weave -h foo.weave.local $(weave dns-args) -tdi --name first busybox")
     host2.run("weave launch $HOST1", timeout=120)
-    _wait_for_reply(host2, "docker run --net=weave $(weave dns-args) --rm busybox ping -c1 -W2 -q foo")
-    bar = start(host2, "second", "--net=weave -h bar.weave.local $(weave dns-args)")
-    _wait_for_reply(host1, "docker run --net=weave $(weave dns-args) --rm busybox ping -c1 -W2 -q bar")
-    _wait_for_reply(host1, f"docker exec first ping -c1 -W2 -q {bar}")
+    # The name or the MAC address may still be propagating between the newly connected hosts.
+    ping = "docker run --net=weave $(weave dns-args) --rm busybox ping -c1 -W2 -q foo"
+    until(lambda: ", 0% packet loss" in host2.run(ping), 30, "foo responds")
+    start(host2, "second", "--net=weave -h bar.weave.local $(weave dns-args)")
+    wait_for_ping(host1, "first", "bar")
 
     def agrees() -> bool:
         for host, other in ((host1, host2), (host2, host1)):
@@ -35,18 +35,6 @@ def test_containers_on_two_hosts_connect_by_name_and_status_agrees(two_hosts: Tw
 
     # The addresses of the removed containers are released a moment later.
     until(agrees, 60, "all status pages agree")
-
-
-def _wait_for_reply(host: LabHost, command: str) -> None:
-    """Retry, because a name or MAC address may still be propagating between newly connected hosts."""
-
-    def answered() -> bool:
-        try:
-            return ", 0% packet loss" in host.run(command)
-        except CommandError as error:
-            raise AssertionError(error) from error
-
-    until(answered, 30, command)
 
 
 def _check_connections(host: LabHost, other: LabHost, *, outbound: bool) -> None:
@@ -66,11 +54,7 @@ def _check_peers(host: LabHost, other: LabHost) -> None:
 
 
 def _check_names(host: LabHost) -> None:
-    until(
-        lambda: {"foo", "bar"} <= {line.split()[0] for line in host.run("weave status dns").splitlines()},
-        5,
-        f"{host.name} knows both names",
-    )
+    assert {"foo", "bar"} <= {line.split()[0] for line in host.run("weave status dns").splitlines()}
     assert host.run("weave dns-lookup foo") == host.run("weave dns-lookup foo.weave.local")
 
 

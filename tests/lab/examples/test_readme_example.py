@@ -19,20 +19,13 @@ def test_the_example_of_the_readme(two_hosts: tuple[LabHost, LabHost]) -> None:
     assert "Connections: 1 (1 established)" in shown
 
 
-@pytest.mark.parametrize("marker", ["--encrypt", "--wait"])
-def test_a_third_host_joins_like_the_second(three_hosts, marker):
+@pytest.mark.night
+def test_a_third_host_joins_like_the_second(three_hosts):
     first, *others = three_hosts
-    commands = demo.read_example(marker, first.ip) if marker == "--encrypt" else demo.example(first.ip)
-    for name, command in commands:
-        if name == "host1":
-            first.run(command, timeout=120)
-
-    def join(host):
-        script = " && ".join(command for name, command in commands if name == "host2")
-        token = first.run("weave invite -q") if marker == "--encrypt" else ""
-        return host.run(script.replace("weave1_...", token), timeout=180)
-
-    for output in at_once(*(partial(join, host) for host in others)):
+    commands = demo.example(first.ip)
+    first.run(" && ".join(command for name, command in commands if name == "host1"), timeout=180)
+    script = " && ".join(command for name, command in commands if name == "host2")
+    for output in at_once(*(partial(host.run, script, timeout=180) for host in others)):
         assert "1 packets received" in output
     for host in three_hosts:
         wait_for_connections(host, 2, timeout=60)

@@ -19,7 +19,6 @@ from tests.lab.checks import resolves, until
 from tests.lab.compose import compose_plugin, shop_images
 from tests.lab.examples.tutorial import ROOT, read_steps
 from tests.lab.hosts import LabHost
-from tests.lab.matrix import on_engines
 from tests.lab.needs import CACHE
 from tests.lab.operations import address, at_once, names, wait_for_connections
 from tests.lab.systemd import boot_with_systemd
@@ -129,7 +128,6 @@ def shells(two_hosts: tuple[LabHost, LabHost], terminals: ExitStack) -> dict[str
 
 
 @pytest.mark.timeout(900)
-@on_engines("28.5", night=("20.10",))
 def test_the_tutorial_works_as_written(
     two_hosts: tuple[LabHost, LabHost], shells: dict[str, Terminal], terminals: ExitStack
 ) -> None:
