@@ -19,7 +19,7 @@ class Configuration(NamedTuple):
     """trusted: a password, two hosts that trust each other, and a third that is not trusted.
 
     invited: `--encrypt` on the first host, and `--join` on the others. dialled: the same with
-    `weave invite --dial`, except in the upgrade test, whose releases lack it.
+    `weave invite --dial`, except with 0.7.0, which lacks it.
     """
     network: Literal["automatic", "isolated", "internal"]
     """The kind of network that is used besides the automatic one."""
@@ -28,8 +28,8 @@ class Configuration(NamedTuple):
     mtu: Literal["default", "option", "underlay"]
     """What lowers the MTU: WEAVE_MTU, or the link between the hosts."""
     attach: Literal["plugin", "proxy", "attach"]
-    release: Literal["516f65ce", "6a369167"]
-    """The commit from which the upgrade test starts."""
+    release: Literal["current", "516f65ce", "6a369167"]
+    """The code that launches the hosts. An earlier release is then upgraded."""
     ipv6: bool = False
     """Containers have IPv6 addresses."""
     expose: bool = False
@@ -80,7 +80,7 @@ class Configuration(NamedTuple):
         return "-".join([self.engine, *(changed or ["default"])])
 
 
-DEFAULT: Final = Configuration("20.10", "ipv4", "none", "automatic", "all", "default", "plugin", "6a369167")
+DEFAULT: Final = Configuration("28.5", "ipv4", "none", "automatic", "all", "default", "plugin", "current")
 
 
 def _parse(table: str) -> tuple[Configuration, ...]:
@@ -91,49 +91,38 @@ def _parse(table: str) -> tuple[Configuration, ...]:
     return tuple(Configuration(*row[:count])._replace(**dict.fromkeys(row[count:], on)) for row in rows)
 
 
-#: `make test-all` runs this one.
-QUICK: Final = _parse("""
-20.10 ipv6 password isolated  all     default  plugin 6a369167
-      ipv6 expose dns_default forward discovery expose_network
-""")
-
-#: `make night` runs these.
-ALL: Final = QUICK + _parse("""
-28.5  dual none     internal  family  default  proxy  6a369167
-      ipv6 expose ephemeral isolate_containers ip_range
-20.10 ipv4 none     automatic all     default  plugin 516f65ce
-20.10 ipv4 password internal  all     underlay attach 6a369167
-      expose dns_default forward services isolate_containers
-20.10 dual password isolated  all     option   proxy  6a369167
-      forward expose_network isolate_containers ip_range
-20.10 ipv6 password internal  address option   plugin 6a369167
-      ipv6 ephemeral no_shortcut discovery
-20.10 ipv6 trusted  automatic family  underlay proxy  6a369167
-      ipv6 dns_default forward ephemeral ip_range
-28.5  dual trusted  internal  all     default  attach 6a369167
-      ipv6 ephemeral no_shortcut
-28.5  ipv4 trusted  automatic address default  proxy  516f65ce
-      expose dns_default no_shortcut discovery services isolate_containers
-28.5  ipv6 none     automatic family  option   attach 6a369167
-      dns_default forward no_shortcut discovery expose_network ip_range
-28.5  ipv4 trusted  isolated  family  option   plugin 516f65ce
-      ipv6 expose expose_network services ip_range
-28.5  dual none     isolated  address underlay attach 516f65ce
-      ipv6 forward expose_network
-28.5  dual password automatic family  underlay plugin 516f65ce
-      ipv6 expose dns_default ephemeral discovery expose_network ip_range
-28.5  ipv4 none     automatic all     default  plugin 6a369167
-      services
-20.10 ipv4 invited  isolated  address underlay proxy  6a369167
+#: CI runs the first one, and `make night` the others.
+ALL: Final = _parse("""
+28.5  dual invited  isolated  all     default  plugin current
+      ipv6 expose forward discovery expose_network
+20.10 ipv6 dialled  automatic family  default  proxy  current
+      ipv6 discovery
+20.10 ipv4 dialled  isolated  address option   plugin 6a369167
+      expose forward ephemeral expose_network services isolate_containers
+20.10 ipv4 invited  isolated  family  underlay attach current
+      ipv6 discovery expose_network isolate_containers ip_range
+20.10 dual none     automatic address option   attach 516f65ce
+      ipv6 expose discovery ip_range
+20.10 ipv4 password automatic address default  proxy  516f65ce
+      dns_default no_shortcut expose_network ip_range
+20.10 ipv4 trusted  internal  all     default  attach 6a369167
+      expose forward
+28.5  dual dialled  internal  all     underlay attach 516f65ce
+      dns_default no_shortcut services ip_range
+28.5  ipv6 invited  internal  address option   plugin 516f65ce
+      dns_default no_shortcut expose_network services
+28.5  ipv6 invited  automatic all     default  proxy  6a369167
       ipv6 forward ephemeral no_shortcut ip_range
-28.5  ipv6 invited  automatic all     option   plugin 516f65ce
-      ipv6 dns_default discovery expose_network services isolate_containers ip_range
-28.5  dual invited  internal  family  default  attach 516f65ce
-      expose ephemeral discovery expose_network services
-28.5  ipv6 dialled  isolated  address default  plugin 6a369167
-      ipv6 forward no_shortcut services ip_range
-20.10 dual dialled  automatic all     underlay attach 516f65ce
-      dns_default discovery expose_network isolate_containers
-20.10 ipv4 dialled  internal  family  option   proxy  6a369167
+28.5  ipv6 none     isolated  all     default  plugin 6a369167
+      dns_default expose_network services isolate_containers
+28.5  ipv4 none     internal  family  underlay proxy  current
+      expose dns_default forward ephemeral no_shortcut
+28.5  ipv6 password isolated  all     option   attach current
       expose ephemeral
+28.5  dual password internal  family  underlay plugin 6a369167
+      ipv6 forward discovery services isolate_containers
+28.5  ipv6 trusted  automatic address underlay plugin current
+      ipv6 dns_default discovery expose_network services isolate_containers ip_range
+28.5  dual trusted  isolated  family  option   proxy  516f65ce
+      forward ephemeral no_shortcut discovery services isolate_containers
 """)

@@ -13,6 +13,7 @@ from tests.lab.combinations import Configuration
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.isolation_probes import Namespace
 from tests.lab.operations import at_once, networks, wait_for_connections, write_password
+from tests.lab.other_builds import install_release_environment
 from tests.lab.systemd import boot_with_systemd
 
 LOW_MTU: Final = 1280
@@ -23,6 +24,8 @@ NETWORK: Final = "shop"
 ALIAS: Final = "store"
 #: Docker 20.10 turns IPv6 off in containers, and any container can be started without that.
 _LINK_LOCAL: Final = "--sysctl net.ipv6.conf.all.disable_ipv6=0"
+#: 0.7.0, the last release without `weave invite --dial`.
+_WITHOUT_DIAL: Final = "516f65ce"
 
 
 class Address(NamedTuple):
@@ -90,9 +93,11 @@ class Deployment:
         is_ipv6 = (family or self.config.mesh_family) == 6
         return self.lab.switch.address6(host.number) if is_ipv6 else host.ip
 
-    def start(self, weave: str = "weave") -> None:
-        """weave: the command that launches the hosts."""
+    def start(self) -> None:
         first, *others = self.members
+        weave = "weave"
+        if self.config.release != "current":
+            weave, *_ = [install_release_environment(host, self.config.release) for host in self.members]
         if self.config.dns_default:
             at_once(*(partial(self._make_dns_default, host) for host in self.members))
         self._launch(weave, first, "--encrypt" if self.config.has_invitations else "")
@@ -142,7 +147,7 @@ class Deployment:
         first = self.members[0]
         arguments = f"--wait {self.address(first)}"
         if self.config.has_invitations:
-            is_dialled = self.config.encryption == "dialled" and weave == "weave"
+            is_dialled = self.config.encryption == "dialled" and self.config.release != _WITHOUT_DIAL
             option = f"--dial {self.address(host)}" if is_dialled else ""
             arguments = f"--join {first.run(f'weave invite -q {option}')}"
         self._launch(weave, host, arguments)

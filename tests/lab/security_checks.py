@@ -165,6 +165,7 @@ def check_isolation(deployment: Deployment) -> None:
             reached = _deliver(sender.namespace, receiver.namespace, list_addresses(receiver.namespace))
             reached |= probe_frames(sender.namespace, receiver.namespace)
             assert reached == set(), f"{sender.name} reaches {receiver.name}: {reached}"
+    host.run(f"docker rm -f {outside[-1].name}")
     reached = _deliver(inside.namespace, Namespace.of(host), list_addresses(Namespace.of(host)))
     assert bool(reached) == (deployment.config.network != "internal"), reached
 

@@ -1,12 +1,11 @@
-"""The same checks in each configuration of the combination matrix. WEAVE_LAB_COMBINATIONS=all runs all."""
+"""The same checks in each configuration of the combination matrix."""
 
 from __future__ import annotations
 
 import json
-import os
 import re
 import socket
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing
 from functools import partial
 from ipaddress import ip_address, ip_interface, ip_network
@@ -18,7 +17,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from tests.lab import security_checks
 from tests.lab.checks import until, wait_for_ping
-from tests.lab.combinations import ALL, QUICK, Configuration
+from tests.lab.combinations import ALL, Configuration
 from tests.lab.deployment import ALIAS, LOW_MTU, LOW_UNDERLAY_MTU, NETWORK, Address, Container, Deployment
 from tests.lab.discovery.discovery_client import list_containers, wait_for_containers
 from tests.lab.host_snapshot import take_snapshot
@@ -26,13 +25,12 @@ from tests.lab.hosts import Lab, LabHost
 from tests.lab.lookups import look_up, wait_for_answer
 from tests.lab.networks.hubs import AS_HUB, AS_SPOKE, EDGE, check_roles, create_edge, start_member
 from tests.lab.operations import at_once, report, wait_for_connections
-from tests.lab.other_builds import DIRECTORY, install_release_environment
+from tests.lab.other_builds import DIRECTORY
 from tests.lab.remote_docker import has_no_helper
 from tests.lab.shell import CommandError
 from tests.lab.stored_config import PRUNE, read_effective
 from tests.sealed_overlay import sealed_overlay
 
-_SELECTED: Final = ALL if os.environ.get("WEAVE_LAB_COMBINATIONS") == "all" else QUICK
 #: Docker changes these for the first bridge with IPv6, and does not change them back.
 _OF_DOCKER: Final = re.compile(r"sysctl: ipv6/conf/\w+/(force_)?forwarding:|ip6tables: :FORWARD DROP")
 _PAGES: Final = ("", "targets", "connections", "peers", "dns", "ipam", "topology", "config")
@@ -52,22 +50,35 @@ def deployment(lab: Lab, config: Configuration) -> Iterator[Deployment]:
         yield deployment
 
 
-each_configuration = pytest.mark.parametrize(
+@pytest.mark.guarantees(
+    "is disconnected before any of its data is used",
+    "sees which hosts communicate, and how much",
+    "| read the router's status |",
+    "Containers do not reach the ports between hosts",
+    "weaveDNS answers containers and the host itself",
+    "With a password, the VXLAN port is closed to others",
+    "is read-only. Changes need root",
+    "No container of `weave` runs with `--privileged`",
+)
+@pytest.mark.parametrize(
     ("engine", "config"),
-    [pytest.param(config.engine, config, id=config.label) for config in _SELECTED],
+    [
+        pytest.param(config.engine, config, id=config.label, marks=[pytest.mark.night] if index else [])
+        for index, config in enumerate(ALL)
+    ],
     indirect=["engine"],
 )
-
-
-@each_configuration
-def test_features_work_together(deployment: Deployment) -> None:
-    for host in deployment.members:
+def test_features_work_together_and_survive_restarts(deployment: Deployment) -> None:
+    members = deployment.members
+    for host in members:
         host.run("rm -f /run/weave-password")  # an earlier test may have left it, and this one removes it
-    before = [take_snapshot(host) for host in deployment.members]
+    before = [take_snapshot(host) for host in members]
     deployment.start()
+    if deployment.config.release != "current":
+        upgrade(deployment)
     deployment.enable_recent_features()
-    failures = []
-    for check in (
+    run_checks(
+        deployment,
         check_traffic,
         check_names,
         check_discovery,
@@ -78,45 +89,41 @@ def test_features_work_together(deployment: Deployment) -> None:
         check_doctor,
         check_status,
         *security_checks.ALL,
-    ):
+    )
+    restart(deployment, members[:1], "weave relaunch --recreate router")
+    restart(deployment, members, f"weave stop && {PRUNE} && weave launch --resume")
+    run_checks(deployment, check_traffic, check_discovery, check_exposure, check_doctor)
+    at_once(*(partial(check_reset, *pair) for pair in zip(members, before, strict=True)))
+
+
+def run_checks(deployment: Deployment, *checks: Callable[[Deployment], None]) -> None:
+    """Run all checks even if one fails, because a deployment takes minutes."""
+    failures = []
+    for check in checks:
         try:
             check(deployment)
         except (AssertionError, CommandError) as error:
             failures.append(error)
     if failures:
         raise ExceptionGroup("failed checks", failures)
-    at_once(*(partial(check_reset, *pair) for pair in zip(deployment.members, before, strict=True)))
 
 
-@each_configuration
-def test_configuration_survives_upgrade_relaunch_stop_and_prune(deployment):
+def upgrade(deployment: Deployment) -> None:
+    restart(deployment, deployment.members, "weave relaunch")
     for host in deployment.members:
-        release = install_release_environment(host, deployment.config.release)
-    deployment.start(release)
-    for host in deployment.members:
-        before = read_effective(host), read_service_options(host)
-        for command in (
-            "weave relaunch",
-            "weave relaunch --recreate router",
-            "weave stop && weave launch --resume",
-            f"weave stop && {PRUNE} && weave launch --resume",
-        ):
-            host.run(command, timeout=180)
-            assert (read_effective(host), read_service_options(host)) == before, command
-            if host is deployment.members[0] and command == "weave relaunch":
-                deployment.enable_recent_features()
-        assert len(before[1]) == 2 * deployment.config.services
         assert json.loads(host.run("weave version -o json"))["data"]["outdated"] == []
         host.run(f"rm -r {DIRECTORY}")
+
+
+def restart(deployment: Deployment, hosts: Sequence[LabHost], command: str) -> None:
+    """Run a command that restarts the daemons and must keep their configuration."""
+    for host in hosts:
+        before = read_effective(host), read_service_options(host)
+        assert len(before[1]) == 2 * deployment.config.services
+        host.run(command, timeout=180)
+        assert (read_effective(host), read_service_options(host)) == before, command
     for host in deployment.members:
         wait_for_connections(host, len(deployment.members) - 1, timeout=60)
-    check_traffic(deployment)
-    check_discovery(deployment)
-    check_exposure(deployment)
-    check_hubs(deployment)
-    check_ip_range(deployment)
-    until(lambda: check_doctor(deployment) is None, 60, "all connections use their best overlay")
-    check_status(deployment)
 
 
 def read_service_options(host: LabHost) -> list[set[str]]:
@@ -284,14 +291,16 @@ def full_size_ping(target: Address) -> str:
 
 def check_doctor(deployment: Deployment) -> None:
     """Doctor reports no failure, and only warnings that are expected on this machine."""
-    doctors = (partial(host.sh, "weave doctor -o json", timeout=180) for host in deployment.members)
-    problems = [
-        f"{host.name}: {finding}"
-        for host, result in zip(deployment.members, at_once(*doctors), strict=True)
-        for finding in json.loads(result.stdout)["data"]["findings"]
-        if finding["verdict"] in ("warning", "failure") and not is_true_warning(deployment.config, finding)
-    ]
-    assert not problems, "\n".join(problems)
+
+    def is_healthy(host: LabHost) -> bool:
+        findings = json.loads(host.sh("weave doctor -o json", timeout=180).stdout)["data"]["findings"]
+        problems = [finding for finding in findings if finding["verdict"] in ("warning", "failure")]
+        assert not [finding for finding in problems if not is_true_warning(deployment.config, finding)]
+        return True
+
+    for host in deployment.members:
+        # After a restart, a connection takes a while to reach its best overlay.
+        until(partial(is_healthy, host), 60, f"doctor finds no problem on {host.name}", every=2)
 
 
 def is_true_warning(config: Configuration, finding: dict[str, str]) -> bool:

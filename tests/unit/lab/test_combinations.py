@@ -22,4 +22,4 @@ def test_every_pair_of_settings_occurs() -> None:
 
 
 def test_upgrades_start_from_the_last_two_releases() -> None:
-    assert {row.release for row in ALL} == set(RELEASES[-2:])
+    assert {row.release for row in ALL} == {"current", *RELEASES[-2:]}
