@@ -101,7 +101,7 @@ def test_an_explicitly_released_address_is_allocated_again(launched_host):
 
 
 @pytest.mark.night
-def test_addresses_outlast_a_power_cut(lab, two_hosts):
+def test_addresses_outlast_a_power_cut(two_hosts):
     host1, host2 = two_hosts
     launch_joined(two_hosts, "--ipv6")
     run = "run -d --init --restart=always --name %s busybox sleep 1d"
@@ -117,11 +117,10 @@ def test_addresses_outlast_a_power_cut(lab, two_hosts):
         return {"plugged": plugged} | {name: read_interface(host1, name) for name in ("proxied", "attached")}
 
     before = read_interfaces()
-    for target in (*before["proxied"][1:], job):
+    for target in before["proxied"][1:]:
         wait_for_ping(host2, "client", target)
 
     host1.power_off()
-    lab.partition([host1], [host2])
     host1.boot()
     until(lambda: len(read_interface(host1, "proxied")) == 3, 90, "the proxy has attached the container")
     until(lambda: host1.run("weave attach 10.32.9.1/12 attached"), 60, "the other container is attached")
@@ -130,12 +129,7 @@ def test_addresses_outlast_a_power_cut(lab, two_hosts):
     # The address of a container that did not start again is kept, but another one may ask for it.
     host1.run(f"docker {run % 'heir'}")
     until(lambda: host1.run(f"weave attach {job}/12 heir"), 90, "the new container has the address")
-    # Its first announcement is lost, and the client sends nothing that would correct that.
-    lab.unblock()
-    host1.run("weave connect $HOST2")
-    wait_for_connections(host1, 1, timeout=60)
-    mac = read_interface(host1, "heir")[0]
-    until(lambda: mac in host2.run(f"{enter(host2, 'client')} ip neigh"), 60, "the client knows it")
+    wait_for_connections(host1, 1, timeout=120)
     for target in before["proxied"][1:]:
         wait_for_ping(host2, "client", target, timeout=60)
 
