@@ -110,7 +110,9 @@ def test_discovery_through_a_router_of_an_older_release(three_hosts):
     for host in (near, far):
         host.run("weave launch --no-discovery --wait $HOST2", timeout=180)
     wait_for_connections(old, 2)
-    pool = [start(host, "api", f"--net=weave -h {_POOL} $(weave dns-args)") for host in (near, old)]
+    pool = [start(host, "api", "--net=weave $(weave dns-args)") for host in (near, old)]
+    for host in (near, old):
+        host.run(f"weave dns-add api -h {_POOL}")  # Docker itself would answer for a host name
     far.run(f"docker run -d --name api --net=weave -h {_POOL} --stop-timeout 60 busybox sleep 1d")
     assert "no labels from host2" in near.sh("weave discovery enable weave").stderr
     wait_for_containers(near, "weave", "api.host1", "api.host3")
