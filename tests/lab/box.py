@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from tests.lab import disks
-from tests.lab.slots import Slot, remove_cgroups
+from tests.lab.slots import Slot, remove_cgroups, thaw_cgroups
 from tests.lab.switch import Switch
 
 _BOOT: Final = Path(__file__).with_name("boot.sh")
@@ -90,6 +90,7 @@ class Box:
         if self.init is not None:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(self.init, signal.SIGKILL)
+            thaw_cgroups(self.unique_name)
             self.init = self.inner = None
         if self._holder is not None:
             self._holder.wait()

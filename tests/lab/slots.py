@@ -114,6 +114,14 @@ def remove_namespaces(prefix: str) -> None:
         subprocess.run(["ip", "netns", "delete", namespace.name], check=False, capture_output=True)
 
 
+def thaw_cgroups(prefix: str) -> None:
+    """Resume paused containers. With control groups of version 1, not even SIGKILL ends them otherwise."""
+    for top in _CGROUPS.glob(f"freezer/{prefix}*"):
+        for directory, _, _ in os.walk(top):
+            with contextlib.suppress(OSError):
+                Path(directory, "freezer.state").write_text("THAWED")
+
+
 def remove_cgroups(prefix: str) -> None:
     """Remove the empty control groups whose top has this prefix, in the one tree or in each controller's."""
     tops = [*_CGROUPS.glob(f"{prefix}*"), *_CGROUPS.glob(f"*/{prefix}*")]

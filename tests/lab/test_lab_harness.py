@@ -118,6 +118,7 @@ def test_a_power_cut_ends_everything_and_keeps_the_disk(host: LabHost) -> None:
     identity = host.run("cat /etc/machine-id")
     host.run("docker run -d --init --name kept --restart=always busybox sleep 1d")
     host.run("docker volume create disk; touch /etc/kept /run/lost /tmp/lost")
+    host.run("docker pause $(docker run -d --init busybox sleep 1d)")
     host.power_off()
     host.boot()
     until(lambda: host.sh("docker exec kept true").status == 0, 30, "the container is up again")
