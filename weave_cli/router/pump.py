@@ -41,6 +41,7 @@ class Pump:
         self._settle = settle
         self._timer: asyncio.TimerHandle | None = None
         self._is_running = False
+        self._is_stopped = False
         self._run_again = False
         self._logged_error = ""
         """The last write error that was logged."""
@@ -50,6 +51,9 @@ class Pump:
 
     def run(self) -> None:
         """Do all pending work. A failed write is logged and retried."""
+        if self._is_stopped:
+            # A callback that was scheduled before the stop would find the database closed.
+            return
         with suppress(StoreError):
             self.run_for_caller()
 
@@ -84,6 +88,7 @@ class Pump:
             self._set_timer(delay_s)
 
     def stop(self) -> None:
+        self._is_stopped = True
         if self._timer:
             self._timer.cancel()
 

@@ -38,6 +38,15 @@ async def test_router_logs_a_write_failure_once(
     ]
 
 
+async def test_a_run_that_was_scheduled_before_the_stop_does_nothing() -> None:
+    settle = Mock()
+    running = Pump([_Sleeper()], lambda: 0.0, settle)
+    asyncio.get_running_loop().call_soon(running.run)
+    running.stop()
+    await asyncio.sleep(0)
+    settle.assert_not_called()
+
+
 async def test_timers_run_again_after_an_exception(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(pump, "_RETRY_S", 0.001)
     errors = []
