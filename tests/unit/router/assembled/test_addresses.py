@@ -107,6 +107,8 @@ async def test_host_whose_addresses_were_taken_over_rejoins(mesh):
     await removed.start()
     await eventually(lambda: "weave rejoin" in removed.report()["IPAM"].get("Refusal", ""))
     await asyncio.sleep(20)
+    # An attempt that is under way would still fail, and delay the next one.
+    await eventually(lambda: not removed.router._peers.runner.transport._links)
     assert await removed.call("POST", "/rejoin") == "accepted"
     await eventually(lambda: heir.reaches(removed), 1)
     assert await removed.allocate("web") != await heir.allocate("web")
