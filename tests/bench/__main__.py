@@ -15,16 +15,11 @@ from typing import Final
 
 from tests.bench import (
     bench_allocator,
-    bench_command,
     bench_dns,
     bench_footprint,
     bench_hubs,
-    bench_isolated_networks,
     bench_launch,
-    bench_names,
-    bench_overlay,
     bench_proxy,
-    bench_router,
     bench_run,
     bench_sleeve,
 )
@@ -33,17 +28,12 @@ from tests.bench.measure import NOISE, BenchError, Row, prepare_process, render
 
 _STANDALONE: Final[dict[str, Callable[[], list[Row]]]] = {
     "weaveDNS": bench_dns.collect,
-    "names": bench_names.collect,
     "allocator": bench_allocator.collect,
-    "router": bench_router.collect,
     "sleeve": bench_sleeve.collect,
 }
 _ON_HOSTS: Final[dict[str, Callable[[Hosts], list[Row]]]] = {
-    "overlay": bench_overlay.collect,
-    "isolated networks": bench_isolated_networks.collect,
     "hubs": bench_hubs.collect,
     "docker run": bench_run.collect,
-    "commands": bench_command.collect,
     "launch": bench_launch.collect,
     "footprint": bench_footprint.collect,
     "proxy": bench_proxy.collect,

@@ -24,8 +24,8 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
-from tests.bench.bench_overlay import Path, manual_vxlan_path, path_in, wait_for_weave_rules
 from tests.bench.chart import draw_chart
+from tests.bench.container_paths import Path, manual_vxlan_path, path_in, wait_for_weave_rules
 from tests.bench.docker_hosts import Hosts, launch, on_new_hosts, restore, time_on
 from tests.bench.measure import BenchError, Row, alternate, paired_ratio, run_benchmark, spread
 from tests.bench.path_cost import Connection, Samples, measure_costs

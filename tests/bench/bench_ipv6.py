@@ -12,7 +12,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
-from tests.bench.bench_overlay import alternate_pings, path_in
+from tests.bench.container_paths import alternate_pings, path_in
 from tests.bench.docker_hosts import Hosts, time_on
 from tests.bench.measure import BenchError, Row, alternate, paired_ratio, run_stream_benchmark, spread
 from tests.lab import engines, needs

@@ -4,7 +4,7 @@
 
 The pace of dialling is the router's own code; it reacts to how long introductions take. The rest of a router
 is a queue of CPU work, with the cost per connection that `bench_mesh` measured. Complete router cores
-(`bench_mesh_simulated`) are too slow for 200 hosts.
+are too slow for 200 hosts.
 
 Time runs from when all hosts know each other until the last pair is connected. The line for shared cores can
 be compared with `bench_mesh`, which also waits until every router knows of every connection.

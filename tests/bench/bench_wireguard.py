@@ -32,7 +32,7 @@ def collect(runs: int, seconds: int) -> list[Row]:
     with ExitStack() as stack:
         paths = {
             "ours": stack.enter_context(weave_path(overlay="wireguard", password=_PASSWORD)),
-            "by_hand": stack.enter_context(manual_path(is_encrypted=True)),
+            "by_hand": stack.enter_context(manual_path()),
             "sleeve": stack.enter_context(weave_path("--no-fastdp", overlay="sleeve", password=_PASSWORD)),
         }
         for path in paths.values():

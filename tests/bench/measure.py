@@ -11,7 +11,6 @@ import ctypes
 import os
 import signal
 import statistics
-import subprocess
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
@@ -64,16 +63,6 @@ def spread(values: Sequence[float], unit: str, digits: int = 0) -> str:
     """`12 (11-15) ms`: median, lowest and highest."""
     median, lowest, highest = statistics.median(values), min(values), max(values)
     return f"{median:.{digits}f} ({lowest:.{digits}f}-{highest:.{digits}f}) {unit}"
-
-
-def time_command(command: Sequence[str]) -> float:
-    """Return the run time of a command in milliseconds. Raises BenchError if it fails."""
-    start_time = time.perf_counter()
-    result = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
-    spent_ms = (time.perf_counter() - start_time) * 1000
-    if result.returncode != 0:
-        raise BenchError(f"{' '.join(command)}: status {result.returncode}: {result.stderr.strip()}")
-    return spent_ms
 
 
 def render(rows: Sequence[Row]) -> str:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import subprocess
 import tempfile
 from base64 import b64encode
 from collections.abc import Iterator
@@ -18,8 +17,7 @@ from tests.kernel.namespaces import Host, Underlay, call_in
 from tests.kernel.programs import eventually
 
 _PREFIX: Final = "byhand"
-_CLEAR_MTU: Final = 1450
-_TUNNEL_MTU: Final = 1390
+_MTU: Final = 1390
 
 
 @contextmanager
@@ -46,26 +44,15 @@ def weave_path(*options: str, overlay: str, password: str = "") -> Iterator[Data
 
 
 @contextmanager
-def manual_path(*, is_encrypted: bool, host_rules: str = "", container_rules: str = "") -> Iterator[DataPath]:
-    """Set up two hosts without routers. If `is_encrypted`, VXLAN runs over WireGuard.
-
-    The rules are for `iptables-restore`, in the hosts and in the containers.
-    """
+def manual_path() -> Iterator[DataPath]:
+    """Set up two hosts without routers, whose VXLAN runs over WireGuard."""
     underlay = Underlay()
     try:
         one, two = underlay.host(), underlay.host()
-        if is_encrypted:
-            keys = [call_in(host.namespace, _make_wireguard) for host in (one, two)]
-            _add_wireguard_peer(one, two, keys[1])
-            _add_wireguard_peer(two, one, keys[0])
-        containers = _connect(one, two, is_encrypted), _connect(two, one, is_encrypted)
-        for rules, namespaces in (
-            (host_rules, (one.namespace, two.namespace)),
-            (container_rules, containers),
-        ):
-            for namespace in namespaces if rules else ():
-                enter = ["ip", "netns", "exec", namespace]
-                subprocess.run([*enter, "iptables-restore"], input=rules, text=True, check=True)
+        keys = [call_in(host.namespace, _make_wireguard) for host in (one, two)]
+        _add_wireguard_peer(one, two, keys[1])
+        _add_wireguard_peer(two, one, keys[0])
+        containers = _connect(one, two), _connect(two, one)
         yield DataPath(containers, f"10.99.0.{two.number}", ())
     finally:
         underlay.close()
@@ -103,20 +90,18 @@ def _add_wireguard_peer(host: Host, other: Host, public_key: bytes) -> None:
     host.run(f"ip link set {_PREFIX}-wg mtu 1440 up")
 
 
-def _connect(host: Host, other: Host, is_encrypted: bool) -> str:
+def _connect(host: Host, other: Host) -> str:
     """Create a container on a bridge with a VXLAN device, and return its namespace."""
     ends = f"local 10.98.0.{host.number} remote 10.98.0.{other.number}"
-    mtu = _TUNNEL_MTU if is_encrypted else _CLEAR_MTU
     container = host.underlay.namespace(f"h{host.number}c")
     for command in (
         f"ip link add {_PREFIX} type bridge",
-        f"ip link add {_PREFIX}-vxlan type vxlan id 4242 dstport 4790 "
-        f"{ends if is_encrypted else f'remote {other.address}'}",
+        f"ip link add {_PREFIX}-vxlan type vxlan id 4242 dstport 4790 {ends}",
         f"ip link add {_PREFIX}-port type veth peer name eth0 netns {container}",
-        *(f"ip link set {_PREFIX}-{part} mtu {mtu} master {_PREFIX} up" for part in ("vxlan", "port")),
-        f"ip link set {_PREFIX} mtu {mtu} up",
+        *(f"ip link set {_PREFIX}-{part} mtu {_MTU} master {_PREFIX} up" for part in ("vxlan", "port")),
+        f"ip link set {_PREFIX} mtu {_MTU} up",
     ):
         host.run(command)
     host.underlay.run_in(container, f"ip address add 10.99.0.{host.number}/24 dev eth0")
-    host.underlay.run_in(container, f"ip link set eth0 mtu {mtu} up")
+    host.underlay.run_in(container, f"ip link set eth0 mtu {_MTU} up")
     return container

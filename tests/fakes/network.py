@@ -102,7 +102,6 @@ class FakeNetwork:
         self.clock_offsets: dict[int, float] = {}
         self.records_routes = False
         self.messages = 0
-        self.data = 0
         self._group: dict[int, int] = {}
         self._queue: list[tuple[float, int, Callable[[], None]]] = []
         self._order = itertools.count()
@@ -369,7 +368,6 @@ class FakeNetwork:
                 return
             for tag, payload in end.node.send_pending(conn_id, self.time_at(station.number)):
                 self.messages += 1
-                self.data += len(payload)
                 self.on_message(station, tag, payload)
                 other = end.other
                 other.free_at = max(other.free_at, self.now + end.delay_s * self.rng.uniform(1, 2))

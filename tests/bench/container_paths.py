@@ -1,35 +1,21 @@
-"""TCP and round trips between containers on two hosts, compared with manual VXLAN without Docker.
-
-    python -m tests.bench.bench_overlay [--runs 11] [--seconds 1]
-
-The baseline is the minimal kernel setup: a bridge, a VXLAN device with one remote, and a veth into a network
-namespace, with the same MTU and on the same switch. It has no firewall rules or connection tracking. Many
-short, alternating runs even out other load on the machine.
-"""
+"""Paths between containers on two lab hosts: on a Docker network, or on VXLAN that is set up by hand."""
 
 from __future__ import annotations
 
 import json
 import re
-import statistics
 import time
 from dataclasses import dataclass
-from functools import partial
 from typing import Final
 
-from tests.bench.docker_hosts import Hosts, launch, on_new_hosts
-from tests.bench.measure import BenchError, Row, alternate, paired_ratio, run_stream_benchmark, spread
+from tests.bench.docker_hosts import Hosts
+from tests.bench.measure import BenchError
 from tests.lab.hosts import LabHost
 
-_RUNS: Final = 11
-_SECONDS: Final = 1
-_TCP_TARGET: Final = 0.95
 #: 200 pings in total, in small alternating groups.
 _PING_GROUPS: Final = 10
 _PINGS: Final = 20
 _PORT: Final = 5999
-#: Numbers of the additional hosts without Docker.
-_PLAIN: Final = (8, 9)
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,44 +42,6 @@ class Path:
         return [float(value) for value in re.findall(r"time=([\d.]+) ms", output)]
 
 
-def collect(hosts: Hosts, runs: int = _RUNS, seconds: int = _SECONDS) -> list[Row]:
-    """Measure throughput and round-trip time of both networks."""
-    launch(hosts)
-    plain = hosts[0].neighbor(_PLAIN[0]), hosts[0].neighbor(_PLAIN[1])
-    try:
-        ours = path_in(hosts, "weave")
-        by_hand = manual_vxlan_path(plain, mtu=hosts[0].run("cat /sys/class/net/weave/mtu"))
-        for host in hosts:
-            wait_for_weave_rules(host)
-        for path in (ours, by_hand):
-            path.gigabits(1)  # warm up neighbour tables, forwarding entries and caches
-        rates = alternate(
-            runs, ours=partial(ours.gigabits, seconds), by_hand=partial(by_hand.gigabits, seconds)
-        )
-        round_trip_times = alternate_pings(ours, by_hand)
-    finally:
-        for host in plain:
-            host.power_off()
-    tcp = paired_ratio(rates["ours"], rates["by_hand"])
-    trip = statistics.median(round_trip_times[0]) / statistics.median(round_trip_times[1])
-    return [
-        Row(
-            measure="TCP, container to container, two hosts",
-            value=spread(rates["ours"], "Gbit/s", 2),
-            baseline=f"manual VXLAN {spread(rates['by_hand'], 'Gbit/s', 2)}",
-            compared=f"{tcp:.3f} x baseline",
-            target=f">= {_TCP_TARGET}",
-            is_met=tcp >= _TCP_TARGET,
-        ),
-        Row(
-            measure=f"round trip, {len(round_trip_times[0])} pings",
-            value=_quartiles(round_trip_times[0]),
-            baseline=f"manual VXLAN {_quartiles(round_trip_times[1])}",
-            compared=f"{trip:.3f} x baseline",
-        ),
-    ]
-
-
 def alternate_pings(one: Path, other: Path) -> tuple[list[float], list[float]]:
     """Return the round-trip times of both paths in ms. Raises BenchError if a path gets no replies."""
     round_trip_times: tuple[list[float], list[float]] = ([], [])
@@ -103,12 +51,6 @@ def alternate_pings(one: Path, other: Path) -> tuple[list[float], list[float]]:
     if not round_trip_times[0] or not round_trip_times[1]:
         raise BenchError("no ping replies")
     return round_trip_times
-
-
-def _quartiles(milliseconds: list[float]) -> str:
-    """Format the median and quartiles; the extremes of single pings are outliers."""
-    low, middle, high = statistics.quantiles(milliseconds, n=4)
-    return f"{middle:.3f} (quartiles: {low:.3f}-{high:.3f}) ms"
 
 
 def path_in(hosts: Hosts, network: str) -> Path:
@@ -168,11 +110,3 @@ def _wait_for_listener(host: LabHost, pid: str) -> None:
         if time.monotonic() > deadline:
             raise BenchError(f"iperf3 does not listen on {host.name}")
         time.sleep(0.05)
-
-
-if __name__ == "__main__":
-    run_stream_benchmark(
-        lambda runs, seconds: on_new_hosts(partial(collect, runs=runs, seconds=seconds)),
-        description=__doc__,
-        runs=_RUNS,
-    )
