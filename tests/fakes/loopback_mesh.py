@@ -28,7 +28,7 @@ from weave_cli.router.peers.mesh_runner import MeshRunner
 from weave_cli.router.peers.name_guard import NameGuard
 from weave_cli.router.peers.peer_contacts import PeerContacts
 from weave_cli.router.peers.peer_link import Introduction, PeerLink
-from weave_cli.router.wire.intro import MIN_PROTOCOL_VERSION, Features
+from weave_cli.router.wire.intro import Features
 from weave_cli.router.wire.session_keys import KEY_SIZE, Secret
 
 _SPEED: Final = 30.0
@@ -45,16 +45,11 @@ class _FakeDataPath:
     def __init__(self) -> None:
         self.established: Callable[[int], None] = lambda _: None
         self.controls: list[tuple[int, str, int, bytes]] = []
-        self.routes: dict[PeerName, PeerName] = {}
         self._codec = ControlCodec(("vxlan", "sleeve"), is_compatible=False)
         self.ended: list[int] = []
         self.expelled: list[str] = []
-        self.session_keys: list[bytes | None] = []
 
-    def start_connection(
-        self, number: int, features: Features, *, session_key: bytes | None, **_: Any
-    ) -> None:
-        self.session_keys.append(session_key)
+    def start_connection(self, number: int, features: Features, **_: Any) -> None:
         asyncio.get_running_loop().call_soon(self.established, number)
 
     def receive_control(self, number: int, tag: int, payload: bytes) -> None:
@@ -62,8 +57,7 @@ class _FakeDataPath:
 
     def set_routes(
         self, unicast: Mapping[PeerName, PeerName], broadcast: Callable[[PeerName], tuple[PeerName, ...]]
-    ) -> None:
-        self.routes = dict(unicast)
+    ) -> None: ...
 
     def attributes(self, number: int) -> dict[str, str]:
         return {"name": "vxlan"}
@@ -78,15 +72,7 @@ class _FakeDataPath:
 class LoopbackPeer:
     """One router. Like the real pump, `pump` sends nothing while `is_disk_full`."""
 
-    def __init__(
-        self,
-        number: int,
-        *,
-        discovery: bool = True,
-        password: bytes | None = None,
-        trusts: bool = False,
-        lowest_version: int = MIN_PROTOCOL_VERSION,
-    ) -> None:
+    def __init__(self, number: int, *, discovery: bool = True, password: bytes | None = None) -> None:
         self.name = PeerName(0x7A0000000000 + number)
         with socket.socket() as probe:
             probe.bind(("", 0))
@@ -107,15 +93,12 @@ class LoopbackPeer:
         self.node.open_channel("words", self.words)
         self.channel = self.words.channel
         self.datapath = _FakeDataPath()
-        self.forgotten: list[PeerName] = []
-        self._trusts = trusts
         self.contacts = PeerContacts(
             cast(Any, MemoryStore()), clock, self.node.is_known, tuple, self.node.rejections.current
         )
         introduction = Introduction(
             features=self._features,
             make_secret=None if password is None else lambda: Secret(password, os.urandom(KEY_SIZE)),
-            lowest_version=lowest_version,
         )
         self.runner = MeshRunner(
             self.node,
@@ -126,8 +109,8 @@ class LoopbackPeer:
             contacts=self.contacts,
             clock=clock,
             pump=self.pump,
-            trusts=lambda remote_ip: trusts,
-            on_forgotten=self.forgotten.extend,
+            trusts=lambda remote_ip: False,
+            on_forgotten=lambda names: None,
             on_ipv6=lambda: None,
         )
         self.transport = self.runner.transport
@@ -204,7 +187,6 @@ class LoopbackPeer:
             uid=self.uid,
             conn_id=random.getrandbits(64),
             short_id=1,
-            trusted=self._trusts,
             overlays=("vxlan",),
             extra=topology_features(),
         )
@@ -225,9 +207,9 @@ async def loopback_peers(*peers: LoopbackPeer) -> AsyncIterator[None]:
 
 
 @asynccontextmanager
-async def connected_peers(**settings: Any) -> AsyncIterator[tuple[LoopbackPeer, LoopbackPeer]]:
+async def connected_peers() -> AsyncIterator[tuple[LoopbackPeer, LoopbackPeer]]:
     """Two peers; the first has dialled the second."""
-    host1, host2 = LoopbackPeer(1, **settings), LoopbackPeer(2, **settings)
+    host1, host2 = LoopbackPeer(1), LoopbackPeer(2)
     async with loopback_peers(host1, host2):
         host1.connect(host2)
         await until(lambda: host1.neighbours == {host2.name} and host2.neighbours == {host1.name})

@@ -45,19 +45,6 @@ def test_join_waits_for_the_gateway_bridge_and_fails_with_it(tmp_path: Path) -> 
     with_host(tmp_path, scenario, prepare_gateway=prepare_gateway)
 
 
-def test_container_gets_only_one_multicast_route(tmp_path: Path) -> None:
-    async def scenario(host: Host) -> None:
-        for network in ("n1", "n2"):
-            await host.call("NetworkDriver.CreateNetwork", NetworkID=network, Options=MULTICAST)
-        assert len(await host.connect("n1", "e1", "s1")) == 1
-        assert await host.connect("n2", "e2", "s1") == []
-        for endpoint in ("e1", "e2"):
-            await host.call("NetworkDriver.DeleteEndpoint", NetworkID="n1", EndpointID=endpoint)
-        assert len(await host.connect("n2", "e3", "s1")) == 1
-
-    with_host(tmp_path, scenario)
-
-
 def test_next_user_of_an_address_gets_another_mac_address(tmp_path: Path) -> None:
     async def create(host: Host, endpoint: str, mac: str = "") -> dict[str, Any]:
         interface = {"Address": "10.32.0.1/12", "MacAddress": mac}

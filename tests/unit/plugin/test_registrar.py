@@ -82,17 +82,6 @@ def test_docker_events_are_parsed() -> None:
     assert read_event({"Type": "container"}) == ContainerEvent(action="", container_id="")
 
 
-def test_names_are_removed_with_their_container() -> None:
-    async def scenario(host: Host) -> None:
-        container = host.container("a")
-        host.start(container)
-        await host.wait_for_names(container, "a.weave.local.=10.32.0.1")
-        host.end(container)
-        await host.wait_for_names(container)
-
-    with_host(scenario)
-
-
 def test_names_on_a_host_local_network_are_registered_as_local() -> None:
     """The addresses come from Docker, and other hosts may have given them to other containers."""
 

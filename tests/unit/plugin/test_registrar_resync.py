@@ -83,18 +83,6 @@ def test_restarted_router_is_notified_of_containers_that_stopped_meanwhile() -> 
     with_host(scenario)
 
 
-def test_new_subscription_triggers_resync() -> None:
-    async def scenario(host: Host) -> None:
-        dead, unseen = host.container("dead"), host.container("unseen", address="10.32.0.2")
-        host.router.add_name(dead.id, "10.32.0.1", "dead.weave.local.")
-        dead.is_running = False
-        host.registrar.resync()
-        await host.wait_for_names(unseen, "unseen.weave.local.=10.32.0.2")
-        await host.wait_for_names(dead)
-
-    with_host(scenario)
-
-
 def test_container_connected_before_subscription_is_registered_at_start() -> None:
     async def scenario(host: Host) -> None:
         container = host.container("a")

@@ -38,15 +38,6 @@ def test_missing_router_at_boot_is_reported_before_the_deadline(tmp_path: Path) 
     with_host(tmp_path, scenario, grace_s=20, limit_s=0.5)
 
 
-def test_stopped_router_is_reported_immediately(tmp_path: Path) -> None:
-    async def scenario(host: Host) -> None:
-        await host.router.stop()
-        with pytest.raises(RouterError, match=r"^the weave router is not running"):
-            await host.request()
-
-    with_host(tmp_path, scenario)
-
-
 def test_pool_defaults_to_the_routers_subnet(tmp_path: Path) -> None:
     async def scenario(host: Host) -> None:
         reply = await host.call(

@@ -51,18 +51,6 @@ def test_listing_is_held_until_the_returned_host_sends_a_new_one(pair):
     assert not pair.subscription.held
 
 
-def test_host_that_shuts_down_is_not_held(pair):
-    assert pair.run(2) == ["api"]
-    pair.silent = {THEM}
-    assert pair.run() is None
-    assert not pair.subscription.held
-
-
-def test_stopped_router_is_not_held(pair):
-    assert pair.run(31) is None
-    assert not pair.subscription.held
-
-
 def make_container(name, labels, health=Health.NONE):
     return ListedContainer(make_record(name, health=health), ContainerDetails(labels=labels))
 

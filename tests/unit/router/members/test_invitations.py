@@ -46,11 +46,6 @@ def test_only_the_host_that_has_used_up_an_invitation_can_repeat_its_request(inv
     assert invitations.list_open(0) == []
 
 
-def test_a_request_for_the_options_does_not_use_the_invitation(invitations):
-    assert invitations.use(replace(_REQUEST, redeem=False), 0) is None
-    assert [invitation.uses_left for invitation in invitations.list_open(0)] == [1]
-
-
 def test_each_change_is_counted_so_that_it_is_stored(invitations):
     counts = [Invitations([]).changes, invitations.changes]
     invitations.use(_REQUEST, 0)

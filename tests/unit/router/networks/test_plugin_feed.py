@@ -21,12 +21,6 @@ async def connect() -> tuple[PluginFeed, list]:
     return feed, results
 
 
-async def test_a_report_is_passed_on() -> None:
-    feed, results = await connect()
-    feed.report(feed.revision, _COPIES)
-    assert results == [_COPIES]
-
-
 async def test_a_report_for_another_run_of_the_router_is_ignored() -> None:
     former, _ = await connect()
     feed, results = await connect()

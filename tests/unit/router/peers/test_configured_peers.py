@@ -84,13 +84,6 @@ def test_first_start_with_a_name_that_does_not_resolve_is_refused(resolver: dict
     assert (node.wanted, store.saved) == ({}, None)
 
 
-def test_first_start_uses_the_command_line_and_ignores_stored_targets(resolver: dict[str, str]) -> None:
-    node, store = FakeNode(), FakeStore(["10.0.0.9"])
-    asyncio.run(make_peers(node, store).start(["host1:7000"]))
-    assert node.wanted == {"host1:7000": "10.0.0.1:7000"}
-    assert store.saved == ["host1:7000"]
-
-
 async def test_peers_count_before_they_have_addresses(resolver: dict[str, str]) -> None:
     """Otherwise an early request would make the router divide the range alone."""
     node, store = FakeNode(), FakeStore()

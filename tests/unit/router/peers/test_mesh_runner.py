@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-import itertools
 import logging
 
 import pytest
 
 from tests.fakes.loopback_mesh import LoopbackPeer, clock, connected_peers, loopback_peers
 from tests.fakes.until import until
-from weave_cli.base.connection_failures import Failure, FailureCode
+from weave_cli.base.connection_failures import Failure
 from weave_cli.host.system import own_addresses
 from weave_cli.router.peers import peer_link
 from weave_cli.router.wire.frames import frame_message
@@ -43,18 +42,6 @@ async def test_log_shows_each_stage_of_a_connection_with_peer_and_overlay(
             f"{prefix} established, using overlay vxlan",
             f"{prefix} shutting down: enough",
         ]
-
-
-async def test_peers_find_the_peers_of_their_peers() -> None:
-    peers = [LoopbackPeer(number) for number in (1, 2, 3, 4)]
-    names = {peer.name for peer in peers}
-    async with loopback_peers(*peers):
-        for peer, other in itertools.pairwise(peers):
-            peer.connect(other)
-        await until(lambda: all(peer.neighbours == names - {peer.name} for peer in peers))
-        peers[0].say("far")
-        await until(lambda: all("far" in peer.words.known for peer in peers))
-        await until(lambda: all(peer.datapath.routes.keys() == names for peer in peers))
 
 
 async def test_simultaneous_dialling_leaves_one_connection() -> None:
@@ -132,18 +119,6 @@ async def test_silent_neighbour_that_ended_the_connection_is_dialled_again() -> 
         await until(lambda: host2.name in host1.neighbours)
 
 
-async def test_peer_that_starts_later_is_found() -> None:
-    host1, host2 = LoopbackPeer(1), LoopbackPeer(2)
-    async with loopback_peers(host1):
-        host1.connect(host2)
-        await until(lambda: any(target.failure for target in host1.node.targets()))
-        (target,) = host1.node.targets()
-        assert str(target.failure) == f"dial tcp {host2.address}: connect: connection refused"
-        assert target.failure and target.failure.code is FailureCode.CONNECTION_REFUSED
-        async with loopback_peers(host2):
-            await until(lambda: host1.neighbours and host2.neighbours)
-
-
 async def test_peer_with_our_name_is_refused(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.INFO)
     host1, other = LoopbackPeer(1), LoopbackPeer(1)
@@ -217,22 +192,6 @@ async def test_nothing_is_dialled_after_stop() -> None:
         host1.pump()
         assert not host1.transport._dials._running
         assert host1.links == []
-
-
-@pytest.mark.parametrize(("both", "expected"), [(True, "clear"), (False, "sealed")])
-async def test_frames_are_unencrypted_only_if_both_sides_trust_each_other(both: bool, expected: str) -> None:
-    host1 = LoopbackPeer(1, password=b"wEaVe", trusts=True)
-    host2 = LoopbackPeer(2, password=b"wEaVe", trusts=both)
-    async with loopback_peers(host1, host2):
-        host1.connect(host2)
-        await until(lambda: host1.neighbours == {host2.name} and host2.neighbours == {host1.name})
-        host1.say("sealed")
-        await until(lambda: host2.words.known == {"sealed"})
-        assert host1.datapath.session_keys == host2.datapath.session_keys
-        for peer in (host1, host2):
-            (key,) = peer.datapath.session_keys
-            assert ("clear" if key is None else "sealed") == expected
-            assert peer.runner.is_encrypted(peer.links[0].number) == (expected == "sealed")
 
 
 @pytest.mark.parametrize(

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.fakes.directory import NullChannel
 from tests.fakes.mesh_nodes import features_of
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName
@@ -33,18 +34,11 @@ class Host:
         self.address = address
         self.store = Store(directory / "weave.db")
         self.guard = NameGuard(name, uid, self.store, clock)
-        self.guard.conflicts.channel = _NullChannel()
+        self.guard.conflicts.channel = NullChannel()
         self.name, self.uid = name, uid
 
     def features(self) -> Features:
         return features_of(self.name, self.uid, nickname="host", extra=self.guard.features())
-
-
-class _NullChannel:
-    def broadcast(self, data: object) -> None: ...
-    def gossip(self, data: object) -> None: ...
-    def unicast(self, destination: PeerName, data: bytes) -> bool:
-        return False
 
 
 MakeHost = Callable[[PeerName, int, str], Host]

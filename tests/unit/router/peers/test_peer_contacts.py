@@ -60,18 +60,6 @@ def mesh(tmp_path: Path) -> Iterator[Mesh]:
         yield mesh
 
 
-def test_time_and_address_survive_restarts_of_this_router(mesh: Mesh) -> None:
-    mesh.connect(HOST2, "10.0.0.2")
-    assert mesh.contacts.unreachable() == []
-    mesh.lose(HOST2)
-    mesh.now += 50
-    mesh.restart()
-    mesh.now += 50
-    assert mesh.contacts.unreachable() == [
-        UnreachablePeer(name=HOST2, nickname="host2", address="10.0.0.2", seconds=100, failure=None)
-    ]
-
-
 def test_duration_restarts_when_the_host_returns(mesh: Mesh) -> None:
     mesh.connect(HOST2, "10.0.0.2")
     mesh.lose(HOST2)

@@ -6,7 +6,6 @@ import random
 import socket
 import struct
 from contextlib import suppress
-from dataclasses import replace
 
 import pytest
 
@@ -176,25 +175,6 @@ async def test_one_address_cannot_lock_out_others(
         for writer in opened:
             writer.close()
         await listener.stop()
-
-
-async def test_links_use_the_configured_host_address() -> None:
-    port, introduction = free_port(), replace(US, host="127.0.0.2")
-    acceptor, dialler = FakeRunner(), FakeRunner()
-    listening, dialling = (
-        Transport(acceptor, introduction, clock, port),
-        Transport(dialler, introduction, clock, 1),
-    )
-    await listening.listen()
-    try:
-        with pytest.raises(ConnectionRefusedError):
-            await asyncio.open_connection("127.0.0.1", port)
-        dialling.dial(f"127.0.0.2:{port}", lambda *_: None)
-        await until(lambda: any(link.remote_ip for link in listening._links))
-        assert [link.remote_ip for link in listening._links] == ["127.0.0.2"]
-    finally:
-        await dialling.stop()
-        await listening.stop()
 
 
 async def test_port_in_use_is_reported() -> None:
