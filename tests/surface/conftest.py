@@ -5,7 +5,7 @@ from __future__ import annotations
 from tests.unit.conftest import (
     api,
     iptables_for_the_image,
-    isolated,
+    isolation_from_this_machine,
     no_docker_of_the_user,
     restored_signals,
     served_engine,
@@ -14,7 +14,7 @@ from tests.unit.conftest import (
 __all__ = [
     "api",
     "iptables_for_the_image",
-    "isolated",
+    "isolation_from_this_machine",
     "no_docker_of_the_user",
     "restored_signals",
     "served_engine",

@@ -23,7 +23,7 @@ _directory_numbers = itertools.count()
 
 
 @pytest.fixture(autouse=True, scope="package")
-def isolated() -> Iterator[None]:
+def isolation_from_this_machine() -> Iterator[None]:
     with isolate_tier():
         yield
 
