@@ -110,11 +110,10 @@ def test_program_starts_without_network_after_the_timeout(
     processor = program[0].removeprefix("qemu-") if len(program) > 1 else os.uname().machine
     _build(tmp_path, "-DWAIT_LIMIT_S=2")
     (tmp_path / f"wrapper.{processor}").replace(program[-1])
+    started_at = time.monotonic()  # before the start, so that load can only lengthen the wait
     process = start("sh", "-c", "echo $$ $0", "zero")
-    _wait_until_started(process)
-    started_at = time.monotonic()
     status, out, errors = _wait_for_exit(process)
-    assert 3.5 < time.monotonic() - started_at
+    assert time.monotonic() - started_at >= 3 + 2, "the fast polling, and then the limit"
     assert (status, out) == (0, f"{process.pid} zero\n")
     assert errors.startswith("weave: no network after 5 minutes, starting without it.")
     assert errors.endswith("weave relaunch --recreate proxy\n")

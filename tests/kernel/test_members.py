@@ -39,7 +39,7 @@ from weave_cli.base.secret_files import MEMBERS_FILE
 from weave_cli.lifecycle.membership import join_client
 from weave_cli.lifecycle.membership.join_client import JoinClient
 from weave_cli.net.join_messages import BUSY, UNREADABLE
-from weave_cli.net.join_token import JOIN_HEADER, MAX_JOIN_REQUEST, Token
+from weave_cli.net.join_token import JOIN_HEADER, Token
 from weave_cli.router.members.roster import RETENTION_S
 
 Make = Callable[[], Router]
@@ -105,7 +105,7 @@ def read_records(router: Router) -> str:
     return "\n".join(json.loads((router.state / MEMBERS_FILE).read_text())["records"])
 
 
-@pytest.mark.guarantees("join, or decrypt a recorded join", "send 10 join requests per second, of 2 kB each")
+@pytest.mark.guarantees("ask for its time | join", "of 2 kB each")
 def test_each_bad_token_has_its_own_error(router: Make, monkeypatch: pytest.MonkeyPatch) -> None:
     one, two = found(router(), "--ipalloc-range=10.2.0.0/16", "--dns-domain=shop.test"), router()
     removed, token, expiring = post(one, "/invitation"), invite(one), invite(one, seconds=1)
@@ -140,7 +140,7 @@ def test_each_bad_token_has_its_own_error(router: Make, monkeypatch: pytest.Monk
     assert one.ask("GET", "/invitation")[1] == "[]"
 
     # Requests without a token are bounded in size and rate.
-    assert send_request(two, one.host.address, (MAX_JOIN_REQUEST + 1).to_bytes(4, "big")) == b""
+    assert send_request(two, one.host.address, (2049).to_bytes(4, "big")) == b""
     responses: set[bytes] = set()
     while BUSY not in responses:
         responses.add(send_request(two, one.host.address, b"\0\0\0\1x"))
@@ -156,6 +156,7 @@ def test_each_bad_token_has_its_own_error(router: Make, monkeypatch: pytest.Monk
     "connect to a host that knows of the revocation, under any name",
     "**The hosts in `weave status members` stay**",
     "hosts that the revoked one admitted meanwhile are locked out",
+    "get the new secret; bring in hosts with its invitations or the password",
 )
 def test_a_revoked_host_stays_out_and_a_member_that_was_off_returns(router: Make) -> None:
     one, two, three, four = found(router()), router(), router(), router()

@@ -159,6 +159,24 @@ def test_forged_unencrypted_frames_reach_no_container(
     assert host.run("ip xfrm policy") == ""
 
 
+@pytest.mark.parametrize("has_password", [False, True])
+@pytest.mark.guarantees("without trusted subnets closes that gap")
+def test_only_a_password_protects_from_a_bridge_that_is_created_while_the_router_is_stopped(
+    router: Callable[[], Router], underlay: Underlay, has_password: bool
+) -> None:
+    one, sender = router(), underlay.namespace("new")
+    one.start(*([password_option(one, PASSWORD)] if has_password else []))
+    container = one.host.container()
+    one.kill()
+    one.host.run("ip link add lan0 up type bridge")
+    one.host.run("ip addr add 172.30.0.1/24 dev lan0")
+    one.host.run(f"ip link add port0 master lan0 up type veth peer name eth0 netns {sender}")
+    for command in ("ip addr add 172.30.0.2/24 dev eth0", "ip link set eth0 up", "ping -c1 -w30 172.30.0.1"):
+        underlay.run_in(sender, command)
+    delivered = (is_delivered(socket_of(0, sender), ("172.30.0.1", port), container) for port in (6784, 6785))
+    assert any(delivered) != has_password
+
+
 def test_vxlan_device_is_not_up_without_its_firewall_rules(underlay: Underlay, mocker: MockerFixture) -> None:
     host = underlay.host()
     mocker.patch("weave_cli.host.network.ensure_rules", side_effect=HostError("no iptables"))

@@ -27,8 +27,7 @@ def test_unplugged_host_is_silent_and_keeps_its_connection(underlay: Underlay) -
             assert silence().unanswered == 0
 
             underlay.run_in(underlay.router, f"ip link set h{remote.number} down")
-            eventually(lambda: silence().unanswered >= 2, lambda: str(silence()))
-            assert silence().seconds > 1.9
+            eventually(lambda: silence().unanswered >= 2 and silence().seconds > 1.9, lambda: str(silence()))
 
             underlay.run_in(underlay.router, f"ip link set h{remote.number} up")
             eventually(lambda: silence() < (1.2, 1), lambda: str(silence()))

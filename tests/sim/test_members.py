@@ -43,6 +43,7 @@ def converge(hosts: list[Roster], rng: random.Random) -> None:
 @pytest.mark.parametrize(
     "seed", [*range(6), *(pytest.param(n, marks=pytest.mark.night) for n in range(6, 100))]
 )
+@pytest.mark.guarantees("get the new secret")
 def test_members_agree_on_a_secret_that_no_revoked_host_has(seed: int) -> None:
     rng = random.Random(seed)
     honest, doomed = [make_host(rng) for _ in range(3)], [make_host(rng) for _ in range(3)]

@@ -27,10 +27,7 @@ def is_encrypting(host: LabHost) -> bool:
     return "Encryption: enabled" in host.sh("weave status").stdout
 
 
-@pytest.mark.guarantees(
-    "Only root and Docker users can read [the files that hold it]",
-    "The volume `weavedb` has an encrypted copy",
-)
+@pytest.mark.guarantees("Only root and Docker users can read [the files that hold it]")
 def test_password_is_kept_secret_until_a_launch_replaces_it(host: LabHost) -> None:
     host.run(f"weave launch --proxy=false {write_password(host, PASSWORD)}", timeout=120)
     check_password_is_only_in_a_file_for_root(host)

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import re
-
 import pytest
 
 from tests.lab.checks import ping, resolves, until, wait_for_ping
@@ -47,16 +45,15 @@ def test_networks_of_a_swarm(two_hosts: tuple[LabHost, LabHost]) -> None:
     start(host1, "local", "--net=weave")  # the container plugin keeps working alongside
     check_plugin_stays_enabled(host2)
 
-    # Upgrade the plugin in place: the network works before, during and after.
-    host2.run("docker exec -d c2 sh -c 'ping -c1000 -i0.2 -W1 c1 >/tmp/pings'")
+    # Upgrade the plugin in place: a container keeps its interface, whose link never goes down.
+    read_link = "docker exec c2 cat /sys/class/net/ethwe0/ifindex /sys/class/net/ethwe0/carrier_changes"
+    link = host2.run(read_link)
     before = host2.run("docker plugin inspect -f '{{.Id}}' weave:swarm")
     assert host2.run("weave launch-plugin --managed") == before
     renewed = host2.run("weave launch-plugin --managed --log-level=debug", timeout=180)
     assert renewed != before
-    answered = [
-        int(number) for number in re.findall(r"seq=(\d+) ", host2.run("docker exec c2 cat /tmp/pings"))
-    ]
-    assert len(answered) > 0.9 * answered[-1] > 0
+    assert host2.run(read_link) == link
+    wait_for_ping(host2, "c2", "c1")
     start(host2, "late", "--net=shop")
     wait_for_ping(host2, "late", "c1")
 

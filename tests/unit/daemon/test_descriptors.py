@@ -1,4 +1,4 @@
-"""Pools leave descriptors for the daemon's own work. Each test has a process with its own limit."""
+"""Pools leave descriptors for the daemon's own work. A real limit is set in a separate process."""
 
 from __future__ import annotations
 
@@ -6,6 +6,8 @@ import subprocess
 import sys
 
 import pytest
+
+from weave_cli.daemon import descriptors
 
 _FILL = """
 import os, resource, sys
@@ -52,3 +54,11 @@ def test_full_pools_leave_a_reserve_and_each_serves_some_clients(limit: int, own
 
 def test_a_pool_gets_its_maximum_if_the_limit_allows_it() -> None:
     assert run(_FILL, 4096, 50, 2)[1:] == [256, 256]
+
+
+@pytest.mark.guarantees("If that is below 65,536, the router keeps 128 aside", "a quarter of the free ones")
+@pytest.mark.parametrize(("limit", "capacity"), [(65535, 100), (65536, 1000)])
+def test_a_pool_gets_a_quarter_of_what_is_free_beyond_the_reserve(mocker, limit, capacity):
+    mocker.patch("resource.getrlimit", return_value=(limit, limit))
+    mocker.patch.object(descriptors._free, "estimate", return_value=128 + 400)
+    assert descriptors.find_capacity(1000) == capacity

@@ -44,6 +44,11 @@ def path(config_directory):
     return config_directory / "config.json"
 
 
+@pytest.mark.guarantees("Only root and Docker users can read [the files that hold it]")
+def test_only_the_owner_can_read_the_file(path):
+    assert (path.parent.stat().st_mode & 0o777, path.stat().st_mode & 0o777) == (0o700, 0o600)
+
+
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 def test_format_1_is_written_and_read(path, encoding):
     assert json.loads(path.read_text()) == FORMAT_1

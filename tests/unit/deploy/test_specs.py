@@ -2,7 +2,11 @@ from __future__ import annotations
 
 import pytest
 
+from tests.fakes.docker_engine import FakeEngine
 from weave_cli.base.settings import read_settings
+from weave_cli.cli.forward import endpoint
+from weave_cli.deploy import recovery_job
+from weave_cli.deploy.helper_container import make_container_config
 from weave_cli.deploy.launch_options import LaunchOptions, make_daemon, make_launch_options, make_router
 from weave_cli.deploy.specs import ContainerSpec, make_plugin_spec, make_proxy_spec, make_router_spec
 
@@ -160,3 +164,22 @@ def test_users_options_are_added_to_ours() -> None:
     assert (extra.host_config, extra.labels) == ({"Memory": 1 << 30}, {"a": "b"})
     plugin = _plugin(make_launch_options(), WEAVEPLUGIN_DOCKER_ARGS="--cpus=0.5")
     assert plugin.extra.host_config == {"NanoCpus": 500_000_000}
+
+
+@pytest.mark.guarantees(
+    "No container of `weave` runs with `--privileged`.",
+    "these containers run unconfined (`label=disable`)",
+    "AppArmor confines only the router",
+)
+def test_only_the_router_and_the_endpoint_of_a_forward_are_confined() -> None:
+    engine, settings, options = FakeEngine(), read_settings({}), make_launch_options()
+    proxy = make_proxy_spec(make_daemon("proxy", options, settings), settings, "/srv/d.sock")
+    recovery_job.start(engine.client, settings, as_service=False)
+    recovery = engine.containers[recovery_job.CONTAINER].host_config
+    helper = make_container_config(settings, "image")["HostConfig"]
+    forward = endpoint._make_config("image", "shop")["HostConfig"]
+    assert not any(config.get("Privileged") for config in (recovery, helper, forward))
+    assert _router(options).security_options == ("label=disable",) and "SecurityOpt" not in forward
+    daemons = _plugin(options).security_options, proxy.security_options
+    for others in (*daemons, recovery["SecurityOpt"], helper["SecurityOpt"]):
+        assert sorted(others) == ["apparmor=unconfined", "label=disable"]

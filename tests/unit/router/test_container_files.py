@@ -1,9 +1,11 @@
 """A recreated container gets the password of its own launch, or the router does not start."""
 
 import json
+from hashlib import sha256
 from pathlib import Path
 
 import pytest
+from nacl.secret import SecretBox
 
 from weave_cli.base.errors import UsageError
 from weave_cli.base.secret_files import CONTAINER_KEY
@@ -33,7 +35,15 @@ def test_password_and_sentinel_are_restored(options):
     restore_files(options)
     assert (_PASSWORD.read_bytes(), _PASSWORD.stat().st_mode & 0o777) == (b"s3cret\n\n", 0o600)
     assert SENTINEL.exists()
-    assert b"s3cret".hex() not in _COPY.read_text()
+
+
+@pytest.mark.guarantees(
+    "The volume `weavedb` has an encrypted copy, and the router's environment has its key"
+)
+def test_the_copy_is_encrypted_with_the_key_from_the_environment(options):
+    key, copy = sha256(b"first").digest(), json.loads(_COPY.read_text())
+    assert SecretBox(key).decrypt(bytes.fromhex(copy.pop("password"))) == b"s3cret\n\n"
+    assert copy == {"launch": sha256(key).hexdigest()}
 
 
 @pytest.mark.parametrize("damage", [{"password": "00"}, {"password": 7}, {"password": None}, {"launch": "0"}])

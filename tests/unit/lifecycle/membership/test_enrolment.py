@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+from base64 import b64decode
 from dataclasses import replace
 from pathlib import Path
 from unittest.mock import Mock
@@ -115,6 +117,13 @@ def test_bad_input_is_refused_without_showing_the_token(
     with pytest.raises(UsageError, match=message) as caught:
         add_token(options, text, path)
     assert TEXT[:20] not in caught.value.message
+
+
+@pytest.mark.guarantees("guess a token or a generated secret")
+def test_a_generated_secret_is_32_random_bytes(tmp_path: Path, mocker: MockerFixture) -> None:
+    drawn = mocker.spy(os, "urandom").spy_return_list
+    secret = b64decode(launch(tmp_path, encrypt=True)[0])
+    assert secret in drawn and len(secret) == 32
 
 
 def test_a_generated_secret_is_kept_and_never_replaced_by_accident(tmp_path: Path) -> None:

@@ -39,6 +39,7 @@ def upstream(monkeypatch):
         yield server
 
 
+@pytest.mark.guarantees("are resolved only for `--dns-allow-recursion`")
 async def test_other_names_are_forwarded_only_for_allowed_clients(mesh, upstream):
     (host,) = mesh.add_hosts(1)
     (host.directory / "resolv.conf").write_text(f"nameserver {_UPSTREAM}\n")

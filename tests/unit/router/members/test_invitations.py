@@ -70,6 +70,7 @@ def test_expired_invitations_make_room_for_new_ones(invitations, monkeypatch):
     assert list(invitations.all.values()) == [second]
 
 
+@pytest.mark.guarantees("send 10 join requests per second")
 def test_requests_are_limited_per_second_for_each_address_and_in_total():
     limit = RequestLimit()
     allowed = [sum(limit.allows(f"192.0.2.{host}", 5.5) for _ in range(11)) for host in range(11)]

@@ -15,6 +15,7 @@ from weave_cli.base.connection_failures import Failure, FailureCode
 from weave_cli.base.errors import HostError
 from weave_cli.base.names import PeerName
 from weave_cli.daemon.rate_limited_log import RateLimitedLog
+from weave_cli.host.system.tcp_info import Silence
 from weave_cli.router.mesh.failure_detector import choose_idle_s
 from weave_cli.router.peers import transport
 from weave_cli.router.peers.mesh_runner import MeshRunner
@@ -263,13 +264,14 @@ async def test_with_many_neighbours_the_first_probe_is_later_unless_one_is_watch
     monkeypatch.setattr("weave_cli.router.peers.mesh_runner.choose_idle_s", lambda count: 3)
     async with connected_peers() as (host1, _):
         (link,) = host1.links
+        monkeypatch.setattr(link, "silence", lambda: Silence(seconds=10, unanswered=0, round_trip_s=0))
 
         def read_idle_s() -> int:
             (connection,) = host1.node.connections()
             silence_s = host1.runner.silence(connection.conn_id).seconds
             assert link._socket is not None
             idle_s = link._socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE)
-            assert silence_s >= 1 - idle_s
+            assert silence_s == 10 - (idle_s - 1)
             return idle_s
 
         assert read_idle_s() == 3

@@ -195,7 +195,6 @@ def test_both_ends_are_introduced_and_exchange_messages(version: int, password: 
         assert events_of(receiver) == [Received(Tag.GOSSIP, bytes(number * 700)) for number in range(20)]
 
 
-@pytest.mark.guarantees("read the traffic between two other hosts that are directly connected")
 def test_session_keys_match_at_both_ends_and_differ_per_connection() -> None:
     def keys(seed: int) -> list[bytes | None]:
         ends = [

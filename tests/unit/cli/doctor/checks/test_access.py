@@ -22,6 +22,7 @@ from weave_cli.cli.doctor.checks.access import check_access
         ("", "-H=tcp://0.0.0.0:12375 --tlscert=/c --tlskey=/k --tlscacert=/a", []),
     ],
 )
+@pytest.mark.guarantees("is more widely accessible than necessary")
 def test_access(router: str, proxy: str, expected: list[str]) -> None:
     first, second = (replace(CONTAINER, command=tuple(command.split())) for command in (router, proxy))
     assert list_problems(check_access(make_context(router=first, proxy=second))) == expected
