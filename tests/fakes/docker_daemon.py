@@ -171,7 +171,8 @@ class DockerDaemon(FakeEngine):
         if name in self.containers:
             raise RefusedError(409, f'Conflict. The container name "/{name}" is already in use')
         self.get_image(body["Image"])
-        container_id = secrets.token_hex(32)
+        # An ID that began with a name such as "a" or "db" would be taken for that container.
+        container_id = "0" + secrets.token_hex(32)[1:]
         container = self.containers[name] = _Container(
             id=container_id,
             name=name,
