@@ -249,7 +249,9 @@ def play_on_fake(runner, root):
 
 
 @on_engines("28.5")
-def test_the_fake_calls_plugins_and_responds_like_a_real_engine(host):
+def test_the_fake_calls_plugins_and_responds_like_a_real_engine(spare_host):
+    host = spare_host  # the recording plugin leaves its veth pairs behind
+
     def add_pair(name, guest):
         host.run(f"ip link add {name} up type veth peer name {guest}")
 
@@ -258,9 +260,5 @@ def test_the_fake_calls_plugins_and_responds_like_a_real_engine(host):
 
     with asyncio.Runner() as runner, tempfile.TemporaryDirectory() as root:
         fake = play_on_fake(runner, Path(root))
-        try:
-            real = Play(runner, host.outside, add_pair, wait_for_program).record()
-        except Exception:
-            host.replace()  # its network cannot be removed without the plugin
-            raise
+        real = Play(runner, host.outside, add_pair, wait_for_program).record()
     assert fake == real
