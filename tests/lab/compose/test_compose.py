@@ -6,7 +6,7 @@ from tests.lab.checks import until, wait_for_ping
 from tests.lab.compose import compose_plugin
 from tests.lab.compose.shop import DOCS
 from tests.lab.leftovers import owned
-from tests.lab.operations import address, names, start
+from tests.lab.operations import address, launch_joined, names, start
 
 _CONFIGURE = "mkdir -p /etc/docker && cat >/etc/docker/daemon.json && kill -HUP $(cat /run/docker.pid)"
 _READ_PIDS = "docker inspect -f '{{.State.Pid}}' site-web-1 weave weaveplugin"
@@ -27,8 +27,10 @@ services:
 """
 
 
-def test_the_compose_file_of_the_documentation(launched_pair):
-    host1, host2 = launched_pair
+def test_the_compose_file_of_the_documentation(spare_pair):
+    # After a start with live-restore, Docker 28.5 rejects host-gateway, so no other test may get these hosts.
+    host1, host2 = spare_pair
+    launch_joined(spare_pair)
     compose_plugin.install(host1)
     example = (DOCS / "guides/networks.md").read_text().partition("\n```yaml\n")[2].partition("```\n")[0]
     host1.run("docker compose -p site -f - up -d", stdin=_SITE + example)
@@ -46,12 +48,9 @@ def test_the_compose_file_of_the_documentation(launched_pair):
 def check_live_restore(host1, host2):
     """The daemons outlive an engine restart, which recreates Docker's socket, and follow its events again."""
     before = host1.run(_READ_PIDS), address(host1, "site-web-1")
-    try:
-        host1.run(_CONFIGURE, stdin=json.dumps({"live-restore": True}))
-        until(lambda: "true" in host1.run("docker info -f '{{.LiveRestoreEnabled}}'"), 30, "it is on")
-        host1.restart_engine()
-    finally:
-        host1.run(_CONFIGURE, stdin="{}")
+    host1.run(_CONFIGURE, stdin=json.dumps({"live-restore": True}))
+    until(lambda: "true" in host1.run("docker info -f '{{.LiveRestoreEnabled}}'"), 30, "it is on")
+    host1.restart_engine()
     assert (host1.run(_READ_PIDS), address(host1, "site-web-1")) == before
     wait_for_ping(host2, "far", "web.weave.local")
 
