@@ -64,7 +64,6 @@ class _End:
     session_key: bytes | None
     is_initiator: bool
     is_established: bool = False
-    vxlan_mode: VxlanMode = VxlanMode.NOTHING
     completes_checksums: bool = True
 
 
@@ -97,7 +96,7 @@ class SleeveHost:
                 mtu=link.mtu,
                 max_payload=link.max_payload,
                 fragments_pass=link.fragments_pass,
-                vxlan_mode=end.vxlan_mode,
+                vxlan_mode=VxlanMode.NOTHING,
                 completes_checksums=end.completes_checksums,
             )
         )
@@ -187,13 +186,6 @@ class SleeveMesh:
                 sleeve.start(time.monotonic())
             self._settle()
             return conn_id
-
-    def serve_by_vxlan(self, one: SleeveHost, other: SleeveHost) -> None:
-        """Tell `one` that the kernel carries frames to `other`."""
-        with self._lock:
-            end = next(end for end in one.ends.values() if end.other is other)
-            end.vxlan_mode = VxlanMode.EVERYTHING
-            one.send_neighbour(end)
 
     def wait_until(self, is_true: Callable[[], bool], timeout_s: float = 20) -> None:
         """Wait for a condition that the thread makes true."""

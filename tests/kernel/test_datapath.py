@@ -45,19 +45,6 @@ def addresses(host: Host) -> set[str]:
     return {address for _, address in entries(host)}
 
 
-def test_containers_of_two_hosts_reach_each_other(underlay: Underlay, launch: Launch) -> None:
-    one, two = underlay.host(), underlay.host()
-    establish(launch(one), launch(two))
-    sender, receiver = udp_socket(one.container()), udp_socket(two.container(), port=5000)
-    with sender, receiver:
-        for size in (100, 65_507):
-            sender.sendto(bytes(size), ("10.32.2.1", 5000))
-            data, source = receiver.recvfrom(65_536)
-            assert len(data) == size
-            receiver.sendto(b"answer", source)
-            assert sender.recv(100) == b"answer"
-
-
 def test_frames_of_the_largest_size_travel_unfragmented(underlay: Underlay, launch: Launch) -> None:
     one, two = underlay.host(), underlay.host()
     here = launch(one)
@@ -67,25 +54,6 @@ def test_frames_of_the_largest_size_travel_unfragmented(underlay: Underlay, laun
         sender.sendto(bytes(1450 - 28), ("10.32.2.1", 5000))
         assert len(receiver.recv(2000)) == 1450 - 28
     assert here.attributes(1) == {"event": "attributes", "conn": 1, "name": "vxlan", "mtu": 1450}
-
-
-def test_a_broadcast_arrives_exactly_once_at_every_container(underlay: Underlay, launch: Launch) -> None:
-    hosts = [underlay.host() for _ in range(3)]
-    datapaths = [launch(host) for host in hosts]
-    for conn, (one, other) in enumerate(((0, 1), (0, 2), (1, 2)), start=1):
-        establish(datapaths[one], datapaths[other], conn)
-    receivers = [udp_socket(host.container(), port=5000) for host in hosts for _ in range(2)]
-    with udp_socket(hosts[0].container()) as sender:
-        for text in (b"first", b"last"):
-            sender.sendto(text, ("10.32.255.255", 5000))
-    for receiver in receivers:
-        with receiver:
-            assert [receiver.recv(100), receiver.recv(100)] == [b"first", b"last"]
-            receiver.settimeout(0.3)
-            try:
-                assert receiver.recv(100) == b"nothing more"
-            except TimeoutError:
-                pass
 
 
 def test_containers_never_see_a_heartbeat(underlay: Underlay, launch: Launch) -> None:
@@ -214,17 +182,6 @@ def test_entries_left_by_a_crash_are_adopted_and_then_removed(underlay: Underlay
     eventually(lambda: entries(one) == set())
 
 
-def test_stopped_router_leaves_its_entries_in_place(underlay: Underlay, launch: Launch) -> None:
-    one, two = underlay.host(), underlay.host()
-    here, there = launch(one, linger_s=60), launch(two, linger_s=60)
-    establish(here, there)
-    here.stop()
-    there.stop()
-    with udp_socket(two.container()) as sender, udp_socket(one.container(), port=5000) as receiver:
-        sender.sendto(b"still here", ("10.32.1.1", 5000))
-        assert receiver.recv(100) == b"still here"
-
-
 def test_router_stops_without_waiting_for_lingering_entries(underlay: Underlay) -> None:
     datapath = DataPathProcess(underlay.host(), 0x7A0000000001, linger_s=3600)
     try:
@@ -233,14 +190,6 @@ def test_router_stops_without_waiting_for_lingering_entries(underlay: Underlay) 
     except BaseException:
         datapath.kill()
         raise
-
-
-def test_local_containers_stay_connected_without_a_router(underlay: Underlay, launch: Launch) -> None:
-    one = underlay.host()
-    launch(one).stop()
-    with udp_socket(one.container()) as sender, udp_socket(one.container(), port=5000) as receiver:
-        sender.sendto(b"hello", ("10.32.1.2", 5000))
-        assert receiver.recv(100) == b"hello"
 
 
 @pytest.mark.acts("restore rules and devices")

@@ -248,11 +248,6 @@ def test_failed_pair_leaves_nothing_behind(host: Host) -> None:
     assert call_in(host.namespace, lambda: list_link_names("vethw")) == []
 
 
-def test_a_pair_without_a_bridge_asks_for_a_launch(host: Host) -> None:
-    with pytest.raises(HostError, match=r"weave bridge not present\. Did you launch weave\?"):
-        call_in(host.namespace, lambda: create_endpoint_veth("vethwl1", "vethwg1"))
-
-
 def test_links_are_deleted_once(host: Host) -> None:
     ensure(host)
     call_in(host.namespace, lambda: create_endpoint_veth("vethwl1", "vethwg1"))

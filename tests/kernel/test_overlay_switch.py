@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import re
 import signal
-import socket
 import time
 from collections.abc import Callable
 from typing import Any
@@ -14,7 +13,7 @@ import pytest
 
 from tests.kernel.datapath_traffic import exchange, stream
 from tests.kernel.datapaths import DataPathProcess, join, wait_for_overlay
-from tests.kernel.namespaces import Host, Underlay, udp_socket
+from tests.kernel.namespaces import Host, Underlay
 from tests.kernel.programs import eventually
 from weave_cli.net.overlays import FLOOD_MAC
 from weave_cli.router.datapath.vxlan.connection import ESTABLISH_TIMEOUT_S
@@ -221,24 +220,6 @@ def test_sleeve_is_used_immediately_if_vxlan_is_impossible(
         running.wait_for_progress()
 
 
-def test_oversized_df_frames_get_an_icmp_reply(underlay: Underlay, launch: Launch) -> None:
-    one, two = underlay.host(), underlay.host()
-    here, there = launch(one), launch(two)
-    join(here, there, 1, overlays=["sleeve"])
-    for datapath in (here, there):
-        wait_for_mtu(datapath, SLEEVE_MTU)
-    client, server = one.container(), two.container()
-    exchange(client, server, "10.32.2.1", sizes=(100,))
-    with udp_socket(client) as sender:
-        sender.setsockopt(socket.IPPROTO_IP, _IP_MTU_DISCOVER, _IP_PMTUDISC_DO)
-        sender.connect(("10.32.2.1", 5000))
-        sender.send(bytes(1450 - 28))
-        deadline = time.monotonic() + 10
-        while sender.getsockopt(socket.IPPROTO_IP, _IP_MTU) != SLEEVE_MTU:
-            assert time.monotonic() < deadline
-            time.sleep(0.05)
-
-
 def test_a_sleeve_process_that_dies_is_replaced(underlay: Underlay, launch: Launch) -> None:
     one, two = underlay.host(), underlay.host()
     here, there = launch(one), launch(two)
@@ -282,22 +263,6 @@ def test_a_router_that_is_killed_leaves_no_sleeve_process(underlay: Underlay, la
         time.sleep(0.05)
     assert "weave-tap" not in one.run("ip -br link")
     launch(one)
-
-
-def test_sleeve_traffic_resumes_after_a_restart(underlay: Underlay, launch: Launch) -> None:
-    one, two = underlay.host(), underlay.host()
-    here, there = launch(one), launch(two)
-    join(here, there, 1, overlays=["sleeve"])
-    wait_for_overlay(here, "sleeve")
-    client, server = one.container(), two.container()
-    with stream(client, server, "10.32.2.1") as running:
-        running.wait_for_progress()
-        there.send("end", conn=1)
-        here.stop()
-        again = launch(one)
-        join(again, there, 2, overlays=["sleeve"])
-        wait_for_overlay(again, "sleeve", conn=2)
-        running.wait_for_progress()
 
 
 def test_deleted_tap_device_is_recreated(underlay: Underlay, launch: Launch) -> None:

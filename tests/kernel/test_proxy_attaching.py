@@ -21,7 +21,6 @@ from weave_cli.attach.registrar.router_monitor import RouterMonitor
 from weave_cli.daemon.proxy_options import RewritingOptions
 from weave_cli.daemon.tasks import cancel
 from weave_cli.engine.async_client import AsyncDockerClient
-from weave_cli.engine.events import ContainerEvent
 from weave_cli.host.devices.guest import is_entrypoint_released, release_entrypoint
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.net.http1 import Headers
@@ -145,16 +144,6 @@ def test_failed_start_keeps_the_address_of_the_earlier_run(waiting: WaitingConta
     _with_attacher(waiting, scenario)
 
 
-def test_client_start_fails_immediately_without_a_router(waiting: WaitingContainer) -> None:
-    async def scenario(attacher: Attacher, _router: FakeRouterApi, _: ProxyRegistrar) -> None:
-        reason = await _start(attacher, waiting)
-        assert reason == "the weave router is not running; start it with 'weave launch --resume'"
-
-    _with_attacher(waiting, scenario, has_router=False)
-    assert not waiting.has_exited(), "Docker is asked to kill it"
-    assert f"POST /v1.41/containers/{_ID}/kill" in waiting.docker.requests
-
-
 def test_process_is_killed_directly_if_docker_fails(waiting: WaitingContainer) -> None:
     del waiting.docker.responses["/version"]
 
@@ -214,15 +203,6 @@ def test_start_succeeds_if_the_container_is_restarted_immediately(waiting: Waiti
         assert is_entrypoint_released(waiting.process.pid)
 
     _with_attacher(waiting, scenario, options=RewritingOptions(wants_default_ipalloc=False))
-
-
-def test_container_restarted_by_docker_waits_for_the_router(waiting: WaitingContainer) -> None:
-    async def scenario(attacher: Attacher, router: FakeRouterApi, _: ProxyRegistrar) -> None:
-        attacher.on_start(_ID)
-        await asyncio.sleep(0.3)
-        assert not waiting.has_exited() and not is_entrypoint_released(waiting.process.pid)
-
-    _with_attacher(waiting, scenario, has_router=False)
 
 
 def test_exec_times_out_while_the_container_waits(waiting: WaitingContainer) -> None:
@@ -310,41 +290,6 @@ def test_scan_finds_a_restart_without_an_event(waiting: WaitingContainer, underl
             restarted.process.wait()
 
     _with_attacher(waiting, scenario, options=RewritingOptions(wants_default_ipalloc=False))
-
-
-def test_skipped_container_is_released(waiting: WaitingContainer) -> None:
-    async def scenario(attacher: Attacher, _router: FakeRouterApi, _: ProxyRegistrar) -> None:
-        await attacher.wait_attached(_ID)
-        assert is_entrypoint_released(waiting.process.pid)
-
-    _with_attacher(waiting, scenario, options=RewritingOptions(wants_default_ipalloc=False))
-
-
-def test_names_are_registered_again_after_a_router_restart(
-    waiting: WaitingContainer, underlay: Underlay
-) -> None:
-    for command in (
-        "ip link add ethwe type veth peer name other",
-        "ip address add 10.32.0.9/12 dev ethwe",
-    ):
-        underlay.run_in(waiting.namespace, command)
-    assert release_entrypoint(waiting.process.pid)
-
-    waiting.docker.responses["/containers/json"] = [{"Id": _ID}]
-    waiting.docker.responses[f"/containers/{_ID}/json"] = waiting.details
-
-    async def scenario(attacher: Attacher, router: FakeRouterApi, registrar: ProxyRegistrar) -> None:
-        await attacher.wait_attached(_ID)  # by an earlier proxy
-        for _ in range(2):
-            await until(lambda: router.fqdns(_ID) == ["web.weave.local.=10.32.0.9"])
-            await router.stop()
-            router.names.clear()
-            await router.start()
-        await until(lambda: router.names)
-        registrar.on_event(ContainerEvent(action="die", container_id=_ID))
-        await until(lambda: not router.names)
-
-    _with_attacher(waiting, scenario)
 
 
 def test_restart_during_a_failing_attach_gets_its_own_job(

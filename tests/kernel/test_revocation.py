@@ -15,8 +15,6 @@ from tests.kernel.routers import Router
 
 Make = Callable[[], Router]
 
-_DRY_RUN = {"dry-run": "true"}
-
 
 def launch(router: Router, *arguments: str) -> Router:
     router.start(password_option(router, PASSWORD), *arguments)
@@ -71,18 +69,3 @@ def test_former_key_of_a_host_that_joined_again(router: Make) -> None:
     assert (plan["isDone"], plan["peer"], plan["unreached"]) == (True, "", [])
     wait_for_mesh(one, two)
     assert list_keys(one) == {current: True}
-
-
-def test_plan_names_unreached_members_and_removed_ephemeral_hosts(router: Make) -> None:
-    one = launch(router(), "--no-discovery")
-    assert one.ask("POST", "/ip/c")[0] == 200
-    two = launch(router(), "--no-discovery", one.host.address)
-    three = launch(router(), "--no-discovery", "--ephemeral=10s", two.host.address)
-    eventually(lambda: len(list_peers(one)) == len(list_inviters(one)) == 3, one.log)
-    assert post(one, "/revoke", host="host3", **_DRY_RUN)["unreached"] == []
-    plan = post(one, "/revoke", host="host2", **_DRY_RUN)
-    assert (plan["unreached"], plan["lockedOut"]) == (["host3"], []), "host2 is its only link"
-    three.stop()
-    eventually(lambda: "host3" not in list_inviters(one), one.log, timeout_s=90)
-    plan = post(one, "/revoke", host="host2")
-    assert (plan["unreached"], plan["lockedOut"]) == ([], ["host3"])

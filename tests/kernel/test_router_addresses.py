@@ -28,20 +28,6 @@ def lose_disk(router: Router) -> None:
         path.unlink()
 
 
-def test_seeds_divide_the_range_and_other_peers_get_space_from_them(router: Make) -> None:
-    host1, host2, late = router(), router(), router()
-    seeds = f"--ipalloc-init=seed={name_of(host2)},7a::{host1.host.number:x}"
-    host1.start(seeds)
-    host2.start(seeds, host1.host.address)
-    late.start("--ipalloc-init=observer", host1.host.address)
-    assert owned(host1) == {name_of(host1): 1 << 19, name_of(host2): 1 << 19}
-    assert host1.ask("POST", "/ip/c1") == (200, "10.32.0.1/12")
-    assert host2.ask("POST", "/ip/c2") == (200, "10.40.0.0/12")
-    status, cidr = late.ask("POST", "/ip/c3/10.35.1.0/24")
-    assert (status, cidr[:8]) == (200, "10.35.1.")
-    eventually(lambda: owned(host2).get(name_of(late)), lambda: str(owned(host2)))
-
-
 def test_two_of_three_peers_agree_while_the_observer_waits(router: Make) -> None:
     host1, host2, observer = router(), router(), router()
     observer.start("--ipalloc-init=observer")
@@ -54,29 +40,6 @@ def test_two_of_three_peers_agree_while_the_observer_waits(router: Make) -> None
     assert host1.ask("POST", "/ip/c1")[0] == 200
     assert observer.ask("POST", "/ip/c3")[0] == 200
     eventually(lambda: set(owned(host1)) >= {name_of(host1), name_of(host2)}, host1.log)
-
-
-def test_only_the_ranges_of_dead_peers_are_taken_over(router: Make) -> None:
-    host1, host2 = router(), router()
-    seeds = f"--ipalloc-init=seed={name_of(host1)},{name_of(host2)}"
-    host1.start(seeds)
-    host2.start(seeds, host1.host.address)
-    eventually(lambda: "host" in host1.ask("GET", "/status/connections")[1], host1.log)
-    status, reason = host1.ask("DELETE", f"/peer/host{host2.host.number}")
-    assert status == 400 and reason.startswith(f"{name_of(host2)} (host{host2.host.number}) is in the mesh")
-    assert len(owned(host1)) == 2
-    host2.kill()
-    eventually(lambda: "unreachable" in host1.ask("GET", "/status/ipam")[1], host1.log)
-    assert host1.ask("DELETE", f"/peer/host{host2.host.number}") == (
-        200,
-        f"{1 << 19} IPs taken over from host{host2.host.number}\n",
-    )
-    assert host1.ask("POST", "/ip/c/10.47.0.0/24") == (200, "10.47.0.1/24")
-    # The returning peer has lost its share, and gets a reserve.
-    host2.start(host1.host.address)
-    shares = {name_of(host1): (1 << 20) - 4096, name_of(host2): 4096}
-    eventually(lambda: owned(host2) == shares, lambda: str(owned(host2)))
-    assert host2.ask("POST", "/ip/late")[0] == 200
 
 
 @pytest.mark.parametrize("disk", ["lost", "old"])

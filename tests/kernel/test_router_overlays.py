@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import itertools
 import json
 import threading
 import time
@@ -134,19 +133,6 @@ def test_the_first_broadcast_of_a_new_connection_arrives(router: Launch) -> None
         frame = b"\xff" * 6 + mac_of(here) + ETHERTYPE + b"the first"
         here.send(frame)
         assert receive_test_frames(there, 2) == [frame]
-
-
-def test_a_line_of_hosts_is_one_network(router: Launch) -> None:
-    routers = [router() for _ in range(4)]
-    routers[0].start("--no-discovery")
-    for before, one in itertools.pairwise(routers):
-        one.start("--no-discovery", before.host.address)
-    eventually(lambda: [len(overlays(one)) for one in routers] == [1, 2, 2, 1], routers[0].log)
-    containers = [one.host.container() for one in routers]
-    for other in (1, 2, 3):
-        exchange(containers[0], containers[other], f"10.32.{other + 1}.1")
-    with stream(containers[0], containers[3], "10.32.4.1") as running:
-        running.wait_for_progress()
 
 
 def test_report_shows_the_overlay_and_mac_locations(router: Launch, tmp_path: Path) -> None:

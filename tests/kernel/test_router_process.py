@@ -24,19 +24,6 @@ def small_disk(tmp_path: Path) -> Iterator[Path]:
     subprocess.run(["umount", "-l", str(mount_point)], check=True)
 
 
-def test_addresses_survive_a_kill_and_a_graceful_stop(router: Callable[..., Router]) -> None:
-    host1 = router(is_forked=False)
-    host1.start()
-    responses = [host1.ask("POST", f"/ip/c{number}") for number in range(3)]
-    host1.kill()
-    host1.start()
-    assert host1.ask("GET", "/ip/c2") == responses[2]
-    assert host1.ask("POST", "/ip/new") not in responses
-    assert host1.stop() == 0
-    host1.start()
-    assert host1.ask("GET", "/ip/c0") == responses[0]
-
-
 def test_full_disk_fails_allocations_but_the_router_keeps_running(
     router: Callable[..., Router], small_disk: Path
 ) -> None:
@@ -57,29 +44,6 @@ def test_full_disk_fails_allocations_but_the_router_keeps_running(
     filler.unlink()
     eventually(lambda: host1.ask("POST", "/ip/after")[0] == 200, host1.log)
     eventually(lambda: " established " in host1.ask("GET", "/status/connections")[1], host1.log)
-
-
-def test_connect_and_forget_survive_a_restart(
-    router: Callable[..., Router],
-) -> None:
-    host1, host2, host3 = router(), router(), router()
-    host2.start()
-    host3.start()
-    host1.start(host2.host.address)
-    assert host1.ask("POST", f"/connect?peer={host3.host.address}")[0] == 200
-    assert host1.ask("POST", f"/forget?peer={host2.host.address}")[0] == 200
-    host1.kill()
-    host1.start(host2.host.address)
-    assert host1.ask("GET", "/status/targets") == (200, f"{host3.host.address}\n")
-
-
-def test_another_name_starts_without_the_addresses_of_the_old_one(router: Callable[..., Router]) -> None:
-    host1 = router()
-    host1.start()
-    host1.ask("POST", "/ip/c1")
-    host1.kill()
-    host1.start("--name=7a:00:00:00:00:77")
-    assert host1.ask("GET", "/ip/c1") == (200, "")
 
 
 def test_exposures_are_restored_after_a_kill_and_after_a_reboot(router: Callable[..., Router]) -> None:

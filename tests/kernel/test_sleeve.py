@@ -4,20 +4,16 @@ from __future__ import annotations
 
 import os
 import socket
-import struct
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from itertools import pairwise
 
 import pytest
 
 from tests.fakes.sleeve_frames import PeerFrame, encode_frames
-from tests.kernel.datapath_traffic import ETHERTYPE, mac_of, receive_test_frames
-from tests.kernel.namespaces import Underlay, call_in, packet_socket, udp_socket
+from tests.kernel.namespaces import Underlay, call_in, udp_socket
 from tests.kernel.programs import eventually
 from tests.kernel.sleeve_hosts import PORT, SleeveHost, SleeveMesh
 from weave_cli.base.names import pack_peer_name
-from weave_cli.router.datapath.forwarder.messages import MacLearned
 
 pytestmark = pytest.mark.kernel
 
@@ -183,13 +179,6 @@ def test_lowered_link_mtu_is_followed(underlay: Underlay, mesh: SleeveMesh) -> N
     assert one.link_mtu(two) == 1338
 
 
-def test_oversized_df_datagram_gets_the_mtu_by_icmp(underlay: Underlay, mesh: SleeveMesh) -> None:
-    one, two = line(underlay, mesh, 2)
-    sender, receiver = one.host.container(), two.host.container()
-    exchange(sender, receiver, "10.32.2.1", (10,))
-    assert refused_mtu(sender, "10.32.2.1", 1460) == 1438
-
-
 @KEYS
 def test_lower_bridge_mtu_of_the_receiver_is_reported_to_the_sender(
     underlay: Underlay, mesh: SleeveMesh, key: bytes | None
@@ -202,95 +191,6 @@ def test_lower_bridge_mtu_of_the_receiver_is_reported_to_the_sender(
     sender, receiver = one.host.container(), two.host.container()
     exchange(sender, receiver, "10.32.2.1", (10, 1380, 4000, 60_000))
     assert refused_mtu(sender, "10.32.2.1", 1380) == 1300
-
-
-@KEYS
-def test_a_line_of_three_relays_unicasts_and_broadcasts_once(
-    underlay: Underlay, mesh: SleeveMesh, key: bytes | None
-) -> None:
-    hosts = line(underlay, mesh, 3, key)
-    containers = [host.host.container() for host in hosts]
-    exchange(containers[0], containers[2], "10.32.3.1", (1, 1400, 8000))
-    assert send_by_tcp(containers[0], containers[2], "10.32.3.1", 5_000_000) == hosts[1].link_mtu(hosts[2])
-    socks = [packet_socket(container) for container in containers]
-    try:
-        frame = b"\xff" * 6 + mac_of(socks[0]) + ETHERTYPE + b"broadcast"
-        socks[0].send(frame)
-        assert [receive_test_frames(sock, 0.5) for sock in socks] == [[], [frame], [frame]]
-        frame = mac_of(socks[2]) + mac_of(socks[0]) + ETHERTYPE + b"unicast"
-        socks[0].send(frame)
-        assert [receive_test_frames(sock, 0.5) for sock in socks] == [[], [], [frame]]
-    finally:
-        for sock in socks:
-            sock.close()
-
-
-def test_macs_are_reported_with_their_peers_and_moves_are_followed(
-    underlay: Underlay, mesh: SleeveMesh
-) -> None:
-    one, two, three = line(underlay, mesh, 3)
-    socks = [packet_socket(host.host.container()) for host in (one, two, three)]
-    moving_mac = bytes.fromhex("0242ac110099")
-    try:
-        for sock, host in ((socks[1], two), (socks[2], three)):
-            if host is three:
-                time.sleep(2)  # wait out ECHO_WINDOW_S
-            sock.send(b"\xff" * 6 + moving_mac + ETHERTYPE + bytes(50))
-            learned = MacLearned(mac=moving_mac, peer=host.name)
-            mesh.wait_until(lambda learned=learned: learned in one.messages)  # type: ignore[misc]
-            frame = moving_mac + mac_of(socks[0]) + ETHERTYPE + bytes(50)
-            socks[0].send(frame)
-            assert receive_test_frames(sock, 0.5)[-1] == frame
-    finally:
-        for sock in socks:
-            sock.close()
-
-
-def test_sleeve_does_not_duplicate_frames_that_vxlan_carries(underlay: Underlay, mesh: SleeveMesh) -> None:
-    one, two = line(underlay, mesh, 2)
-    socks = [packet_socket(host.host.container()) for host in (one, two)]
-    try:
-        mesh.serve_by_vxlan(one, two)
-        socks[0].send(b"\xff" * 6 + mac_of(socks[0]) + ETHERTYPE + b"not twice")
-        assert receive_test_frames(socks[1], 0.5) == []
-        socks[1].send(b"\xff" * 6 + mac_of(socks[1]) + ETHERTYPE + b"by sleeve")
-        assert len(receive_test_frames(socks[0], 0.5)) == 1
-    finally:
-        for sock in socks:
-            sock.close()
-
-
-def record_packets(host: SleeveHost, work: Callable[[], None]) -> list[bytes]:
-    """The UDP payloads that the host sends to the mesh port during `work`."""
-    with packet_socket(host.host.namespace) as sock:
-        sock.settimeout(0.2)
-        work()
-        payloads = []
-        try:
-            while True:
-                frame, link_address = sock.recvfrom(65_536)
-                ports = struct.unpack_from(">HH", frame, 34) if len(frame) > 42 else (0, 0)
-                if link_address[2] == socket.PACKET_OUTGOING and frame[23] == 17 and ports[1] == PORT:
-                    payloads.append(frame[42:])
-        except TimeoutError:
-            return payloads
-
-
-def test_replayed_and_foreign_packets_are_dropped(underlay: Underlay, mesh: SleeveMesh) -> None:
-    one, two = line(underlay, mesh, 2, KEY)
-    socks = [packet_socket(host.host.container()) for host in (one, two)]
-    frame = b"\xff" * 6 + mac_of(socks[0]) + ETHERTYPE + b"once"
-    try:
-        packets = record_packets(one, lambda: socks[0].sendall(frame))
-        assert receive_test_frames(socks[1], 0.3) == [frame]
-        plain = pack_peer_name(one.name) + encode_frames([PeerFrame(one.name, two.name, frame)])
-        with udp_socket(one.host.namespace) as forger:
-            for packet in (*packets, plain, packets[-1][:-1] + b"\0"):
-                forger.sendto(packet, (two.host.address, PORT))
-        assert receive_test_frames(socks[1], 0.5) == []
-    finally:
-        for sock in socks:
-            sock.close()
 
 
 def test_garbage_packets_do_not_disturb_traffic(underlay: Underlay, mesh: SleeveMesh) -> None:

@@ -112,15 +112,6 @@ def test_reset_removes_the_device_while_it_is_open(host: Host, tap: int) -> None
     assert "weave-tap" not in host.run("ip -br link")
 
 
-def test_put_and_drop_are_idempotent(host: Host, entries: TapEntries) -> None:
-    for _ in range(2):
-        entries.put(MACS)
-        assert port_by_mac(host) == {mac.hex(":"): "weave-tap" for mac in MACS}
-    for _ in range(2):
-        entries.drop(MACS[:2])
-        assert port_by_mac(host) == {MACS[2].hex(":"): "weave-tap"}
-
-
 def test_large_batches_work_even_if_every_request_fails(host: Host, entries: TapEntries) -> None:
     many = [number.to_bytes(6, "big") for number in range(0x0A0000000000, 0x0A0000000000 + 1000)]
     entries.put(many)

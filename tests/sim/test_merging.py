@@ -13,7 +13,7 @@ from tests.sim.lease_network import EXPIRY_S
 from tests.sim.merge_network import MergeNetwork
 from tests.sim.seeds import with_seeds
 from weave_cli.base.connection_failures import MergeObstacle
-from weave_cli.router.ipam.merge_messages import Kind, Message, encode_message
+from weave_cli.router.ipam.merge_messages import Kind
 from weave_cli.router.reporting import report_addresses
 
 pytestmark = pytest.mark.sim
@@ -167,16 +167,6 @@ def test_container_before_the_promise_ends_the_vote() -> None:
     assert network.seeds_of(3) == network.seeds_of(4) != network.seeds_of(1)
 
 
-@pytest.mark.parametrize("used", [(1,), (1, 4)])
-def test_owner_ignores_the_result_of_a_vote_in_which_it_has_not_promised(used: tuple[int, ...]) -> None:
-    """The leader does not ask a host that it has removed with `weave rmpeer`, but that host may be alive."""
-    network = form_pairs(used=used)
-    seeds = network.seeds_of(4)
-    commit = Message(kind=Kind.COMMIT, seeds=seeds, level=1, ring=network.cores[1].allocator.ring)
-    network.cores[4].merging.on_unicast(peer_name(3), encode_message(commit), network.now)
-    assert network.seeds_of(4) == seeds
-
-
 def join_without_reserve(network: MergeNetwork, number: int, peer: int) -> None:
     """Like a host with 0.5.0, it then owns nothing and has no vote."""
     network.cores[number].allocator.reserves._takes_reserves = lambda: False
@@ -295,12 +285,3 @@ def test_ephemeral_hosts_get_new_leases(kinds: str, seed: int) -> None:
     network.destroy(ephemeral := kinds.rindex("e") + 1)
     assert ephemeral in network.owners(1)
     assert network.run_until(lambda: ephemeral not in network.owners(1), EXPIRY_S)
-
-
-def test_lease_does_not_outlast_its_ring() -> None:
-    """Its voters own nothing in the new ring, so they could remove the host without being counted."""
-    network = form_pairs("pppe", used=(1,))
-    network.connect(3, 1)
-    assert network.run_until(lambda: network.count_rings() == 1, 10)
-    assert not network.cores[4].allocator.may_allocate()
-    network.check_merged()

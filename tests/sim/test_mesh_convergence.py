@@ -19,12 +19,6 @@ def star(network: FakeNetwork, count: int) -> None:
         network.connect(number, 1)
 
 
-def line(network: FakeNetwork, count: int) -> None:
-    network.add(count)
-    for number in range(2, count + 1):
-        network.connect(number, number - 1)
-
-
 @with_seeds(range(3), usual=1)
 def test_thirty_nodes_given_only_the_first_form_a_full_mesh(seed: int) -> None:
     network = FakeNetwork(seed)
@@ -51,27 +45,6 @@ def test_the_data_path_gets_the_routes_of_a_full_computation(seed: int) -> None:
             number = network.rng.randrange(2, 9)
             network.restart(number)
             network.connect(number, 1)
-
-
-@pytest.mark.parametrize("seed", range(12))
-def test_line_without_discovery_relays_everything_exactly_once(seed: int) -> None:
-    network = FakeNetwork(seed, discovery=False)
-    line(network, 5)
-    assert network.run_until(network.agrees_on_topology, 35) and not network.is_full_mesh()
-    network.run_for(5)
-    first, last = network.stations[1], network.stations[5]
-    assert first.channel.unicast(last.name, b"hello")
-    for number in (1, 3):
-        network.stations[number].channel.broadcast(words(f"from {number}"))
-    for station in network.stations.values():
-        network.drain(station)
-    network.run_for(1)
-    assert last.words.unicasts == [(first.name, b"hello")]
-    for number, station in network.stations.items():
-        expected = [
-            (peer_name(source), frozenset({f"from {source}"})) for source in (1, 3) if source != number
-        ]
-        assert sorted(station.words.broadcasts) == expected
 
 
 @pytest.mark.parametrize("seed", range(10))

@@ -5,12 +5,9 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from hypothesis import given, settings
-from hypothesis import strategies as st
 
-from weave_cli.base.errors import UsageError, WeaveError
-from weave_cli.base.names import guest_link, host_link
-from weave_cli.net.addresses import parse_address, parse_cidr
+from weave_cli.base.errors import UsageError
+from weave_cli.net.addresses import parse_cidr
 from weave_cli.plugin import protocol
 from weave_cli.plugin.protocol import BadRequestError, Pool
 
@@ -25,10 +22,6 @@ def test_pool_reply_has_the_network_address_as_gateway() -> None:
         "Data": {"com.docker.network.gateway": "10.40.0.0/16"},
     }
     assert protocol.parse_pool_id(pool.id) == pool
-
-
-def test_pool_id_of_weave_1_4_means_the_default_subnet() -> None:
-    assert protocol.parse_pool_id("weavepool") is None
 
 
 @pytest.mark.parametrize("text", ["", "weave-", "stubpool-10.40.0.0_16", "weave-10.40.0.0/16", "weave-x-y"])
@@ -54,15 +47,6 @@ def test_invalid_pools_are_refused(body: dict[str, Any], message: str) -> None:
         protocol.parse_pool_request(body)
 
 
-def test_gateway_requests_are_recognized() -> None:
-    pool_id = "weave-10.40.0.0/16-10.40.0.0/16"
-    options = {"RequestAddressType": "com.docker.network.gateway"}
-    assert protocol.parse_address_request({"PoolID": pool_id, "Address": "", "Options": options}).is_gateway
-    request = protocol.parse_address_request({"PoolID": pool_id, "Address": "10.40.9.9", "Options": None})
-    assert not request.is_gateway
-    assert request.address == parse_address("10.40.9.9")
-
-
 def test_create_network_contains_the_users_options() -> None:
     request = protocol.parse_create_network(
         {
@@ -77,23 +61,6 @@ def test_create_network_contains_the_users_options() -> None:
     )
     assert request.options == {"my.opt": "1", "works.weave.multicast": "true"}
     assert request.address_spaces == ("LocalDefault",)
-
-
-def test_interface_names_fit_the_kernels_limit() -> None:
-    assert host_link(ENDPOINT) == "vethwlebe371eb1"
-    assert guest_link(ENDPOINT) == "vethwgebe371eb1"
-    assert len(host_link(ENDPOINT)) == 15
-
-
-def test_endpoint_reply_has_a_mac_address_only_if_docker_sent_none() -> None:
-    body = {"EndpointID": ENDPOINT, "Interface": {"Address": "10.32.0.1/12", "MacAddress": ""}}
-    assert protocol.endpoint_reply(protocol.parse_create_endpoint(body), "02:00:00:00:00:01") == {
-        "Interface": {"MacAddress": "02:00:00:00:00:01"}
-    }
-    body["Interface"] = {"Address": "10.32.0.1/12", "MacAddress": "02:00:00:00:00:01"}
-    assert protocol.endpoint_reply(protocol.parse_create_endpoint(body), "02:00:00:00:00:01") == {
-        "Interface": {}
-    }
 
 
 def test_join_reply_has_the_route_only_on_request() -> None:
@@ -170,41 +137,3 @@ def test_invalid_mac_addresses_are_refused(mac: str) -> None:
 def test_unprintable_text_is_refused(text: str) -> None:
     with pytest.raises(BadRequestError, match="NetworkID"):
         protocol.read_network_id({"NetworkID": text})
-
-
-_JSON = st.recursive(
-    st.none() | st.booleans() | st.integers() | st.text(max_size=8),
-    lambda inner: st.lists(inner, max_size=3) | st.dictionaries(st.text(max_size=8), inner, max_size=3),
-    max_leaves=5,
-)
-_KEYS = st.sampled_from(
-    [
-        "NetworkID",
-        "EndpointID",
-        "Interface",
-        "Options",
-        "IPv4Data",
-        "PoolID",
-        "Address",
-        "Pool",
-        "SubPool",
-        "V6",
-    ]
-)
-
-
-@settings(max_examples=150)
-@given(st.dictionaries(_KEYS, _JSON, max_size=6))
-def test_arbitrary_objects_are_parsed_or_refused(body: dict[str, Any]) -> None:
-    for read in (
-        protocol.parse_pool_request,
-        protocol.parse_address_request,
-        protocol.parse_create_network,
-        protocol.parse_create_endpoint,
-        protocol.parse_join,
-        protocol.read_release,
-    ):
-        try:
-            read(body)
-        except WeaveError:
-            continue

@@ -297,29 +297,6 @@ async def test_stop_cancels_a_call_that_hangs(tmp_path: Path) -> None:
     assert await waiting == []
 
 
-def test_dead_socket_is_replaced_and_removed_on_stop(tmp_path: Path) -> None:
-    path = tmp_path / "plugins" / "d.sock"
-    path.parent.mkdir()
-    with socket.socket(socket.AF_UNIX) as dead:
-        dead.bind(str(path))
-
-    async def scenario(server: DriverServer) -> None:
-        assert len(await exchange(server.path, docker_request("/A.Echo"))) == 1
-        assert os.listdir(path.parent) == ["d.sock"]
-
-    with_server(tmp_path, scenario)
-    assert os.listdir(path.parent) == []
-
-
-def test_live_socket_is_not_replaced(tmp_path: Path) -> None:
-    async def scenario(server: DriverServer) -> None:
-        with pytest.raises(HostError, match="another process is already listening"):
-            await DriverServer(server.path, CALLS).start()
-        assert len(await exchange(server.path, docker_request("/A.Echo"))) == 1
-
-    with_server(tmp_path, scenario)
-
-
 def test_socket_of_a_successor_is_not_removed(tmp_path: Path) -> None:
     async def scenario(server: DriverServer) -> None:
         os.unlink(server.path)

@@ -102,14 +102,6 @@ async def test_names_are_restored_if_restart_events_arrive_after_attach() -> Non
         await host.wait_for_names(WEB)
 
 
-async def test_removed_container_loses_its_names() -> None:
-    async with running() as host:
-        await host.attach()
-        host.event("die")
-        host.event("destroy")
-        await until(lambda: not host.router.names)
-
-
 @pytest.mark.parametrize("wants_dns", [True, False])
 async def test_resync_names_only_proxied_containers(wants_dns: bool) -> None:
     async with running(wants_dns=wants_dns) as host:

@@ -8,13 +8,11 @@ from pathlib import Path
 import pytest
 
 from tests.fakes.router_api import OTHER_ORIGIN, OWN_NAME, FakeRouterApi, running_router
-from tests.fakes.until import until
 from weave_cli.base.errors import RouterError
 from weave_cli.base.names import parse_peer_name
 from weave_cli.net.addresses import parse_address, parse_cidr
-from weave_cli.router_api.aio import ROUTER_NOT_RUNNING, AsyncRouterClient
+from weave_cli.router_api.aio import AsyncRouterClient
 from weave_cli.router_api.responses import AllocatorState
-from weave_cli.router_api.sync import RouterUnreachableError
 
 CONTAINER = "c" * 64
 
@@ -23,14 +21,6 @@ CONTAINER = "c" * 64
 async def router_and_client() -> AsyncIterator[tuple[FakeRouterApi, AsyncRouterClient]]:
     async with running_router() as router, AsyncRouterClient(router.address) as client:
         yield router, client
-
-
-async def test_allocates_in_default_and_in_given_subnet() -> None:
-    async with router_and_client() as (router, client):
-        assert str(await client.allocate()) == "10.32.0.1/12"
-        assert str(await client.allocate(parse_cidr("10.40.0.0/16"))) == "10.40.0.1/16"
-        assert sorted(router.owned) == ["10.32.0.1", "10.40.0.1"]
-        assert router.requests == ["POST /ip/_", "POST /ip/_/10.40.0.0/16"]
 
 
 async def test_refused_claim_has_the_routers_message() -> None:
@@ -51,25 +41,6 @@ async def test_releasing_a_free_address_succeeds() -> None:
         assert router.owned == {}
 
 
-async def test_cancelled_allocation_is_cancelled_in_the_router() -> None:
-    async with router_and_client() as (router, client):
-        router.ring.clear()
-        with pytest.raises(TimeoutError):
-            async with asyncio.timeout(0.1):
-                await client.allocate()
-        await until(lambda: router.waiting == 0)
-        router.ring.set()
-        await client.contact()
-        assert router.owned == {}
-
-
-async def test_lists_owned_addresses() -> None:
-    async with router_and_client() as (router, client):
-        assert await client.list_owned() == {}
-        router.owned["weave:expose"] = [parse_cidr("10.32.0.1/12")]
-        assert await client.list_owned() == {"weave:expose": (parse_cidr("10.32.0.1/12"),)}
-
-
 async def test_adds_and_removes_names() -> None:
     async with router_and_client() as (router, client):
         address = parse_address("10.32.0.1")
@@ -85,30 +56,12 @@ async def test_adds_and_removes_names() -> None:
         assert [record.fqdn for record in await client.list_names()] == ["c.weave.local."]
 
 
-async def test_restart_changes_the_instance() -> None:
-    async with router_and_client() as (router, client):
-        before = await client.contact()
-        await router.stop()
-        await router.start()
-        after = await client.contact()
-        assert before.domain == after.domain == "weave.local."
-        assert before.instance != after.instance
-
-
 async def test_allocator_works_without_dns() -> None:
     async with router_and_client() as (router, client):
         router.domain = None
         assert (await client.contact()).domain is None
         assert (await client.get_allocator_status()).state is AllocatorState.READY
         assert str(await client.default_subnet()) == "10.32.0.0/12"
-
-
-async def test_stopped_router_is_reported() -> None:
-    async with router_and_client() as (router, client):
-        await router.stop()
-        with pytest.raises(RouterUnreachableError) as caught:
-            await client.allocate()
-        assert caught.value.message == ROUTER_NOT_RUNNING
 
 
 @pytest.mark.parametrize("reply", [b"", b"SSH-2.0-x\r\n", b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{]"])

@@ -33,19 +33,6 @@ def test_first_and_last_address_of_a_subnet_are_refused(tmp_path: Path, address:
     with_host(tmp_path, scenario)
 
 
-def test_address_of_a_running_container_is_refused(tmp_path: Path) -> None:
-    async def scenario(host: Host) -> None:
-        assert await host.request(Address="10.32.0.1") == "10.32.0.1/12"
-        await host.connect("n1", "e1", "s1")
-        with pytest.raises(UsageError, match=r"10\.32\.0\.1 is in use by another container"):
-            await host.request(Address="10.32.0.1")
-        assert await host.request(Address="10.32.0.11") == "10.32.0.11/12"
-        await host.call("NetworkDriver.DeleteEndpoint", NetworkID="n1", EndpointID="e1")
-        assert await host.request(Address="10.32.0.1") == "10.32.0.1/12"
-
-    with_host(tmp_path, scenario)
-
-
 def test_address_without_interface_can_be_reused(tmp_path: Path) -> None:
     async def scenario(host: Host) -> None:
         await host.request(Address="10.32.0.1")

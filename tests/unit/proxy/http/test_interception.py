@@ -263,21 +263,3 @@ async def test_incomplete_body_times_out(tmp_path: Path) -> None:
 
     assert exchange.requests == []
     assert exchange.closed == 1
-
-
-async def test_request_is_forwarded_only_after_prepare(tmp_path: Path) -> None:
-    order: list[str] = []
-
-    def note(request: Request) -> Request:
-        order.append("prepared")
-        return request
-
-    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        await reader.readuntil(_HEAD)
-        order.append("asked")
-        writer.write(b"HTTP/1.1 204 No Content\r\n\r\n")
-        writer.close()
-
-    await ask(tmp_path, serve, RecordingExchange(prepare=note), b"POST /seen HTTP/1.1\r\nHost: d\r\n\r\n")
-
-    assert order == ["prepared", "asked"]

@@ -163,6 +163,7 @@ async def test_router_runs_without_dns_and_allocator(mesh):
         await one.create_network("shop")
     assert (await one.call("GET", "/inquiry/free-blocks"))[0]["content"]["freeBlocks"] == []
     assert await one.call("POST", "/rejoin") == "nothing"
+    assert await one.call("DELETE", f"/peer/{two.nickname}") == ""
     assert (await one.call("POST", "/revoke", host=two.nickname, dry_run=True))["peer"] == two.peer
     one.hear_nothing_from(two)
     await eventually(lambda: one.report()["Router"]["SilentPeers"])

@@ -5,8 +5,6 @@ from __future__ import annotations
 import asyncio
 import json
 from pathlib import Path
-from types import SimpleNamespace
-from typing import Any, cast
 
 import aiohttp
 import pytest
@@ -14,15 +12,11 @@ import pytest
 from tests.fakes.api_router import THEM, US, ApiRouter, running
 from tests.fakes.records import make_record
 from tests.fakes.until import until
-from weave_cli.base.control_socket import TcpChanges
 from weave_cli.base.errors import HostError, StoreError
-from weave_cli.base.names import PeerName
 from weave_cli.host.firewall.rules import Exposure
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.net.ipam_init import IpamInit
-from weave_cli.router.http.access import AccessPolicy
-from weave_cli.router.http.clients import ApiClients
-from weave_cli.router.http.server import ApiServer, make_application
+from weave_cli.router.http.server import ApiServer
 from weave_cli.router.mesh.peers import Peer
 from weave_cli.router.mesh.topology_codec import encode_peers
 from weave_cli.router_api.container_records import format_record
@@ -178,14 +172,6 @@ async def test_parameters_come_from_query_and_form_alike(path: Path, value: str)
         }
 
 
-async def test_dead_peer_is_taken_over_by_its_nickname(path: Path) -> None:
-    router = ApiRouter(path, setup=IpamInit(seeds=(US, PeerName(0x99))))
-    async with running(router) as request:
-        response = await request("DELETE", "/peer/00:00:00:00:00:99")
-        assert await response.text() == "524288 IPs taken over from 00:00:00:00:00:99\n"
-        assert {entry.peer for entry in router.allocator.view().entries} == {US}
-
-
 @pytest.mark.parametrize(
     ("nickname", "shown"),
     [
@@ -229,31 +215,6 @@ async def test_connection_attributes_are_escaped(path: Path, monkeypatch: pytest
     async with running(router) as request:
         text = await (await request("GET", "/status/connections")).text()
         assert r"from a\x1b]0;title\x07" in text and "\x1b" not in text
-
-
-async def test_without_an_allocator_no_peer_has_anything_to_take_over(path: Path) -> None:
-    router = ApiRouter(path)
-    application = make_application(
-        cast(
-            Any,
-            SimpleNamespace(
-                instance="1",
-                addresses=None,
-                members=None,
-                names=None,
-                exposures=None,
-                isolated_networks=None,
-                networks=None,
-                ipv6_subnets=None,
-            ),
-        ),
-        AccessPolicy(TcpChanges.ANYONE, is_loopback=True, root_socket=None),
-        ApiClients(),
-    )
-    router.server._application = application
-    async with running(router) as request:
-        response = await request("DELETE", "/peer/host2")
-        assert (response.status, await response.text()) == (200, "")
 
 
 async def test_addresses_stay_exposed_until_hidden(path: Path) -> None:

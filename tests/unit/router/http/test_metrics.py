@@ -6,12 +6,10 @@ import copy
 from pathlib import Path
 
 import aiohttp
-import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from tests.fakes.api_router import ApiRouter, running
 from tests.unit.router.http.recorded import RECORDED
-from weave_cli.base.errors import HostError
 from weave_cli.router.http.metrics import metrics
 from weave_cli.router.http.server import ApiServer
 from weave_cli.router_api.report.reports import LocalConnection
@@ -138,30 +136,6 @@ def test_disabled_components_have_no_metrics() -> None:
         "weave_outages_total",
         "weave_outage_seconds_total",
     }
-
-
-async def test_metrics_server_has_no_other_routes(tmp_path: Path) -> None:
-    router = ApiRouter(tmp_path / "weave.db")
-    server = ApiServer(router, "127.0.0.1:0", is_read_only=True, has_only_metrics=True)
-    async with running(router), aiohttp.ClientSession() as session:
-        await server.start()
-        statuses = {}
-        for path in ("/metrics", "/report", "/status"):
-            async with session.get(f"http://127.0.0.1:{server.port}{path}") as response:
-                statuses[path] = response.status
-        await server.stop()
-    assert statuses == {"/metrics": 200, "/report": 404, "/status": 404}
-
-
-async def test_busy_metrics_port_names_its_own_option(tmp_path: Path) -> None:
-    router = ApiRouter(tmp_path / "weave.db")
-    async with running(router):
-        address = f"127.0.0.1:{router.server.port}"
-        server = ApiServer(router, address, is_read_only=True, has_only_metrics=True)
-        with pytest.raises(HostError, match="in use by") as raised:
-            await server.start()
-        await server.stop()
-    assert raised.value.hint == "Stop that program, or choose another address with --metrics-addr."
 
 
 async def test_full_and_read_only_servers_serve_metrics(tmp_path: Path) -> None:

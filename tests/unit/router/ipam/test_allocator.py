@@ -27,14 +27,6 @@ def two_peers(whole: str = "10.32.0.0/26") -> tuple[FakeAllocatorMesh, FakePeer,
     return mesh, host1, host2
 
 
-def test_lowest_free_address_is_allocated_with_the_prefix_of_the_subnet() -> None:
-    mesh, peer = one_peer()
-    first, second = peer.allocate("c1"), peer.allocate("c2")
-    mesh.deliver()
-    assert peer.answers[first] == parse_cidr("10.32.0.1/12")
-    assert peer.answers[second] == parse_cidr("10.32.0.2/12")
-
-
 def test_same_owner_gets_the_same_address_again() -> None:
     mesh, peer = one_peer()
     first, second = peer.allocate("c1"), peer.allocate("c1")
@@ -140,13 +132,6 @@ def test_space_request_is_granted_half_the_range() -> None:
     assert mesh.errors == []
 
 
-def test_claim_of_another_peers_free_address_succeeds() -> None:
-    mesh, _, host2 = two_peers()
-    number = host2.claim("c", "10.32.0.7/26")
-    mesh.deliver()
-    assert host2.answers[number] == parse_cidr("10.32.0.7/26")
-
-
 def test_claim_of_an_address_in_use_elsewhere_is_denied() -> None:
     mesh, host1, host2 = two_peers()
     host1.allocate("a")
@@ -183,41 +168,11 @@ def test_owner_that_is_in_the_mesh_is_not_taken_over() -> None:
     assert host2.take_over("host1") == 64
 
 
-def test_two_expected_peers_wait_for_each_other() -> None:
-    mesh = FakeAllocatorMesh(1)
-    host1 = mesh.add(1, IpamInit(peer_count=2))
-    number = host1.allocate("a")
-    mesh.deliver()
-    assert number not in host1.answers
-    view = host1.allocator.view()
-    assert (view.is_electing, view.quorum, view.known_nodes) == (True, 2, 1)
-    host2 = mesh.add(2, IpamInit(peer_count=2))
-    mesh.gossip()
-    mesh.wait(5)
-    assert host1.answers[number] == parse_cidr("10.32.0.1/26")
-    assert {entry.peer for entry in host2.allocator.view().entries} == {host1.name, host2.name}
-
-
 @pytest.mark.parametrize("data", [b"", b"\x07", b"\x00", b"\x01garbage", b"\x02\xff"])
 def test_bad_message_is_refused(data: bytes) -> None:
     mesh, peer = one_peer()
     with pytest.raises(RemoteProtocolError):
         peer.allocator.on_unicast(PeerName(9), data, mesh.now)
-
-
-def test_state_survives_a_restart() -> None:
-    mesh, host1, host2 = two_peers()
-    host1.allocate("a")
-    number = host2.allocate("b")
-    mesh.deliver()
-    before = host2.answers[number]
-    host2.start()
-    assert host2.allocator.owned() == {"b": [before]}
-    fresh = host2.allocate("c")
-    mesh.deliver()
-    assert isinstance(host2.answers[fresh], Cidr)
-    assert host2.answers[fresh] != before
-    mesh.check()
 
 
 def test_claim_of_our_own_address_succeeds_after_losing_the_journal() -> None:

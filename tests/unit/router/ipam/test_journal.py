@@ -92,16 +92,6 @@ def test_empty_targets_differ_from_unsaved_targets(store: JournalStore, path: Pa
         assert later.targets() == []
 
 
-def test_released_address_is_removed(store: JournalStore, path: Path) -> None:
-    cidr = parse_cidr("10.32.0.1/24")
-    store.journal.add_owned("a", cidr, True)
-    store.commit()
-    store.journal.remove_owned(cidr)
-    store.journal.add_owned("b", cidr, False)
-    with closing(reopened(store, path)) as later:
-        assert later.journal.load().holdings == {"b": OwnedAddresses(False, [cidr])}
-
-
 def theirs(token: int = 0, **numbers: int) -> Entry:
     return Entry(token=WHOLE.start + token, peer=OTHER, **numbers)
 

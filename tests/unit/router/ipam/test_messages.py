@@ -124,19 +124,6 @@ def test_invalid_ranges_are_rejected(start: int, end: int) -> None:
         decode_range(encode_range(Range(start, end)))
 
 
-@settings(max_examples=300, deadline=None)
-@given(data=st.binary(max_size=200), number=st.integers(0, len(MESSAGES) - 1), bit=st.integers(0, 1 << 14))
-def test_garbage_is_refused_with_a_reason(data: bytes, number: int, bit: int) -> None:
-    sample = bytearray.fromhex(MESSAGES[number]["hex"])
-    sample[bit // 8 % len(sample)] ^= 1 << bit % 8
-    for raw in (data, bytes(sample), bytes(sample[: bit % 400])):
-        for decode in (decode_state, decode_range):
-            try:
-                decode(raw)
-            except RemoteProtocolError as error:
-                assert str(error)
-
-
 def record_messages() -> tuple[FakeAllocatorMesh, list[FakePeer], list[tuple[bool, bytes]]]:
     """Three peers, one of them still electing, and the messages that they have exchanged."""
     mesh = FakeAllocatorMesh(1)

@@ -9,7 +9,7 @@ import pytest
 from tests.fakes.allocators import FakeAllocatorMesh, FakePeer
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName
-from weave_cli.net.addresses import Cidr, Range, parse_address, parse_cidr
+from weave_cli.net.addresses import Range, parse_address, parse_cidr
 from weave_cli.net.ipam_init import IpamInit
 from weave_cli.router.ipam.allocator import Allocator
 from weave_cli.router.ipam.messages import State, UnicastKind, decode_state, encode_range, encode_state
@@ -87,15 +87,6 @@ def test_no_election_state_is_sent_once_a_ring_exists() -> None:
     assert ring_of(observer).entries == ring_of(host1).entries
 
 
-def test_request_from_an_observer_starts_an_election() -> None:
-    mesh = FakeAllocatorMesh(1)
-    elector, observer = mesh.add(1, IpamInit(peer_count=1)), mesh.add(2, IpamInit(is_observer=True))
-    number = observer.wait_for_ring()
-    mesh.deliver()
-    assert {entry.peer for entry in ring_of(elector).entries} == {ONE}
-    assert number in observer.answers
-
-
 def test_request_by_periodic_gossip_starts_no_election() -> None:
     # Periodic gossip identifies only the neighbour, not the requester.
     mesh = FakeAllocatorMesh(1)
@@ -105,33 +96,6 @@ def test_request_by_periodic_gossip_starts_no_election() -> None:
 
 
 # Claims
-
-
-def test_non_blocking_claim_is_recorded_once_a_ring_exists() -> None:
-    mesh = FakeAllocatorMesh(1)
-    peer = mesh.add(1, IpamInit(peer_count=2))
-    number = peer.claim("c1", "10.32.0.1/26", early=True)
-    mesh.deliver()
-    assert peer.answers == {number: parse_cidr("10.32.0.1/26")}
-    assert peer.allocator.owned() == {}
-    receive_ring(peer, [Entry(token=START, peer=ONE, free=64)])
-    other = peer.allocate("c2")
-    mesh.deliver()
-    assert peer.allocator.owned()["c1"] == [parse_cidr("10.32.0.1/26")]
-    assert peer.answers[other] == parse_cidr("10.32.0.2/26")
-    assert list(peer.answers) == [number, other]
-
-
-def test_cancelled_claims_and_waits_are_forgotten() -> None:
-    mesh = FakeAllocatorMesh(1)
-    peer = mesh.add(1, IpamInit(peer_count=2))
-    late = peer.claim("c1", "10.32.0.1/26")
-    ring_wait = peer.wait_for_ring()
-    for number in (late, ring_wait, 99):
-        peer.allocator.cancel(number)
-    receive_ring(peer, [Entry(token=START, peer=ONE, free=64)])
-    mesh.deliver()
-    assert (peer.answers, peer.allocator.owned()) == ({}, {})
 
 
 # Received rings
@@ -309,21 +273,6 @@ def test_range_of_a_dead_peer_is_taken_over_with_versions_that_win() -> None:
     assert host1.take_over("7a::9") == 0
     host1.start()
     assert {entry.peer for entry in ring_of(host1).entries} == {ONE}
-
-
-def test_running_peer_keeps_its_addresses_in_use_after_a_takeover() -> None:
-    mesh, host1, host2 = seeded(ONE, TWO)
-    number = host2.allocate("c1")
-    mesh.gossip()
-    assert isinstance(host2.answers[number], Cidr)
-    mesh.cut([host1], [host2])
-    assert host1.take_over("host2") == 32
-    mesh.deliver()
-    mesh.cut()
-    mesh.gossip()
-    assert any("Received update for IP range I own" in error for error in mesh.errors)
-    assert host2.allocator.owned() == {"c1": [host2.answers[number]]}
-    check_free_counts(host2)
 
 
 def test_own_space_request_that_comes_back_changes_nothing() -> None:

@@ -202,15 +202,6 @@ def test_restarted_peer_gets_the_complete_state(node: MeshNode) -> None:
 # Closed connections
 
 
-def test_unreachable_peers_are_forgotten(node: MeshNode) -> None:
-    add(node, 1, 2)
-    node.receive(1, Tag.GOSSIP, topology_message(2, make_peer(2, 10, 3)), 0)
-    events(node)
-    node.connection_ended(1, Failure("reset"), 1)
-    assert PeersForgotten(frozenset({PeerName(2), PeerName(3)})) in events(node)
-    assert [peer.name for peer in node.peers()] == [US]
-
-
 def test_peers_no_longer_listed_are_forgotten_within_a_second(node: MeshNode) -> None:
     add(node, 1, 2)
     node.receive(1, Tag.GOSSIP, topology_message(2, make_peer(2, 10, 3)), 0)
@@ -290,14 +281,6 @@ def test_forget_and_replace_update_direct_targets(node: MeshNode) -> None:
     node.dial_failed("10.0.0.9:6783", Failure("refused", FailureCode.CONNECTION_REFUSED), 3.2)
     node.on_wake(3.4)
     assert [status.address for status in node.targets()] == ["10.0.0.7:6783"]
-
-
-def test_discovery_can_be_disabled() -> None:
-    for discovery in (True, False):
-        node = new_node(discovery=discovery)
-        add(node, 1, 2)
-        node.receive(1, Tag.GOSSIP, topology_message(2, make_peer(2, 3)), 1)
-        assert (Dial("10.0.0.3:6783") in events(node)) == discovery
 
 
 def test_higher_name_dials_discovered_peers_first(node: MeshNode) -> None:

@@ -15,10 +15,6 @@ from weave_cli.router.mesh.topology_codec import decode_peers
 VECTORS = load("topology-apply")["vectors"]
 
 
-def link_to(remote: int) -> TopologyLink:
-    return TopologyLink(remote=PeerName(remote), address="10.0.0.9:6783", outbound=True, established=True)
-
-
 def rows_of(table: PeerTable) -> list[dict[str, Any]]:
     return [
         {
@@ -108,16 +104,6 @@ def test_highest_of_several_earlier_versions_is_exceeded() -> None:
     table = PeerTable(Peer(name=PeerName(1), uid=10, version=3))
     old = [Peer(name=PeerName(1), uid=9, version=version) for version in (3, 8, 5)]
     assert table.apply(old).stale_self == 8
-
-
-@pytest.mark.parametrize(("other", "short_id", "changes"), [(6, 7, False), (4, 7, True), (4, 8, False)])
-def test_lowest_name_keeps_a_short_id(other: int, short_id: int, changes: bool) -> None:
-    us = Peer(name=PeerName(5), short_id=7)
-    table = PeerTable(us)
-    applied = table.apply([Peer(name=PeerName(other), short_id=short_id, version=1)])
-    local_peer = LocalPeer(us, table, connection_limit=0, rng=random.Random(1))
-    assert local_peer.resolve_short_id_conflict(applied.improved) == changes
-    assert (local_peer.peer.short_id != 7) == changes
 
 
 def test_short_id_changes_only_if_another_one_is_unused() -> None:

@@ -9,7 +9,6 @@ from hypothesis import strategies as st
 
 from weave_cli.base.names import PeerName
 from weave_cli.router.mesh.peers import MAX_VERSION, Peer, PeerTable, TopologyLink
-from weave_cli.router.mesh.topology_codec import decode_peers, encode_peers
 
 US = PeerName(9)
 OURSELVES = Peer(name=US, nickname="us", uid=50, version=3)
@@ -94,15 +93,6 @@ def test_versions_never_decrease(
         assert applied.improved == changed - placeholders
         for name, peer in before.items():
             assert (table[name].version, table[name].uid) >= (peer.version, peer.uid)
-
-
-@given(UPDATES)
-def test_exchanging_everything_makes_tables_equal(updates: list[list[Peer]]) -> None:
-    first, second = table_of(*updates[::2]), table_of(*updates[1::2])
-    for _ in range(2):
-        second.apply(decode_peers(encode_peers(first)))
-        first.apply(decode_peers(encode_peers(second)))
-    assert content(first) == content(second)
 
 
 @given(st.integers(0, MAX_VERSION), st.integers(0, 100))

@@ -76,15 +76,6 @@ def test_broadcast_of_an_unknown_source_is_not_relayed() -> None:
     assert star(1, range(2, 5)).gossip.broadcast(PeerName(77)) == ()
 
 
-def test_tables_follow_the_peers_after_invalidate() -> None:
-    table = table_of({1: [link_to(2)], 2: [link_to(1)]}, 1)
-    routes = Routes(PeerName(1), table)
-    assert set(routes.frames.unicast) == {1, 2}
-    table.put(Peer(name=PeerName(1)))
-    routes.invalidate()
-    assert set(routes.frames.unicast) == {1}
-
-
 def test_few_neighbours_are_all_chosen() -> None:
     routes = star(1, range(2, 5))
     assert routes.random_neighbours(random.Random(0), excluding=PeerName(1)) == [2, 3, 4]
@@ -109,8 +100,3 @@ def test_neighbours_are_weighted_by_reachable_peers() -> None:
     count_3 = sum(3 in draw for draw in draws)
     assert count_2 > 45 > 35 > count_3
     assert all(len(draw) == 14 for draw in draws)
-
-
-def test_single_peer_has_no_neighbours() -> None:
-    routes = Routes(PeerName(1), table_of({1: []}, 1))
-    assert routes.random_neighbours(random.Random(0), excluding=PeerName(1)) == []

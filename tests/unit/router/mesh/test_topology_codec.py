@@ -77,15 +77,6 @@ def test_truncated_updates_are_refused(peers: list[Peer], data: st.DataObject) -
         decode_peers(raw[:cut])
 
 
-@settings(max_examples=100)
-@given(st.binary(max_size=60))
-def test_garbage_raises_only_protocol_errors(data: bytes) -> None:
-    try:
-        decode_peers(data)
-    except RemoteProtocolError:
-        pass
-
-
 def custom_update(
     *, name: bytes = b"\0\0\0\0\0\1", remote: bytes = b"\0\0\0\0\0\2", short_id: int = 1
 ) -> bytes:

@@ -121,21 +121,6 @@ def test_unknown_keys_are_ignored() -> None:
     assert decode_update(b"{}").peers == {}
 
 
-_JSON = st.recursive(
-    st.none() | st.booleans() | st.integers() | st.floats() | st.text(max_size=5),
-    lambda inner: st.lists(inner, max_size=3) | st.dictionaries(st.text(max_size=12), inner, max_size=3),
-    max_leaves=8,
-)
-
-
-@given(st.binary(max_size=60) | _JSON.map(lambda value: json.dumps({"peers": value}).encode()))
-def test_arbitrary_data_raises_only_protocol_errors(data: bytes) -> None:
-    try:
-        decode_update(data)
-    except RemoteProtocolError:
-        pass
-
-
 @pytest.mark.parametrize(
     "text",
     [

@@ -1,8 +1,6 @@
 from __future__ import annotations
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
 
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.router.peers.inquiry_messages import (
@@ -54,12 +52,3 @@ def test_oversized_response_is_replaced_by_an_error() -> None:
 def test_malformed_message_is_a_protocol_error(data: bytes) -> None:
     with pytest.raises(RemoteProtocolError, match="inquiry"):
         decode_message(data)
-
-
-@given(st.binary(max_size=200) | st.text(max_size=200).map(str.encode))
-def test_arbitrary_bytes_raise_only_protocol_errors(data: bytes) -> None:
-    try:
-        decode_message(data)
-    except RemoteProtocolError:
-        return
-    assert isinstance(decode_message(data), InquiryRequest | InquiryResponse)

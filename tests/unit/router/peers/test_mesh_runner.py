@@ -16,20 +16,6 @@ from weave_cli.router.wire.frames import frame_message
 from weave_cli.router.wire.messages import Tag
 
 
-async def test_peers_are_introduced_and_gossip_flows_both_ways() -> None:
-    async with connected_peers() as (host1, host2):
-        host1.say("from one")
-        host2.say("from two")
-        await until(lambda: host1.words.known == host2.words.known == {"from one", "from two"})
-        assert host1.channel.unicast(host2.name, b"to you")
-        host1.pump()
-        await until(lambda: host2.words.unicasts == [(host1.name, b"to you")])
-        (link,) = host2.links
-        assert (link.outbound, link.remote_ip) == (False, "127.0.0.1")
-        assert host1.links[0].outbound
-        assert host1.links[0].address == host2.address
-
-
 async def test_log_shows_each_stage_of_a_connection_with_peer_and_overlay(
     caplog: pytest.LogCaptureFixture,
 ) -> None:

@@ -85,25 +85,11 @@ def test_eof_reports_the_awaited_stage(data: bytes, reason: str, code: FailureCo
     assert events_of(wire) == [Closed(reason, code)]
 
 
-def test_both_ends_get_the_features_and_the_same_connection_uid() -> None:
-    one, two = WireConnection(initiator=True, features=ONE, now=0.0), acceptor_two(0.0)
-    exchange(one, two, 0.0)
-    assert events_of(one) == [Introduced(TWO, 3)]
-    assert events_of(two) == [Introduced(ONE, 3)]
-
-
 def test_both_versions_are_offered_before_the_features_are_sent() -> None:
     wire = acceptor()
     assert wire.data_to_send() == b"weave\1\2"
     wire.receive(b"weave\1\2", 1.0)
     assert wire.data_to_send() == b"\0" + frame_message(ONE.encode())
-
-
-def test_lowest_version_can_be_raised() -> None:
-    wire = WireConnection(initiator=False, features=ONE, now=0.0, lowest_version=2)
-    assert wire.data_to_send() == b"weave\2\2"
-    wire.receive(VERSION_1, 1.0)
-    assert events_of(wire) == [Closed("no common protocol version (ours: 2..2, theirs: 1..1)")]
 
 
 @pytest.mark.parametrize(

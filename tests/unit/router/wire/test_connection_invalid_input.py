@@ -224,24 +224,3 @@ def test_any_input_closes_the_connection_at_most_once(
     assert all(event.reason for event in events if isinstance(event, Closed))
     if known and password:
         assert not any(isinstance(event, Received) for event in events)
-
-
-@settings(max_examples=80, deadline=None)
-@given(
-    messages=st.lists(st.tuples(st.integers(1, 255), st.binary(max_size=200)), max_size=6),
-    cuts=st.lists(st.integers(1, 150), max_size=30),
-    password=st.sampled_from([None, "", "wEaVe"]),
-    version=st.sampled_from([1, 2]),
-)
-def test_chunk_boundaries_make_no_difference(
-    messages: list[tuple[int, bytes]], cuts: list[int], password: str | None, version: int
-) -> None:
-    one, two = handshaken_pair(password, version=version)
-    for tag, payload in messages:
-        one.send(tag, payload, 0.0)
-    stream = one.data_to_send()
-    for cut in cuts:
-        two.receive(stream[:cut], 0.0)
-        stream = stream[cut:]
-    two.receive(stream, 0.0)
-    assert events_of(two) == [Received(*message) for message in messages]

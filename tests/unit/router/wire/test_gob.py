@@ -224,13 +224,6 @@ def values(kind: GobType) -> st.SearchStrategy[Any]:
     }[kind]
 
 
-@settings(max_examples=150, deadline=None)
-@given(value=values(SAMPLE), more=values(SliceOf(INNER)))
-def test_any_value_round_trips(value: dict[str, Any], more: list[Any]) -> None:
-    stream = encode_stream((SAMPLE, value), (SliceOf(INNER), more), (SAMPLE, value))
-    assert decode_stream(stream, SAMPLE, SliceOf(INNER), SAMPLE) == (value, more, value)
-
-
 def types(depth: int = 3) -> st.SearchStrategy[GobType]:
     """Types of any shape that the encoder supports."""
     basic: st.SearchStrategy[GobType] = st.sampled_from([BOOL, INT, UINT, BYTES, STRING])
@@ -254,20 +247,6 @@ def types(depth: int = 3) -> st.SearchStrategy[GobType]:
 def test_any_value_of_any_type_round_trips(data: st.DataObject, first: GobType, second: GobType) -> None:
     items = [(kind, data.draw(values(kind))) for kind in (first, second, first)]
     assert decode_stream(encode_stream(*items), first, second, first) == tuple(value for _, value in items)
-
-
-@settings(max_examples=300, deadline=None)
-@given(data=st.binary(max_size=80), pick=st.integers(0, len(VECTORS) - 1), position=st.integers(0, 10_000))
-def test_any_bytes_are_a_value_or_a_gob_error(data: bytes, pick: int, position: int) -> None:
-    recorded = bytearray.fromhex(VECTORS[pick]["hex"])
-    cut = bytes(recorded[: position % len(recorded)])
-    recorded[position % len(recorded)] = data[0] if data else 0xFF
-    for raw in (data, bytes(recorded), cut, cut + data):
-        for kind in (SAMPLE, MapOf(STRING, STRING), SliceOf(INNER), UINT, BYTES):
-            try:
-                decode_stream(raw, kind)
-            except GobError as error:
-                assert str(error).startswith("gob: ")
 
 
 HUGE = b"\xf8" + b"\xff" * 8

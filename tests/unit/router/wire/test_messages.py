@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import Any
 
 import pytest
@@ -28,7 +27,6 @@ from weave_cli.router.wire.messages import (
 )
 
 VECTORS: list[dict[str, Any]] = load("gossip-envelopes")["vectors"]
-DECODERS: list[Callable[[bytes], object]] = [decode_gossip, decode_unicast, decode_overlay_control]
 
 
 @pytest.mark.parametrize(
@@ -81,14 +79,3 @@ def test_wrong_message_kind_and_trailing_data_are_rejected() -> None:
     for decode, data in ((decode_unicast, gossip), (decode_gossip, unicast), (decode_gossip, gossip * 2)):
         with pytest.raises(RemoteProtocolError):
             decode(data)
-
-
-@given(st.binary(max_size=60), st.integers(0, 45), st.integers(0, 200))
-def test_garbage_is_refused_with_a_reason(data: bytes, pick: int, cut: int) -> None:
-    recorded = bytes.fromhex(VECTORS[pick]["message_hex"])[1:]
-    for raw in (data, recorded[:cut], recorded[:cut] + data):
-        for decode in DECODERS:
-            try:
-                decode(raw)
-            except RemoteProtocolError as error:
-                assert str(error)

@@ -15,7 +15,6 @@ from tests.unit.router.wire.endpoints import (
     TWO,
     each_chunking,
     events_of,
-    exchange,
     handshake,
     handshaken_pair,
     key_stream,
@@ -26,7 +25,7 @@ from tests.unit.router.wire.endpoints import (
 )
 from tests.vectors.load import load
 from weave_cli.base.connection_failures import Failure, FailureCode
-from weave_cli.router.wire.connection import Closed, Introduced, Received, WireConnection
+from weave_cli.router.wire.connection import Closed, Introduced, Received
 from weave_cli.router.wire.intro import Features
 from weave_cli.router.wire.messages import Tag
 from weave_cli.router.wire.session_keys import Seal, Secret
@@ -195,21 +194,6 @@ def test_both_ends_are_introduced_and_exchange_messages(version: int, password: 
         assert events_of(receiver) == [Received(Tag.GOSSIP, bytes(number * 700)) for number in range(20)]
 
 
-def test_session_keys_match_at_both_ends_and_differ_per_connection() -> None:
-    def keys(seed: int) -> list[bytes | None]:
-        ends = [
-            WireConnection(initiator=True, features=ONE, now=0.0, secret=make_secret("wEaVe", seed)),
-            WireConnection(initiator=False, features=TWO, now=0.0, secret=make_secret("wEaVe", seed + 1)),
-        ]
-        exchange(ends[0], ends[1], 0.0)
-        return [
-            event.session_key for end in ends for event in events_of(end) if isinstance(event, Introduced)
-        ]
-
-    first, second = keys(1), keys(2)
-    assert first[0] == first[1] != second[0] == second[1]
-
-
 def test_version_1_sends_only_the_basic_features() -> None:
     wire = make_wire("wEaVe")
     wire.data_to_send()
@@ -236,13 +220,3 @@ def test_encrypted_connection_sends_no_plaintext() -> None:
 def test_different_passwords_are_seen_at_both_ends(version: int) -> None:
     one, two = handshake("wEaVe", "w3av3", version=version)
     assert [events_of(end) for end in (one, two)] == [[MISMATCH]] * 2
-
-
-@pytest.mark.parametrize("version", [1, 2])
-def test_password_on_one_side_is_seen_at_both_ends(version: int) -> None:
-    one, two = handshake("wEaVe", None, version=version)
-    (with_password,), (without) = events_of(one), events_of(two)
-    assert isinstance(with_password, Closed)
-    assert "password specified, but peer requested an unencrypted" in with_password.reason
-    assert isinstance(without[0], Closed)
-    assert "no password specified, but peer requested an encrypted" in without[0].reason

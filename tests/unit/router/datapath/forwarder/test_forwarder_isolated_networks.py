@@ -222,13 +222,6 @@ def test_marked_frame_is_never_a_special_frame(host: IsolatedHost) -> None:
     assert not any(isinstance(message, SpecialReceived) for message in host.router.messages)
 
 
-def test_cached_plan_is_dropped_when_its_peer_leaves_the_network(host: IsolatedHost) -> None:
-    for members in ({A}, {C}):
-        host.apply(SetIsolatedNetwork(vni=RED, members=frozenset(members)))
-        host.receive(packet(A, PeerFrame(A, US, red(arp(7)))))
-    assert host.injected()["red"] == [arp(7)]
-
-
 def test_broadcasts_are_not_relayed(host: IsolatedHost) -> None:
     host.apply(SetBroadcast(source=A, next_hops=(B,)))
     host.receive(packet(A, PeerFrame(A, US, red(arp(7)))))

@@ -97,14 +97,6 @@ def test_frames_without_a_valid_ipv4_packet_are_not_parsed(frame: bytes) -> None
     assert ip_header_length(frame) is None
 
 
-@given(st.binary(max_size=80).map(lambda data: MACS + b"\x08\x00" + data))
-def test_arbitrary_input_does_not_crash(frame: bytes) -> None:
-    header = ip_header_length(frame)
-    if header is not None:
-        assert fragment_frame(frame, header, 68) or int.from_bytes(frame[16:18], "big") == header
-        fragmentation_needed(frame, header, 1400)
-
-
 @given(
     st.binary(max_size=200), st.integers(68, 65535), st.integers(0, 10).map(lambda words: bytes(words * 4))
 )

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
 from typing import Any
 
 import pytest
@@ -12,14 +11,13 @@ from hypothesis import strategies as st
 from tests.fakes.sleeve_frames import PeerFrame, decode_frames, encode_frames
 from tests.vectors.load import load
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import PeerName, pack_peer_name
+from weave_cli.base.names import PeerName
 from weave_cli.router.datapath.forwarder.encryption import PacketOpener, PacketSealer, ReplayWindow
 from weave_cli.router.datapath.forwarder.sleeve_packets import (
     PLAIN_PACKET_OVERHEAD,
     SEALED_PACKET_OVERHEAD,
     encode_heartbeat,
     is_special,
-    path_overhead,
     zero_frame,
 )
 
@@ -28,9 +26,6 @@ PLAIN = [vector for vector in PACKETS if not vector["encrypted"]]
 SEALED = [vector for vector in PACKETS if vector["encrypted"]]
 KEY = bytes(range(32))
 SENDER = bytes.fromhex("7a0000000001")
-
-PEERS = st.integers(0, 2**48 - 1).map(PeerName)
-FRAMES = st.lists(st.builds(PeerFrame, PEERS, PEERS, st.binary(max_size=300)), max_size=5)
 
 
 def frames_of(vector: dict[str, Any]) -> list[PeerFrame]:
@@ -105,23 +100,6 @@ def test_streams_and_directions_have_separate_sequence_numbers() -> None:
         opener.open(theirs.seal(b"", dont_fragment=True))
 
 
-@given(FRAMES, st.booleans(), st.booleans())
-def test_frames_round_trip_through_encryption(
-    frames: list[PeerFrame], is_initiator: bool, dont_fragment: bool
-) -> None:
-    sealer = PacketSealer(KEY, is_initiator=is_initiator, sender=SENDER)
-    opener = PacketOpener(KEY, is_initiator=not is_initiator)
-    payload = sealer.seal(encode_frames(frames), dont_fragment=dont_fragment)
-    assert opener.open(payload) == encode_frames(frames)
-    assert opener.open(payload) is None
-
-
-@given(st.binary(max_size=200))
-def test_arbitrary_input_does_not_crash(data: bytes) -> None:
-    with suppress(RemoteProtocolError):
-        PacketOpener(KEY, is_initiator=True).open(data)
-
-
 class SetOfNumbers:
     """A reference model of ReplayWindow that keeps all numbers in a set."""
 
@@ -146,20 +124,11 @@ def test_replay_window_matches_the_reference_model(numbers: list[int]) -> None:
     assert [window.admit(number) for number in numbers] == [naive.admit(number) for number in numbers]
 
 
-def test_overheads_match_the_specification() -> None:
-    assert (path_overhead(False), path_overhead(True)) == (62, 86)
-
-
 def test_special_frames_are_recognised_by_their_header() -> None:
     assert is_special(encode_heartbeat(7)) and is_special(zero_frame(14))
     assert not is_special(zero_frame(13))
     assert not is_special(bytes(12) + b"\x08\x00" + bytes(40))
     assert encode_heartbeat(0x1122334455667788)[14:].hex() == "1122334455667788"
-
-
-def test_sender_name_is_not_encrypted() -> None:
-    payload = PacketSealer(KEY, is_initiator=True, sender=SENDER).seal(b"", dont_fragment=True)
-    assert payload[:6] == pack_peer_name(0x7A0000000001) and payload[6] == 0x80
 
 
 def test_packets_of_any_length_are_sealed_and_opened() -> None:

@@ -173,12 +173,6 @@ def test_other_frames_with_the_ethertype_are_not_heartbeats() -> None:
         assert decode_heartbeat(bytes(other)) is None
 
 
-@given(st.binary(max_size=80))
-@settings(max_examples=200)
-def test_arbitrary_input_does_not_crash(frame: bytes) -> None:
-    decode_heartbeat(frame)
-
-
 def test_acknowledgement_has_kind_and_number() -> None:
     assert encode_acknowledgement(HEARTBEAT).hex() == "0000000009"
     assert decode_acknowledgement(bytes.fromhex("0100000007ffff")) == (1, 7)

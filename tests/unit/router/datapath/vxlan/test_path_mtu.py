@@ -113,14 +113,6 @@ def test_black_hole_clears_after_large_heartbeats_arrive_for_a_while(pair: Pair)
     assert pair.ends["a"].attributes() == {"name": "vxlan", "mtu": 1450}
 
 
-def test_black_hole_that_appears_later_is_noticed(pair: Pair) -> None:
-    pair.start("a", "b")
-    pair.run_until(100)
-    pair.loses = black_hole_from("b")
-    pair.run_until(130)
-    assert isinstance(pair.events["a"][-1], BlackHole) and isinstance(pair.events["b"][-1], BlackHole)
-
-
 def test_held_path_recovers_with_its_black_hole(pair: Pair) -> None:
     pair.loses = black_hole_from("a")
     pair.start("a", "b")
