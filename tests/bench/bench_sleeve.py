@@ -1,11 +1,10 @@
 """TCP and round trips through the sleeve overlay, compared with the Go router if WEAVER is set.
 
-    WEAVER=/path/to/weaver python -m tests.bench.bench_sleeve [--runs 5] [--seconds 3] [--against CHECKOUT]
+    WEAVER=/path/to/weaver python -m tests.bench.bench_sleeve [--runs 5] [--seconds 3]
 
 Each pair is two namespace hosts with one container each. With the Go router, mixed pairs are measured too, in
 both directions. Runs alternate, so that other load affects all pairs equally. The CPU column covers only the
-forwarding processes of both ends: it excludes iperf3 and the kernel's interrupt handling. With --against, the
-baseline is another checkout of this project, to measure the effect of a change.
+forwarding processes of both ends: it excludes iperf3 and the kernel's interrupt handling.
 """
 
 from __future__ import annotations
@@ -14,11 +13,8 @@ import argparse
 import json
 import os
 import re
-import socket
 import statistics
-import struct
 import subprocess
-import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator
@@ -26,35 +22,19 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import IO, Final
+from typing import Final
 
-from tests.bench.measure import (
-    BenchError,
-    Row,
-    alternate,
-    paired_ratio,
-    prepare_process,
-    run_benchmark,
-    spread,
-)
+from tests.bench.measure import BenchError, Row, alternate, paired_ratio, run_benchmark, spread
 from tests.interop.containers import Container, wait_until_reachable
 from tests.interop.go_version import WEAVER
 from tests.interop.peers import GoPeer, OurPeer, Peer, wait_for_link
-from tests.kernel.namespaces import Underlay, call_in
+from tests.kernel.namespaces import Underlay
 from tests.kernel.sleeve_hosts import SleeveMesh
-from weave_cli.net.packets import internet_checksum
 
 _RUNS: Final = 5
 _SECONDS: Final = 3
 _PORT: Final = 5999
 _PINGS: Final = 40
-# linux/if_packet.h
-_SOL_PACKET: Final = 263
-_PACKET_VNET_HDR: Final = 15
-#: A TCP payload that fits every path here, the payload of a large segment, and large segments in flight.
-_SEGMENT_PAYLOAD: Final = 1360
-_LARGE_PAYLOAD: Final = 44 * _SEGMENT_PAYLOAD
-_WINDOW: Final = 12
 #: For each mode: the session key for bare forwarders, and the password for routers.
 _KINDS: Final[dict[str, tuple[bytes | None, str]]] = {
     "plain": (None, ""),
@@ -115,31 +95,6 @@ class DataPath:
         )
         return [float(value) for value in re.findall(r"time=([\d.]+) ms", result.stdout)]
 
-    def cpu_per_gigabit(self, seconds: float) -> float:
-        """Return the forwarders' CPU seconds per Gbit of TCP payload, under saturation.
-
-        Segments look like those of a TCP stack but are never acknowledged, so neither the rate nor the batch
-        size depends on other load.
-        """
-        macs = [call_in(namespace, _mac_of_eth0) for namespace in self.namespaces]
-        frame = _large_segment(macs[1] + macs[0])
-        with (
-            call_in(self.namespaces[0], _raw_socket) as sender,
-            call_in(self.namespaces[1], _counters) as arrived,
-        ):
-            before, carried, start_time = self._cpu_seconds(), 0, time.monotonic()
-            while time.monotonic() < start_time + seconds:
-                target = _received_bytes(arrived) + _WINDOW * _LARGE_PAYLOAD
-                for _ in range(_WINDOW):
-                    sender.send(frame)
-                deadline = time.monotonic() + 5
-                while _received_bytes(arrived) < target:
-                    if time.monotonic() > deadline:
-                        raise BenchError("frames were lost")
-                    time.sleep(0.001)
-                carried += _WINDOW * _LARGE_PAYLOAD
-            return (self._cpu_seconds() - before) / (carried * 8 / 1e9)
-
     def _wait_for_listener(self) -> None:
         deadline = time.monotonic() + 5
         command = ["ip", "netns", "exec", self.namespaces[1], "ss", "-Hltn", f"sport = {_PORT}"]
@@ -154,41 +109,6 @@ class DataPath:
             fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
             ticks += int(fields[11]) + int(fields[12])
         return ticks / os.sysconf("SC_CLK_TCK")
-
-
-def _large_segment(macs: bytes) -> bytes:
-    """Build a virtio header and a TCP segment that needs segmentation, to an unassigned address."""
-    addresses = bytes((10, 32, 1, 1, 10, 32, 99, 99))
-    length = 20 + _LARGE_PAYLOAD
-    ip = b"\x45\0" + (20 + length).to_bytes(2, "big") + b"\0\0\x40\0\x40\6\0\0" + addresses
-    ip = ip[:10] + internet_checksum(ip).to_bytes(2, "big") + ip[12:]
-    pseudo = internet_checksum(addresses + b"\0\6" + length.to_bytes(2, "big")) ^ 0xFFFF
-    tcp = bytes((156, 64, 0, 80)) + bytes(8) + b"\x50\x10\1\0" + pseudo.to_bytes(2, "big") + b"\0\0"
-    virtio = struct.pack("=BBHHHH", 1, 1, 54, _SEGMENT_PAYLOAD, 34, 16)
-    return virtio + macs + b"\x08\0" + ip + tcp + bytes(_LARGE_PAYLOAD)
-
-
-def _raw_socket() -> socket.socket:
-    sock = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0)
-    sock.setsockopt(_SOL_PACKET, _PACKET_VNET_HDR, 1)
-    sock.bind(("eth0", 0))
-    return sock
-
-
-def _mac_of_eth0() -> bytes:
-    with socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0) as sock:
-        sock.bind(("eth0", 0))
-        mac: bytes = sock.getsockname()[4]
-        return mac
-
-
-def _counters() -> IO[str]:
-    return open("/proc/thread-self/net/dev")
-
-
-def _received_bytes(counters: IO[str]) -> int:
-    counters.seek(0)
-    return next(int(line.split()[1]) for line in counters if line.lstrip().startswith("eth0:"))
 
 
 @contextmanager
@@ -249,57 +169,6 @@ def collect(runs: int = _RUNS, seconds: int = _SECONDS) -> list[Row]:
             for name, path in paths.items():
                 round_trip_times[name] += path.round_trips()
     return [row for kind in _KINDS for row in _rows(kind, rates, spent, round_trip_times)]
-
-
-def compare(checkout: Path, runs: int, seconds: int) -> list[Row]:
-    """Compare throughput and CPU usage with another checkout."""
-    rows = []
-    for kind in _KINDS:
-        samples: dict[Path, list[Sample]] = {Path.cwd(): [], checkout: []}
-        for _ in range(runs):
-            for directory, taken in samples.items():
-                taken.append(_sample_in(directory, kind, seconds))
-        ours, theirs = samples.values()
-        rates = [[sample.megabits for sample in taken] for taken in (ours, theirs)]
-        costs = [[sample.cpu_per_gigabit for sample in taken] for taken in (ours, theirs)]
-        for measure, unit, digits, (here, there) in (
-            ("TCP, two hosts", "Mbit/s", 0, rates),
-            ("CPU of both ends", "s/Gbit", 2, costs),
-        ):
-            rows.append(
-                Row(
-                    measure=f"sleeve {kind}, {measure}",
-                    value=spread(here, unit, digits),
-                    baseline=spread(there, unit, digits),
-                    compared=f"{paired_ratio(here, there):.2f} times",
-                )
-            )
-    return rows
-
-
-@dataclass(frozen=True, slots=True)
-class Sample:
-    """One run: throughput, and CPU seconds of both ends for each Gbit."""
-
-    megabits: float
-    cpu_per_gigabit: float
-
-
-def print_sample(kind: str, seconds: int) -> None:
-    """Print one sample as JSON. `compare` runs this in each checkout."""
-    prepare_process()
-    spent: list[float] = []
-    with our_path(_KINDS[kind][0]) as path:
-        path.megabits(1, [])
-        print(json.dumps([path.megabits(seconds, spent), path.cpu_per_gigabit(seconds)]))
-
-
-def _sample_in(checkout: Path, kind: str, seconds: int) -> Sample:
-    command = [sys.executable, "-m", __spec__.name, "--sample", kind, "--seconds", str(seconds)]
-    result = subprocess.run(command, cwd=checkout, capture_output=True, text=True, check=False)
-    if result.returncode != 0:
-        raise BenchError(f"in {checkout}: {result.stderr[-300:]}")
-    return Sample(*json.loads(result.stdout))
 
 
 def _children(pid: int) -> list[int]:
@@ -373,12 +242,5 @@ if __name__ == "__main__":
     )
     parser.add_argument("--runs", type=int, default=_RUNS)
     parser.add_argument("--seconds", type=int, default=_SECONDS)
-    parser.add_argument("--against", type=Path, metavar="CHECKOUT")
-    parser.add_argument("--sample", choices=_KINDS, help=argparse.SUPPRESS)
     arguments = parser.parse_args()
-    if arguments.sample:
-        print_sample(arguments.sample, arguments.seconds)
-    elif arguments.against:
-        run_benchmark(partial(compare, arguments.against, arguments.runs, arguments.seconds))
-    else:
-        run_benchmark(partial(collect, arguments.runs, arguments.seconds))
+    run_benchmark(partial(collect, arguments.runs, arguments.seconds))

@@ -17,6 +17,7 @@ from typing import Any, Final, cast
 import aiohttp
 from yarl import URL
 
+from tests.fakes.mesh_nodes import make_node
 from weave_cli.base.control_socket import TcpChanges
 from weave_cli.base.errors import UsageError, WeaveError
 from weave_cli.base.names import PeerName
@@ -41,7 +42,6 @@ from weave_cli.router.ipam.journal import SqliteJournal
 from weave_cli.router.ipam.service import AllocatorService
 from weave_cli.router.mesh.events import Dial
 from weave_cli.router.mesh.name_conflicts import NameConflicts
-from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.networks.channel import NetworkChannel
 from weave_cli.router.networks.directory import NetworkDirectory
 from weave_cli.router.networks.former_blocks import FormerBlocks
@@ -156,17 +156,7 @@ class ApiRouter:
         self.has_left = False
         self.refusal: WeaveError | None = None
         """The error that exposing an address fails with."""
-        self.node = MeshNode(
-            name=US,
-            nickname="host1",
-            uid=14426972436058449871,
-            short_id=1731,
-            port=6783,
-            discovery=True,
-            connection_limit=0,
-            rng=random.Random(1),
-            now=self.clock(),
-        )
+        self.node = make_node(US, nickname="host1", uid=14426972436058449871, short_id=1731, now=self.clock())
         self.allocator = Allocator(
             name=US,
             uid=14426972436058449871,

@@ -17,12 +17,12 @@ from typing import Any, Final, cast
 from unittest.mock import Mock
 
 from tests.fakes.gossip import FakeWordChannel, words
+from tests.fakes.mesh_nodes import make_node
 from tests.fakes.router_disk import MemoryStore
 from tests.fakes.until import until
 from weave_cli.base.names import PeerName
 from weave_cli.router.datapath.control_messages import ControlCodec
 from weave_cli.router.mesh.dial_schedule import DirectTarget
-from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.mesh.topology import topology_features
 from weave_cli.router.peers.mesh_runner import MeshRunner
 from weave_cli.router.peers.name_guard import NameGuard
@@ -78,14 +78,13 @@ class LoopbackPeer:
             probe.bind(("", 0))
             self.port: int = probe.getsockname()[1]
         self.uid = random.getrandbits(63) + 1
-        self.node = MeshNode(
-            name=self.name,
+        self.node = make_node(
+            self.name,
             nickname=f"host{number}",
             uid=self.uid,
             short_id=number,
             port=self.port,
             discovery=discovery,
-            connection_limit=0,
             rng=random.Random(number),
             now=clock(),
         )

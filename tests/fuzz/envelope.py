@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 
 from tests.fakes.gossip import FakeWordChannel
-from tests.fakes.mesh_nodes import features_of
+from tests.fakes.mesh_nodes import features_of, make_node
 from tests.fuzz.seeds import recorded, with_choice
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName
@@ -53,17 +53,7 @@ def check(data: bytes) -> None:
 
 
 def _node_with_neighbours() -> MeshNode:
-    node = MeshNode(
-        name=PeerName(1),
-        nickname="us",
-        uid=1,
-        short_id=1,
-        port=6783,
-        discovery=True,
-        connection_limit=0,
-        rng=random.Random(0),
-        now=0.0,
-    )
+    node = make_node(PeerName(1), rng=random.Random(0))
     node.open_channel("words", FakeWordChannel())
     for remote in (2, 3):
         node.add_connection(

@@ -14,6 +14,7 @@ import pytest
 
 from tests.kernel.datapaths import DataPathProcess, join
 from tests.kernel.namespaces import Host, Underlay, call_in, udp_socket
+from tests.kernel.programs import eventually
 from weave_cli.host.devices.bridge_ports import find_port_mtu
 from weave_cli.host.devices.guest_mtu import find_larger_mtus, lower_mtu
 from weave_cli.host.devices.tap import open_tap
@@ -29,10 +30,7 @@ def mtu(host: Host, device: str) -> int:
 
 
 def wait_for_mtu(host: Host, device: str, wanted: int) -> None:
-    deadline = time.monotonic() + 10
-    while mtu(host, device) != wanted:
-        assert time.monotonic() < deadline, f"{device} has {mtu(host, device)}, not {wanted}"
-        time.sleep(0.05)
+    eventually(lambda: mtu(host, device) == wanted, lambda: f"{device} has {mtu(host, device)}, not {wanted}")
 
 
 def plug(host: Host, address: str) -> str:

@@ -73,13 +73,16 @@ def test_entry_of_an_exited_container_is_reported(host: Host, events: socket.soc
     assert not call_in(host.namespace, lambda: is_running(port))
 
 
-def test_only_entries_learned_from_the_withdrawing_peer_are_removed(host: Host) -> None:
+def learn_from_two_peers(host: Host) -> None:
     host.run("ip link add vx type vxlan id 7 dstport 6784")
     host.run("ip link set vx master weave up")
     for mac, peer in ((MAC, "10.205.2.1"), (OTHER_MAC, "10.205.3.1")):
         host.run(f"bridge fdb add {mac.hex(':')} dev vx dst {peer} self dynamic")
         host.run(f"bridge fdb replace {mac.hex(':')} dev vx master dynamic")
 
+
+def test_only_entries_learned_from_the_withdrawing_peer_are_removed(host: Host) -> None:
+    learn_from_two_peers(host)
     withdrawn = frozenset((MAC, OTHER_MAC, bytes.fromhex("020000000009")))
     call_in(host.namespace, lambda: forget_learned(withdrawn, {"10.205.2.1"}, device="vx"))
     call_in(host.namespace, lambda: forget_learned(withdrawn, {"10.205.2.1"}, device="absent"))
@@ -90,11 +93,7 @@ def test_only_entries_learned_from_the_withdrawing_peer_are_removed(host: Host) 
 
 
 def test_all_entries_learned_from_a_host_are_removed(host: Host) -> None:
-    host.run("ip link add vx type vxlan id 7 dstport 6784")
-    host.run("ip link set vx master weave up")
-    for mac, peer in ((MAC, "10.205.2.1"), (OTHER_MAC, "10.205.3.1")):
-        host.run(f"bridge fdb add {mac.hex(':')} dev vx dst {peer} self dynamic")
-        host.run(f"bridge fdb replace {mac.hex(':')} dev vx master dynamic")
+    learn_from_two_peers(host)
     host.run("bridge fdb append 00:00:00:00:00:00 dev vx dst 10.205.2.1 self permanent")
 
     call_in(host.namespace, lambda: forget_hosts({"10.205.2.1"}, device="vx"))

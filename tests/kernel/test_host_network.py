@@ -13,6 +13,7 @@ import pytest
 from pyroute2.netlink.rtnl import RTMGRP_LINK
 from pyroute2.netlink.rtnl.ifinfmsg import ifinfmsg
 
+from tests.kernel.firewall_setup import CONFIG
 from tests.kernel.namespaces import Host, Underlay, call_in, udp_socket
 from weave_cli.base.errors import HostError
 from weave_cli.host.devices import veth
@@ -20,7 +21,7 @@ from weave_cli.host.devices.bridge import ensure_bridge
 from weave_cli.host.devices.veth import create_endpoint_veth, join_bridges, list_link_names
 from weave_cli.host.devices.wireguard import TunnelSettings
 from weave_cli.host.firewall.iptables import DEFAULT, list_rules
-from weave_cli.host.firewall.rules import NAT, FirewallFacts
+from weave_cli.host.firewall.rules import NAT
 from weave_cli.host.netlink.endpoint_requests import create_pair
 from weave_cli.host.netlink.links import remove_link
 from weave_cli.host.network import (
@@ -32,14 +33,6 @@ from weave_cli.host.network import (
     tear_down,
 )
 from weave_cli.net.networks import derive_isolated_network
-
-CONFIG = HostNetworkConfig(
-    bridge_mac="7a:00:00:00:00:01",
-    vxlan_mac="0a:00:00:00:00:01",
-    udp_port=6784,
-    mtu=None,
-    firewall=FirewallFacts(),
-)
 
 
 @pytest.fixture

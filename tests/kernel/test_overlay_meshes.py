@@ -14,6 +14,7 @@ import pytest
 from tests.kernel.datapath_traffic import exchange, stream
 from tests.kernel.datapaths import DataPathProcess, Mesh, join, wait_for_overlay
 from tests.kernel.namespaces import Host, Underlay, call_in, packet_socket, udp_socket
+from tests.kernel.programs import eventually
 
 Launch = Callable[[Host], DataPathProcess]
 
@@ -96,10 +97,7 @@ def test_a_mac_address_that_moves_is_followed(underlay: Underlay, launch: Launch
     here, mac = mesh.hosts[0], "0a:00:00:00:00:aa"
 
     def wait_for_port(port: str) -> None:
-        deadline = time.monotonic() + 10
-        while ports_of(here, mac) != {port}:
-            assert time.monotonic() < deadline, ports_of(here, mac)
-            time.sleep(0.05)
+        eventually(lambda: ports_of(here, mac) == {port}, lambda: str(ports_of(here, mac)), timeout_s=10)
 
     announce(mesh.containers[1])
     wait_for_port("weave-vxlan")

@@ -75,10 +75,7 @@ def test_sleeve_is_used_and_the_reason_reported_if_vxlan_is_blocked_from_the_sta
         wait_for_overlay(datapath, "sleeve", within_s=1)
     client, server = one.container(), two.container()
     exchange(client, server, "10.32.2.1")
-    deadline = time.monotonic() + 2 * ESTABLISH_TIMEOUT_S
-    while len(here.attributes(1)) + len(there.attributes(1)) < 10:
-        assert time.monotonic() < deadline
-        time.sleep(0.1)
+    eventually(lambda: len(here.attributes(1)) + len(there.attributes(1)) >= 10, lambda: "no reasons")
     # 5 s, and longer on a busy machine.
     assert re.fullmatch(
         r"our heartbeats to UDP port 6784 of host2 did not arrive for \d+ s: "
@@ -164,10 +161,7 @@ def test_vxlan_stays_in_use_on_a_path_that_fragments_large_packets(
     one.drop_fragmentation_needed()
     here, there = launch(one), launch(two)
     join(here, there, 1)
-    deadline = time.monotonic() + 60
-    while here.attributes(1).get("path_mtu") != "narrower":
-        assert time.monotonic() < deadline
-        time.sleep(0.1)
+    eventually(lambda: here.attributes(1).get("path_mtu") == "narrower", lambda: "no path MTU", timeout_s=60)
     client, server = one.container(), two.container()
     exchange(client, server, "10.32.2.1")
     assert here.attributes(1)["name"] == there.attributes(1)["name"] == "vxlan"
@@ -257,10 +251,7 @@ def test_a_router_that_is_killed_leaves_no_sleeve_process(underlay: Underlay, la
     here = launch(one)
     child = here.sleeve_pid()
     here.kill()
-    deadline = time.monotonic() + 10
-    while os.path.exists(f"/proc/{child}"):
-        assert time.monotonic() < deadline
-        time.sleep(0.05)
+    eventually(lambda: not os.path.exists(f"/proc/{child}"), lambda: "the sleeve process still runs")
     assert "weave-tap" not in one.run("ip -br link")
     launch(one)
 

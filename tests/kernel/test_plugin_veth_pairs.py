@@ -69,6 +69,14 @@ def on_host(
     call_in(host.namespace, lambda: asyncio.run(run()))
 
 
+@pytest.fixture
+def host(underlay: Underlay) -> Host:
+    """A host with the bridge."""
+    host = underlay.host()
+    host.run("ip link add weave mtu 1450 type bridge")
+    return host
+
+
 def devices(host: Host) -> set[str]:
     return {line.split()[0].partition("@")[0] for line in host.run("ip -br link").splitlines()}
 
@@ -87,10 +95,7 @@ def test_waits_for_the_bridge_at_boot(underlay: Underlay, tmp_path: Path) -> Non
     on_host(host, tmp_path, scenario, grace_s=20)
 
 
-def test_pair_is_created_on_the_bridge_and_deleted(underlay: Underlay, tmp_path: Path) -> None:
-    host = underlay.host()
-    host.run("ip link add weave mtu 1450 type bridge")
-
+def test_pair_is_created_on_the_bridge_and_deleted(host: Host, tmp_path: Path) -> None:
     async def scenario(links: VethPairs, journal: Journal) -> None:
         journal.save_endpoint(ENDPOINT, "n1", "10.32.0.1/12")
         mac = await links.create(ENDPOINT, None)
@@ -105,10 +110,7 @@ def test_pair_is_created_on_the_bridge_and_deleted(underlay: Underlay, tmp_path:
     assert not {"vethwl012345678", "vethwg012345678"} & devices(host)
 
 
-def test_requested_mac_address_is_used(underlay: Underlay, tmp_path: Path) -> None:
-    host = underlay.host()
-    host.run("ip link add weave type bridge")
-
+def test_requested_mac_address_is_used(host: Host, tmp_path: Path) -> None:
     async def scenario(links: VethPairs, _journal: Journal) -> None:
         assert await links.create(ENDPOINT, "02:aa:bb:cc:dd:01") == "02:aa:bb:cc:dd:01"
 
@@ -116,45 +118,39 @@ def test_requested_mac_address_is_used(underlay: Underlay, tmp_path: Path) -> No
     assert "02:aa:bb:cc:dd:01" in host.run("ip -br link show vethwg012345678")
 
 
-def test_guest_end_is_recognized_under_a_custom_name(underlay: Underlay, tmp_path: Path) -> None:
-    host = underlay.host()
-    host.run("ip link add weave type bridge")
-    container = underlay.namespace("c")
+def test_guest_end_is_recognized_under_a_custom_name(host: Host, tmp_path: Path) -> None:
+    container = host.underlay.namespace("c")
 
     async def scenario(links: VethPairs, journal: Journal) -> None:
         journal.save_endpoint(ENDPOINT, "n1", "10.32.0.1/12", "lan0")
         await links.create(ENDPOINT, None)
         host.run(f"ip link set vethwg012345678 netns {container}")
-        underlay.run_in(container, "ip link set vethwg012345678 name lan0")
+        host.underlay.run_in(container, "ip link set vethwg012345678 name lan0")
 
     on_host(host, tmp_path, scenario)
     interfaces = call_in(container, dump_interfaces)
     assert [interface.name for interface in interfaces if interface.is_guest] == ["lan0"]
 
 
-def test_returned_guest_end_is_reused(underlay: Underlay, tmp_path: Path) -> None:
+def test_returned_guest_end_is_reused(host: Host, tmp_path: Path) -> None:
     """Docker moves the device, renames it to ethwe0, and moves it back under its old name."""
-    host = underlay.host()
-    host.run("ip link add weave type bridge")
-    container = underlay.namespace("c")
+    container = host.underlay.namespace("c")
 
     async def scenario(links: VethPairs, _journal: Journal) -> None:
         mac = await links.create(ENDPOINT, None)
         await links.ensure_guest(ENDPOINT)
         host.run(f"ip link set vethwg012345678 netns {container}")
-        underlay.run_in(container, "ip link set vethwg012345678 name ethwe0")
-        underlay.run_in(container, "ip link set ethwe0 name vethwg012345678")
-        underlay.run_in(container, f"ip link set vethwg012345678 netns {host.namespace}")
+        host.underlay.run_in(container, "ip link set vethwg012345678 name ethwe0")
+        host.underlay.run_in(container, "ip link set ethwe0 name vethwg012345678")
+        host.underlay.run_in(container, f"ip link set vethwg012345678 netns {host.namespace}")
         await links.ensure_guest(ENDPOINT)
         assert mac in host.run("ip link show vethwg012345678")
 
     on_host(host, tmp_path, scenario)
 
 
-def test_pair_left_in_a_container_by_an_old_build_is_recreated(underlay: Underlay, tmp_path: Path) -> None:
-    host = underlay.host()
-    host.run("ip link add weave type bridge")
-    container = underlay.namespace("c")
+def test_pair_left_in_a_container_by_an_old_build_is_recreated(host: Host, tmp_path: Path) -> None:
+    container = host.underlay.namespace("c")
 
     async def scenario(links: VethPairs, journal: Journal) -> None:
         journal.save_endpoint(ENDPOINT, "n1", "10.32.0.1/12")
@@ -162,7 +158,7 @@ def test_pair_left_in_a_container_by_an_old_build_is_recreated(underlay: Underla
         for _ in range(2):
             host.run(f"ip link set vethwg012345678 netns {container} name ethwe0")
             await links.ensure_guest(ENDPOINT)
-            assert "ethwe0" not in underlay.run_in(container, "ip -br link")
+            assert "ethwe0" not in host.underlay.run_in(container, "ip -br link")
         host.run(f"ip link set vethwg012345678 netns {container} name ethwe0")
         journal.mark_endpoint_gone(ENDPOINT)
         links.delete_later(ENDPOINT)
@@ -170,7 +166,7 @@ def test_pair_left_in_a_container_by_an_old_build_is_recreated(underlay: Underla
 
     on_host(host, tmp_path, scenario)
     assert devices(host) == {"lo", "eth0", "weave"}
-    assert "ethwe0" not in underlay.run_in(container, "ip -br link")
+    assert "ethwe0" not in host.underlay.run_in(container, "ip -br link")
 
 
 def test_missing_bridge_is_reported(underlay: Underlay, tmp_path: Path) -> None:
@@ -184,9 +180,7 @@ def test_missing_bridge_is_reported(underlay: Underlay, tmp_path: Path) -> None:
     assert devices(host) == {"lo", "eth0"}
 
 
-def test_pairs_of_an_earlier_run_are_deleted(underlay: Underlay, tmp_path: Path) -> None:
-    host = underlay.host()
-    host.run("ip link add weave type bridge")
+def test_pairs_of_an_earlier_run_are_deleted(host: Host, tmp_path: Path) -> None:
     before = Journal(str(tmp_path / "plugin.db"))
     before.mark_endpoint_gone(ENDPOINT)
     before.mark_endpoint_gone("f" * 64)  # its devices are already gone
@@ -200,10 +194,7 @@ def test_pairs_of_an_earlier_run_are_deleted(underlay: Underlay, tmp_path: Path)
     assert devices(host) == {"lo", "eth0", "weave"}
 
 
-def test_close_deletes_remaining_pairs(underlay: Underlay, tmp_path: Path) -> None:
-    host = underlay.host()
-    host.run("ip link add weave type bridge")
-
+def test_close_deletes_remaining_pairs(host: Host, tmp_path: Path) -> None:
     async def scenario(links: VethPairs, _journal: Journal) -> None:
         await links.create(ENDPOINT, None)
         links.delete_later(ENDPOINT)  # the scenario ends before the deletion runs
@@ -212,9 +203,7 @@ def test_close_deletes_remaining_pairs(underlay: Underlay, tmp_path: Path) -> No
     assert devices(host) == {"lo", "eth0", "weave"}
 
 
-def test_isolated_network_uses_its_own_bridge(underlay: Underlay, tmp_path: Path) -> None:
-    host = underlay.host()
-    host.run("ip link add weave mtu 1450 type bridge")
+def test_isolated_network_uses_its_own_bridge(host: Host, tmp_path: Path) -> None:
     isolated_networks = FakeIsolatedNetworks(host)
 
     async def scenario(links: VethPairs, journal: Journal) -> None:

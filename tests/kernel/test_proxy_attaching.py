@@ -7,7 +7,8 @@ import re
 import subprocess
 import threading
 import time
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
@@ -81,14 +82,13 @@ def waiting(underlay: Underlay, tmp_path: Path) -> Iterator[WaitingContainer]:
         container.process.wait()
 
 
-def _with_attacher(
-    waiting: WaitingContainer,
-    scenario: Callable[[Attacher, FakeRouterApi, ProxyRegistrar], Awaitable[None]],
-    *,
-    has_router: bool = True,
-    options: RewritingOptions | None = None,
-) -> None:
-    async def run() -> None:
+@asynccontextmanager
+async def _running_attacher(
+    waiting: WaitingContainer, *, has_router: bool = True, options: RewritingOptions | None = None
+) -> AsyncIterator[tuple[Attacher, FakeRouterApi]]:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("weave_cli.proxy.rewriting.attacher._ADDRESS_TIMEOUT_S", 0.3)
+        patch.setattr("weave_cli.proxy.rewriting.attacher._ADDRESS_CHECK_S", 0.1)
         async with running_router() as router:
             address = router.address
             if not has_router:
@@ -100,15 +100,10 @@ def _with_attacher(
                 attacher = Attacher(docker, client, settings, options or RewritingOptions(), registrar)
                 tasks = [asyncio.create_task(service.run()) for service in (monitor, registrar)]
                 try:
-                    await scenario(attacher, router, registrar)
+                    yield attacher, router
                 finally:
                     await attacher.close()
                     await cancel(*tasks)
-
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("weave_cli.proxy.rewriting.attacher._ADDRESS_TIMEOUT_S", 0.3)
-        patch.setattr("weave_cli.proxy.rewriting.attacher._ADDRESS_CHECK_S", 0.1)
-        asyncio.run(run())
 
 
 async def _start(attacher: Attacher, waiting: WaitingContainer) -> str:
@@ -120,8 +115,8 @@ async def _start(attacher: Attacher, waiting: WaitingContainer) -> str:
     return str(error.value)
 
 
-def test_address_timeout_is_explained_and_nothing_stays_allocated(waiting: WaitingContainer) -> None:
-    async def scenario(attacher: Attacher, router: FakeRouterApi, _: ProxyRegistrar) -> None:
+async def test_address_timeout_is_explained_and_nothing_stays_allocated(waiting: WaitingContainer) -> None:
+    async with _running_attacher(waiting) as (attacher, router):
         router.ring.clear()
         router.allocator_state = AllocatorState.UNAVAILABLE
         router.ipam_status = "awaiting consensus (quorum: 2, known: 1)"
@@ -129,38 +124,32 @@ def test_address_timeout_is_explained_and_nothing_stays_allocated(waiting: Waiti
         assert re.match(r"no address within \d+ s: allocator status: awaiting consensus", reason)
         assert router.owned == {}
         await until(lambda: router.waiting == 0)
-
-    _with_attacher(waiting, scenario)
     assert not is_entrypoint_released(waiting.process.pid), "its program has not started"
 
 
-def test_failed_start_keeps_the_address_of_the_earlier_run(waiting: WaitingContainer) -> None:
-    async def scenario(attacher: Attacher, router: FakeRouterApi, _: ProxyRegistrar) -> None:
+async def test_failed_start_keeps_the_address_of_the_earlier_run(waiting: WaitingContainer) -> None:
+    async with _running_attacher(waiting) as (attacher, router):
         router.owned[_ID] = [parse_cidr("10.32.0.9/12")]
         router.answers[f"POST /ip/{_ID}"] = (400, "no majority")
         assert "no majority" in await _start(attacher, waiting)
         assert router.owned == {_ID: [parse_cidr("10.32.0.9/12")]}
 
-    _with_attacher(waiting, scenario)
 
-
-def test_process_is_killed_directly_if_docker_fails(waiting: WaitingContainer) -> None:
+async def test_process_is_killed_directly_if_docker_fails(waiting: WaitingContainer) -> None:
     del waiting.docker.responses["/version"]
 
-    async def scenario(attacher: Attacher, _router: FakeRouterApi, _: ProxyRegistrar) -> None:
+    async with _running_attacher(waiting, has_router=False) as (attacher, _):
         await _start(attacher, waiting)
         await until(waiting.has_exited)
 
-    _with_attacher(waiting, scenario, has_router=False)
 
-
-def test_missing_program_is_reported_after_the_container_is_removed(waiting: WaitingContainer) -> None:
+async def test_missing_program_is_reported_after_the_container_is_removed(waiting: WaitingContainer) -> None:
     """`docker run --rm` removes it at once; the client's exit status 127 follows from this text."""
     container = read_proxied(waiting.details)
     assert container is not None
     del waiting.docker.responses[f"/containers/{_ID}/json"]
 
-    async def scenario(attacher: Attacher, _router: FakeRouterApi, _: ProxyRegistrar) -> None:
+    async with _running_attacher(waiting) as (attacher, _):
         with attacher.client_start(container) as before, pytest.raises(AttachError) as error:
             attacher.on_start(_ID)
             attacher.on_end(_ID, 127)
@@ -168,31 +157,30 @@ def test_missing_program_is_reported_after_the_container_is_removed(waiting: Wai
             await attacher.wait_attached(_ID, before)
         assert str(error.value) == 'exec: "sleep": executable file not found in $PATH'
 
-    _with_attacher(waiting, scenario)
 
-
-def test_start_succeeds_if_the_container_is_killed_immediately(waiting: WaitingContainer) -> None:
+async def test_start_succeeds_if_the_container_is_killed_immediately(waiting: WaitingContainer) -> None:
     """As without the proxy: `docker run` then exits with the status of the container."""
     container = read_proxied(waiting.details)
     assert container is not None
     waiting.details["State"] = {"Running": False, "Pid": 0}
 
-    async def scenario(attacher: Attacher, _router: FakeRouterApi, _: ProxyRegistrar) -> None:
+    async with _running_attacher(waiting) as (attacher, _):
         with attacher.client_start(container) as before:
             attacher.on_start(_ID)
             attacher.on_end(_ID, 137)
             await attacher.wait_attached(_ID, before)
 
-    _with_attacher(waiting, scenario)
 
-
-def test_start_succeeds_if_the_container_is_restarted_immediately(waiting: WaitingContainer) -> None:
+async def test_start_succeeds_if_the_container_is_restarted_immediately(waiting: WaitingContainer) -> None:
     container = read_proxied(waiting.details)
     assert container is not None
     running = waiting.details["State"]
     waiting.details["State"] = {"Running": False, "Pid": 0}
 
-    async def scenario(attacher: Attacher, _router: FakeRouterApi, _: ProxyRegistrar) -> None:
+    async with _running_attacher(waiting, options=RewritingOptions(wants_default_ipalloc=False)) as (
+        attacher,
+        _,
+    ):
         with attacher.client_start(container) as before:
             attacher.on_start(_ID)
             await until(lambda: waiting.was_requested(f"/containers/{_ID}/json"))
@@ -202,16 +190,14 @@ def test_start_succeeds_if_the_container_is_restarted_immediately(waiting: Waiti
             await attacher.wait_attached(_ID, before)
         assert is_entrypoint_released(waiting.process.pid)
 
-    _with_attacher(waiting, scenario, options=RewritingOptions(wants_default_ipalloc=False))
 
-
-def test_exec_times_out_while_the_container_waits(waiting: WaitingContainer) -> None:
+async def test_exec_times_out_while_the_container_waits(waiting: WaitingContainer) -> None:
     waiting.docker.responses["/containers/web/json"] = waiting.details
     request = Request(
         method="POST", target=parse_target("/containers/web/exec"), headers=Headers(()), body=b""
     )
 
-    async def scenario(attacher: Attacher, _router: FakeRouterApi, _: ProxyRegistrar) -> None:
+    async with _running_attacher(waiting, has_router=False) as (attacher, _):
         with pytest.raises(RequestRejectedError) as error:
             await Exec(Queries(waiting.docker.settings()), attacher, "web", timeout_s=1).prepare(request)
         assert error.value.status == 409
@@ -220,10 +206,8 @@ def test_exec_times_out_while_the_container_waits(waiting: WaitingContainer) -> 
         )
         assert not waiting.has_exited()
 
-    _with_attacher(waiting, scenario, has_router=False)
 
-
-def test_attach_in_progress_keeps_its_address_at_shutdown(
+async def test_attach_in_progress_keeps_its_address_at_shutdown(
     waiting: WaitingContainer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The interface may already have the address, and the next proxy requests it again."""
@@ -235,51 +219,48 @@ def test_attach_in_progress_keeps_its_address_at_shutdown(
 
     monkeypatch.setattr("weave_cli.proxy.rewriting.attacher.attach_blocking", attach_slowly)
 
-    async def scenario(attacher: Attacher, router: FakeRouterApi, _: ProxyRegistrar) -> None:
+    async with _running_attacher(waiting) as (attacher, router):
         attacher.on_start(_ID)
         await until(started.is_set)
         await attacher.close()
         may_finish.set()
         assert list(router.owned) == [_ID]
 
-    _with_attacher(waiting, scenario)
 
-
-def test_unattachable_container_is_killed_so_that_its_restart_policy_applies(
+async def test_unattachable_container_is_killed_so_that_its_restart_policy_applies(
     waiting: WaitingContainer,
 ) -> None:
     waiting.details["Config"]["Env"] = ["WEAVE_CIDR=nonsense"]
 
-    async def scenario(attacher: Attacher, _router: FakeRouterApi, _: ProxyRegistrar) -> None:
+    async with _running_attacher(waiting) as (attacher, _):
         attacher.on_start(_ID)
         await until(waiting.has_exited)
 
-    _with_attacher(waiting, scenario)
-
 
 @pytest.mark.refrains("kill or stop a container")
-def test_container_found_by_a_scan_is_never_killed(waiting: WaitingContainer) -> None:
+async def test_container_found_by_a_scan_is_never_killed(waiting: WaitingContainer) -> None:
     waiting.details["Config"]["Env"] = ["WEAVE_CIDR=nonsense"]
     waiting.docker.responses["/containers/json"] = [
         {"Id": _ID, "Command": "/w/w sleep"},
         {"Id": "e" * 64, "Command": "sleep"},
     ]
 
-    async def scenario(attacher: Attacher, _router: FakeRouterApi, _: ProxyRegistrar) -> None:
+    async with _running_attacher(waiting) as (attacher, _):
         await attacher.attach_all()
         await until(lambda: waiting.was_requested(f"/containers/{_ID}/json"))
         await asyncio.sleep(0.3)
         assert not waiting.has_exited()
         assert not waiting.was_requested(f"/containers/{'e' * 64}/json")
 
-    _with_attacher(waiting, scenario)
 
-
-def test_scan_finds_a_restart_without_an_event(waiting: WaitingContainer, underlay: Underlay) -> None:
+async def test_scan_finds_a_restart_without_an_event(waiting: WaitingContainer, underlay: Underlay) -> None:
     waiting.docker.responses["/containers/json"] = [{"Id": _ID, "Command": "/w/w sleep"}]
     assert release_entrypoint(waiting.process.pid)
 
-    async def scenario(attacher: Attacher, _router: FakeRouterApi, _: ProxyRegistrar) -> None:
+    async with _running_attacher(waiting, options=RewritingOptions(wants_default_ipalloc=False)) as (
+        attacher,
+        _,
+    ):
         await attacher.wait_attached(_ID)
         restarted = WaitingContainer(underlay, waiting.docker, name="again")
         try:
@@ -289,13 +270,11 @@ def test_scan_finds_a_restart_without_an_event(waiting: WaitingContainer, underl
             restarted.process.kill()
             restarted.process.wait()
 
-    _with_attacher(waiting, scenario, options=RewritingOptions(wants_default_ipalloc=False))
 
-
-def test_restart_during_a_failing_attach_gets_its_own_job(
+async def test_restart_during_a_failing_attach_gets_its_own_job(
     waiting: WaitingContainer, underlay: Underlay
 ) -> None:
-    async def scenario(attacher: Attacher, router: FakeRouterApi, _: ProxyRegistrar) -> None:
+    async with _running_attacher(waiting) as (attacher, router):
         router.ring.clear()
         attacher.on_start(_ID)
         await until(lambda: router.waiting > 0)
@@ -308,18 +287,14 @@ def test_restart_during_a_failing_attach_gets_its_own_job(
             restarted.process.kill()
             restarted.process.wait()
 
-    _with_attacher(waiting, scenario)
 
-
-def test_failed_inspect_is_retried(waiting: WaitingContainer) -> None:
+async def test_failed_inspect_is_retried(waiting: WaitingContainer) -> None:
     waiting.details["Config"]["Env"] = ["WEAVE_CIDR=none"]
     path = f"/containers/{_ID}/json"
     waiting.docker.statuses[path] = 500
 
-    async def scenario(attacher: Attacher, _router: FakeRouterApi, _: ProxyRegistrar) -> None:
+    async with _running_attacher(waiting) as (attacher, _):
         attacher.on_start(_ID)
         await until(lambda: waiting.was_requested(path))
         del waiting.docker.statuses[path]
         await until(lambda: is_entrypoint_released(waiting.process.pid))
-
-    _with_attacher(waiting, scenario)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
@@ -11,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.kernel.datapath_traffic import exchange, stream
+from tests.kernel.members import report
 from tests.kernel.namespaces import Underlay
 from tests.kernel.passwords import connections, logs_of, password_option
 from tests.kernel.programs import eventually
@@ -38,8 +38,7 @@ def wait_for_mesh(routers: list[Router]) -> None:
 
 
 def list_silent(router: Router) -> list[str]:
-    report = json.loads(router.ask("GET", "/report", headers={"Accept": "application/json"})[1])
-    return [peer["NickName"] for peer in report["Router"]["SilentPeers"]]
+    return [peer["NickName"] for peer in report(router)["Router"]["SilentPeers"]]
 
 
 @pytest.mark.parametrize("is_encrypted", [False, pytest.param(True, marks=pytest.mark.night)])

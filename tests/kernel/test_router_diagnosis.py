@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import os
 import sys
 from collections.abc import Callable
@@ -10,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.kernel.diagnosis import read, wait_for_link
 from tests.kernel.programs import eventually
 from tests.kernel.routers import Router
 from weave_cli.base.settings import read_settings
@@ -19,11 +19,6 @@ from weave_cli.router_api.report.host_states import HostState, list_hosts
 from weave_cli.router_api.report.reports import Report
 
 pytestmark = pytest.mark.kernel
-
-
-def read_report(router: Router) -> Report:
-    report: Report = json.loads(router.ask("GET", "/report", headers={"Accept": "application/json"})[1])
-    return report
 
 
 def start_with_dns(router: Router, *peers: str, clock_ahead_s: int = 0) -> None:
@@ -46,7 +41,7 @@ def wait_for_reasons(router: Router, expected: dict[str, str]) -> Report:
     reports = []
 
     def find_reasons() -> dict[str, str]:
-        reports.append(read_report(router))
+        reports.append(read(router))
         return {host.label: host.reason for host in list_hosts(reports[-1]) if not host.is_in_mesh}
 
     eventually(lambda: find_reasons() == expected, lambda: f"{find_reasons()}\n{router.log()}")
@@ -100,7 +95,7 @@ def test_lost_host_is_removed_by_the_nickname_that_status_shows(router: Callable
     wait_for_reasons(host1, {})
     host2.stop()
     eventually(
-        lambda: [host.label for host in list_hosts(read_report(host1)) if not host.is_in_mesh] == ["host2"],
+        lambda: [host.label for host in list_hosts(read(host1)) if not host.is_in_mesh] == ["host2"],
         host1.log,
     )
     assert host1.ask("DELETE", "/peer/host2") == (200, "524288 IPs taken over from host2\n")
@@ -113,25 +108,15 @@ def test_named_address_replaces_a_discovered_one(router: Callable[..., Router]) 
         host.host.run(f"ip addr add 10.206.0.{host.host.number}/24 dev private")
         host.host.run("ip link set private up")
 
-    def wait_for_connection(ip: str) -> None:
-        def is_connected() -> bool:
-            connections = read_report(host1)["Router"]["Connections"]
-            return any(
-                connection["State"] == "established" and connection["Address"].startswith(f"{ip}:")
-                for connection in connections
-            )
-
-        eventually(is_connected, host1.log, timeout_s=60)
-
     host2.start()
     host1.start("10.206.0.2")
     host3.start(host1.host.address, host2.host.address)
-    wait_for_connection("10.206.0.2")
+    wait_for_link(host1, "10.206.0.2")
 
     host2.stop()
     rule = "INPUT -i private -p tcp -j REJECT --reject-with tcp-reset"
     host2.host.run(f"iptables -w -A {rule}")
     host2.start(host3.host.address)
-    wait_for_connection(host2.host.address)
+    wait_for_link(host1, host2.host.address)
     host2.host.run(f"iptables -w -D {rule}")
-    wait_for_connection("10.206.0.2")
+    wait_for_link(host1, "10.206.0.2")

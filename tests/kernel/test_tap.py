@@ -6,13 +6,13 @@ import json
 import os
 import socket
 import threading
-import time
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from tests.kernel.namespaces import Host, Underlay, call_in
+from tests.kernel.programs import eventually
 from weave_cli.base.errors import HostError
 from weave_cli.host.devices.bridge import ensure_bridge, get_bridge
 from weave_cli.host.devices.fdb import TapEntries
@@ -128,10 +128,7 @@ def test_container_that_moves_to_this_host_takes_over_its_entry(host: Host, entr
     with call_in(container, lambda: socket.socket(socket.AF_PACKET, socket.SOCK_RAW)) as sender:
         sender.bind(("eth0", 0))
         sender.send(frame)
-        deadline = time.monotonic() + 10
-        while port_by_mac(host)[MACS[0].hex(":")] != "vethwl1":
-            assert time.monotonic() < deadline
-            time.sleep(0.01)
+        eventually(lambda: port_by_mac(host)[MACS[0].hex(":")] == "vethwl1", lambda: str(port_by_mac(host)))
     entries.drop(MACS)
     assert port_by_mac(host) == {MACS[0].hex(":"): "vethwl1"}, "entries on other ports are kept"
     entries.put(MACS[:1])

@@ -65,6 +65,15 @@ def wait_for(router: Router, overlay: str, count: int = 1) -> None:
     eventually(lambda: connections(router).count(f" {overlay} ") == count, lambda: logs_of(router), 60)
 
 
+def start_pair(router: Callable[[], TunnelRouter]) -> tuple[TunnelRouter, TunnelRouter]:
+    one, two = router(), router()
+    one.start(password_option(one, PASSWORD))
+    two.start(password_option(two, PASSWORD), one.host.address)
+    wait_for(one, "wireguard")
+    wait_for(two, "wireguard")
+    return one, two
+
+
 def ping(underlay: Underlay, container: str, number: int, timeout_s: int = 5) -> str:
     """Ping the first container of host `number` with full-size DF packets."""
     return underlay.run_in(container, f"ping -c 2 -i 0.2 -W {timeout_s} -s 1362 -M do 10.32.{number}.1")
@@ -73,11 +82,7 @@ def ping(underlay: Underlay, container: str, number: int, timeout_s: int = 5) ->
 def test_traffic_continues_while_a_router_restarts(
     router: Callable[[], TunnelRouter], underlay: Underlay
 ) -> None:
-    one, two = router(), router()
-    one.start(password_option(one, PASSWORD))
-    two.start(password_option(two, PASSWORD), one.host.address)
-    wait_for(one, "wireguard")
-    wait_for(two, "wireguard")
+    one, two = start_pair(router)
     near, _ = one.host.container(), two.host.container()
     ping(underlay, near, 2)
     command = ["ip", "netns", "exec", near, "ping", "-i", "0.2", "10.32.2.1"]
@@ -92,10 +97,7 @@ def test_traffic_continues_while_a_router_restarts(
 
 
 def test_host_that_returns_with_another_password_is_cut_off(router: Callable[[], TunnelRouter]) -> None:
-    one, two = router(), router()
-    one.start(password_option(one, PASSWORD))
-    two.start(password_option(two, PASSWORD), one.host.address)
-    wait_for(one, "wireguard")
+    one, two = start_pair(router)
     two.kill()
     assert one.peers.read_text() != "{}"
     two.start(password_option(two, "battery staple"), one.host.address)
@@ -122,11 +124,7 @@ def test_trusted_hosts_and_others_reach_each_other(
 
 
 def test_users_cannot_send_into_the_tunnel(router: Callable[[], TunnelRouter]) -> None:
-    one, two = router(), router()
-    one.start(password_option(one, PASSWORD))
-    two.start(password_option(two, PASSWORD), one.host.address)
-    wait_for(one, "wireguard")
-    wait_for(two, "wireguard")
+    one, two = start_pair(router)
     far = two.host.container()
     here, there = (tunnel_address(PeerName(0x7A0000000000 + each.host.number)) for each in (one, two))
     reached = [
@@ -161,10 +159,7 @@ def count_vxlan(capture: socket.socket) -> int:
 
 
 def test_another_vpn_gets_no_frames(router: Callable[[], TunnelRouter], underlay: Underlay) -> None:
-    one, two = router(), router()
-    one.start(password_option(one, PASSWORD))
-    two.start(password_option(two, PASSWORD), one.host.address)
-    wait_for(one, "wireguard")
+    one, two = start_pair(router)
     near, _ = one.host.container(), two.host.container()
     ping(underlay, near, 2)
 

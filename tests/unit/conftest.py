@@ -114,6 +114,14 @@ def api(monkeypatch: pytest.MonkeyPatch) -> Iterator[CannedRouterApi]:
 
 
 @pytest.fixture
+def engine(monkeypatch: pytest.MonkeyPatch) -> FakeEngine:
+    """A fake Docker engine without a socket, which also takes the place of the SDK."""
+    engine = FakeEngine()
+    monkeypatch.setattr("weave_cli.engine.client.get_sdk", lambda *_: engine.client)
+    return engine
+
+
+@pytest.fixture
 def served_engine(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[FakeEngine]:
     """A fake Docker engine, at the address that commands use."""
     with running_docker(tmp_path) as served:

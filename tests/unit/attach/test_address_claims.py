@@ -12,17 +12,10 @@ from weave_cli.base.errors import RouterError
 from weave_cli.base.settings import read_settings
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
-from weave_cli.router_api.sync import RouterClient, RouterUnreachableError
+from weave_cli.router_api.sync import RouterClient
 
 _OUTSIDE = "Unable to claim: address 10.2.1.1/24 already in use by {}"
 _INSIDE = "Unable to claim: address 10.2.1.1/24 is already owned by {}"
-
-
-@pytest.fixture
-def engine(monkeypatch: pytest.MonkeyPatch) -> FakeEngine:
-    engine = FakeEngine()
-    monkeypatch.setattr("weave_cli.engine.client.get_sdk", lambda *_: engine.client)
-    return engine
 
 
 def claim_methods(error_text: str, holder: str) -> list[str]:
@@ -84,11 +77,3 @@ def test_takeover_depends_on_the_reason_and_not_on_the_text(
     with nullcontext() if is_released else pytest.raises(RequestRefusedError):
         claim_from_dead_container(api, "new", parse_cidr("10.2.1.1/24"), read_settings({}))
     assert api.release.called == is_released
-
-
-def test_missing_router_raises_router_unreachable(engine: FakeEngine) -> None:
-    settings = read_settings({"WEAVE_HTTP_ADDR": "127.0.0.1:9"})
-    with pytest.raises(RouterUnreachableError):
-        claim_from_dead_container(
-            RouterClient(settings.http_address), "new", parse_cidr("10.2.1.1/24"), settings
-        )

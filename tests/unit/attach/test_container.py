@@ -25,7 +25,7 @@ from weave_cli.router_api.sync import RouterClient
 _PID = 7
 
 
-@pytest.fixture
+@pytest.fixture(autouse=True)
 def guests(monkeypatch: pytest.MonkeyPatch) -> FakeGuests:
     for module in (container_module, address_claims):
         monkeypatch.setattr(module, "host_lock", lambda _: nullcontext())
@@ -109,7 +109,7 @@ def test_addresses_are_returned_in_order_and_named(
 
 
 def test_addresses_from_before_a_restart_are_released(
-    engine: FakeEngine, box: FakeContainer, api: CannedRouterApi, guests: FakeGuests
+    engine: FakeEngine, box: FakeContainer, api: CannedRouterApi
 ) -> None:
     others = {"containerid": "f" * 64, "addrs": ["10.9.9.9/24"]}
     owned = {"containerid": box.id, "addrs": ["10.32.8.1/24", "10.32.0.1/12"]}
@@ -123,12 +123,7 @@ def test_addresses_from_before_a_restart_are_released(
 
 @pytest.mark.parametrize(("hostname", "domainname"), [("box", ""), ("", ""), ("box.", "")])
 def test_name_without_domain_is_not_registered(
-    engine: FakeEngine,
-    box: FakeContainer,
-    api: CannedRouterApi,
-    guests: FakeGuests,
-    hostname: str,
-    domainname: str,
+    engine: FakeEngine, box: FakeContainer, api: CannedRouterApi, hostname: str, domainname: str
 ) -> None:
     box.hostname, box.domainname = hostname, domainname
     attach(engine, api.address)
@@ -136,7 +131,7 @@ def test_name_without_domain_is_not_registered(
 
 
 def test_without_dns_registers_no_names_and_dns_errors_are_ignored(
-    engine: FakeEngine, box: FakeContainer, api: CannedRouterApi, guests: FakeGuests
+    engine: FakeEngine, box: FakeContainer, api: CannedRouterApi
 ) -> None:
     attach(engine, api.address, options=AttachOptions(wants_dns=False))
     assert not any("/name/" in request for request in requests_to(api, box))
@@ -145,7 +140,7 @@ def test_without_dns_registers_no_names_and_dns_errors_are_ignored(
 
 
 def test_hosts_file_is_rewritten_on_request(
-    engine: FakeEngine, box: FakeContainer, api: CannedRouterApi, guests: FakeGuests, tmp_path: Path
+    engine: FakeEngine, box: FakeContainer, api: CannedRouterApi, tmp_path: Path
 ) -> None:
     hosts = tmp_path / "hosts"
     hosts.write_text("old")
@@ -157,7 +152,7 @@ def test_hosts_file_is_rewritten_on_request(
 
 
 def test_linked_containers_keep_their_names(
-    engine: FakeEngine, box: FakeContainer, api: CannedRouterApi, guests: FakeGuests, tmp_path: Path
+    engine: FakeEngine, box: FakeContainer, api: CannedRouterApi, tmp_path: Path
 ) -> None:
     hosts = tmp_path / "hosts"
     hosts.write_text("172.17.0.2\tdb 0123abcd web\n")
@@ -181,9 +176,7 @@ def test_unreachable_running_router_is_an_error(
     assert guests.attached == {}
 
 
-def test_subnet_needs_address_allocation(
-    engine: FakeEngine, box: FakeContainer, api: CannedRouterApi, guests: FakeGuests
-) -> None:
+def test_subnet_needs_address_allocation(engine: FakeEngine, api: CannedRouterApi) -> None:
     api.answers.clear()
     with pytest.raises(UsageError, match=r"^IP address allocation must be enabled to use 'net:'$"):
         attach(engine, api.address)
@@ -191,7 +184,7 @@ def test_subnet_needs_address_allocation(
 
 
 def test_cancelled_allocation_is_an_error(
-    engine: FakeEngine, box: FakeContainer, api: CannedRouterApi, guests: FakeGuests
+    engine: FakeEngine, box: FakeContainer, api: CannedRouterApi
 ) -> None:
     api.answers[f"POST /ip/{box.id}"] = (200, "cancelled")
     with pytest.raises(RouterError, match="cancelled the address request"):
@@ -200,11 +193,7 @@ def test_cancelled_allocation_is_an_error(
 
 @pytest.mark.parametrize("failure", [HostError("no"), KeyboardInterrupt(), ProcessLookupError()])
 def test_failed_attach_is_undone(
-    engine: FakeEngine,
-    box: FakeContainer,
-    api: CannedRouterApi,
-    guests: FakeGuests,
-    failure: BaseException,
+    engine: FakeEngine, box: FakeContainer, api: CannedRouterApi, guests: FakeGuests, failure: BaseException
 ) -> None:
     def set_owned(*cidrs: str) -> None:
         api.answers["GET /ip"] = (200, json.dumps({"owned": [{"containerid": box.id, "addrs": cidrs}]}))
@@ -277,7 +266,7 @@ def test_kernel_errors_name_the_container(
     ("on_failure", "calls"), [(OnFailure.LEAVE, []), (OnFailure.KILL, ["kill box"])], ids=str
 )
 def test_or_die_kills_a_container_that_cannot_be_attached(
-    engine: FakeEngine, guests: FakeGuests, on_failure: OnFailure, calls: list[str]
+    engine: FakeEngine, on_failure: OnFailure, calls: list[str]
 ) -> None:
     with pytest.raises(RouterError):
         attach(engine, "127.0.0.1:9", options=AttachOptions(on_failure=on_failure))
@@ -322,7 +311,7 @@ def test_detach_releases_allocated_addresses(
 
 
 def test_address_in_two_subnets_is_detached_once(
-    engine: FakeEngine, box: FakeContainer, api: CannedRouterApi, guests: FakeGuests
+    engine: FakeEngine, box: FakeContainer, api: CannedRouterApi
 ) -> None:
     api.answers[f"GET /ip/{box.id}"] = (200, "10.32.0.1/12 10.32.8.1/24")
     cidrs = detach(engine, api.address, "net:default net:10.32.8.0/24 box")
@@ -331,7 +320,7 @@ def test_address_in_two_subnets_is_detached_once(
 
 
 def test_detach_without_addresses_succeeds(
-    engine: FakeEngine, box: FakeContainer, api: CannedRouterApi, guests: FakeGuests
+    engine: FakeEngine, box: FakeContainer, api: CannedRouterApi
 ) -> None:
     api.answers[f"GET /ip/{box.id}"] = (200, "")
     assert detach(engine, api.address, "box") == ()

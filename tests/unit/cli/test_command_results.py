@@ -17,16 +17,6 @@ from weave_cli.net.addresses import parse_cidr
 Output = pytest.CaptureFixture[str]
 
 
-@pytest.mark.parametrize(
-    "arguments", [["help"], ["--help"], ["launch", "--help"], ["dns-args", "--help"], ["help", "ps"]]
-)
-def test_help_goes_to_stdout_with_status_0(arguments: Sequence[str], capsys: Output) -> None:
-    assert root.run(arguments) == 0
-    output = capsys.readouterr()
-    assert output.out.startswith("Usage: weave")
-    assert output.err == ""
-
-
 def test_completion_after_an_unknown_command_is_silent(
     monkeypatch: pytest.MonkeyPatch, capsys: Output
 ) -> None:

@@ -56,11 +56,25 @@ def test_suggested_commands_exist() -> None:
     assert not ALIASES.keys() & COMMANDS.keys()
 
 
-@pytest.mark.parametrize("arguments", [["-h"], ["attach", "-h"], ["help", "-h"], ["launch-proxy", "-h"]])
-def test_short_h_shows_help(arguments: list[str], capsys: Output) -> None:
-    assert root.run(arguments) == 0
-    shown = capsys.readouterr().out
-    assert shown.startswith("Usage: weave") and "  -h, --help " in shown
+@pytest.mark.parametrize(
+    "line",
+    [
+        "help",
+        "help ps",
+        "help -h",
+        "-h",
+        "--help",
+        "attach -h",
+        "launch-proxy -h",
+        "launch --help",
+        "dns-args --help",
+    ],
+)
+def test_help_goes_to_stdout_with_status_0(line: str, capsys: Output) -> None:
+    assert root.run(line.split()) == 0
+    shown, errors = capsys.readouterr()
+    assert shown.startswith("Usage: weave") and errors == ""
+    assert "  -h, --help " in shown or line.startswith("dns-args"), "there, -h is Docker's option"
 
 
 def test_version_option_shows_versions(monkeypatch: pytest.MonkeyPatch, capsys: Output) -> None:

@@ -14,20 +14,17 @@ def lines(caplog: pytest.LogCaptureFixture) -> list[str]:
     return [record.getMessage() for record in caplog.records]
 
 
-def test_three_lines_are_logged_then_a_summary(caplog: pytest.LogCaptureFixture) -> None:
-    async def scenario() -> None:
-        limited = RateLimitedLog(log, logging.INFO, interval_s=0.05)
-        for number in range(1000):
-            limited.log("192.0.2.1", f"refused {number}")
-        limited.log("192.0.2.2", "wrong password")
-        assert lines(caplog) == ["refused 0", "refused 1", "refused 2", "wrong password"]
-        await asyncio.sleep(0.2)
-        assert lines(caplog)[4:] == ["refused 999 (and 996 more of this kind in 0 s)"]
-        limited.log("192.0.2.1", "refused again")
-        assert lines(caplog)[5:] == ["refused again"]
-
-    with caplog.at_level(logging.INFO):
-        asyncio.run(scenario())
+async def test_three_lines_are_logged_then_a_summary(caplog: pytest.LogCaptureFixture) -> None:
+    caplog.set_level(logging.INFO)
+    limited = RateLimitedLog(log, logging.INFO, interval_s=0.05)
+    for number in range(1000):
+        limited.log("192.0.2.1", f"refused {number}")
+    limited.log("192.0.2.2", "wrong password")
+    assert lines(caplog) == ["refused 0", "refused 1", "refused 2", "wrong password"]
+    await asyncio.sleep(0.2)
+    assert lines(caplog)[4:] == ["refused 999 (and 996 more of this kind in 0 s)"]
+    limited.log("192.0.2.1", "refused again")
+    assert lines(caplog)[5:] == ["refused again"]
 
 
 def test_kind_ignores_the_values_in_a_message() -> None:
@@ -38,12 +35,9 @@ def test_kind_ignores_the_values_in_a_message() -> None:
     assert long != message_kind("192.0.2.2", "message of 7 bytes exceeds the limit")
 
 
-def test_kinds_beyond_the_limit_share_a_counter(caplog: pytest.LogCaptureFixture) -> None:
-    async def scenario() -> None:
-        limited = RateLimitedLog(log, logging.INFO, interval_s=60)
-        for number in range(100_000):
-            limited.log(f"address {number}", "refused")
-
-    with caplog.at_level(logging.INFO):
-        asyncio.run(scenario())
+async def test_kinds_beyond_the_limit_share_a_counter(caplog: pytest.LogCaptureFixture) -> None:
+    caplog.set_level(logging.INFO)
+    limited = RateLimitedLog(log, logging.INFO, interval_s=60)
+    for number in range(100_000):
+        limited.log(f"address {number}", "refused")
     assert len(lines(caplog)) == 64 + 3

@@ -23,11 +23,6 @@ _SPEC = ContainerSpec(
 )
 
 
-@pytest.fixture
-def engine() -> FakeEngine:
-    return FakeEngine()
-
-
 def test_container_restarts_and_has_only_listed_capabilities(engine: FakeEngine) -> None:
     own_containers.create_container(engine.client, _SPEC)
     host_config = engine.containers["weave"].host_config

@@ -10,13 +10,6 @@ from weave_cli.deploy.router_call import call_router, explain_unreachable
 from weave_cli.router_api.sync import RouterClient, RouterUnreachableError
 
 
-@pytest.fixture
-def engine(monkeypatch: pytest.MonkeyPatch) -> FakeEngine:
-    engine = FakeEngine()
-    monkeypatch.setattr("weave_cli.engine.client.get_sdk", lambda *_: engine.client)
-    return engine
-
-
 @pytest.mark.parametrize(
     ("status", "message"),
     [

@@ -10,13 +10,6 @@ from weave_cli.deploy.status import list_versions
 from weave_cli.engine import lookup
 
 
-@pytest.fixture
-def engine(monkeypatch: pytest.MonkeyPatch) -> FakeEngine:
-    engine = FakeEngine()
-    monkeypatch.setattr("weave_cli.engine.client.get_sdk", lambda *_: engine.client)
-    return engine
-
-
 def test_versions_come_from_running_containers_else_from_the_image(
     engine: FakeEngine, monkeypatch: pytest.MonkeyPatch
 ) -> None:

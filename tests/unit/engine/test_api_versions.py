@@ -99,35 +99,25 @@ def test_unsupported_api_version_is_reported_with_dockers_message(api: FakeDocke
         find_running(settings, "web")
 
 
-async def _versions_seen(api: FakeDockerApi, client: AsyncDockerClient) -> list[str]:
-    """The engine versions that a running daemon sees across an upgrade and a downgrade."""
+async def test_daemon_survives_engine_upgrade_and_downgrade(
+    api: FakeDockerApi, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(async_client, "_MIN_BACKOFF_S", 0.02)
+    monkeypatch.setattr(async_client, "_BACKOFF_FACTOR", 1.0)
+    client = AsyncDockerClient(api.settings())
     other_threads = set(threading.enumerate())
     subscriptions: list[int] = []
     events_task = asyncio.create_task(
         client.follow_events(lambda: subscriptions.append(1), lambda event: None)
     )
-    seen = []
     try:
         for versions, version in ((_OLDEST, "20.10.24"), (_NEWEST, "29.0.0"), (_OLDEST, "20.10.24")):
             _set_version(api, versions, version)
             count = len(subscriptions)
             # The first new subscription may have started before the version changed.
             await until(lambda count=count: len(subscriptions) > count + 1)  # type: ignore[misc]
-            seen.append((await client.call(read_engine_facts)).version)
+            assert (await client.call(read_engine_facts)).version == version
     finally:
         await cancel(events_task)
         # A subscription that outlives the event loop would leave its socket to the garbage collector.
         await until(lambda: set(threading.enumerate()) <= other_threads)
-    return seen
-
-
-def test_daemon_survives_engine_upgrade_and_downgrade(
-    api: FakeDockerApi, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(async_client, "_MIN_BACKOFF_S", 0.02)
-    monkeypatch.setattr(async_client, "_BACKOFF_FACTOR", 1.0)
-    assert asyncio.run(_versions_seen(api, AsyncDockerClient(api.settings()))) == [
-        "20.10.24",
-        "29.0.0",
-        "20.10.24",
-    ]

@@ -19,7 +19,7 @@ from weave_cli.base.errors import DockerError, UsageError
 from weave_cli.base.names import LABEL
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.deploy.image import builder
-from weave_cli.deploy.launch_options import LaunchOptions, make_launch_options
+from weave_cli.deploy.launch_options import Component, LaunchOptions, make_launch_options
 from weave_cli.deploy.own_containers import AlreadyRunningError, NameInUseError, RestartingError
 from weave_cli.host.system.listeners import INVISIBLE_OWNER
 from weave_cli.lifecycle.checks import ports
@@ -52,11 +52,15 @@ def _make_network(engine: FakeEngine, container: FakeContainer) -> None:
 
 
 def _launch(
-    engine: FakeEngine, settings: Settings, options: LaunchOptions | None = None, **operations: Any
+    engine: FakeEngine,
+    settings: Settings,
+    options: LaunchOptions | None = None,
+    only: Component | None = None,
+    **operations: Any,
 ) -> FakeReporter:
     """operations: replace those of the fake host."""
     reporter, host = FakeReporter(), replace(make_fake_host(engine), **operations)
-    launch(engine.client, host, settings, options or LaunchOptions(), reporter)
+    launch(engine.client, host, settings, options or LaunchOptions(), reporter, only)
     return reporter
 
 
@@ -182,17 +186,6 @@ def test_crashed_router_is_reported_with_its_log_and_removed(
     assert engine.containers == {}
 
 
-def test_crashed_plugin_undoes_the_router_launch(engine: FakeEngine, settings: Settings) -> None:
-    def die(container: FakeContainer) -> None:
-        if container.name == "weaveplugin":
-            container.status = "exited"
-
-    engine.on_start = die
-    with pytest.raises(DockerError, match="weaveplugin died"):
-        _launch(engine, settings)
-    assert engine.containers == {}
-
-
 def test_interrupted_launch_is_undone(engine: FakeEngine, settings: Settings) -> None:
     def interrupt(_: FakeContainer) -> None:
         raise KeyboardInterrupt
@@ -243,20 +236,10 @@ def test_launch_plugin_returns_the_id_of_a_running_plugin(engine: FakeEngine, se
     plugin = engine.add_ours(
         "weaveplugin", command=["python", "-m", "weave_cli.plugin", f"--http-addr={settings.http_address}"]
     )
-    reporter = FakeReporter()
-    assert (
-        launch(engine.client, make_fake_host(engine), settings, make_launch_options(), reporter, "plugin")[
-            "plugin"
-        ]
-        == plugin.id
-    )
-    assert reporter.notices == []
-    other_options = make_launch_options(mesh_network_name="mesh")
-    assert (
-        launch(engine.client, make_fake_host(engine), settings, other_options, reporter, "plugin")["plugin"]
-        == plugin.id
-    )
-    assert reporter.codes == [NoticeCode.OTHER_OPTIONS]
+    for name, codes in ((None, []), ("mesh", [NoticeCode.OTHER_OPTIONS])):
+        reporter, options = FakeReporter(), make_launch_options(mesh_network_name=name)
+        started = launch(engine.client, make_fake_host(engine), settings, options, reporter, "plugin")
+        assert (started["plugin"], reporter.codes) == (plugin.id, codes)
 
 
 def test_password_is_only_in_a_file_of_the_container(engine: FakeEngine, settings: Settings) -> None:
@@ -284,20 +267,13 @@ def test_readable_password_file_is_refused(engine: FakeEngine, settings: Setting
     file.chmod(0o644)
     engine.add_ours("weave", status="exited")
     with pytest.raises(UsageError, match="accessible to other users"):
-        launch(
-            engine.client,
-            make_fake_host(engine),
-            settings,
-            make_launch_options(password_file=(str(file),)),
-            FakeReporter(),
-        )
+        _launch(engine, settings, make_launch_options(password_file=(str(file),)))
     assert engine.calls == []
 
 
 def test_trusted_subnets_without_password_are_a_warning(engine: FakeEngine, settings: Settings) -> None:
-    reporter = FakeReporter()
     options = make_launch_options(trusted_subnets="10.0.0.0/8")
-    launch(engine.client, make_fake_host(engine), settings, options, reporter, "router")
+    reporter = _launch(engine, settings, options, "router")
     assert reporter.notices == ["WARNING: --trusted-subnets has no effect without a password."]
     assert "--trusted-subnets=10.0.0.0/8" in engine.containers["weave"].command
 
@@ -307,22 +283,8 @@ def test_bridge_needs_an_address_for_weavedns(engine: FakeEngine, settings: Sett
         {**settings.launch_variables, "DOCKER_BRIDGE": "no-such-device"}
     )
     with pytest.raises(UsageError, match="no-such-device"):
-        launch(
-            engine.client,
-            make_fake_host(engine),
-            without_bridge,
-            make_launch_options(),
-            FakeReporter(),
-            "router",
-        )
-    launch(
-        engine.client,
-        make_fake_host(engine),
-        without_bridge,
-        make_launch_options(no_dns=True),
-        FakeReporter(),
-        "router",
-    )
+        _launch(engine, without_bridge, make_launch_options(), "router")
+    _launch(engine, without_bridge, make_launch_options(no_dns=True), "router")
     assert "weave" in engine.containers
 
 
@@ -374,19 +336,6 @@ def test_plugin_of_version_0_1_may_change_the_new_router(engine: FakeEngine, set
     assert "--http-changes=root" in engine.containers["weave"].command
 
 
-def test_second_launch_with_peers_points_to_connect(engine: FakeEngine, settings: Settings) -> None:
-    _launch(engine, settings)
-    with pytest.raises(AlreadyRunningError) as caught:
-        launch(
-            engine.client,
-            make_fake_host(engine),
-            settings,
-            make_launch_options(peers=("a", "b:7")),
-            FakeReporter(),
-        )
-    assert "'weave connect a b:7'" in str(caught.value.hint)
-
-
 def _fail_lookups(monkeypatch: pytest.MonkeyPatch, errno: int) -> None:
     real = socket.getaddrinfo
 
@@ -407,14 +356,7 @@ def test_mistyped_peer_starts_nothing(
 ) -> None:
     _fail_lookups(monkeypatch, socket.EAI_NONAME)
     with pytest.raises(UsageError, match=message):
-        launch(
-            engine.client,
-            make_fake_host(engine),
-            settings,
-            make_launch_options(peers=(peer,)),
-            FakeReporter(),
-            "router",
-        )
+        _launch(engine, settings, make_launch_options(peers=(peer,)), "router")
     assert engine.calls == []
 
 
@@ -426,12 +368,5 @@ def test_name_that_the_router_may_resolve_is_left_to_it(
 ) -> None:
     _fail_lookups(monkeypatch, errno)
     settings = settings.with_launch_variables({**settings.launch_variables, "WEAVE_DOCKER_ARGS": arguments})
-    launch(
-        engine.client,
-        make_fake_host(engine),
-        settings,
-        make_launch_options(peers=("host2",)),
-        FakeReporter(),
-        "router",
-    )
+    _launch(engine, settings, make_launch_options(peers=("host2",)), "router")
     assert "start weave" in engine.calls

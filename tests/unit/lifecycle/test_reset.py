@@ -163,15 +163,6 @@ def test_reset_with_a_stopped_router_needs_force(engine: FakeEngine, settings: S
     assert engine.containers == {}
 
 
-def test_forced_reset_hands_addresses_over(
-    engine: FakeEngine, settings: Settings, api: CannedRouterApi
-) -> None:
-    engine.add_ours("weave")
-    assert apply(plan_reset, engine, settings, force=True).notices == [_HANDED_OVER]
-    assert ("DELETE /peer", "") in api.asked
-    assert engine.containers == {}
-
-
 @pytest.mark.parametrize("force", [False, True])
 def test_reset_without_a_connection_prints_the_fix(engine, settings, api, force):
     engine.add_ours("weave")
@@ -243,6 +234,7 @@ def test_reset_refuses_while_containers_are_attached_and_names_them_by_network(
         _HANDED_OVER,
     ]
     assert engine.networks == {} and "disconnect abc" in engine.calls
+    assert ("DELETE /peer", "") in api.asked
 
 
 @pytest.mark.parametrize(("status", "keep_config"), [("exited", False), ("running", True)])

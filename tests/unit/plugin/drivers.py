@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
-from contextlib import closing
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager, closing
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -88,21 +88,24 @@ class FakeStarts(StartGuesser):
         return None
 
 
-def with_host(
+@asynccontextmanager
+async def running_drivers(
     tmp_path: Path,
-    scenario: Callable[[Host], Awaitable[None]],
     *,
     grace_s: float = 0,
     limit_s: float = 10,
     prepare_gateway: Callable[[str], Awaitable[None]] = lambda _: asyncio.sleep(0),
-) -> None:
-    """Run a scenario. limit_s: the allocation timeout. grace_s: the plugin's startup grace period."""
-
+) -> AsyncIterator[Host]:
+    """limit_s: the allocation timeout. grace_s: the plugin's startup grace period."""
     links, docker, starts = FakeVethPairs(), FakeDocker(FakeEngine()), FakeStarts()
     unused: list[str] = []
     listed: set[str] = set()
-
-    async def run(journal: Journal) -> None:
+    with (
+        closing(Journal(str(tmp_path / "plugin.db"))) as journal,
+        patch.object(local_endpoints, "is_link_present", links.is_present),
+        patch.object(local_endpoints, "has_endpoint", lambda _client, _network, endpoint: endpoint in listed),
+        patch("weave_cli.attach.addresses.observation.list_addresses_or_warn", list),
+    ):
         async with running_router() as router, AsyncRouterClient(router.address) as client:
             endpoints = local_endpoints.LocalEndpoints(docker, journal, ())
             runner = AddressRunner(
@@ -132,16 +135,6 @@ def with_host(
             )
             try:
                 async with asyncio.timeout(20):
-                    await scenario(
-                        Host(router, journal, links, runner, network, addresses, unused, listed, starts)
-                    )
+                    yield Host(router, journal, links, runner, network, addresses, unused, listed, starts)
             finally:
                 await runner.close()
-
-    with (
-        closing(Journal(str(tmp_path / "plugin.db"))) as journal,
-        patch.object(local_endpoints, "is_link_present", links.is_present),
-        patch.object(local_endpoints, "has_endpoint", lambda _client, _network, endpoint: endpoint in listed),
-        patch("weave_cli.attach.addresses.observation.list_addresses_or_warn", list),
-    ):
-        asyncio.run(run(journal))

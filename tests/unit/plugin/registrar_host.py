@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import tempfile
-from collections.abc import Awaitable, Callable
-from contextlib import closing
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, closing
 
 import pytest
 
@@ -76,8 +76,13 @@ class Host:
         await until(lambda: self.router.fqdns(container.id) == sorted(names))
 
 
-def with_host(scenario: Callable[[Host], Awaitable[None]]) -> None:
-    async def run(journal: Journal) -> None:
+@asynccontextmanager
+async def running_registrar() -> AsyncIterator[Host]:
+    with (
+        tempfile.TemporaryDirectory() as directory,
+        closing(Journal(f"{directory}/plugin.db")) as journal,
+        pytest.MonkeyPatch.context() as patch,
+    ):
         async with running_router() as router, AsyncRouterClient(router.address) as client:
             host = Host(router, client, journal)
             for module in ("weave_cli.plugin.registrar", "weave_cli.attach.records"):
@@ -87,14 +92,7 @@ def with_host(scenario: Callable[[Host], Awaitable[None]]) -> None:
             try:
                 async with asyncio.timeout(20):
                     await until(lambda: host.monitor.contact)
-                    await scenario(host)
+                    yield host
             finally:
                 for task in tasks:
                     task.cancel()
-
-    with (
-        tempfile.TemporaryDirectory() as directory,
-        closing(Journal(f"{directory}/plugin.db")) as journal,
-        pytest.MonkeyPatch.context() as patch,
-    ):
-        asyncio.run(run(journal))

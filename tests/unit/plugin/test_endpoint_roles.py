@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.unit.plugin.drivers import POOL, Host, with_host
+from tests.unit.plugin.drivers import POOL, Host, running_drivers
 from weave_cli.base.errors import UsageError, WeaveError
 from weave_cli.engine.facts import MAC_OPTION
 from weave_cli.net.container_isolation import KEY_PREFIX, POOL_ID_SUFFIX
@@ -36,14 +36,14 @@ async def create(host: Host, options: dict[str, str], cidr: str = "10.32.0.1/12"
         ({MAC_OPTION: "EC:00:00:00:00:01"}, Role.SPOKE),
     ],
 )
-def test_the_role_is_stored_in_the_mac_address(tmp_path: Path, options: dict[str, str], role: Role) -> None:
-    async def scenario(host: Host) -> None:
+async def test_the_role_is_stored_in_the_mac_address(
+    tmp_path: Path, options: dict[str, str], role: Role
+) -> None:
+    async with running_drivers(tmp_path) as host:
         host.journal.save_network("n1", EDGE)
         await create(host, options)
         assert read_role(host.links.created["e1"]) is role
         assert host.journal.read_endpoint("e1").mac == host.links.created["e1"]
-
-    with_host(tmp_path, scenario)
 
 
 @pytest.mark.parametrize(
@@ -57,8 +57,10 @@ def test_the_role_is_stored_in_the_mac_address(tmp_path: Path, options: dict[str
         ({MAC_OPTION: "ec:00:00:00:00:01", HUB_OPTION: "1"}, "a hub cannot"),
     ],
 )
-def test_bad_options_are_refused_only_there(tmp_path: Path, options: dict[str, str], message: str) -> None:
-    async def scenario(host: Host) -> None:
+async def test_bad_options_are_refused_only_there(
+    tmp_path: Path, options: dict[str, str], message: str
+) -> None:
+    async with running_drivers(tmp_path) as host:
         host.journal.save_network("n1", EDGE)
         with pytest.raises(UsageError, match=message):
             await create(host, options)
@@ -67,11 +69,9 @@ def test_bad_options_are_refused_only_there(tmp_path: Path, options: dict[str, s
         await create(host, options)
         assert host.links.created
 
-    with_host(tmp_path, scenario)
 
-
-def test_a_lost_journal_lets_no_container_start_unfiltered(tmp_path: Path) -> None:
-    async def scenario(host: Host) -> None:
+async def test_a_lost_journal_lets_no_container_start_unfiltered(tmp_path: Path) -> None:
+    async with running_drivers(tmp_path) as host:
         cidr = await host.request(PoolID=POOL + POOL_ID_SUFFIX)
         with pytest.raises(WeaveError, match="no record of its network"):
             await create(host, {}, cidr)
@@ -79,8 +79,6 @@ def test_a_lost_journal_lets_no_container_start_unfiltered(tmp_path: Path) -> No
         with pytest.raises(WeaveError, match="no record of its role"):
             await host.call("NetworkDriver.Join", NetworkID="n1", EndpointID="e1", SandboxKey="s1")
         assert not host.links.created
-
-    with_host(tmp_path, scenario)
 
 
 @pytest.mark.parametrize(("old", "new"), [(Role.HUB, Role.SPOKE), (Role.SPOKE, Role.HUB)])

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.unit.plugin.drivers import with_host
+from tests.unit.plugin.drivers import running_drivers
 from weave_cli.host.netlink import multicast
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.net.network_config import parse_config, with_default_multicast
@@ -11,8 +11,8 @@ from weave_cli.plugin import multicast_routes
 _FALLBACK = {"works.weave.multicast-fallback": "true"}
 
 
-def test_each_route_is_added_once(tmp_path):
-    async def scenario(host):
+async def test_each_route_is_added_once(tmp_path):
+    async with running_drivers(tmp_path) as host:
         options = {"a": _FALLBACK, "b": _FALLBACK, "c": {"works.weave.multicast": "true"}}
         routes = []
         for name, values in options.items():
@@ -22,8 +22,6 @@ def test_each_route_is_added_once(tmp_path):
         assert routes == [["224.0.0.0/3"], [], ["224.0.0.0/4"]]
         await host.call("NetworkDriver.DeleteEndpoint", NetworkID="a", EndpointID="ea")
         assert len(await host.connect("a", "again", "s1")) == 1
-
-    with_host(tmp_path, scenario)
 
 
 @pytest.mark.parametrize(

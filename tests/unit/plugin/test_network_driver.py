@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from tests.unit.plugin.drivers import Host, with_host
+from tests.unit.plugin.drivers import Host, running_drivers
 from weave_cli.base.errors import HostError, UsageError
 from weave_cli.net.addresses import parse_address
 from weave_cli.net.network_config import NetworkConfig
@@ -20,39 +20,35 @@ MULTICAST = {"com.docker.network.generic": {"works.weave.multicast": "true"}}
 ADDRESS = parse_address("10.32.0.7")
 
 
-def test_multicast_route_depends_on_the_network_option(tmp_path: Path) -> None:
-    async def scenario(host: Host) -> None:
+async def test_multicast_route_depends_on_the_network_option(tmp_path: Path) -> None:
+    async with running_drivers(tmp_path) as host:
         await host.call("NetworkDriver.CreateNetwork", NetworkID="on", Options=MULTICAST, IPv4Data=[])
         await host.call("NetworkDriver.CreateNetwork", NetworkID="off", Options={}, IPv4Data=[])
         assert len(await host.connect("on", "e1", "s1")) == 1
         assert await host.connect("off", "e2", "s2") == []
         assert await host.connect("never-heard-of", "e3", "s3") == []
 
-    with_host(tmp_path, scenario)
 
-
-def test_join_waits_for_the_gateway_bridge_and_fails_with_it(tmp_path: Path) -> None:
+async def test_join_waits_for_the_gateway_bridge_and_fails_with_it(tmp_path: Path) -> None:
     """Otherwise Docker would create `docker_gwbridge` with its own settings, which isolate less."""
 
     async def prepare_gateway(_: str) -> None:
         await asyncio.sleep(0)
         raise HostError("cannot prepare the gateway")
 
-    async def scenario(host: Host) -> None:
+    async with running_drivers(tmp_path, prepare_gateway=prepare_gateway) as host:
         with pytest.raises(HostError, match="cannot prepare the gateway"):
             await host.connect("n1", "e1", "s1")
 
-    with_host(tmp_path, scenario, prepare_gateway=prepare_gateway)
 
-
-def test_next_user_of_an_address_gets_another_mac_address(tmp_path: Path) -> None:
+async def test_next_user_of_an_address_gets_another_mac_address(tmp_path: Path) -> None:
     async def create(host: Host, endpoint: str, mac: str = "") -> dict[str, Any]:
         interface = {"Address": "10.32.0.1/12", "MacAddress": mac}
         return await host.call(
             "NetworkDriver.CreateEndpoint", NetworkID="n1", EndpointID=endpoint, Interface=interface
         )
 
-    async def scenario(host: Host) -> None:
+    async with running_drivers(tmp_path) as host:
         await host.request(Address="10.32.0.1")
         first = await create(host, "e1")
         await host.call("NetworkDriver.DeleteEndpoint", NetworkID="n1", EndpointID="e1")
@@ -63,11 +59,9 @@ def test_next_user_of_an_address_gets_another_mac_address(tmp_path: Path) -> Non
         assert await create(host, "e3", "02:00:00:00:00:09") == {"Interface": {}}
         assert host.links.created["e3"] == "02:00:00:00:00:09"
 
-    with_host(tmp_path, scenario)
 
-
-def test_endpoint_is_recorded_until_docker_deletes_it(tmp_path: Path) -> None:
-    async def scenario(host: Host) -> None:
+async def test_endpoint_is_recorded_until_docker_deletes_it(tmp_path: Path) -> None:
+    async with running_drivers(tmp_path) as host:
         await host.connect("n1", "e1", "s1")
         assert host.journal.list_endpoints(is_gone=False) == ["e1"]
         for _ in range(2):
@@ -78,11 +72,9 @@ def test_endpoint_is_recorded_until_docker_deletes_it(tmp_path: Path) -> None:
         assert host.journal.list_endpoints(is_gone=False) == []
         assert host.journal.list_endpoints(is_gone=True) == ["e1"]
 
-    with_host(tmp_path, scenario)
 
-
-def test_isolated_network_is_reported_when_a_container_leaves(tmp_path: Path) -> None:
-    async def scenario(host: Host) -> None:
+async def test_isolated_network_is_reported_when_a_container_leaves(tmp_path: Path) -> None:
+    async with running_drivers(tmp_path) as host:
         host.journal.save_network("n1", NetworkConfig(driver="weave", isolated_network="key"))
         host.journal.save_network("n2", NetworkConfig(driver="weavemesh"))
         for network, endpoint in (("n1", "e1"), ("n2", "e2")):
@@ -92,11 +84,9 @@ def test_isolated_network_is_reported_when_a_container_leaves(tmp_path: Path) ->
             await host.call("NetworkDriver.DeleteEndpoint", NetworkID=network, EndpointID=endpoint)
         assert host.unused == ["key"]
 
-    with_host(tmp_path, scenario)
 
-
-def test_failed_endpoint_is_cleaned_up(tmp_path: Path) -> None:
-    async def scenario(host: Host) -> None:
+async def test_failed_endpoint_is_cleaned_up(tmp_path: Path) -> None:
+    async with running_drivers(tmp_path) as host:
         host.links.error = "weave bridge not present. Did you launch weave?"
         with pytest.raises(HostError, match="Did you launch weave"):
             await host.connect("n1", "e1", "s1")
@@ -107,15 +97,11 @@ def test_failed_endpoint_is_cleaned_up(tmp_path: Path) -> None:
         assert host.journal.list_endpoints(is_gone=False) == []
         assert host.links.deleted == ["e1", "e2"]
 
-    with_host(tmp_path, scenario)
 
-
-def test_endpoint_without_address_is_refused(tmp_path: Path) -> None:
-    async def scenario(host: Host) -> None:
+async def test_endpoint_without_address_is_refused(tmp_path: Path) -> None:
+    async with running_drivers(tmp_path) as host:
         with pytest.raises(UsageError, match="not supported"):
             await host.call("NetworkDriver.CreateEndpoint", NetworkID="n1", EndpointID="e1", Interface=None)
-
-    with_host(tmp_path, scenario)
 
 
 def test_new_mac_addresses_are_local_unicast() -> None:

@@ -10,7 +10,7 @@ import pytest
 
 from tests.fakes.docker_engine import FakeEngine
 from tests.fakes.until import until
-from tests.unit.plugin.registrar_host import Host, with_host
+from tests.unit.plugin.registrar_host import running_registrar
 from weave_cli.attach.registrar.dns_names import DnsName
 from weave_cli.base.names import host_link
 from weave_cli.engine.events import ContainerEvent, NetworkEvent, read_event
@@ -82,10 +82,10 @@ def test_docker_events_are_parsed() -> None:
     assert read_event({"Type": "container"}) == ContainerEvent(action="", container_id="")
 
 
-def test_names_on_a_host_local_network_are_registered_as_local() -> None:
+async def test_names_on_a_host_local_network_are_registered_as_local() -> None:
     """The addresses come from Docker, and other hosts may have given them to other containers."""
 
-    async def scenario(host: Host) -> None:
+    async with running_registrar() as host:
         await host.wait_for_first_sync()
         host.engine.add_network_row("shop", "weave", config=[{"Subnet": "172.20.0.0/16"}])
         host.engine.network_rows[-1]["Scope"] = "local"
@@ -103,8 +103,6 @@ def test_names_on_a_host_local_network_are_registered_as_local() -> None:
         assert host.router.local_subnets == {parse_address("172.20.0.2"): "172.20.0.0/16"}
         host.end(both)
         await host.wait_for_names(both)
-
-    with_host(scenario)
 
 
 _SHOP = (parse_any_cidr("fd00::/64"), parse_cidr("10.40.0.0/16"))
@@ -130,8 +128,8 @@ def test_which_networks_exist_on_one_host_only(fields: dict[str, Any], subnets: 
     assert list_scopes(engine.client, ("weave", "weavemesh", "weave:swarm")) == {"shop": subnets}
 
 
-def test_ignores_containers_on_other_drivers_networks() -> None:
-    async def scenario(host: Host) -> None:
+async def test_ignores_containers_on_other_drivers_networks() -> None:
+    async with running_registrar() as host:
         await host.wait_for_first_sync()
         foreign = host.container("foreign", network="other")
         host.network_event("connect", foreign, driver="bridge")
@@ -142,11 +140,9 @@ def test_ignores_containers_on_other_drivers_networks() -> None:
         assert f"inspect {foreign.id[-2:]}" not in host.engine.queries
         assert host.engine.queries.count(f"inspect {ours.id[-2:]}") == 1
 
-    with_host(scenario)
 
-
-def test_ignores_containers_that_end_immediately() -> None:
-    async def scenario(host: Host) -> None:
+async def test_ignores_containers_that_end_immediately() -> None:
+    async with running_registrar() as host:
         await host.wait_for_first_sync()
         short, stays = host.container("short"), host.container("stays", address="10.32.0.2")
         host.start(short)
@@ -159,11 +155,9 @@ def test_ignores_containers_that_end_immediately() -> None:
         # Its die and destroy events cause only one request.
         assert host.router.requests.count(f"DELETE /name/{short.id}") == 1
 
-    with_host(scenario)
 
-
-def test_starting_container_does_not_delay_others() -> None:
-    async def scenario(host: Host) -> None:
+async def test_starting_container_does_not_delay_others() -> None:
+    async with running_registrar() as host:
         await host.wait_for_first_sync()
         named = host.container("named")
         host.start(named)
@@ -176,11 +170,9 @@ def test_starting_container_does_not_delay_others() -> None:
         await host.wait_for_names(starting, "starting.weave.local.=10.32.0.2")
         assert done.index(f"DELETE /name/{named.id}") < done.index(f"inspect {starting.id[-2:]}")
 
-    with_host(scenario)
 
-
-def test_immediate_restart_keeps_the_name() -> None:
-    async def scenario(host: Host) -> None:
+async def test_immediate_restart_keeps_the_name() -> None:
+    async with running_registrar() as host:
         await host.wait_for_first_sync()
         container = host.container("a")
         host.start(container)
@@ -192,11 +184,9 @@ def test_immediate_restart_keeps_the_name() -> None:
         await asyncio.sleep(0.6)  # no delayed removal from the first run follows
         await host.wait_for_names(container, "a.weave.local.=10.32.0.1")
 
-    with_host(scenario)
 
-
-def test_connecting_a_running_container_registers_its_name() -> None:
-    async def scenario(host: Host) -> None:
+async def test_connecting_a_running_container_registers_its_name() -> None:
+    async with running_registrar() as host:
         container = host.container("late")
         host.network_event("connect", container)
         await host.wait_for_names(container, "late.weave.local.=10.32.0.1")
@@ -204,13 +194,11 @@ def test_connecting_a_running_container_registers_its_name() -> None:
         host.network_event("disconnect", container)
         await host.wait_for_names(container)
 
-    with_host(scenario)
 
-
-def test_a_network_that_docker_failed_to_connect_gives_no_name() -> None:
+async def test_a_network_that_docker_failed_to_connect_gives_no_name() -> None:
     """Docker lists the network and the address nevertheless."""
 
-    async def scenario(host: Host) -> None:
+    async with running_registrar() as host:
         host.engine.add_network_row("shop", "weave")
         container = host.container("a")
         container.addresses["shop"] = "10.31.1.1"  # which would be registered first
@@ -218,13 +206,11 @@ def test_a_network_that_docker_failed_to_connect_gives_no_name() -> None:
         host.start(container)
         await host.wait_for_names(container, "a.weave.local.=10.32.0.1")
 
-    with_host(scenario)
 
-
-def test_a_container_that_loses_an_address_loses_all_names_for_it() -> None:
+async def test_a_container_that_loses_an_address_loses_all_names_for_it() -> None:
     """Including names from `weave dns-add`: another container may get the address."""
 
-    async def scenario(host: Host) -> None:
+    async with running_registrar() as host:
         container = host.container("a")
         host.start(container)
         await host.wait_for_names(container, "a.weave.local.=10.32.0.1")
@@ -233,11 +219,9 @@ def test_a_container_that_loses_an_address_loses_all_names_for_it() -> None:
         host.network_event("disconnect", container)
         await host.wait_for_names(container, "a.weave.local.=10.32.0.2")
 
-    with_host(scenario)
 
-
-def test_rename_changes_only_the_container_name() -> None:
-    async def scenario(host: Host) -> None:
+async def test_rename_changes_only_the_container_name() -> None:
+    async with running_registrar() as host:
         container = host.container("old")
         container.hostname = "host.weave.local"
         host.start(container)
@@ -246,11 +230,9 @@ def test_rename_changes_only_the_container_name() -> None:
         host.container_event("rename", container)
         await host.wait_for_names(container, "host.weave.local.=10.32.0.1", "new.weave.local.=10.32.0.1")
 
-    with_host(scenario)
 
-
-def test_does_nothing_without_weavedns() -> None:
-    async def scenario(host: Host) -> None:
+async def test_does_nothing_without_weavedns() -> None:
+    async with running_registrar() as host:
         await host.wait_for_first_sync()  # that comparison began with weaveDNS
         host.router.domain = None
         await until(lambda: host.monitor.contact and host.monitor.contact.domain is None)
@@ -264,11 +246,9 @@ def test_does_nothing_without_weavedns() -> None:
         assert host.router.names == set()
         assert not any(request.startswith("PUT") for request in host.router.requests)
 
-    with_host(scenario)
 
-
-def test_names_from_commands_follow_stop_and_start() -> None:
-    async def scenario(host: Host) -> None:
+async def test_names_from_commands_follow_stop_and_start() -> None:
+    async with running_registrar() as host:
         container = host.engine.add("a", hostname="a.weave.local", pid=7)
         host.router.owned[container.id] = [parse_cidr("10.2.1.1/24")]
         host.router.add_name(container.id, "10.2.1.1", "a.weave.local.")
@@ -282,5 +262,3 @@ def test_names_from_commands_follow_stop_and_start() -> None:
         host.container_event("die", container)
         host.container_event("destroy", container)
         await host.wait_for_names(container)
-
-    with_host(scenario)

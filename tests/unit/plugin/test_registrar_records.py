@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from tests.fakes.until import until
-from tests.unit.plugin.registrar_host import Host, with_host
+from tests.unit.plugin.registrar_host import running_registrar
 from tests.unit.plugin.started_containers import start
 from weave_cli.base.names import HOST_LINK_PREFIX, ISOLATED_OPTION, SHARED_KEY_OPTION, host_link
 from weave_cli.engine.events import ContainerEvent, read_event
@@ -26,8 +26,8 @@ _SUBNET = [{"Subnet": "10.32.0.0/24"}]
         {"aliases": ("api", "a.b"), "dns_names": ("web", "api", "a.b", "0123456789ab", "box")},
     ],
 )
-def test_record_has_dockers_names_and_precedes_the_names_in_the_domain(fields: dict[str, Any]) -> None:
-    async def scenario(host: Host) -> None:
+async def test_record_has_dockers_names_and_precedes_the_names_in_the_domain(fields: dict[str, Any]) -> None:
+    async with running_registrar() as host:
         labels, links = {"com.docker.compose.service": "api"}, ("db:sql", "/cache:/web/redis", "x:x", "y")
         web, record = await start(host, labels=labels, health="starting", links=links, **fields)
         endpoint = EndpointRecord(
@@ -50,8 +50,6 @@ def test_record_has_dockers_names_and_precedes_the_names_in_the_domain(fields: d
             ["DELETE ", "container"],
         ]
 
-    with_host(scenario)
-
 
 @pytest.mark.parametrize(
     ("row", "expected"),
@@ -65,18 +63,16 @@ def test_record_has_dockers_names_and_precedes_the_names_in_the_domain(fields: d
         ),
     ],
 )
-def test_scope_of_the_names(row: dict[str, Any], expected: tuple[str, bool, bool]) -> None:
-    async def scenario(host: Host) -> None:
+async def test_scope_of_the_names(row: dict[str, Any], expected: tuple[str, bool, bool]) -> None:
+    async with running_registrar() as host:
         host.engine.add_network_row("n", "weave", **row)
         host.engine.network_rows[-1]["Scope"] = "local"
         _, record = await start(host, addresses={"n": "10.32.0.1"})
         assert [(end.network_id, end.is_isolated, end.is_local) for end in record.endpoints] == [expected]
 
-    with_host(scenario)
 
-
-def test_record_follows_health_rename_router_restart_and_disconnect() -> None:
-    async def scenario(host: Host) -> None:
+async def test_record_follows_health_rename_router_restart_and_disconnect() -> None:
+    async with running_registrar() as host:
         web, _ = await start(host, health="starting")
         records = host.router.records
         web.health = "healthy"
@@ -99,11 +95,9 @@ def test_record_follows_health_rename_router_restart_and_disconnect() -> None:
         host.network_event("disconnect", web)
         await until(lambda: not records)
 
-    with_host(scenario)
 
-
-def test_resync_repairs_records_of_other_processes() -> None:
-    async def scenario(host: Host) -> None:
+async def test_resync_repairs_records_of_other_processes() -> None:
+    async with running_registrar() as host:
         await host.wait_for_first_sync()
         attached, stopped = (
             host.engine.add("attached", health="healthy"),
@@ -116,20 +110,16 @@ def test_resync_repairs_records_of_other_processes() -> None:
         (endpoint,) = host.router.records[attached.id].endpoints
         assert (endpoint.network_id, endpoint.interface) == ("name:weave", f"{HOST_LINK_PREFIX}7")
 
-    with_host(scenario)
 
-
-def test_excess_names_are_dropped_so_that_the_router_accepts_the_record() -> None:
-    async def scenario(host: Host) -> None:
+async def test_excess_names_are_dropped_so_that_the_router_accepts_the_record() -> None:
+    async with running_registrar() as host:
         _, record = await start(host, aliases=("x" * 256, *(f"{number:0255}" for number in range(300))))
         assert record.endpoints[0].names[:2] == ("web", "0" * 255)
         assert len(json.dumps(format_record(record))) < 64 * 1024
 
-    with_host(scenario)
 
-
-def test_older_router_gets_the_names_without_warnings(caplog: pytest.LogCaptureFixture) -> None:
-    async def scenario(host: Host) -> None:
+async def test_older_router_gets_the_names_without_warnings(caplog: pytest.LogCaptureFixture) -> None:
+    async with running_registrar() as host:
         host.router.keeps_records = False
         web = host.container("web")
         host.start(web)
@@ -137,6 +127,4 @@ def test_older_router_gets_the_names_without_warnings(caplog: pytest.LogCaptureF
         host.container_event("pause", web)
         host.end(web)
         await until(lambda: f"DELETE /container/{web.id}" in host.router.requests)
-
-    with_host(scenario)
     assert not [record for record in caplog.records if record.levelno >= logging.WARNING]

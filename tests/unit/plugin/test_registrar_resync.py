@@ -8,16 +8,16 @@ import pytest
 
 from tests.fakes.router_api import OTHER_ORIGIN
 from tests.fakes.until import until
-from tests.unit.plugin.registrar_host import DRIVERS, Host, with_host
+from tests.unit.plugin.registrar_host import DRIVERS, running_registrar
 from weave_cli.base.names import host_link
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.plugin.registrar import PluginRegistrar
 
 
-def test_stale_names_are_removed_at_startup() -> None:
+async def test_stale_names_are_removed_at_startup() -> None:
     """A name from `weave dns-add` stays."""
 
-    async def scenario(host: Host) -> None:
+    async with running_registrar() as host:
         await host.wait_for_first_sync()
         container = host.container("a")
         host.start(container)
@@ -31,11 +31,9 @@ def test_stale_names_are_removed_at_startup() -> None:
         await until(lambda: host.journal.list_names() == [])
         task.cancel()
 
-    with_host(scenario)
 
-
-def test_router_restart_registers_all_names_again() -> None:
-    async def scenario(host: Host) -> None:
+async def test_router_restart_registers_all_names_again() -> None:
+    async with running_registrar() as host:
         container = host.container("a")
         host.start(container)
         await host.wait_for_names(container, "a.weave.local.=10.32.0.1")
@@ -47,11 +45,9 @@ def test_router_restart_registers_all_names_again() -> None:
         await host.router.start()
         await host.wait_for_names(container, "a.weave.local.=10.32.0.1")
 
-    with_host(scenario)
 
-
-def test_container_stopped_during_router_outage_loses_its_names() -> None:
-    async def scenario(host: Host) -> None:
+async def test_container_stopped_during_router_outage_loses_its_names() -> None:
+    async with running_registrar() as host:
         container = host.container("a")
         host.start(container)
         await host.wait_for_names(container, "a.weave.local.=10.32.0.1")
@@ -62,13 +58,11 @@ def test_container_stopped_during_router_outage_loses_its_names() -> None:
         await host.router.start()
         await host.wait_for_names(container)
 
-    with_host(scenario)
 
-
-def test_restarted_router_is_notified_of_containers_that_stopped_meanwhile() -> None:
+async def test_restarted_router_is_notified_of_containers_that_stopped_meanwhile() -> None:
     """It has lost the name, but still serves names from before its restart for a while."""
 
-    async def scenario(host: Host) -> None:
+    async with running_registrar() as host:
         container = host.container("a")
         host.start(container)
         await host.wait_for_names(container, "a.weave.local.=10.32.0.1")
@@ -80,11 +74,9 @@ def test_restarted_router_is_notified_of_containers_that_stopped_meanwhile() -> 
         await host.router.start()
         await until(lambda: f"DELETE /name/{container.id}" in host.router.requests)
 
-    with_host(scenario)
 
-
-def test_container_connected_before_subscription_is_registered_at_start() -> None:
-    async def scenario(host: Host) -> None:
+async def test_container_connected_before_subscription_is_registered_at_start() -> None:
+    async with running_registrar() as host:
         container = host.container("a")
         container.is_running = False
         host.registrar.on_subscribed()
@@ -93,11 +85,9 @@ def test_container_connected_before_subscription_is_registered_at_start() -> Non
         host.container_event("start", container)
         await host.wait_for_names(container, "a.weave.local.=10.32.0.1")
 
-    with_host(scenario)
 
-
-def test_foreign_names_are_kept() -> None:
-    async def scenario(host: Host) -> None:
+async def test_foreign_names_are_kept() -> None:
+    async with running_registrar() as host:
         container = host.container("a")
         remote = "f" * 64
         host.router.add_name(container.id, "10.32.0.1", "by-hand.weave.local.")
@@ -110,11 +100,9 @@ def test_foreign_names_are_kept() -> None:
         assert host.router.fqdns("weave:extern") == ["printer.weave.local.=10.1.1.1"]
         assert host.router.fqdns("weave:expose") == ["host.weave.local.=10.32.0.8"]
 
-    with_host(scenario)
 
-
-def test_failed_docker_requests_are_retried() -> None:
-    async def scenario(host: Host) -> None:
+async def test_failed_docker_requests_are_retried() -> None:
+    async with running_registrar() as host:
         container = host.container("a")
         host.docker.is_away = True
         host.start(container)
@@ -123,11 +111,9 @@ def test_failed_docker_requests_are_retried() -> None:
         host.docker.is_away = False
         await host.wait_for_names(container, "a.weave.local.=10.32.0.1")
 
-    with_host(scenario)
 
-
-def test_attached_container_keeps_names_after_router_restart() -> None:
-    async def scenario(host: Host) -> None:
+async def test_attached_container_keeps_names_after_router_restart() -> None:
+    async with running_registrar() as host:
         container = host.engine.add("a", hostname="a", domainname="weave.local", pid=7)
         host.engine.add("bare", hostname="bare.weave.local")
         host.router.owned[container.id] = [parse_cidr("10.2.1.1/24"), parse_cidr("10.32.0.9/12")]
@@ -138,15 +124,13 @@ def test_attached_container_keeps_names_after_router_restart() -> None:
         await host.wait_for_names(container, *names)
         assert len(host.router.names) == 2
 
-    with_host(scenario)
 
-
-def test_connection_that_is_rolled_back_after_a_restart_of_the_plugin_loses_its_name(
+async def test_connection_that_is_rolled_back_after_a_restart_of_the_plugin_loses_its_name(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr("weave_cli.plugin.registrar._ROLLBACK_S", 0.5)
 
-    async def scenario(host: Host) -> None:
+    async with running_registrar() as host:
         box = host.container("box")
         host.registrar.on_subscribed()
         await host.wait_for_names(box, "box.weave.local.=10.32.0.1")
@@ -154,5 +138,3 @@ def test_connection_that_is_rolled_back_after_a_restart_of_the_plugin_loses_its_
         # Docker sends no disconnect event, and still lists the address.
         host.absent_links.add(host_link(f"net-{box.name}"))
         await host.wait_for_names(box)
-
-    with_host(scenario)

@@ -6,7 +6,7 @@ import pytest
 
 from tests.fakes.records import make_record
 from tests.fakes.until import until
-from tests.unit.plugin.registrar_host import Host, with_host
+from tests.unit.plugin.registrar_host import running_registrar
 from tests.unit.plugin.started_containers import start
 from weave_cli.attach.registrar.stop_signals import StopSignals
 from weave_cli.engine.events import ContainerEvent, read_event
@@ -39,16 +39,14 @@ def test_only_the_stop_signal_counts(config, signal, seconds):
     assert not signals.time_left(container, 100)
 
 
-def test_container_that_survives_its_stop_signal_returns(monkeypatch):
+async def test_container_that_survives_its_stop_signal_returns(monkeypatch):
     monkeypatch.setattr("weave_cli.attach.registrar.stop_signals._DEFAULT_TIMEOUT_S", 0)
 
-    async def scenario(host: Host) -> None:
+    async with running_registrar() as host:
         web, _ = await start(host)
         host.registrar.on_event(ContainerEvent("kill", web.id, signal=15))
         await until(lambda: host.router.records[web.id].health is Health.STOPPING)
         await until(lambda: host.router.records[web.id].health is Health.NONE)
-
-    with_host(scenario)
 
 
 def test_earlier_releases_read_stopping_as_unhealthy():

@@ -7,7 +7,8 @@ import json
 import os
 import re
 import socket
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
@@ -84,31 +85,25 @@ async def exchange(path: str, *requests: bytes) -> list[tuple[int, bytes]]:
     return responses
 
 
-def with_server(
-    tmp_path: Path, scenario: Callable[[DriverServer], Awaitable[None]], deadline_s: float = 5.0
-) -> None:
-    async def run() -> None:
-        server = DriverServer(str(tmp_path / "plugins" / "d.sock"), CALLS, deadline_s=deadline_s)
-        await server.start()
-        try:
-            async with asyncio.timeout(20):
-                await scenario(server)
-        finally:
-            await server.stop()
-
-    asyncio.run(run())
+@asynccontextmanager
+async def running_server(tmp_path: Path, deadline_s: float = 5.0) -> AsyncIterator[DriverServer]:
+    server = DriverServer(str(tmp_path / "plugins" / "d.sock"), CALLS, deadline_s=deadline_s)
+    await server.start()
+    try:
+        async with asyncio.timeout(20):
+            yield server
+    finally:
+        await server.stop()
 
 
-def test_one_connection_serves_many_calls(tmp_path: Path) -> None:
-    async def scenario(server: DriverServer) -> None:
+async def test_one_connection_serves_many_calls(tmp_path: Path) -> None:
+    async with running_server(tmp_path) as server:
         responses = await exchange(
             server.path, docker_request("/A.Echo"), docker_request("/A.Echo", b'{"NetworkID":"n"}')
         )
         assert [status for status, _ in responses] == [200, 200]
         assert [json.loads(body) for _, body in responses] == [{"Got": {}}, {"Got": {"NetworkID": "n"}}]
         assert responses[0][1].endswith(b"\n")
-
-    with_server(tmp_path, scenario)
 
 
 @pytest.mark.parametrize(
@@ -123,15 +118,13 @@ def test_one_connection_serves_many_calls(tmp_path: Path) -> None:
         (docker_request("/A.Reject"), 400),
     ],
 )
-def test_invalid_requests_are_refused_in_plain_text(
+async def test_invalid_requests_are_refused_in_plain_text(
     tmp_path: Path, request_bytes: bytes, status: int
 ) -> None:
-    async def scenario(server: DriverServer) -> None:
+    async with running_server(tmp_path) as server:
         ((actual, body),) = await exchange(server.path, request_bytes)
         assert actual == status
         assert not body.startswith(b"{")
-
-    with_server(tmp_path, scenario)
 
 
 @pytest.mark.parametrize(
@@ -143,24 +136,20 @@ def test_invalid_requests_are_refused_in_plain_text(
         ("Hang", "the weave plugin timed out after 0 s"),
     ],
 )
-def test_failures_are_reported_as_err(tmp_path: Path, name: str, text: str) -> None:
-    async def scenario(server: DriverServer) -> None:
+async def test_failures_are_reported_as_err(tmp_path: Path, name: str, text: str) -> None:
+    async with running_server(tmp_path, deadline_s=0.1) as server:
         ((status, body),) = await exchange(server.path, docker_request(f"/A.{name}"))
         assert (status, json.loads(body)) == (500, {"Err": text})
 
-    with_server(tmp_path, scenario, deadline_s=0.1)
 
-
-def test_missing_body_times_out(tmp_path: Path) -> None:
-    async def scenario(server: DriverServer) -> None:
+async def test_missing_body_times_out(tmp_path: Path) -> None:
+    async with running_server(tmp_path, deadline_s=0.1) as server:
         request = docker_request("/A.Echo", b'{"a":1}')[:-3]
         ((status, _),) = await exchange(server.path, request)
         assert status == 500
 
-    with_server(tmp_path, scenario, deadline_s=0.1)
 
-
-def test_a_container_may_publish_all_ports(tmp_path: Path) -> None:
+async def test_a_container_may_publish_all_ports(tmp_path: Path) -> None:
     """Docker's Join for `docker run -p 1-65535:1-65535/udp`; the ports concern only Docker."""
     ports = [{"Proto": 17, "IP": "", "Port": n, "HostIP": "::", "HostPort": n} for n in range(1, 65536)]
     options = {
@@ -169,7 +158,7 @@ def test_a_container_may_publish_all_ports(tmp_path: Path) -> None:
         "com.docker.network.portmap": ports,
     }
 
-    async def scenario(server: DriverServer) -> None:
+    async with running_server(tmp_path) as server:
         body = json.dumps({"Options": options, "SandboxKey": "s"}, separators=(",", ":")).encode()
         assert len(body) > 8 << 20
         ((status, reply),) = await exchange(server.path, docker_request("/A.Echo", body))
@@ -179,29 +168,23 @@ def test_a_container_may_publish_all_ports(tmp_path: Path) -> None:
             "SandboxKey": "s",
         }
 
-    with_server(tmp_path, scenario)
 
-
-def test_oversized_body_is_refused(tmp_path: Path) -> None:
-    async def scenario(server: DriverServer) -> None:
+async def test_oversized_body_is_refused(tmp_path: Path) -> None:
+    async with running_server(tmp_path) as server:
         announced = docker_request("/A.Echo").replace(b"Content-Length: 0", b"Content-Length: 9999999999")
         ((status, _),) = await exchange(server.path, announced)
         assert status == 400
 
-    with_server(tmp_path, scenario)
-
 
 @pytest.mark.parametrize("garbage", [b"\x16\x03\x01\x02\x00", b"\0" * 4096, b"GET\r\n\r\n", b"A" * 100_000])
-def test_garbage_does_not_affect_other_connections(tmp_path: Path, garbage: bytes) -> None:
-    async def scenario(server: DriverServer) -> None:
+async def test_garbage_does_not_affect_other_connections(tmp_path: Path, garbage: bytes) -> None:
+    async with running_server(tmp_path) as server:
         _, writer = await asyncio.open_unix_connection(server.path)
         writer.write(garbage)
         await writer.drain()
         ((status, _),) = await exchange(server.path, docker_request("/A.Echo"))
         assert status == 200
         writer.close()
-
-    with_server(tmp_path, scenario)
 
 
 @pytest.mark.parametrize(
@@ -214,8 +197,8 @@ def test_garbage_does_not_affect_other_connections(tmp_path: Path, garbage: byte
     ],
     ids=["TLS", "length", "chunk", "long header"],
 )
-def test_malformed_http_is_refused_and_ends_the_connection(tmp_path: Path, garbage: bytes) -> None:
-    async def scenario(server: DriverServer) -> None:
+async def test_malformed_http_is_refused_and_ends_the_connection(tmp_path: Path, garbage: bytes) -> None:
+    async with running_server(tmp_path) as server:
         reader, writer = await asyncio.open_unix_connection(server.path)
         writer.write(garbage)
         await writer.drain()
@@ -223,11 +206,9 @@ def test_malformed_http_is_refused_and_ends_the_connection(tmp_path: Path, garba
         writer.close()
         assert re.findall(rb"HTTP/1\.[01] (\d+)", response) == [b"400"]
 
-    with_server(tmp_path, scenario)
-
 
 @pytest.mark.parametrize("piece_size", [1, 1000])
-def test_requests_may_be_split_or_joined(tmp_path: Path, piece_size: int) -> None:
+async def test_requests_may_be_split_or_joined(tmp_path: Path, piece_size: int) -> None:
     requests = (
         docker_request("/A.Unknown", b'{"skipped":1}')
         + b"\r\nHEAD /A.Echo HTTP/1.1\r\nHost: \r\n\r\n"
@@ -236,7 +217,7 @@ def test_requests_may_be_split_or_joined(tmp_path: Path, piece_size: int) -> Non
         + b"POST /A.Echo HTTP/1.0\r\n\r\n"
     )
 
-    async def scenario(server: DriverServer) -> None:
+    async with running_server(tmp_path) as server:
         reader, writer = await asyncio.open_unix_connection(server.path)
         for start in range(0, len(requests), piece_size):
             writer.write(requests[start : start + piece_size])
@@ -249,8 +230,6 @@ def test_requests_may_be_split_or_joined(tmp_path: Path, piece_size: int) -> Non
             (200, b'{"Got": {"a": 1}}\n'),
             (200, b'{"Got": {}}\n'),
         ]
-
-    with_server(tmp_path, scenario)
 
 
 async def test_stop_completes_calls_even_if_docker_has_disconnected(tmp_path: Path) -> None:
@@ -297,13 +276,11 @@ async def test_stop_cancels_a_call_that_hangs(tmp_path: Path) -> None:
     assert await waiting == []
 
 
-def test_socket_of_a_successor_is_not_removed(tmp_path: Path) -> None:
-    async def scenario(server: DriverServer) -> None:
+async def test_socket_of_a_successor_is_not_removed(tmp_path: Path) -> None:
+    async with running_server(tmp_path) as server:
         os.unlink(server.path)
         with socket.socket(socket.AF_UNIX) as successor:
             successor.bind(server.path)
-
-    with_server(tmp_path, scenario)
     assert os.listdir(tmp_path / "plugins") == ["d.sock"]
 
 

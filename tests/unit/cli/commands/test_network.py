@@ -25,15 +25,23 @@ _ROW = {**_SHOP, "key": "name:shop", "version": 1, "removed": False}
 _LISTED = (200, json.dumps([_ROW]))
 
 
-def test_list_has_a_header_on_a_terminal(
-    api: CannedRouterApi, monkeypatch: pytest.MonkeyPatch, capsys: Output
-) -> None:
-    api.answers["GET /network"] = _LISTED
+@pytest.mark.parametrize(
+    ("options", "table"),
+    [
+        ({}, "NAME   SUBNET         USED ON\nshop   10.48.0.0/24   a b\n"),
+        (
+            {"works.weave.ip-range": "10.48.0.128/25"},
+            "NAME   SUBNET         IP RANGE         USED ON\nshop   10.48.0.0/24   10.48.0.128/25   a b\n",
+        ),
+    ],
+)
+def test_list_has_a_header_and_ip_ranges_only_on_a_terminal(api, monkeypatch, capsys, options, table):
+    api.answers["GET /network"] = (200, json.dumps([{**_ROW, "options": options}]))
     assert root.run(["network", "list"]) == 0
     assert capsys.readouterr().out == "shop 10.48.0.0/24 a b\n"
     monkeypatch.setattr("sys.stdout.isatty", lambda: True)
     assert root.run(["network", "ls"]) == 0
-    assert capsys.readouterr().out == "NAME   SUBNET         USED ON\nshop   10.48.0.0/24   a b\n"
+    assert capsys.readouterr().out == table
 
 
 def test_inspect_prints_json_and_fails_for_unknown_names(api: CannedRouterApi, capsys: Output) -> None:
@@ -130,19 +138,6 @@ def test_isolate_containers_excludes_the_isolation_option(capsys: Output) -> Non
         == 1
     )
     assert "cannot be combined" in capsys.readouterr().err
-
-
-def test_list_shows_ip_ranges_only_on_a_terminal(api, monkeypatch, capsys):
-    row = {**_ROW, "options": {"works.weave.ip-range": "10.48.0.128/25"}}
-    api.answers["GET /network"] = (200, json.dumps([row]))
-    assert root.run(["network", "ls"]) == 0
-    assert capsys.readouterr().out == "shop 10.48.0.0/24 a b\n"
-    monkeypatch.setattr("sys.stdout.isatty", lambda: True)
-    assert root.run(["network", "ls"]) == 0
-    assert capsys.readouterr().out.splitlines() == [
-        "NAME   SUBNET         IP RANGE         USED ON",
-        "shop   10.48.0.0/24   10.48.0.128/25   a b",
-    ]
 
 
 @pytest.mark.parametrize(

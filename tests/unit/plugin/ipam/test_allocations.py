@@ -9,17 +9,17 @@ from typing import Any
 import pytest
 
 from tests.fakes.until import until
-from tests.unit.plugin.drivers import Host, with_host
+from tests.unit.plugin.drivers import Host, running_drivers
 from weave_cli.attach.addresses.states import State
 from weave_cli.base.errors import RouterError
 from weave_cli.net.addresses import Cidr
 from weave_cli.router_api.aio import AsyncRouterClient
 
 
-def test_address_is_requested_again_if_it_was_being_released(
+async def test_address_is_requested_again_if_it_was_being_released(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async def scenario(host: Host) -> None:
+    async with running_drivers(tmp_path) as host:
         allocate = AsyncRouterClient.allocate
 
         async def respond_late(client: AsyncRouterClient, *arguments: Any) -> Cidr:
@@ -32,8 +32,6 @@ def test_address_is_requested_again_if_it_was_being_released(
         assert list(host.router.owned) == ["10.32.0.1"]
         assert host.saved() == {"10.32.0.1": State.GRANTED}
 
-    with_host(tmp_path, scenario)
-
 
 async def time_out(host: Host, **body: Any) -> None:
     with pytest.raises(RouterError, match="does not respond" if body else "within"):
@@ -41,8 +39,8 @@ async def time_out(host: Host, **body: Any) -> None:
 
 
 @pytest.mark.parametrize("body", [{}, {"Address": "10.32.0.1"}])
-def test_late_allocation_is_released(tmp_path: Path, body: dict[str, Any]) -> None:
-    async def scenario(host: Host) -> None:
+async def test_late_allocation_is_released(tmp_path: Path, body: dict[str, Any]) -> None:
+    async with running_drivers(tmp_path, limit_s=0.5) as host:
         host.router.ring.clear()
         await time_out(host, **body)
         host.router.ring.set()
@@ -51,12 +49,10 @@ def test_late_allocation_is_released(tmp_path: Path, body: dict[str, Any]) -> No
         await until(lambda: not host.router.owned and not host.saved())
         assert host.saved() == {}
 
-    with_host(tmp_path, scenario, limit_s=0.5)
-
 
 @pytest.mark.parametrize("body", [{}, {"Address": "10.32.0.1"}])
-def test_repeated_request_takes_over_pending_allocation(tmp_path: Path, body: dict[str, Any]) -> None:
-    async def scenario(host: Host) -> None:
+async def test_repeated_request_takes_over_pending_allocation(tmp_path: Path, body: dict[str, Any]) -> None:
+    async with running_drivers(tmp_path, limit_s=0.5) as host:
         host.router.ring.clear()
         await time_out(host, **body)
         await time_out(host, **body)
@@ -67,20 +63,16 @@ def test_repeated_request_takes_over_pending_allocation(tmp_path: Path, body: di
         assert list(host.router.owned) == ["10.32.0.1"]
         assert host.saved() == {"10.32.0.1": State.GRANTED}
 
-    with_host(tmp_path, scenario, limit_s=0.5)
-
 
 @pytest.mark.parametrize("address", ["10.32.0.77", "", "nonsense", "10.32.0.0"])
-def test_releasing_an_unknown_address_succeeds(tmp_path: Path, address: str) -> None:
-    async def scenario(host: Host) -> None:
+async def test_releasing_an_unknown_address_succeeds(tmp_path: Path, address: str) -> None:
+    async with running_drivers(tmp_path) as host:
         assert await host.release(address) == {}
         assert await host.release(address, "foreign pool") == {}
 
-    with_host(tmp_path, scenario)
 
-
-def test_release_is_retried_when_the_router_returns(tmp_path: Path) -> None:
-    async def scenario(host: Host) -> None:
+async def test_release_is_retried_when_the_router_returns(tmp_path: Path) -> None:
+    async with running_drivers(tmp_path) as host:
         await host.request()
         await host.router.stop()
         assert await host.release("10.32.0.1") == {}
@@ -90,11 +82,9 @@ def test_release_is_retried_when_the_router_returns(tmp_path: Path) -> None:
         await until(lambda: not host.saved())
         assert host.router.owned == {}
 
-    with_host(tmp_path, scenario)
 
-
-def test_late_release_response_keeps_the_next_holders_record(tmp_path: Path) -> None:
-    async def scenario(host: Host) -> None:
+async def test_late_release_response_keeps_the_next_holders_record(tmp_path: Path) -> None:
+    async with running_drivers(tmp_path) as host:
         await host.request()
         free = AsyncRouterClient.release
         requests: list[asyncio.Task[str]] = []
@@ -111,11 +101,9 @@ def test_late_release_response_keeps_the_next_holders_record(tmp_path: Path) -> 
             assert await requests[0] == "10.32.0.1/12"
         assert host.saved() == {"10.32.0.1": State.GRANTED}
 
-    with_host(tmp_path, scenario)
 
-
-def test_retried_release_skips_a_reassigned_address(tmp_path: Path) -> None:
-    async def scenario(host: Host) -> None:
+async def test_retried_release_skips_a_reassigned_address(tmp_path: Path) -> None:
+    async with running_drivers(tmp_path) as host:
         await host.request()
         await host.router.stop()
         await host.release("10.32.0.1")
@@ -125,14 +113,10 @@ def test_retried_release_skips_a_reassigned_address(tmp_path: Path) -> None:
         await host.request()  # lets pending retries run
         assert sorted(host.router.owned) == ["10.32.0.1", "10.32.0.2"]
 
-    with_host(tmp_path, scenario)
 
-
-def test_claim_queued_after_a_pending_one_names_the_cause(tmp_path: Path) -> None:
-    async def scenario(host: Host) -> None:
+async def test_claim_queued_after_a_pending_one_names_the_cause(tmp_path: Path) -> None:
+    async with running_drivers(tmp_path, limit_s=0.2) as host:
         host.router.ring.clear()
         for _ in range(2):
             with pytest.raises(RouterError, match=r"10\.32\.0\.9: the host that owns it does not respond"):
                 await host.request(Address="10.32.0.9")
-
-    with_host(tmp_path, scenario, limit_s=0.2)

@@ -8,7 +8,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from tests.unit.plugin.drivers import Host, with_host
+from tests.unit.plugin.drivers import running_drivers
 from weave_cli.attach.addresses.states import State
 from weave_cli.base.clock import read_steady
 from weave_cli.base.errors import UsageError
@@ -24,37 +24,31 @@ def clock(monkeypatch: pytest.MonkeyPatch) -> Mock:
 
 
 @pytest.mark.parametrize("address", ["10.32.0.0", "10.47.255.255"])
-def test_first_and_last_address_of_a_subnet_are_refused(tmp_path: Path, address: str) -> None:
-    async def scenario(host: Host) -> None:
+async def test_first_and_last_address_of_a_subnet_are_refused(tmp_path: Path, address: str) -> None:
+    async with running_drivers(tmp_path) as host:
         with pytest.raises(UsageError, match=r"first or last address of subnet 10.32.0.0/12"):
             await host.request(Address=address)
         assert host.router.owned == {}
 
-    with_host(tmp_path, scenario)
 
-
-def test_address_without_interface_can_be_reused(tmp_path: Path) -> None:
-    async def scenario(host: Host) -> None:
+async def test_address_without_interface_can_be_reused(tmp_path: Path) -> None:
+    async with running_drivers(tmp_path) as host:
         await host.request(Address="10.32.0.1")
         await host.connect("n1", "e1", "s1")
         host.links.created.clear()  # the namespace was destroyed without a call to the plugin
         assert await host.request(Address="10.32.0.1") == "10.32.0.1/12"
 
-    with_host(tmp_path, scenario)
 
-
-def test_address_of_a_container_that_stopped_without_the_plugin_can_be_reused(tmp_path: Path) -> None:
-    async def scenario(host: Host) -> None:
+async def test_address_of_a_container_that_stopped_without_the_plugin_can_be_reused(tmp_path: Path) -> None:
+    async with running_drivers(tmp_path) as host:
         await host.request(Address="10.32.0.1")
         await host.connect("n1", "e1", "s1")
         host.links.devices.add(guest_link("e1"))  # Docker moved it back, but could not reach the plugin
         assert await host.request(Address="10.32.0.1") == "10.32.0.1/12"
 
-    with_host(tmp_path, scenario)
 
-
-def test_address_of_a_container_that_is_starting_is_refused(tmp_path: Path) -> None:
-    async def scenario(host: Host) -> None:
+async def test_address_of_a_container_that_is_starting_is_refused(tmp_path: Path) -> None:
+    async with running_drivers(tmp_path) as host:
         await host.request(Address="10.32.0.1")
         interface = {"Address": "10.32.0.1/12", "AddressIPv6": "", "MacAddress": ""}
         await host.call("NetworkDriver.CreateEndpoint", NetworkID="n1", EndpointID="e1", Interface=interface)
@@ -63,13 +57,11 @@ def test_address_of_a_container_that_is_starting_is_refused(tmp_path: Path) -> N
         with pytest.raises(UsageError, match=r"10\.32\.0\.1 is in use by another container"):
             await host.request(Address="10.32.0.1")
 
-    with_host(tmp_path, scenario)
-
 
 @pytest.mark.parametrize("wanted", ["10.32.0.1", ""])
 @pytest.mark.usefixtures("clock")
-def test_address_belongs_to_its_container_from_the_request_on(tmp_path: Path, wanted: str) -> None:
-    async def scenario(host: Host) -> None:
+async def test_address_belongs_to_its_container_from_the_request_on(tmp_path: Path, wanted: str) -> None:
+    async with running_drivers(tmp_path) as host:
         assert await host.request(Address=wanted) == "10.32.0.1/12"
         second = asyncio.create_task(host.request(Address="10.32.0.1"))
         await asyncio.sleep(0.05)
@@ -78,12 +70,10 @@ def test_address_belongs_to_its_container_from_the_request_on(tmp_path: Path, wa
         with pytest.raises(UsageError, match=r"10\.32\.0\.1 is in use by another container"):
             await second
 
-    with_host(tmp_path, scenario)
-
 
 @pytest.mark.usefixtures("clock")
-def test_address_belongs_to_its_container_until_docker_releases_it(tmp_path: Path) -> None:
-    async def scenario(host: Host) -> None:
+async def test_address_belongs_to_its_container_until_docker_releases_it(tmp_path: Path) -> None:
+    async with running_drivers(tmp_path) as host:
         await host.request(Address="10.32.0.1")
         await host.connect("n1", "e1", "s1")
         await host.call("NetworkDriver.DeleteEndpoint", NetworkID="n1", EndpointID="e1")
@@ -94,11 +84,9 @@ def test_address_belongs_to_its_container_until_docker_releases_it(tmp_path: Pat
         assert list(host.router.owned) == ["10.32.0.1"]
         assert host.saved() == {"10.32.0.1": State.GRANTED}
 
-    with_host(tmp_path, scenario)
 
-
-def test_abandoned_request_does_not_block_its_container(tmp_path: Path, clock: Mock) -> None:
-    async def scenario(host: Host) -> None:
+async def test_abandoned_request_does_not_block_its_container(tmp_path: Path, clock: Mock) -> None:
+    async with running_drivers(tmp_path) as host:
         await host.request(Address="10.32.0.1")
         # Docker seems to have been killed, and to start the container again.
         second = asyncio.create_task(host.request(Address="10.32.0.1"))
@@ -113,15 +101,11 @@ def test_abandoned_request_does_not_block_its_container(tmp_path: Path, clock: M
         assert list(host.router.owned) == ["10.32.0.1"]
         assert host.journal.list_endpoints(is_gone=False) == ["e2"]
 
-    with_host(tmp_path, scenario)
 
-
-def test_address_that_the_router_has_lost_is_not_given_to_a_second_container(tmp_path: Path) -> None:
-    async def scenario(host: Host) -> None:
+async def test_address_that_the_router_has_lost_is_not_given_to_a_second_container(tmp_path: Path) -> None:
+    async with running_drivers(tmp_path) as host:
         assert await host.request() == "10.32.0.1/12"
         await host.connect("n1", "e1", "s1")
         host.router.owned.clear()
         assert await host.request() == "10.32.0.2/12"
         assert sorted(host.router.owned) == ["10.32.0.1", "10.32.0.2"]
-
-    with_host(tmp_path, scenario)

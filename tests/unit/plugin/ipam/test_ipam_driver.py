@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.fakes.until import until
-from tests.unit.plugin.drivers import POOL, Host, with_host
+from tests.unit.plugin.drivers import POOL, running_drivers
 from weave_cli.attach.addresses.states import State, Trigger
 from weave_cli.base.errors import RouterError, UsageError
 from weave_cli.net.addresses import parse_address, parse_cidr
@@ -17,8 +17,8 @@ from weave_cli.router_api.error_reasons import Reason
 from weave_cli.router_api.responses import AllocatorState
 
 
-def test_address_request_waits_for_the_router_at_boot(tmp_path: Path) -> None:
-    async def scenario(host: Host) -> None:
+async def test_address_request_waits_for_the_router_at_boot(tmp_path: Path) -> None:
+    async with running_drivers(tmp_path, grace_s=20) as host:
         await host.router.stop()
         requesting = asyncio.create_task(host.request())
         await asyncio.sleep(0.3)
@@ -26,20 +26,16 @@ def test_address_request_waits_for_the_router_at_boot(tmp_path: Path) -> None:
         await host.router.start()
         assert await requesting == "10.32.0.1/12"
 
-    with_host(tmp_path, scenario, grace_s=20)
 
-
-def test_missing_router_at_boot_is_reported_before_the_deadline(tmp_path: Path) -> None:
-    async def scenario(host: Host) -> None:
+async def test_missing_router_at_boot_is_reported_before_the_deadline(tmp_path: Path) -> None:
+    async with running_drivers(tmp_path, grace_s=20, limit_s=0.5) as host:
         await host.router.stop()
         with pytest.raises(RouterError, match=r"within .* the weave router is not running"):
             await host.request()
 
-    with_host(tmp_path, scenario, grace_s=20, limit_s=0.5)
 
-
-def test_pool_defaults_to_the_routers_subnet(tmp_path: Path) -> None:
-    async def scenario(host: Host) -> None:
+async def test_pool_defaults_to_the_routers_subnet(tmp_path: Path) -> None:
+    async with running_drivers(tmp_path) as host:
         reply = await host.call(
             "IpamDriver.RequestPool", AddressSpace="weavelocal", Pool="", SubPool="", Options={}, V6=False
         )
@@ -49,11 +45,10 @@ def test_pool_defaults_to_the_routers_subnet(tmp_path: Path) -> None:
             "Data": {"com.docker.network.gateway": "10.32.0.0/12"},
         }
 
-    with_host(tmp_path, scenario)
 
+async def test_repeated_default_pool_requests_end_with_advice(tmp_path: Path) -> None:
+    async with running_drivers(tmp_path) as host:
 
-def test_repeated_default_pool_requests_end_with_advice(tmp_path: Path) -> None:
-    async def scenario(host: Host) -> None:
         async def request_pools(times: int) -> None:
             for _ in range(times):
                 await host.call("IpamDriver.RequestPool", Pool="")
@@ -67,30 +62,24 @@ def test_repeated_default_pool_requests_end_with_advice(tmp_path: Path) -> None:
             await request_pools(1)
         await request_pools(1)
 
-    with_host(tmp_path, scenario)
 
-
-def test_addresses_from_a_range_have_the_subnets_prefix_length(tmp_path: Path) -> None:
-    async def scenario(host: Host) -> None:
+async def test_addresses_from_a_range_have_the_subnets_prefix_length(tmp_path: Path) -> None:
+    async with running_drivers(tmp_path) as host:
         pool = await host.call("IpamDriver.RequestPool", Pool="10.40.0.0/16", SubPool="10.40.3.0/24")
         assert await host.request(PoolID=pool["PoolID"]) == "10.40.3.1/16"
         assert await host.request(PoolID=pool["PoolID"], Address="10.40.9.9") == "10.40.9.9/16"
         assert sorted(host.router.owned) == ["10.40.3.1", "10.40.9.9"]
 
-    with_host(tmp_path, scenario)
 
-
-def test_pool_id_of_weave_1_4_still_works(tmp_path: Path) -> None:
-    async def scenario(host: Host) -> None:
+async def test_pool_id_of_weave_1_4_still_works(tmp_path: Path) -> None:
+    async with running_drivers(tmp_path) as host:
         assert await host.request(PoolID="weavepool") == "10.32.0.1/12"
         await host.release("10.32.0.1", "weavepool")
         assert host.router.owned == {}
 
-    with_host(tmp_path, scenario)
 
-
-def test_default_gateway_allocates_no_address(tmp_path: Path) -> None:
-    async def scenario(host: Host) -> None:
+async def test_default_gateway_allocates_no_address(tmp_path: Path) -> None:
+    async with running_drivers(tmp_path) as host:
         gateway = {"RequestAddressType": "com.docker.network.gateway"}
         assert await host.request(Options=gateway) == "10.32.0.0/12"
         assert host.router.owned == {}
@@ -99,11 +88,9 @@ def test_default_gateway_allocates_no_address(tmp_path: Path) -> None:
         assert await host.request(Options=gateway, Address="10.32.0.1") == "10.32.0.1/12"
         assert list(host.router.owned) == ["10.32.0.1"]
 
-    with_host(tmp_path, scenario)
 
-
-def test_hosts_share_the_gateway_of_a_network_that_each_of_them_creates(tmp_path: Path) -> None:
-    async def scenario(host: Host) -> None:
+async def test_hosts_share_the_gateway_of_a_network_that_each_of_them_creates(tmp_path: Path) -> None:
+    async with running_drivers(tmp_path) as host:
         host.router.foreign[parse_address("10.40.0.1")] = "host2"
         gateway = {"RequestAddressType": "com.docker.network.gateway"}
         pool = "weave-10.40.0.0/24-10.40.0.0/24"
@@ -112,17 +99,13 @@ def test_hosts_share_the_gateway_of_a_network_that_each_of_them_creates(tmp_path
         with pytest.raises(RouterError, match="belongs to host2"):
             await host.request(PoolID=pool, Address="10.40.0.1")
 
-    with_host(tmp_path, scenario)
 
-
-def test_address_of_another_host_is_refused_with_the_routers_message(tmp_path: Path) -> None:
-    async def scenario(host: Host) -> None:
+async def test_address_of_another_host_is_refused_with_the_routers_message(tmp_path: Path) -> None:
+    async with running_drivers(tmp_path) as host:
         host.router.foreign[parse_address("10.32.0.9")] = "host2"
         with pytest.raises(RouterError, match="belongs to host2"):
             await host.request(Address="10.32.0.9")
         assert host.saved() == {}
-
-    with_host(tmp_path, scenario)
 
 
 @pytest.mark.parametrize(
@@ -132,30 +115,26 @@ def test_address_of_another_host_is_refused_with_the_routers_message(tmp_path: P
         ("ab" * 32, "address 10.32.0.9 is in use by container abababababab, from 'weave attach'"),
     ],
 )
-def test_address_from_a_command_of_weave_is_refused(tmp_path: Path, owner: str, reason: str) -> None:
-    async def scenario(host: Host) -> None:
+async def test_address_from_a_command_of_weave_is_refused(tmp_path: Path, owner: str, reason: str) -> None:
+    async with running_drivers(tmp_path) as host:
         host.router.owned[owner] = [parse_cidr("10.32.0.9/12")]
         with pytest.raises(UsageError, match=f"^{reason}$"):
             await host.request(Address="10.32.0.9")
 
-    with_host(tmp_path, scenario)
 
-
-def test_starting_container_gets_its_last_address_unless_it_is_taken(tmp_path: Path) -> None:
-    async def scenario(host: Host) -> None:
+async def test_starting_container_gets_its_last_address_unless_it_is_taken(tmp_path: Path) -> None:
+    async with running_drivers(tmp_path) as host:
         host.starts.last = parse_cidr("10.32.0.7/12")
         assert await host.request() == "10.32.0.7/12"
         await host.release("10.32.0.7")
         host.router.foreign[parse_address("10.32.0.7")] = "host2"
         assert await host.request() == "10.32.0.1/12"
 
-    with_host(tmp_path, scenario)
 
-
-def test_start_fails_while_the_router_refuses_a_last_address_that_is_not_taken(tmp_path: Path) -> None:
+async def test_start_fails_while_the_router_refuses_a_last_address_that_is_not_taken(tmp_path: Path) -> None:
     """The router may accept the very next request, which would give the container a new address."""
 
-    async def scenario(host: Host) -> None:
+    async with running_drivers(tmp_path) as host:
         host.starts.last = parse_cidr("10.32.0.7/12")
         host.router.answers["PUT /ip/10.32.0.7/10.32.0.7/12"] = (400, "not now", Reason.OTHER, "")
         with pytest.raises(RouterError, match="not now"):
@@ -163,11 +142,9 @@ def test_start_fails_while_the_router_refuses_a_last_address_that_is_not_taken(t
         host.router.answers.clear()
         assert await host.request() == "10.32.0.7/12"
 
-    with_host(tmp_path, scenario)
 
-
-def test_no_new_address_is_requested_after_the_claim_of_the_last_one_times_out(tmp_path: Path) -> None:
-    async def scenario(host: Host) -> None:
+async def test_no_new_address_is_requested_after_the_claim_of_the_last_one_times_out(tmp_path: Path) -> None:
+    async with running_drivers(tmp_path, limit_s=0.5) as host:
         host.starts.last = parse_cidr("10.32.0.7/12")
         host.router.ring.clear()
         with pytest.raises(RouterError) as caught:
@@ -177,11 +154,9 @@ def test_no_new_address_is_requested_after_the_claim_of_the_last_one_times_out(t
         host.router.ring.set()
         assert await host.request() == "10.32.0.7/12"
 
-    with_host(tmp_path, scenario, limit_s=0.5)
 
-
-def test_ipv6_address_is_derived_from_the_ipv4_address_of_the_same_endpoint(tmp_path: Path) -> None:
-    async def scenario(host: Host) -> None:
+async def test_ipv6_address_is_derived_from_the_ipv4_address_of_the_same_endpoint(tmp_path: Path) -> None:
+    async with running_drivers(tmp_path) as host:
         pool6 = "weave-fd00::/64-fd00::/64"
         web, db = ({"com.docker.network.endpoint.name": name} for name in ("web", "db"))
         assert await host.request(Options=web) == "10.32.0.1/12"
@@ -193,23 +168,19 @@ def test_ipv6_address_is_derived_from_the_ipv4_address_of_the_same_endpoint(tmp_
         await host.connect("net", "endpoint", "sandbox")
         assert ":ea7e:a20:" not in await host.request(PoolID=pool6, Options=web)
 
-    with_host(tmp_path, scenario)
 
-
-def test_subnet_outside_the_allocation_range_is_explained(tmp_path: Path) -> None:
-    async def scenario(host: Host) -> None:
+async def test_subnet_outside_the_allocation_range_is_explained(tmp_path: Path) -> None:
+    async with running_drivers(tmp_path) as host:
         with pytest.raises(UsageError, match=r"^bad subnet 192\.168\.0\.0/24: set the container's address"):
             await host.request(PoolID="weave-192.168.0.0/24-192.168.0.0/24")
 
-    with_host(tmp_path, scenario)
 
-
-def test_kept_addresses_are_released_when_no_others_are_free(
+async def test_kept_addresses_are_released_when_no_others_are_free(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("weave_cli.attach.addresses.grants._PEER_RESPONSE_S", 0.05)
 
-    async def scenario(host: Host) -> None:
+    async with running_drivers(tmp_path) as host:
         host.router.owned["10.32.0.7"] = [parse_cidr("10.32.0.7/12")]
         host.runner.table.apply(Trigger.RESERVED, parse_cidr("10.32.0.7/12"), is_synced=True)
         host.router.ring.clear()
@@ -224,22 +195,18 @@ def test_kept_addresses_are_released_when_no_others_are_free(
         assert await requesting == "10.32.0.1/12"
         assert State.KEPT not in host.saved().values()
 
-    with_host(tmp_path, scenario)
 
-
-def test_allocation_timeout_reports_allocator_status(tmp_path: Path) -> None:
-    async def scenario(host: Host) -> None:
+async def test_allocation_timeout_reports_allocator_status(tmp_path: Path) -> None:
+    async with running_drivers(tmp_path, limit_s=0.5) as host:
         host.router.ring.clear()
         host.router.allocator_state = AllocatorState.UNAVAILABLE
         host.router.ipam_status = "awaiting consensus (quorum: 2, known: 1)"
         with pytest.raises(RouterError, match=r"awaiting consensus \(quorum: 2, known: 1\)"):
             await host.request()
 
-    with_host(tmp_path, scenario, limit_s=0.5)
 
-
-def test_full_subnet_is_named_and_leaves_no_allocation_waiting(tmp_path: Path) -> None:
-    async def scenario(host: Host) -> None:
+async def test_full_subnet_is_named_and_leaves_no_allocation_waiting(tmp_path: Path) -> None:
+    async with running_drivers(tmp_path, limit_s=0.5) as host:
         host.router.ring.clear()
         host.router.allocator_state = AllocatorState.EXHAUSTED
         for error in await asyncio.gather(host.request(), host.request(), return_exceptions=True):
@@ -249,14 +216,10 @@ def test_full_subnet_is_named_and_leaves_no_allocation_waiting(tmp_path: Path) -
         # An allocation that was left waiting would have served this request.
         assert sum(line.startswith("POST /ip/") for line in host.router.requests) == 3
 
-    with_host(tmp_path, scenario, limit_s=0.5)
 
-
-def test_missing_router_is_reported_like_the_original_plugin(tmp_path: Path) -> None:
-    async def scenario(host: Host) -> None:
+async def test_missing_router_is_reported_like_the_original_plugin(tmp_path: Path) -> None:
+    async with running_drivers(tmp_path) as host:
         await host.router.stop()
         with pytest.raises(RouterError) as caught:
             await host.request()
         assert caught.value.message == ROUTER_NOT_RUNNING
-
-    with_host(tmp_path, scenario)

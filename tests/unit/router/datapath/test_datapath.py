@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import asyncio
 import random
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import asynccontextmanager
 from types import SimpleNamespace
 from typing import Any
 
@@ -97,13 +97,11 @@ class TunnelDataPath(BareDataPath):
         )
 
 
-def run_scenario(scenario: Callable[[BareDataPath], Any]) -> None:
-    async def run() -> None:
-        datapath = BareDataPath()
-        await scenario(datapath)
-        await datapath.close()
-
-    asyncio.run(run())
+@asynccontextmanager
+async def bare_datapath() -> AsyncIterator[BareDataPath]:
+    datapath = BareDataPath()
+    yield datapath
+    await datapath.close()
 
 
 @pytest.fixture(autouse=True)
@@ -114,8 +112,8 @@ def refusing_kernel(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(vxlan_fdb, "reconcile_fdb", refuse)
 
 
-def test_vxlan_only_connection_fails_if_its_entry_cannot_be_added() -> None:
-    async def scenario(datapath: BareDataPath) -> None:
+async def test_vxlan_only_connection_fails_if_its_entry_cannot_be_added() -> None:
+    async with bare_datapath() as datapath:
         datapath.connect(("vxlan",))
         await until(lambda: datapath.failed)
         assert datapath.failed == [
@@ -125,11 +123,9 @@ def test_vxlan_only_connection_fails_if_its_entry_cannot_be_added() -> None:
             )
         ]
 
-    run_scenario(scenario)
 
-
-def test_connection_waits_for_sleeve_after_vxlan_fails() -> None:
-    async def scenario(datapath: BareDataPath) -> None:
+async def test_connection_waits_for_sleeve_after_vxlan_fails() -> None:
+    async with bare_datapath() as datapath:
         datapath.connect(("vxlan", "sleeve"))
         # Reported immediately, not only when sleeve times out after a minute.
         assert datapath.connections.attributes(7) == {
@@ -139,45 +135,30 @@ def test_connection_waits_for_sleeve_after_vxlan_fails() -> None:
         assert datapath.connections.attributes(7)["vxlan"] == "[Errno 24] Too many open files"
         assert datapath.failed == []
 
-    run_scenario(scenario)
-
 
 @pytest.mark.parametrize(
-    ("overlays", "changes", "reason"),
+    ("overlays", "changes", "text", "code"),
     [
-        (("fastdp", "sleeve"), {}, "the peer does not offer it"),
-        (None, {}, "the peer does not offer it"),
-        (("vxlan", "sleeve"), {"session_key": bytes(32)}, "it does not encrypt"),
-        (("vxlan", "sleeve"), {"outbound": True, "address": "127.0.0.1:7000"}, "uses UDP port 7001"),
+        (("fastdp", "sleeve"), {}, "the peer does not offer it", FallbackCode.NOT_OFFERED),
+        (None, {}, "the peer does not offer it", FallbackCode.NOT_OFFERED),
+        (("vxlan", "sleeve"), {"session_key": bytes(32)}, "it does not encrypt", FallbackCode.NOT_ENCRYPTED),
+        (
+            ("vxlan", "sleeve"),
+            {"outbound": True, "address": "127.0.0.1:7000"},
+            "uses UDP port 7001",
+            FallbackCode.PORT_MISMATCH,
+        ),
     ],
 )
-def test_reason_for_not_trying_vxlan_is_reported(
-    overlays: tuple[str, ...] | None, changes: dict[str, Any], reason: str
+async def test_reason_for_not_trying_vxlan_is_reported_with_its_code(
+    overlays: tuple[str, ...] | None, changes: dict[str, Any], text: str, code: FallbackCode
 ) -> None:
-    async def scenario(datapath: BareDataPath) -> None:
+    async with bare_datapath() as datapath:
         datapath.connect(overlays, **changes)
-        assert reason in str(datapath.connections.attributes(7)["vxlan"])
+        reason = datapath.connections.attributes(7)["vxlan"]
+        assert text in str(reason)
+        assert datapath.connections.fallback(7) == {"Overlay": "vxlan", "Reason": reason, "Code": code}
         assert datapath.connections.attributes(9) == {}
-
-    run_scenario(scenario)
-
-
-@pytest.mark.parametrize(
-    ("overlays", "changes", "code"),
-    [
-        (("sleeve",), {}, FallbackCode.NOT_OFFERED),
-        (("vxlan", "sleeve"), {"session_key": bytes(32)}, FallbackCode.NOT_ENCRYPTED),
-        (("vxlan", "sleeve"), {"outbound": True, "address": "127.0.0.1:7000"}, FallbackCode.PORT_MISMATCH),
-    ],
-)
-async def test_untried_overlay_has_a_fallback_code(
-    overlays: tuple[str, ...], changes: dict[str, Any], code: FallbackCode
-) -> None:
-    datapath = BareDataPath()
-    datapath.connect(overlays, **changes)
-    reason = datapath.connections.attributes(7)["vxlan"]
-    assert datapath.connections.fallback(7) == {"Overlay": "vxlan", "Reason": reason, "Code": code}
-    await datapath.close()
 
 
 async def test_fallback_follows_the_latest_reason_until_the_overlay_fails() -> None:
@@ -198,7 +179,7 @@ async def test_fallback_follows_the_latest_reason_until_the_overlay_fails() -> N
     await datapath.close()
 
 
-def test_wireguard_keys_are_exchanged(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_wireguard_keys_are_exchanged(monkeypatch: pytest.MonkeyPatch) -> None:
     """The dialling end sends its key first. The other end adds that key before it replies."""
     admitted: list[Mapping[str, TunnelPeer | None]] = []
     monkeypatch.setattr(vxlan_fdb, "reconcile_fdb", lambda wanted, device: None)
@@ -206,39 +187,38 @@ def test_wireguard_keys_are_exchanged(monkeypatch: pytest.MonkeyPatch) -> None:
     # The tunnel addresses have neither an interface nor a route.
     monkeypatch.setattr(vxlan_paths, "PathProbe", lambda address, port, source: PathProbe("127.0.0.1", port))
 
-    async def scenario() -> None:
-        for is_initiator in (True, False):
-            datapath = TunnelDataPath()
-            datapath.connect(
-                datapath.connections.overlays,
-                session_key=bytes(32),
-                outbound=is_initiator,
-                address=f"127.0.0.1:{MESH_PORT + 1}",
-            )
-            if is_initiator:
-                await until(lambda: datapath.sent)  # noqa: B023
-                assert admitted == []
-            # On a slow path the key may arrive after the first heartbeats have timed out.
-            datapath.connections._on_kernel_event(7, Held("no heartbeats"))
-            theirs = KeyOffer(7000, bytes([2] * 32))
-            datapath.connections.receive_control(
-                7, Tag.OVERLAY_CONTROL, bytes((1, SUB_TAG_KEY)) + encode_offer(theirs)
-            )
-            await until(lambda: admitted and datapath.sent)  # noqa: B023
-            ours = encode_offer(KeyOffer(MESH_PORT + 1, bytes([1] * 32)))
-            assert datapath.sent == [(Tag.OVERLAY_CONTROL, bytes((1, SUB_TAG_KEY)) + ours)]
-            (peer,) = admitted.pop().values()
-            assert peer == TunnelPeer(
-                public_key=theirs.public_key,
-                preshared_key=derive_preshared_key(bytes(32)),
-                endpoint=("127.0.0.1", 7000),
-            )
-            await datapath.close()
-
-    asyncio.run(scenario())
+    for is_initiator in (True, False):
+        datapath = TunnelDataPath()
+        datapath.connect(
+            datapath.connections.overlays,
+            session_key=bytes(32),
+            outbound=is_initiator,
+            address=f"127.0.0.1:{MESH_PORT + 1}",
+        )
+        if is_initiator:
+            await until(lambda: datapath.sent)  # noqa: B023
+            assert admitted == []
+        # On a slow path the key may arrive after the first heartbeats have timed out.
+        datapath.connections._on_kernel_event(7, Held("no heartbeats"))
+        theirs = KeyOffer(7000, bytes([2] * 32))
+        datapath.connections.receive_control(
+            7, Tag.OVERLAY_CONTROL, bytes((1, SUB_TAG_KEY)) + encode_offer(theirs)
+        )
+        await until(lambda: admitted and datapath.sent)  # noqa: B023
+        ours = encode_offer(KeyOffer(MESH_PORT + 1, bytes([1] * 32)))
+        assert datapath.sent == [(Tag.OVERLAY_CONTROL, bytes((1, SUB_TAG_KEY)) + ours)]
+        (peer,) = admitted.pop().values()
+        assert peer == TunnelPeer(
+            public_key=theirs.public_key,
+            preshared_key=derive_preshared_key(bytes(32)),
+            endpoint=("127.0.0.1", 7000),
+        )
+        await datapath.close()
 
 
-def test_host_that_moved_keeps_its_endpoint_when_peers_are_added(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_host_that_moved_keeps_its_endpoint_when_peers_are_added(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     """WireGuard follows the host, so the address from the start of its connection is stale."""
     updates: list[Mapping[str, TunnelPeer | None]] = []
     monkeypatch.setattr(vxlan_fdb, "reconcile_fdb", lambda wanted, device: None)
@@ -251,20 +231,17 @@ def test_host_that_moved_keeps_its_endpoint_when_peers_are_added(monkeypatch: py
         for number in (2, 3)
     }
 
-    async def scenario() -> None:
-        kernel = TunnelDataPath().connections.kernel
-        for number, (address, peer) in enumerate(peers.items()):
-            name = PeerName(number + 2)
-            await kernel.begin(
-                Neighbour(conn_id=number, uid=number, name=name, nickname="", address=address, udp_port=6785)
-            )
-            await kernel.admit(number, peer)
-        assert updates == [{"240.0.0.2": peers["240.0.0.2"]}, {**peers, "240.0.0.2": None}]
-        await kernel.resume(has_tunnel=True)
-        assert updates[2:] == [peers], "a new device has no peers"
-        await kernel.close()
-
-    asyncio.run(scenario())
+    kernel = TunnelDataPath().connections.kernel
+    for number, (address, peer) in enumerate(peers.items()):
+        name = PeerName(number + 2)
+        await kernel.begin(
+            Neighbour(conn_id=number, uid=number, name=name, nickname="", address=address, udp_port=6785)
+        )
+        await kernel.admit(number, peer)
+    assert updates == [{"240.0.0.2": peers["240.0.0.2"]}, {**peers, "240.0.0.2": None}]
+    await kernel.resume(has_tunnel=True)
+    assert updates[2:] == [peers], "a new device has no peers"
+    await kernel.close()
 
 
 @pytest.mark.parametrize(
@@ -275,38 +252,30 @@ def test_host_that_moved_keeps_its_endpoint_when_peers_are_added(monkeypatch: py
     ],
     ids=["older peer", "no module"],
 )
-def test_reason_for_not_using_wireguard_is_reported(
+async def test_reason_for_not_using_wireguard_is_reported(
     unavailable_reason: str, overlays: tuple[str, ...], reason: str
 ) -> None:
-    async def scenario() -> None:
-        datapath = TunnelDataPath(unavailable_reason)
-        datapath.connect(overlays, session_key=bytes(32))
-        assert datapath.connections.attributes(7)["wireguard"] == reason
-        assert "vxlan" not in datapath.connections.attributes(7)
-        await datapath.close()
-
-    asyncio.run(scenario())
+    datapath = TunnelDataPath(unavailable_reason)
+    datapath.connect(overlays, session_key=bytes(32))
+    assert datapath.connections.attributes(7)["wireguard"] == reason
+    assert "vxlan" not in datapath.connections.attributes(7)
+    await datapath.close()
 
 
-def test_disabled_vxlan_is_neither_offered_nor_tried() -> None:
-    async def scenario() -> None:
-        datapath = BareDataPath(wants_vxlan=False)
-        assert datapath.connections.overlays == ("sleeve",)
-        datapath.connect(("vxlan", "sleeve"))
-        assert "WEAVE_NO_FASTDP" in str(datapath.connections.attributes(7)["vxlan"])
-
-    asyncio.run(scenario())
+async def test_disabled_vxlan_is_neither_offered_nor_tried() -> None:
+    datapath = BareDataPath(wants_vxlan=False)
+    assert datapath.connections.overlays == ("sleeve",)
+    datapath.connect(("vxlan", "sleeve"))
+    assert "WEAVE_NO_FASTDP" in str(datapath.connections.attributes(7)["vxlan"])
 
 
-def test_connection_fails_without_a_common_overlay() -> None:
-    async def scenario(datapath: BareDataPath) -> None:
+async def test_connection_fails_without_a_common_overlay() -> None:
+    async with bare_datapath() as datapath:
         datapath.connect(("awsvpc",))
         await until(lambda: datapath.failed)
         assert datapath.failed == [
             (7, "no overlays in common with peer (it offers awsvpc, we offer vxlan sleeve)")
         ]
-
-    run_scenario(scenario)
 
 
 async def test_entries_are_added_without_reading_the_table_until_a_path_fails(

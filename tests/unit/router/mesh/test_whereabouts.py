@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import json
-import random
 
+from tests.fakes.mesh_nodes import make_node
 from weave_cli.base.connection_failures import Failure, FailureCode
 from weave_cli.base.names import PeerName
 from weave_cli.router.mesh.candidates import Candidate, Candidates
 from weave_cli.router.mesh.events import Dial
-from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.mesh.whereabouts import Whereabouts
 
 
@@ -35,17 +34,7 @@ def test_state_is_limited_and_ends_with_its_router() -> None:
 
 
 def test_a_foreign_router_is_dialled_once_per_run_of_the_expected_peer() -> None:
-    node = MeshNode(
-        name=PeerName(1),
-        nickname="",
-        uid=1,
-        short_id=1,
-        port=6783,
-        discovery=True,
-        connection_limit=0,
-        rng=random.Random(1),
-        now=0,
-    )
+    node = make_node(PeerName(1))
     address = "192.168.1.3:6783"
     for uid in (1, 2):
         now = 1000 * uid

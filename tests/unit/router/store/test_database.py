@@ -16,6 +16,7 @@ from weave_cli.net.addresses import parse_cidr
 from weave_cli.router.store.database import Store
 
 US = PeerName(0x7A0000000001)
+_MOVE_AWAY = "Move the file away; the router then recovers the addresses of running containers."
 
 
 @pytest.fixture
@@ -35,10 +36,7 @@ def test_error_names_a_file_that_is_not_a_database(path: Path) -> None:
     path.write_bytes(b"certainly no database, " * 200)
     with pytest.raises(StoreError, match=f"^cannot open {path}: file is not a database") as caught:
         Store(path)
-    assert (
-        caught.value.hint
-        == "Move the file away; the router then recovers the addresses of running containers."
-    )
+    assert caught.value.hint == _MOVE_AWAY
     assert path.read_bytes().startswith(b"certainly")
 
 
@@ -51,10 +49,7 @@ def test_error_names_a_corrupt_file(store: JournalStore, path: Path) -> None:
     path.write_bytes(data)
     with pytest.raises(StoreError, match=f"^cannot open {path}: .*malformed") as caught:
         Store(path)
-    assert (
-        caught.value.hint
-        == "Move the file away; the router then recovers the addresses of running containers."
-    )
+    assert caught.value.hint == _MOVE_AWAY
 
 
 def test_error_names_an_unknown_format(path: Path) -> None:
@@ -72,10 +67,7 @@ def test_error_names_a_missing_table(path: Path) -> None:
         database.execute("PRAGMA user_version=1")
     with closing(JournalStore(path)) as store, pytest.raises(StoreError, match="no such table") as caught:
         store.journal.peer_name()
-    assert (
-        caught.value.hint
-        == "Move the file away; the router then recovers the addresses of running containers."
-    )
+    assert caught.value.hint == _MOVE_AWAY
 
 
 def test_error_names_an_invalid_peer_name(store: JournalStore, path: Path) -> None:
