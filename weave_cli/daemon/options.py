@@ -14,6 +14,7 @@ from dataclasses import dataclass, field, fields
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
 from weave_cli.base.names import LOG_LEVELS
+from weave_cli.net.only_networks import parse_only_networks
 
 if TYPE_CHECKING:
     from argparse import ArgumentParser
@@ -62,6 +63,22 @@ def switch(flag: str, help: str, *, default: bool = False, **details: Any) -> An
 def multicast_switch() -> Any:
     """Declare --no-multicast-route, which the plugin and the proxy share."""
     return switch("--no-multicast-route", "Do not add a multicast route to containers", default=True)
+
+
+def _normalize_only_networks(text: str) -> str:
+    return ",".join(parse_only_networks(text))
+
+
+def only_networks_option() -> Any:
+    """Declare --only-networks. It is given to the router, and a launch passes it on to the other daemons."""
+    return option(
+        "--only-networks",
+        "NAME,...",
+        "Let other hosts reach only the containers on these shared networks (default: all networks)",
+        default=(),
+        parse=parse_only_networks,
+        normalize=_normalize_only_networks,
+    )
 
 
 @dataclass(frozen=True, kw_only=True)

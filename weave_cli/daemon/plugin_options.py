@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from weave_cli.base import names
-from weave_cli.daemon.options import DaemonOptions, multicast_switch, option, switch
+from weave_cli.daemon.options import DaemonOptions, multicast_switch, only_networks_option, option, switch
 
 #: Where the plugin's container has Docker's directory of containers, on engines that need it.
 CONTAINERS_MOUNT: Final = "/weave/containers"
@@ -24,6 +24,7 @@ class PluginOptions(DaemonOptions):
         default=names.MESH_NETWORK,
     )
     wants_multicast_route: bool = multicast_switch()
+    only_networks: tuple[str, ...] = only_networks_option()
     global_socket: str = option(
         "--socket",
         "PATH",

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from weave_cli.daemon.options import DaemonOptions, multicast_switch, option, switch
+from weave_cli.daemon.options import DaemonOptions, multicast_switch, only_networks_option, option, switch
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -35,6 +35,7 @@ class RewritingOptions:
 class ProxyOptions(RewritingOptions, DaemonOptions):
     """The proxy's command line. `weave launch` derives the listeners and certificates from Docker's."""
 
+    only_networks: tuple[str, ...] = only_networks_option()
     listen: tuple[str, ...] = option(
         "-H", "ADDRESS", "unix:///PATH or tcp://IP:PORT; required", repeatable=True, visibility="internal"
     )

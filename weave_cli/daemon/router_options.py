@@ -21,7 +21,7 @@ from weave_cli.base.names import (
     format_peer_name,
     parse_peer_name,
 )
-from weave_cli.daemon.options import DaemonOptions, option, switch
+from weave_cli.daemon.options import DaemonOptions, only_networks_option, option, switch
 from weave_cli.net.addresses import Cidr, Cidr6, normalize_ip, parse_subnet, parse_trusted_subnets
 from weave_cli.net.ipam_init import IpamInit, parse_ipam_init
 from weave_cli.net.ipv6 import parse_subnet6
@@ -191,6 +191,7 @@ class RouterOptions(DaemonOptions):
         "Do not encrypt between hosts in these subnets; set it on both",
         **_SUBNETS,
     )
+    only_networks: tuple[str, ...] = only_networks_option()
     wants_shortcut: bool = switch(
         "--no-shortcut", "Send all traffic between hosts through the bridge (slower)", default=True
     )

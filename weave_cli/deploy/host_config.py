@@ -17,17 +17,20 @@ from typing import Any, Final, TypeVar
 from weave_cli.base.errors import StoreError
 from weave_cli.base.host_files import on_host
 from weave_cli.base.json_values import Json
-from weave_cli.base.names import CONFIG_DIRECTORY, MESH_NETWORK
+from weave_cli.base.names import CONFIG_DIRECTORY
 from weave_cli.base.password_file import split_passwords
 from weave_cli.base.secret_files import DamagedFileError, read_secret_file, write_secret_file
 from weave_cli.base.settings import Settings
 from weave_cli.deploy import flags
 from weave_cli.deploy.config_values import NAMES, Section, Values, expand_values, find_type, has_type
 from weave_cli.deploy.flags import Flag
+from weave_cli.deploy.launch_options import choose_default_network
 
 T = TypeVar("T")
 
 _FORMAT: Final = 1
+#: The format of a file with --only-networks. An earlier release refuses it, and does not advise to remove it.
+_LIMITED_FORMAT: Final = 2
 _FILE: Final = "config.json"
 CONFIG_FILE: Final = f"{CONFIG_DIRECTORY}/{_FILE}"
 _KEYS: Final = {"daemons": dict, "peers": list, "member": bool, "disabled": list, "stopped": list}
@@ -88,7 +91,7 @@ class HostConfig:
     @property
     def network_name(self) -> str:
         """The Docker network that the plugin creates; empty for none."""
-        return flags.MESH_NETWORK_NAME.read(self.values("plugin"), MESH_NETWORK)
+        return choose_default_network(self.values("plugin"))
 
 
 def config_path(name: str = "") -> Path:
@@ -142,7 +145,7 @@ def _check_daemons(daemons: Mapping[Section, Any]) -> None:
 
 def parse_config(document: Mapping[str, Any]) -> HostConfig:
     _check_type("format", document.get("format"), int)
-    if document["format"] > _FORMAT:
+    if document["format"] > _LIMITED_FORMAT:
         raise StoreError(
             f"{CONFIG_FILE} was written by a newer version of weave", hint="Install that version again."
         )
@@ -182,7 +185,7 @@ def write_config(config: HostConfig) -> None:
 
 def format_config(config: HostConfig) -> dict[str, Any]:
     return {
-        "format": _FORMAT,
+        "format": _LIMITED_FORMAT if config.get("router", flags.ONLY_NETWORKS) else _FORMAT,
         "daemons": config.daemons,
         "peers": config.peers,
         "password": (config.password or b"").hex(),

@@ -150,9 +150,14 @@ def make_daemon(
         component=component,
         arguments=arguments,
         settings=settings,
-        network=flags.MESH_NETWORK_NAME.read(options.daemon_values, MESH_NETWORK),
+        network=choose_default_network(options.daemon_values),
         restarts=not options.no_restart,
     )
+
+
+def choose_default_network(values: Mapping[str, Any]) -> str:
+    """Return the Docker network that a plugin with these options creates; empty for none."""
+    return "" if flags.ONLY_NETWORKS in values else flags.MESH_NETWORK_NAME.read(values, MESH_NETWORK)
 
 
 def make_router(

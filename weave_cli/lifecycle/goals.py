@@ -62,10 +62,20 @@ def apply_options(
 ) -> HostConfig:
     """Return the configuration in which these daemons run with the command's options and variables."""
     given = collect_values(options, settings)
+    only_networks = options.get(flags.ONLY_NETWORKS) or config.get("router", flags.ONLY_NETWORKS)
     for section in sections:
         values = {**(config.values(section) if keeps_stored else {}), **select_values(section, given)}
         config = config.with_values(section, {name: values[name] for name in values.keys() - options.unset})
-    return config
+    return _set_only_networks(config, None if flags.ONLY_NETWORKS in options.unset else only_networks)
+
+
+def _set_only_networks(config: HostConfig, names: str | None) -> HostConfig:
+    """Give all daemons the same list. It protects the host, so only `--unset` removes it."""
+    daemons = dict(config.daemons)
+    for component in (name for name in COMPONENTS if name in daemons):
+        values = {name: value for name, value in daemons[component].items() if name != flags.ONLY_NETWORKS}
+        daemons[component] = values if names is None else {**values, flags.ONLY_NETWORKS: names}
+    return replace(config, daemons=daemons)
 
 
 def keeps_stored_options(config: HostConfig, options: LaunchOptions, only: Component | None) -> bool:

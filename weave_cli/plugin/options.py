@@ -20,6 +20,8 @@ def read_options(arguments: Sequence[str], settings: Settings) -> PluginOptions:
     parser.add_argument("--version", action="version", version=f"weave plugin {__version__}")
     values = parse_arguments(parser, PluginOptions, arguments)
     values.setdefault("http_address", settings.http_address)
+    if values.get("only_networks"):
+        values["mesh_network_name"] = ""  # the automatic network is never listed
     if values.get("managed"):
         values.update(
             global_socket="", mesh_socket="", swarm_socket=f"{PLUGIN_SOCKET_DIRECTORY}/{SWARM_SOCKET}"

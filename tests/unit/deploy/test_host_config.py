@@ -76,7 +76,7 @@ def test_damaged_file_is_refused(path, change):
 
 
 def test_newer_format_is_refused_and_kept(path):
-    path.write_text(json.dumps(FORMAT_1 | {"format": 2}))
+    path.write_text(json.dumps(FORMAT_1 | {"format": 3}))
     with pytest.raises(StoreError, match="newer version"):
         write_config(HostConfig())
     assert path.exists()

@@ -235,7 +235,8 @@ class Machine:
             assert starts == self.starts, "the router has an outdated database"
             self.starts += 1
             database.write_text(str(self.starts))
-        name = find_option(command, "--mesh-network-name", "weave")
+        is_limited = bool(find_option(command, "--only-networks"))
+        name = "" if is_limited else find_option(command, "--mesh-network-name", "weave")
         if "weave_cli.plugin" in command and name and "router" in running:
             options = {} if "--no-multicast-route" in command else {"works.weave.multicast": "true"}
             network = DockerNetwork(

@@ -39,6 +39,7 @@ _VALUES = {
     "--mtu": 1300,
     "--name": "02:00:00:00:00:01",
     "--nickname": "other",
+    "--only-networks": "edge",
     "--port": 7000,
     "--status-addr": "127.0.0.1:9101",
     "--trusted-subnets": "192.0.2.0/24",
@@ -47,7 +48,7 @@ _OPTIONS = [
     (name, option.flag)
     for name in COMPONENTS
     for option in DECLARED_OPTIONS[name]
-    if option.flag in NAMES[name]
+    if option.flag in NAMES[name] and (name == "router" or option.flag != "--only-networks")
 ]
 
 

@@ -10,7 +10,7 @@ import click
 _SECTIONS: Final = {
     "Relaunch options": "--unset --recreate --force",
     "Joining and encryption": "--encrypt --join --join-file --password-file --password --trusted-subnets"
-    " --resume --wait",
+    " --only-networks --resume --wait",
     "Docker network": "--mesh-network-name --managed --no-multicast-route --plugin",
     "Addresses": "--ipalloc-range --ipalloc-default-subnet --ipv6 --ipv6-subnet --ephemeral --ipalloc-init"
     " --init-peer-count",

@@ -20,6 +20,7 @@ from weave_cli.daemon.options import DaemonOptions, Option, list_launch_options
 from weave_cli.daemon.plugin_options import PluginOptions
 from weave_cli.daemon.proxy_options import ProxyOptions
 from weave_cli.daemon.router_options import RouterOptions
+from weave_cli.deploy import flags
 
 _Decorator = Callable[[Any], Any]
 
@@ -70,6 +71,8 @@ def _declared(
 ) -> Iterator[_Decorator]:
     """Yield a daemon's options, except those of `without`, which the command gets from another group."""
     excluded = list_launch_options(without) if without else []
+    if options_class is not RouterOptions:  # a launch passes the router's list on
+        excluded += [item for item in list_launch_options(options_class) if item.flag == flags.ONLY_NETWORKS]
     return (_make_click_option(item) for item in list_launch_options(options_class) if item not in excluded)
 
 

@@ -335,7 +335,8 @@ class Enrolment:
     def finish(self, config: HostConfig) -> None:
         """Update a member's network.json. This comes last, because that file makes a host a member."""
         if config.is_member and config.password is not None:
-            shared = {flag: value for flag, value in config.values("router").items() if flag in INHERITED}
+            kept = (*INHERITED, flags.ONLY_NETWORKS)  # a lost configuration must not open the host
+            shared = {flag: value for flag, value in config.values("router").items() if flag in kept}
             network = {"password": split_passwords(config.password)[0].hex(), "options": shared}
             if self._read_network() != network:
                 write_secret_file(self._ensure_directory() / NETWORK_FILE, network)

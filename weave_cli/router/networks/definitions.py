@@ -9,7 +9,6 @@ hosts, so networks with such a subnet are in a separate table, which those versi
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 
@@ -23,6 +22,7 @@ from weave_cli.net.network_definition import (
     decode_definition,
     encode_definition,
 )
+from weave_cli.net.only_networks import NETWORK_NAME
 
 #: Limit for received messages; names beyond MAX_NETWORKS are ignored.
 _MAX_RECEIVED: Final = 16 * MAX_NETWORKS
@@ -30,8 +30,6 @@ _MAX_RECEIVED: Final = 16 * MAX_NETWORKS
 #: Keys of the tables for subnets inside and outside the address range.
 _INSIDE: Final = "networks"
 _OUTSIDE: Final = "networksOutside"
-
-_NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]{0,62}", re.ASCII)
 
 
 class Held(NamedTuple):
@@ -51,7 +49,7 @@ def next_version(now: float, above: int) -> int:
 
 
 def is_valid_name(name: str) -> bool:
-    return _NAME.fullmatch(name) is not None
+    return NETWORK_NAME.fullmatch(name) is not None
 
 
 def check_name(name: str) -> None:
