@@ -8,8 +8,8 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
 from typing import Final
+from weakref import WeakKeyDictionary
 
 from weave_cli.base.backoff import Backoff
 from weave_cli.base.clock import read_steady
@@ -25,19 +25,38 @@ _RECOVERY_S: Final = 60.0
 _MIN_FAILURES: Final = 5
 
 
-@dataclass(slots=True, eq=False)
 class TaskFailures:
-    """The failures of a task since it last recovered."""
+    """The failures of a task or timer since it last recovered."""
 
-    task: str
-    count: int = 0
-    error: str = ""
-    """The latest one."""
-    recovers_at: float = float("-inf")
+    def __init__(self, task: str) -> None:
+        self.task = task
+        self.count = 0
+        self.error = ""
+        """The latest one."""
+        self.recovers_at = float("-inf")
+        self._backoff = Backoff(_FIRST_DELAY_S, _MAX_DELAY_S)
+
+    def record(self, error: BaseException) -> float:
+        """Log a failure, and return the seconds to wait before the next attempt."""
+        now = read_steady()
+        if now >= self.recovers_at:
+            self.count = 0
+            self._backoff.reset()
+        delay_s = self._backoff.take()
+        text = f"{type(error).__name__}: {error}".removesuffix(": ")
+        # The same traceback every few seconds would push everything else out of the log.
+        is_new = self.count == 0 or text != self.error
+        self.count += 1
+        self.error = text
+        self.recovers_at = now + delay_s + _RECOVERY_S
+        _failed[self] = None
+        message = "task '%s' failed, restarting it in %g s: %s"
+        log.error(message, self.task, delay_s, text, exc_info=error if is_new else None)
+        return delay_s
 
 
-#: One entry for each running task of this process.
-_supervised: list[TaskFailures] = []
+#: An ordered set of this process's tasks and timers that have failed, and still exist.
+_failed: WeakKeyDictionary[TaskFailures, None] = WeakKeyDictionary()
 
 
 def supervise(name: str, run: Callable[[], Awaitable[object]]) -> asyncio.Task[None]:
@@ -50,22 +69,17 @@ def supervise(name: str, run: Callable[[], Awaitable[object]]) -> asyncio.Task[N
 
 def list_failing_tasks() -> list[TaskFailures]:
     now = read_steady()
-    return [entry for entry in _supervised if entry.count >= _MIN_FAILURES and now < entry.recovers_at]
+    return [entry for entry in _failed if entry.count >= _MIN_FAILURES and now < entry.recovers_at]
 
 
 async def _restart_on_errors(name: str, run: Callable[[], Awaitable[object]]) -> None:
     failures = TaskFailures(name)
-    backoff = Backoff(_FIRST_DELAY_S, _MAX_DELAY_S)
-    _supervised.append(failures)
     try:
         while (error := await _run_once(run)) is not None:
-            if read_steady() >= failures.recovers_at:
-                failures.count = 0
-                backoff.reset()
-            _record(failures, error, backoff.delay_s)
-            await asyncio.sleep(backoff.take())
+            delay_s = failures.record(error)
+            await asyncio.sleep(delay_s)
     finally:
-        _supervised.remove(failures)
+        _failed.pop(failures, None)
 
 
 async def _run_once(run: Callable[[], Awaitable[object]]) -> BaseException | None:
@@ -80,14 +94,3 @@ async def _run_once(run: Callable[[], Awaitable[object]]) -> BaseException | Non
             log.exception("task '%s' failed while it was stopping", task.get_name())
         raise asyncio.CancelledError from error
     return None
-
-
-def _record(failures: TaskFailures, error: BaseException, delay_s: float) -> None:
-    text = f"{type(error).__name__}: {error}".removesuffix(": ")
-    # The same traceback every few seconds would push everything else out of the log.
-    is_new = failures.count == 0 or text != failures.error
-    failures.count += 1
-    failures.error = text
-    failures.recovers_at = read_steady() + delay_s + _RECOVERY_S
-    message = "task '%s' failed, restarting it in %g s: %s"
-    log.error(message, failures.task, delay_s, text, exc_info=error if is_new else None)

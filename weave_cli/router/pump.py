@@ -12,6 +12,7 @@ from contextlib import suppress
 from typing import Final, Protocol
 
 from weave_cli.base.errors import StoreError
+from weave_cli.daemon.supervision import TaskFailures
 
 log = logging.getLogger(__name__)
 
@@ -26,6 +27,27 @@ class TimerSource(Protocol):
     def on_wake(self, now: float) -> None: ...
 
 
+class _IsolatedSource:
+    """Pauses a source that fails, so that it neither stops the others nor keeps the router busy."""
+
+    def __init__(self, source: TimerSource) -> None:
+        self._source = source
+        self._failures = TaskFailures(f"timer of {type(source).__name__}")
+        self._paused_until = float("-inf")
+
+    def next_wake(self) -> float | None:
+        wake = self._source.next_wake()
+        return None if wake is None else max(wake, self._paused_until)
+
+    def on_wake(self, now: float) -> None:
+        if now < self._paused_until:
+            return
+        try:
+            self._source.on_wake(now)
+        except Exception as error:
+            self._paused_until = now + self._failures.record(error)
+
+
 class Pump:
     """Runs `settle` after each event and each timer, never re-entrantly."""
 
@@ -36,7 +58,7 @@ class Pump:
 
         settle: does all pending work; may raise StoreError.
         """
-        self._timer_sources = list(timer_sources)
+        self._timer_sources = [*map(_IsolatedSource, timer_sources)]
         self._clock = clock
         self._settle = settle
         self._timer: asyncio.TimerHandle | None = None
@@ -47,7 +69,7 @@ class Pump:
         """The last write error that was logged."""
 
     def add_timer_source(self, source: TimerSource) -> None:
-        self._timer_sources.append(source)
+        self._timer_sources.append(_IsolatedSource(source))
 
     def run(self) -> None:
         """Do all pending work. A failed write is logged and retried."""
@@ -102,8 +124,6 @@ class Pump:
         self._timer = asyncio.get_running_loop().call_later(delay_s, self._on_timer)
 
     def _on_timer(self) -> None:
-        # Ensures a retry even if a timer source raises.
-        self._set_timer(_RETRY_S)
         now = self._clock()
         for source in self._timer_sources:
             source.on_wake(now)

@@ -47,16 +47,19 @@ async def test_a_run_that_was_scheduled_before_the_stop_does_nothing() -> None:
     settle.assert_not_called()
 
 
-async def test_timers_run_again_after_an_exception(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(pump, "_RETRY_S", 0.001)
-    errors = []
-    asyncio.get_running_loop().set_exception_handler(lambda _, context: errors.append(context))
+async def test_failing_source_is_paused_while_the_others_go_on(
+    quick_restarts: None, caplog: pytest.LogCaptureFixture
+) -> None:
+    now = 0.0
     broken = Mock(next_wake=lambda: 0.0, on_wake=Mock(side_effect=ValueError("a bug")))
-    running = Pump([broken], lambda: 0.0, lambda: None)
+    other = Mock(next_wake=lambda: 0.0)
+    running = Pump([broken, other], lambda: now, lambda: None)
     running.run()
-    await until(lambda: len(errors) >= 2)
+    await until(lambda: other.on_wake.call_count >= 3)
+    assert broken.on_wake.call_count == 1 and "ValueError: a bug" in caplog.text
+    now = 1.0
+    await until(lambda: broken.on_wake.call_count == 2)
     running.stop()
-    assert str(errors[1]["exception"]) == "a bug"
 
 
 class _Sleeper:

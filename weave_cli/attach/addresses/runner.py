@@ -35,6 +35,7 @@ from weave_cli.base.host_files import HOST_FILES
 from weave_cli.base.lock import owner_lock
 from weave_cli.daemon.log_reporter import LogReporter
 from weave_cli.daemon.tasks import Tasks, cancel, in_thread
+from weave_cli.daemon.timers import Timer
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.events import Event
 from weave_cli.engine.lookup import inspect_container
@@ -86,7 +87,7 @@ class AddressRunner:
         self._replies: dict[GrantRequest, asyncio.Future[Cidr]] = {}
         self._running = Tasks("cannot process the addresses of containers")
         self._tasks: dict[asyncio.Task[None], Call | None] = {}
-        self._timer: asyncio.TimerHandle | None = None
+        self._timer = Timer("addresses of containers", self._wake)
         self._is_closed = False
         self._store_error: StoreError | None = None
 
@@ -185,10 +186,10 @@ class AddressRunner:
                 self._on_owner_restored()
             else:
                 self._start(self._run(action), action)
-        if self._timer:
+        if (wake_at := self._core.next_wake()) is None:
             self._timer.cancel()
-        if (wake_at := self._core.next_wake()) is not None:
-            self._timer = asyncio.get_running_loop().call_later(wake_at - read_steady(), self._wake)
+        else:
+            self._timer.start(wake_at - read_steady())
 
     def _save(self) -> None:
         try:

@@ -114,6 +114,9 @@ class Cleaner:
             except (DockerError, RouterError, StoreError, HostError) as error:
                 log.info("skipped the comparison with Docker: %s", error)
                 self._deadlines.clear()
+            except Exception:
+                self.wake()  # this task is restarted, and would otherwise wait for Docker to return
+                raise
             next_check = min([began + self._interval_s, *self._deadlines.values()])
             if await wait_for_event(self._wake, max(next_check - clock(), 0.0)):
                 self._wake.clear()

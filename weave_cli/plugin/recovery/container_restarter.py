@@ -78,6 +78,9 @@ class ContainerRestarter:
                     await self._restart_failed()
                 except DockerError as error:
                     log.info("could not list containers that failed to start: %s", error)
+                except Exception:
+                    self.wake()  # this task is restarted, and no other event may follow
+                    raise
 
     async def _restart_failed(self) -> None:
         failed, dependents = await self._docker.call(_list_wanted, self._drivers, self._fingerprints)

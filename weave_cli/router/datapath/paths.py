@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from functools import partial
 from typing import Any, Generic, TypeVar
 
 from weave_cli.daemon.tasks import align_timer
+from weave_cli.daemon.timers import Timer
 from weave_cli.router.datapath.overlay.heartbeat_pace import Latency
 from weave_cli.router.datapath.sleeve.connection import SleeveConnection
 from weave_cli.router.datapath.vxlan.connection import VxlanConnection
@@ -25,7 +27,7 @@ class Paths(Generic[Overlay]):
         self.overlays: dict[int, Overlay] = {}
         self._on_event = on_event
         self._latency = latency
-        self._timers: dict[int, asyncio.TimerHandle] = {}
+        self._timers: dict[int, Timer] = {}
 
     def drive(self, conn_id: int, call: Callable[[Overlay, float], object]) -> None:
         """Call the overlay with the current time, then deliver its events and reschedule its timer."""
@@ -35,13 +37,14 @@ class Paths(Generic[Overlay]):
         call(overlay, loop.time())
         while conn_id in self.overlays and (event := overlay.next_event()) is not None:
             self._on_event(conn_id, event)
-        wake = overlay.next_wake() if conn_id in self.overlays else None
-        timer = self._timers.get(conn_id)
-        wake = None if wake is None else align_timer(wake, loop.time())
-        if timer is None or timer.when() != wake:
+        if conn_id not in self.overlays or (wake := overlay.next_wake()) is None:
             self._cancel_timer(conn_id)
-            if wake is not None:
-                self._timers[conn_id] = loop.call_at(wake, self._wake, conn_id)
+            return
+        if conn_id not in self._timers:
+            self._timers[conn_id] = Timer("overlay heartbeats", partial(self._wake, conn_id))
+        wake = align_timer(wake, loop.time())
+        if self._timers[conn_id].due != wake:
+            self._timers[conn_id].start_at(wake)
 
     def start(self, conn_id: int) -> None:
         self.drive(conn_id, lambda overlay, now: overlay.start(now))
@@ -57,7 +60,6 @@ class Paths(Generic[Overlay]):
         self._cancel_timer(conn_id)
 
     def _wake(self, conn_id: int) -> None:
-        self._timers.pop(conn_id, None)
         self.drive(conn_id, lambda overlay, now: overlay.on_wake(now))
 
     def _cancel_timer(self, conn_id: int) -> None:

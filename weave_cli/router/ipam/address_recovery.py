@@ -16,6 +16,7 @@ from typing import Final
 
 from weave_cli.base.errors import HostError, StoreError
 from weave_cli.base.names import BRIDGE, EXPOSE_OWNER
+from weave_cli.daemon.timers import Timer
 from weave_cli.host.devices.bridge_addresses import BridgeAddress, list_addresses_or_warn
 from weave_cli.host.devices.fdb import read_fdb
 from weave_cli.net.addresses import format_address
@@ -46,7 +47,7 @@ class AddressRecovery:
         self._inherited: dict[int, BridgeAddress] = {}
         #: Addresses that are recorded or being claimed under RECOVERED_OWNER.
         self._held: dict[int, BridgeAddress] = {}
-        self._timer: asyncio.TimerHandle | None = None
+        self._timer = Timer("release of recovered addresses", self._release_unused)
 
     async def start(self, *, is_new_database: bool) -> None:
         """Find the addresses that are in use on this host, and reserve them.
@@ -76,8 +77,7 @@ class AddressRecovery:
             self._allocator.wait_for_peer(self._clock() + _PEER_WAIT_S)
 
     def stop(self) -> None:
-        if self._timer:
-            self._timer.cancel()
+        self._timer.cancel()
 
     def before_claim(self, address: int, *, is_in_use: bool) -> None:
         """Release a held address for a claim. is_in_use: the claim names the container that has it."""
@@ -117,11 +117,10 @@ class AddressRecovery:
             self._schedule_check()
 
     def _schedule_check(self) -> None:
-        if self._held and self._timer is None:
-            self._timer = asyncio.get_running_loop().call_later(_CHECK_INTERVAL_S, self._release_unused)
+        if self._held and self._timer.due is None:
+            self._timer.start(_CHECK_INTERVAL_S)
 
     def _release_unused(self) -> None:
-        self._timer = None
         for address in list(self._held):
             self.before_claim(address, is_in_use=False)
         self._settle()

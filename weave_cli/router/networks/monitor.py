@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable, Iterable, Mapping
 from typing import Final
 
 from weave_cli import __version__
 from weave_cli.base.clock import ToUnix, same_time
 from weave_cli.base.names import MESH_NETWORK
+from weave_cli.daemon.timers import Timer
 from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.networks.arbiter import NetworkArbiter
 from weave_cli.router.networks.channel import NetworkChannel
@@ -41,7 +41,7 @@ class NetworkMonitor:
         self._clock = clock
         self._pump = pump
         self._on_applied = on_applied
-        self._timer: asyncio.TimerHandle | None = None
+        self._timer = Timer("review of networks", self._update)
         self._is_started = False
         first = HostReport(version=next_version(to_unix(clock()), 0), uid=us.uid, release=__version__)
         self.reports = HostReports(us.name, first, node.uid_of, on_sync, to_unix)
@@ -57,6 +57,7 @@ class NetworkMonitor:
 
     def stop(self) -> None:
         self._is_started = False
+        self._timer.cancel()
         self.feed.close()
 
     def definitions_changed(self) -> None:
@@ -74,12 +75,8 @@ class NetworkMonitor:
             self._update()
 
     def update_soon(self) -> None:
-        if self._is_started and self._timer is None:
-            self._timer = asyncio.get_running_loop().call_later(_TICK_S, self._on_timer)
-
-    def _on_timer(self) -> None:
-        self._timer = None
-        self._update()
+        if self._is_started and self._timer.due is None:
+            self._timer.start(_TICK_S)
 
     def _set_copies(self, copies: Mapping[str, Copy] | None) -> None:
         self.arbiter.copies = copies

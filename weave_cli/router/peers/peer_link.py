@@ -16,6 +16,7 @@ from weave_cli.base.errors import LocalProtocolError
 from weave_cli.base.host_port import join_host_port
 from weave_cli.base.names import UNKNOWN_PEER
 from weave_cli.daemon.tasks import align_timer
+from weave_cli.daemon.timers import Timer
 from weave_cli.host.netlink.ip_sockets import read_ip
 from weave_cli.host.system.own_addresses import has_moved, is_own_address
 from weave_cli.host.system.tcp_info import (
@@ -144,7 +145,7 @@ class PeerLink(asyncio.Protocol):
         self._transport: asyncio.Transport | None = None
         self._socket: socket.socket | None = None
         self._local_ip = ""
-        self._timer: asyncio.TimerHandle | None = None
+        self._timer = Timer("connection heartbeats", self._on_timer)
         self._timer_at = 0.0
         self._idle_s = 1
         self._is_watched = False
@@ -205,8 +206,7 @@ class PeerLink(asyncio.Protocol):
         if self._closed:
             return
         self._closed = True
-        if self._timer:
-            self._timer.cancel()
+        self._timer.cancel()
         if self._transport:
             # Not close(): a peer that does not read could keep the connection open indefinitely.
             self._transport.abort()
@@ -304,15 +304,12 @@ class PeerLink(asyncio.Protocol):
             self._transport.write(data)
         wake = self._wire.next_wake()
         # Most messages postpone the deadline. Letting the timer fire early is cheaper than replacing it.
-        if wake is not None and (self._timer is None or wake < self._timer_at):
-            if self._timer:
-                self._timer.cancel()
+        if wake is not None and (self._timer.due is None or wake < self._timer_at):
             self._timer_at = wake
             now = self._clock()
-            self._timer = asyncio.get_running_loop().call_later(align_timer(wake, now) - now, self._on_timer)
+            self._timer.start(align_timer(wake, now) - now)
 
     def _on_timer(self) -> None:
-        self._timer = None
         if self._wire is not None:
             self._wire.on_wake(self._clock())
             self._process_events()

@@ -11,6 +11,7 @@ from weave_cli.base.connection_failures import Failure, FailureCode
 from weave_cli.base.host_port import split_host_port
 from weave_cli.base.names import PeerName, format_peer_name
 from weave_cli.daemon.tasks import Tasks
+from weave_cli.daemon.timers import Timer
 from weave_cli.router.context import RouterContext
 from weave_cli.router.datapath.datapath import DataPath
 from weave_cli.router.datapath.sleeve.connection import SleeveConnection
@@ -62,7 +63,7 @@ class ReachabilityMonitor:
         self._version = -1
         self._tasks = Tasks("cannot probe a disconnected host")
         self._probes: dict[PeerName, asyncio.Task[None]] = {}
-        self._timer: asyncio.Handle | None = None
+        self._timer = Timer("reachability check", self._check)
         self._is_stopped = False
 
     def watch(self) -> None:
@@ -83,12 +84,12 @@ class ReachabilityMonitor:
     def stop(self) -> None:
         self._is_stopped = True
         self._redialer.stop()
-        if self._timer:
-            self._timer.cancel()
+        self._timer.cancel()
         self._tasks.cancel()
 
     def _start_timer(self) -> None:
-        self._timer = self._timer or asyncio.get_running_loop().call_soon(self._check)
+        if self._timer.due is None:
+            self._timer.start(0)
 
     def _read(self, names: Set[PeerName]) -> Iterator[Sample]:
         now = asyncio.get_running_loop().time()
@@ -101,10 +102,10 @@ class ReachabilityMonitor:
                 yield Sample(name, silence.seconds, silence.unanswered, silence.round_trip_s, echo_age_s)
 
     def _check(self) -> None:
-        loop = asyncio.get_running_loop()
         overlays = self._datapath.connections
-        echo, bypass, delay_s = self._core.check(loop.time())
-        self._timer = None if delay_s is None else loop.call_later(delay_s, self._check)
+        echo, bypass, delay_s = self._core.check(asyncio.get_running_loop().time())
+        if delay_s is not None:
+            self._timer.start(delay_s)
         self._report()
         self._record_outages()
         self._redial_stalled()

@@ -80,6 +80,21 @@ async def start(cleaner: Cleaner) -> asyncio.Task[None]:
     return task
 
 
+def test_checks_go_on_after_an_unexpected_error(tmp_path: Path) -> None:
+    async def scenario(host: Host) -> None:
+        host.links.devices.add("vethwllost")
+        cleaner = host.cleaner()
+        host.engine.on_read = Mock(side_effect=KeyError("a bug"))
+        with pytest.raises(KeyError):
+            await (await start(cleaner))
+        host.engine.on_read = Mock()
+        task = asyncio.create_task(cleaner.run())
+        await until(lambda: not host.links.devices)
+        task.cancel()
+
+    with_host(tmp_path, scenario)
+
+
 def test_orphans_are_counted_and_then_removed(tmp_path: Path) -> None:
     async def scenario(host: Host) -> None:
         alive, dead = host.engine.add("a", addresses={"net": "10.32.0.1"}).id, "d" * 64
