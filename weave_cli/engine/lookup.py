@@ -6,8 +6,11 @@ Each function takes either a client or the settings, and raises DockerError.
 from __future__ import annotations
 
 import json
+import logging
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from functools import lru_cache
+from http import HTTPStatus
 from typing import Any
 from urllib.parse import quote
 
@@ -18,7 +21,7 @@ from weave_cli.base.errors import DockerError
 from weave_cli.base.names import SWARM_DRIVER
 from weave_cli.base.settings import Settings
 from weave_cli.engine.client import Docker, docker_api
-from weave_cli.engine.errors import UnexpectedResponseError
+from weave_cli.engine.errors import QueryError, UnexpectedResponseError
 from weave_cli.engine.facts import (
     OurContainer,
     RunningContainer,
@@ -30,6 +33,8 @@ from weave_cli.engine.facts import (
 )
 from weave_cli.engine.managed_spec import ManagedPlugin, read_managed
 from weave_cli.engine.sdk import send_request
+
+log = logging.getLogger(__name__)
 
 
 def _inspect(
@@ -54,6 +59,25 @@ def _list(docker: Docker | Settings, what: str, read: Callable[[APIClient], obje
 def inspect_container(docker: Docker | Settings, name_or_id: str) -> dict[str, Any] | None:
     """Inspect a container by name, ID or ID prefix; None if it does not exist."""
     return _inspect(docker, f"container {name_or_id}", lambda api: api.inspect_container(name_or_id))
+
+
+def inspect_listed(docker: Docker | Settings, container_id: str) -> dict[str, Any] | None:
+    """Inspect one of many containers; None if it is gone, or so damaged that Docker cannot inspect it.
+
+    Such a container must not stop the work on the others. Errors that concern them all are still raised.
+    """
+    try:
+        return inspect_container(docker, container_id)
+    except QueryError as error:
+        if error.status != HTTPStatus.INTERNAL_SERVER_ERROR:
+            raise
+        _warn_once(f"skipping container {container_id[:12]}, which Docker cannot inspect: {error.reason}")
+        return None
+
+
+@lru_cache
+def _warn_once(text: str) -> None:
+    log.warning("%s", text)
 
 
 def list_container_rows(
@@ -83,15 +107,20 @@ def find_running(docker: Docker | Settings, name_or_id: str) -> RunningContainer
     return read_running(inspect_container(docker, name_or_id))
 
 
+def find_listed_running(docker: Docker | Settings, container_id: str) -> RunningContainer | None:
+    """Like `find_running`, but for one of many containers: see `inspect_listed`."""
+    return read_running(inspect_listed(docker, container_id))
+
+
 def get_running(docker: Docker | Settings, name_or_id: str) -> RunningContainer:
     """Return a running container. Raises NotRunningError if it is stopped, DockerError if it is missing."""
     return require_running(inspect_container(docker, name_or_id), name_or_id)
 
 
 def list_running(docker: Docker | Settings) -> Iterator[RunningContainer]:
-    """Yield all running containers, newest first."""
+    """Yield all running containers that Docker can inspect, newest first."""
     for row in list_container_rows(docker):
-        container = find_running(docker, row["Id"])
+        container = find_listed_running(docker, row["Id"])
         if container is not None:
             yield container
 

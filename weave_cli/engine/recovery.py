@@ -31,9 +31,8 @@ from weave_cli.base.names import (
 )
 from weave_cli.base.settings import is_older
 from weave_cli.engine.client import Docker, docker_errors
-from weave_cli.engine.errors import QueryError
 from weave_cli.engine.facts import MAC_OPTION, STOPPED_STATUSES, Facts, read_networks
-from weave_cli.engine.lookup import inspect_container, list_container_rows, list_network_rows
+from weave_cli.engine.lookup import inspect_container, inspect_listed, list_container_rows, list_network_rows
 from weave_cli.engine.sdk import send_request
 
 _DRIVERS: Final = "|".join((MESH_DRIVER, GLOBAL_DRIVER, SWARM_DRIVER))
@@ -127,7 +126,7 @@ def list_failed(client: Docker, network_ids: Collection[str]) -> Iterator[Failed
         entries = read_networks(row).values()
         if wanted.isdisjoint(entry.get("NetworkID") or "" for entry in entries):
             continue
-        details = inspect_container(client, row["Id"])
+        details = inspect_listed(client, row["Id"])
         if details is not None and failed_without_plugin(details):
             yield _to_failed(details)
 
@@ -137,10 +136,7 @@ def list_failed_dependents(client: Docker) -> Iterator[FailedContainer]:
     for row in list_container_rows(client, all=True, filters={"status": ["exited"]}):
         if (row.get("Status") or "").startswith("Exited (0)"):  # a failed start sets another exit status
             continue
-        try:
-            details = inspect_container(client, row["Id"])
-        except QueryError:  # its files are damaged, which must not keep other containers down
-            continue
+        details = inspect_listed(client, row["Id"])
         if details is not None and _has_error(details, _NEEDED_STOPPED):
             yield _to_failed(details)
 
@@ -255,7 +251,7 @@ def list_disconnected(client: Docker, network: str) -> Iterator[DisconnectedCont
         is_lost = _needs_network_id(client) and _is_missing_network_id(mode, network_names)
         # One that never ran has no network ID yet, and joins the network of that name when it starts.
         is_disconnected = bool(entry.get("NetworkID")) and entry["NetworkID"] not in network_names
-        details = inspect_container(client, row["Id"]) if is_lost or is_disconnected else None
+        details = inspect_listed(client, row["Id"]) if is_lost or is_disconnected else None
         if details is not None:
             yield DisconnectedContainer(
                 id=details["Id"],

@@ -13,7 +13,7 @@ from weave_cli.base.clock import read_steady
 from weave_cli.base.names import COMPONENT_LABEL
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.events import Event
-from weave_cli.engine.lookup import find_running
+from weave_cli.engine.lookup import find_listed_running
 
 #: Docker reports the next signal of one command within this time. The docker CLI stops 50 containers at a
 #: time, so it also sends signals after a container has exited.
@@ -50,7 +50,7 @@ class StoppingContainers:
             return False
         while self._signalled:
             container_id = next(iter(self._signalled))
-            container = await self._docker.call(find_running, container_id)
+            container = await self._docker.call(find_listed_running, container_id)
             self._signalled.discard(container_id)
             if container is None:
                 self._exited_at = read_steady()

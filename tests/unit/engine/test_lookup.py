@@ -101,3 +101,10 @@ def test_finds_images_by_name(docker: Docker | Settings) -> None:
 
 def test_log_of_a_missing_container_is_empty() -> None:
     assert lookup.read_last_log_lines(FakeEngine().client, "weave", count=3) == []
+
+
+def test_only_a_damaged_container_is_skipped(docker: Docker | Settings, api: FakeDockerApi) -> None:
+    assert lookup.inspect_listed(docker, "odd") is None
+    api.statuses["/containers/odd/json"] = 403
+    with pytest.raises(DockerError, match="something odd"):
+        lookup.inspect_listed(docker, "odd")

@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Collection
-from contextlib import suppress
 from typing import Final
 
 from weave_cli.base.clock import read_steady
@@ -16,9 +15,8 @@ from weave_cli.base.errors import DockerError, StoreError, describe_error
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.attachments import list_networks_using
 from weave_cli.engine.client import Docker
-from weave_cli.engine.errors import QueryError
 from weave_cli.engine.facts import read_networks
-from weave_cli.engine.lookup import inspect_container, list_container_rows
+from weave_cli.engine.lookup import inspect_listed, list_container_rows
 from weave_cli.engine.recovery import take_fingerprint
 from weave_cli.plugin.journal import Journal
 
@@ -52,7 +50,6 @@ def _take_all(client: Docker, drivers: Collection[str], deadline: float) -> list
         joined = {entry.get("NetworkID") for entry in read_networks(row).values()}
         if read_steady() > deadline:
             break
-        with suppress(QueryError):  # Docker cannot inspect a damaged container
-            if (not joined or joined & ours) and (details := inspect_container(client, row["Id"])):
-                fingerprints.append(take_fingerprint(details))
+        if (not joined or joined & ours) and (details := inspect_listed(client, row["Id"])):
+            fingerprints.append(take_fingerprint(details))
     return fingerprints

@@ -119,3 +119,36 @@ def test_only_what_docker_has_forgotten_is_removed(host):
     path = host.engine.plugin_directory / "weavemesh.sock"
     _, leaks = host.complete(send_request(path, "POST", f"/{LEAKS_CALL}"))
     assert json.loads(leaks)["removed"] == {"endpoints": 1, "devices": 1, "names": 1, "addresses": 1}
+
+
+def damage(host, name):
+    path = f"/containers/{host.engine.containers[name].id}/json"
+    host.server.api.responses[path] = {"message": "RWLayer is unexpectedly nil"}
+    host.server.api.statuses[path] = 500
+
+
+def test_a_container_that_docker_cannot_inspect_keeps_no_other_down(host):
+    host.launch()
+    for name in ("web", "damaged"):
+        host.docker.run(name, restart="always")
+    host.docker.stop("web", "damaged")
+    damage(host, "damaged")
+    host.plugin.stop()
+    fail_to_start(host, "web")
+    host.start_plugin()
+    assert list_running(host) == ["web"]
+
+    host.docker.stop("web")
+    host.docker.prune_networks()
+    host.docker.start("web")
+
+
+@pytest.mark.usefixtures("short_interval")
+def test_a_running_container_that_docker_cannot_inspect_prevents_no_reconnection(host):
+    host.launch()
+    for name in ("web", "damaged"):
+        host.docker.run(name)
+    damage(host, "damaged")
+    host.kernel.remove_link(host_link(host.docker.endpoint("web")["EndpointID"]))
+    host.wait(3)
+    assert host_link(host.docker.endpoint("web")["EndpointID"]) in host.kernel.list_ports()

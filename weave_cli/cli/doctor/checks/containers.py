@@ -214,7 +214,7 @@ def _check_networks(client: Docker) -> Iterator[Finding]:
         if not any(net.id == entry.get("NetworkID") for net in plugin_networks for entry in entries):
             continue
         # The list omits networks that the container failed to connect to.
-        details = lookup.inspect_container(client, row["Id"])
+        details = lookup.inspect_listed(client, row["Id"])
         if details is None:
             continue
         configured = [
