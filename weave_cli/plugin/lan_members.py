@@ -8,12 +8,14 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from contextlib import suppress
 from typing import Final, NamedTuple
 
 from weave_cli.base.clock import read_steady
 from weave_cli.base.errors import DockerError, StoreError
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.client import Docker
+from weave_cli.engine.events import Event
 from weave_cli.engine.lan_networks import map_multicast_lan_members
 from weave_cli.engine.lookup import inspect_network
 from weave_cli.plugin.journal import Journal
@@ -25,6 +27,8 @@ _LIMIT_S: Final = 3.0
 #: The limit while Docker may be starting, and the pause after it has passed, so that few starts wait for it.
 _STARTUP_LIMIT_S: Final = 1.0
 _STARTUP_PAUSE_S: Final = 3.0
+#: Delay after an event, so that a burst takes one check.
+_DEBOUNCE_S: Final = 2.0
 
 
 class _Observation(NamedTuple):
@@ -40,6 +44,26 @@ class LanMembers:
         self._journal = journal
         self._networks = set((journal.find_fact(_JOURNAL_KEY) or "").split())
         self._paused_until = float("-inf")
+        self._wake = asyncio.Event()
+
+    def check_again(self) -> None:
+        if self._networks:
+            self._wake.set()
+
+    def on_event(self, event: Event) -> None:
+        if event.action in ("destroy", "disconnect"):
+            self.check_again()
+
+    async def run(self) -> None:
+        """Forget the networks whose last container on a LAN is gone, forever."""
+        while True:
+            await self._wake.wait()
+            await asyncio.sleep(_DEBOUNCE_S)
+            self._wake.clear()
+            before = self._networks
+            with suppress(DockerError):  # Docker's return wakes this task
+                members = await self._docker.call(map_multicast_lan_members)
+                self._save(self._networks - before.difference(*members.values()))
 
     async def may_include(self, network_id: str, endpoint_id: str) -> bool:
         """Whether the endpoint's container is on a LAN; without Docker, whether any of its network was."""

@@ -206,6 +206,7 @@ class Plugin:
             "DNS names": self._registrar.run,
             "cleanup": self._cleaner.run,
             "restarts": self._restarter.run,
+            "LAN members": self._lan_members.run,
             "gateway bridge": self._gateway.run,
             "gateway isolation": self._gateway.keep_isolated,
             "engine check": self._check_engine,
@@ -239,6 +240,7 @@ class Plugin:
         self._resync()
         self._default.check_again()
         self._gateway.check_again()
+        self._lan_members.check_again()
         self._subscribed.set()
 
     def _on_event(self, event: Event) -> None:
@@ -246,6 +248,7 @@ class Plugin:
         self._addresses.on_event(event)
         self._shared.on_event(event)
         self._stopping.on_event(event)
+        self._lan_members.on_event(event)
         self._gateway.on_event(event)
         if event.action == "prune":
             self._default.check_again()

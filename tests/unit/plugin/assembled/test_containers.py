@@ -1,9 +1,14 @@
 """What a container gets from the plugin: its interface, its address and its names."""
 
+from unittest.mock import Mock
+
 import pytest
 
 from tests.fakes.docker_commands import RefusedError
+from weave_cli.base.errors import DockerError
+from weave_cli.base.names import host_link
 from weave_cli.net.network_config import MULTICAST_FALLBACK_OPTION
+from weave_cli.plugin import lan_members
 
 
 def test_a_container_has_its_address_until_it_is_removed(host):
@@ -68,7 +73,7 @@ def test_a_full_subnet_takes_addresses_from_stopped_containers_unless_they_are_f
     assert host.list_allocated() == ["10.40.0.1", "10.40.0.2"]
 
 
-def test_a_container_on_a_lan_keeps_its_multicast_there(host):
+def test_a_container_on_a_lan_keeps_its_multicast_there(host, monkeypatch):
     host.launch()
     host.create_network("shop", options={MULTICAST_FALLBACK_OPTION: "true"})
     host.docker.create_network("lan", "macvlan", "192.0.2.0/24", address_driver="default")
@@ -76,6 +81,20 @@ def test_a_container_on_a_lan_keeps_its_multicast_there(host):
     host.docker.run("player", "lan")
     host.docker.connect("shop", "player")
     assert [host.kernel.links[port].routes for port in host.kernel.list_ports()] == [("224.0.0.0/3",), ()]
+
+    def starts_without_route_while_docker_is_silent():
+        host.wait(3)
+        host.docker.stop("web")
+        with monkeypatch.context() as patches:
+            patches.setattr(lan_members, "_observe", Mock(side_effect=DockerError("Docker is starting")))
+            host.docker.start("web")
+        return not host.kernel.links[host_link(host.docker.endpoint("web", "shop")["EndpointID"])].routes
+
+    host.docker.run("other")
+    host.docker.remove("other")
+    assert starts_without_route_while_docker_is_silent()
+    host.docker.remove("player")
+    assert not starts_without_route_while_docker_is_silent()
 
 
 def test_addresses_and_names_are_corrected_when_the_router_or_docker_returns(host):
