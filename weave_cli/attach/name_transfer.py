@@ -24,7 +24,7 @@ from weave_cli.engine.facts import RunningContainer
 from weave_cli.host.system.run_directory import SAVED_NAMES
 from weave_cli.net.addresses import format_address, parse_address
 from weave_cli.router_api.report.reports import Report
-from weave_cli.router_api.sync import RouterClient
+from weave_cli.router_api.sync import CHANGE_TIMEOUT_S, RouterClient
 
 #: All routers from this version on store the names themselves.
 _PERSISTENT_SINCE: Final = "0.3"
@@ -48,7 +48,7 @@ def save_names(client: Docker, settings: Settings, reporter: Reporter) -> None:
     if not router.is_service and not is_older(router.version or "0", _PERSISTENT_SINCE):
         return
     try:
-        report = RouterClient(settings.http_address).read_report()
+        report = RouterClient(settings.http_address, timeout_s=CHANGE_TIMEOUT_S).read_report()
         if is_older(report["Version"], _PERSISTENT_SINCE):
             _write(list(_list_added(client, report)))
     except (WeaveError, OSError) as error:

@@ -46,7 +46,7 @@ from weave_cli.engine.attachments import list_driver_networks
 from weave_cli.engine.client import Docker
 from weave_cli.engine.facts import OurContainer, read_row_name
 from weave_cli.engine.networks import find_our_network
-from weave_cli.router_api.sync import RouterClient
+from weave_cli.router_api.sync import CHANGE_TIMEOUT_S, RouterClient
 
 
 def read_stored_settings(settings: Settings) -> Settings:
@@ -185,7 +185,8 @@ def _add_shared_range(router: Instance, settings: Settings, config: HostConfig) 
     stored = config.get("router", flags.IPALLOC_RANGE)
     if stored and {"--ipalloc-range", "--ipalloc-default-subnet"}.isdisjoint(router.values):
         with suppress(RouterError):
-            api = RouterClient(expand_values(router.values, settings)[1].http_address)
+            address = expand_values(router.values, settings)[1].http_address
+            api = RouterClient(address, timeout_s=CHANGE_TIMEOUT_S)
             if str(api.default_subnet()) == stored:
                 return replace(router, values={**router.values, "--ipalloc-range": stored})
     return router

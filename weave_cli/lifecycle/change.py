@@ -30,6 +30,7 @@ from weave_cli.lifecycle.steps import Step
 from weave_cli.lifecycle.stop import observe_for_removal, plan_stop, prepare_next_launch
 from weave_cli.lifecycle.transaction import Goal, Phase, Snapshot, Transaction
 from weave_cli.net.addresses import parse_cidr
+from weave_cli.router_api.sync import CHANGE_TIMEOUT_S, RouterClient, RouterHangsError, RouterUnreachableError
 
 
 class Change:
@@ -50,6 +51,8 @@ class Change:
         goal = self.goal
         request = self._request
         created = self.plan.created
+        if "router" in goal.run and "router" not in created:
+            _check_responds(goal.config.router_settings(session.settings).http_address)
         if "router" in goal.kept:
             request.enrolment.confirm(goal.config)
         elif "router" in created and goal.resumes:
@@ -100,6 +103,17 @@ class Change:
                 "Fix the cause, then run 'weave relaunch'."
             )
         return failure is None
+
+
+def _check_responds(http_address: str) -> None:
+    """Raise RouterHangsError if the router that a change keeps is frozen: each step would wait for it."""
+    try:
+        RouterClient(http_address, timeout_s=CHANGE_TIMEOUT_S).get_status()
+    except RouterHangsError as error:
+        hint = "Nothing was changed. To restart it, run 'weave relaunch --recreate router'."
+        raise RouterHangsError(error.message, hint=hint) from error
+    except RouterUnreachableError:
+        pass  # it may be starting, which the change waits for
 
 
 def _recover_and_plan(

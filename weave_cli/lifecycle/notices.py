@@ -21,7 +21,7 @@ from weave_cli.lifecycle.session import Session
 from weave_cli.lifecycle.transaction import Goal
 from weave_cli.router_api.report.connections import find_failure, find_peer, is_self
 from weave_cli.router_api.report.reports import LocalConnection
-from weave_cli.router_api.sync import RouterClient
+from weave_cli.router_api.sync import CHANGE_TIMEOUT_S, RouterClient
 
 _PAST_TENSE: Final = {"replace": "Replaced", "start": "Started", "stop": "Stopped", "remove": "Removed"}
 #: Options that can cut a host off from its peers.
@@ -139,7 +139,8 @@ def watching_connections(session: Session, state: HostState, goal: Goal) -> Iter
 
 def _read_connections(http_address: str) -> list[LocalConnection]:
     with suppress(RouterError):
-        return list(RouterClient(http_address).read_report()["Router"]["Connections"])
+        report = RouterClient(http_address, timeout_s=CHANGE_TIMEOUT_S).read_report()
+        return list(report["Router"]["Connections"])
     return []
 
 

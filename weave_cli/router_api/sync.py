@@ -31,6 +31,8 @@ _BASE_URL: Final = "http://localhost"
 RESPONSE_TIMEOUT_S: Final = 60.0
 #: For status and doctor, which must tell soon that the router hangs.
 STATUS_TIMEOUT_S: Final = 5.0
+#: For commands that stop or replace the router, which are also the remedy if it hangs.
+CHANGE_TIMEOUT_S: Final = 10.0
 
 
 class RouterUnreachableError(RouterError):

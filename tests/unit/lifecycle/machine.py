@@ -55,6 +55,7 @@ class Machine:
         patch(systemd, "control", self._control)
         patch(systemd, "read_journal", lambda *_, **__: [])
         patch(RouterClient, "is_ready", lambda _: "router" in self.running)
+        patch(RouterClient, "get_status", lambda _: None)
         patch(RouterClient, "has_allocator", lambda _: True)
         patch(RouterClient, "default_subnet", lambda _: self._find_subnet())
         patch(RouterClient, "read_report", self._refuse_report)

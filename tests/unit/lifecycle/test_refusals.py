@@ -7,8 +7,10 @@ import pytest
 
 from tests.unit.lifecycle.change_records import check_refused
 from tests.unit.lifecycle.machine import VOLUME
+from weave_cli.base.errors import RouterError
 from weave_cli.base.host_files import on_host
 from weave_cli.deploy.host_config import config_path
+from weave_cli.router_api.sync import CHANGE_TIMEOUT_S, RouterClient, RouterHangsError
 
 
 @pytest.mark.parametrize(
@@ -30,6 +32,21 @@ def test_an_empty_token_never_starts_an_unencrypted_mesh(machine):
 
 def test_a_relaunch_needs_an_earlier_launch(machine):
     check_refused(machine, machine.relaunch, "no stored configuration")
+
+
+def test_a_relaunch_refuses_to_keep_a_frozen_router_but_replaces_it(machine, monkeypatch):
+    def hang(client):
+        if machine.starts == 1:
+            assert client._timeout_s <= CHANGE_TIMEOUT_S
+            raise RouterHangsError("the router hangs")
+        raise RouterError("the simulated router has no report")
+
+    machine.launch()
+    for method in ("get_status", "read_report"):
+        monkeypatch.setattr(RouterClient, method, hang)
+    check_refused(machine, machine.relaunch, "the router hangs", mesh_network_name="other")
+    machine.relaunch(password="secret")
+    assert machine.starts == 2
 
 
 def test_a_member_cannot_unset_its_secret(machine):
