@@ -60,7 +60,8 @@ def reset() -> None:
 
     On a copy of another host, skip the handover: run 'weave stop-router', and then add --force.
 
-    The image and the network docker_gwbridge remain.
+    The image remains. The network docker_gwbridge is removed only if weave created it with its own isolation
+    or IPv6 subnet, and no container uses it.
 
     You need --keep-config only to change the address range, or when weave advises it. The host then
     stays in the mesh: it forgets its addresses and hands none over, but keeps its options and secret for
