@@ -27,6 +27,7 @@ from weave_cli.router.members.channel import CHANNEL, MemberChannel
 from weave_cli.router.members.dialler import InvitationDialler
 from weave_cli.router.members.gate import MemberGate
 from weave_cli.router.members.invitations import Invitation, RequestLimit
+from weave_cli.router.members.invited_targets import list_revoked_targets, match_inviter, recall_dialled
 from weave_cli.router.members.listing import list_members, plan_revocation
 from weave_cli.router.members.records import MAX_ADDRESSES
 from weave_cli.router.members.roster import Roster
@@ -89,12 +90,15 @@ class MembersSubsystem:
             answer_join=self._answer_join,
             is_absent_member=lambda key: self._roster.accepts(key) and key not in self._gate.list_keys(),
         )
+        peers.targets.recall_invited = lambda: recall_dialled(
+            self._roster, self._invitations.all.values(), peers.finder.find_peer
+        )
         self._joins = RequestLimit()
         self._addresses = _list_own_addresses(options.host)
         self._has_left = False
         self.silent: frozenset[PeerName] = frozenset()
         """The neighbours that do not respond."""
-        self._seen_changes = (-1, -1, -1)
+        self._seen_changes = (-1, -1, -1, False)
         self._seen_revocations = len(self._roster.revocations)
         self._describe_self()
         self._roster.set_time(context.unix_time())
@@ -114,7 +118,7 @@ class MembersSubsystem:
         if self._peers.is_listening:
             self._dialler.start()
         roster.set_time(self._context.unix_time())
-        changes = (roster.changes, node.uid_changes, node.local_peer.version)
+        changes = (roster.changes, node.uid_changes, node.local_peer.version, self._peers.is_listening)
         if changes == self._seen_changes:
             return
         self._seen_changes = changes
@@ -122,6 +126,8 @@ class MembersSubsystem:
         self._upkeep.changed()
         if self._founding:
             self._founding.forget({p.name for p in roster.profiles.values()} - roster.list_names(None))
+        if roster.revocations and roster.is_member and self._peers.is_listening:
+            self._forget_revoked_targets()
         if new := roster.revocations[self._seen_revocations :]:
             self._seen_revocations = len(roster.revocations)
             self._expel({key for revocation in new for key in revocation.keys})
@@ -228,14 +234,14 @@ class MembersSubsystem:
             self._channel.publish(roster.admit(request.key, request.nickname, now))
             log.info("admitted %s at %s", escape_line(request.nickname), source)
         if (invitation := self._invitations.find(request)) and invitation.dial:
-            self._keep_as_target(invitation.dial)
+            self._keep_as_target(invitation.dial, request.key)
         secret = (roster.secret or b"").hex()
         return {"password": self._passwords[0].hex(), "secret": secret, "records": roster.texts()}
 
-    def _keep_as_target(self, host: str) -> None:
+    def _keep_as_target(self, host: str, key: str) -> None:
         if self._founding:  # a target would count towards the quorum, even if its launch fails
             self._founding.start_election(self._context.clock())
-        self._peers.targets.add(host)
+        self._peers.targets.add_invited(host, key)
 
     def _list_shared_options(self) -> dict[str, str | int | None]:
         """The options of `weave launch` that a new host adopts. None means that an option is not given."""
@@ -310,6 +316,18 @@ class MembersSubsystem:
             kept = {ip for key, p in roster.profiles.items() if key in roster.members for ip in p.addresses}
             self._upkeep.forget(ips - kept - self._gate.list_addresses())
             self._channel.compare_with(connection.remote for connection in self._context.node.connections())
+
+    def _forget_revoked_targets(self) -> None:
+        """Remove the targets that invitations have added for revoked hosts. The targets must be loaded."""
+        targets = self._peers.targets
+        find_peer = self._peers.finder.find_peer
+        keys = dict(targets.invited)
+        if (given := self._context.options.peers) and not self._file.is_dialled:
+            keys |= match_inviter(self._roster, given[0], find_peer)  # the token's address comes first
+        revoked = list_revoked_targets(self._roster, keys, find_peer)
+        if forgotten := [target for target in revoked if target in targets.wanted()]:
+            log.info("no longer dialling %s, because its host was revoked", ", ".join(forgotten))
+            targets.forget(forgotten)
 
     def _describe_self(self) -> None:
         context = self._context

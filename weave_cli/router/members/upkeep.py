@@ -54,7 +54,7 @@ class Upkeep:
         if self._allocator is not None:
             self._without_range.update(self._context.node.map_uids())
             self._without_range -= self._list_owners()
-        self._peers.monitor.revoked = self._list_revoked() if self._roster.revocations else frozenset()
+        self._peers.set_revoked(self._list_revoked() if self._roster.revocations else frozenset())
         self._backoff.reset()
         self._schedule()
 

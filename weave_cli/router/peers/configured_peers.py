@@ -10,13 +10,15 @@ from __future__ import annotations
 
 import asyncio
 import ipaddress
+import json
 import logging
 import socket
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
 from weave_cli.base.errors import UsageError
 from weave_cli.base.host_port import host_of, join_host_port
+from weave_cli.base.json_values import Json, JsonError
 from weave_cli.daemon.supervision import supervise
 from weave_cli.daemon.tasks import in_thread, time_to_tick
 from weave_cli.host.system.own_addresses import is_own_address, lacks_family
@@ -30,6 +32,7 @@ log = logging.getLogger(__name__)
 
 #: Interval between lookups of peers that are not connected.
 RESOLVE_INTERVAL_S: Final = 10.0
+_INVITED_KEY: Final = "invited_targets"
 
 
 class ConfiguredPeers:
@@ -59,6 +62,10 @@ class ConfiguredPeers:
         self._unresolved: list[str] = []
         #: Targets that the user did not choose. They expire, and are never stored.
         self._brief: set[str] = set()
+        self.invited: dict[str, str] = {}
+        """The targets that `weave invite --dial` has added, each with the key of the invited host."""
+        self.recall_invited: Callable[[], Mapping[str, str]] = dict
+        """Reconstructs `invited` if it was never stored."""
         self._task: asyncio.Task[None] | None = None
 
     def expect(self, peers: Sequence[str]) -> None:
@@ -85,6 +92,11 @@ class ConfiguredPeers:
         """
         saved = self._store.targets()
         self._unresolved = list(peers if saved is None else saved)
+        if (invited := read_invited(self._store)) is not None:
+            self.invited = invited
+        elif recalled := {peer: key for peer, key in self.recall_invited().items() if peer not in peers}:
+            self.invited = recalled
+            self._save()
 
     async def resume(self) -> None:
         """Connect to the targets that `restore` loaded."""
@@ -97,13 +109,19 @@ class ConfiguredPeers:
         if replace:
             self._unresolved.clear()
         self._brief.difference_update(peers)
+        self.invited = {peer: key for peer, key in self.invited.items() if peer not in peers}
         self._connect(targets, replace=replace)
         self._save()
         self._pump()
         return errors
 
-    def add(self, peer: str) -> None:
-        """Store a target with the next commit. It is resolved and dialled later."""
+    def add_invited(self, peer: str, key: str) -> None:
+        """Store an invited host's target with the next commit. It is resolved and dialled later.
+
+        A target that the user has already given remains the user's.
+        """
+        if peer in self.invited or peer in self._brief or peer not in self.wanted():
+            self.invited[peer] = key
         if peer not in self.wanted():
             self._unresolved.append(peer)
         self._brief.discard(peer)
@@ -150,7 +168,10 @@ class ConfiguredPeers:
         self._node.connect(targets, replace=replace, now=self._clock())
 
     def _save(self) -> None:
-        self._store.save_targets([peer for peer in self.wanted() if peer not in self._brief])
+        peers = [peer for peer in self.wanted() if peer not in self._brief]
+        self.invited = {peer: key for peer, key in self.invited.items() if peer in peers}
+        self._store.save_targets(peers)
+        save_invited(self._store, self.invited)
 
     async def resolve(self, peers: Sequence[str]) -> tuple[list[DirectTarget], list[str]]:
         """Return the resolved targets, and an error message for each of the others."""
@@ -179,6 +200,19 @@ class ConfiguredPeers:
                 targets, _ = await self.resolve(unconnected)
                 self._node.update_addresses(targets, self._clock())
                 self._pump()
+
+
+def read_invited(store: Store) -> dict[str, str] | None:
+    """The stored `ConfiguredPeers.invited`; None if there is none, or if it is unreadable."""
+    try:
+        stored = Json.parse(store.find_text(_INVITED_KEY) or "")
+        return {peer: key.text() for peer, key in stored.table().items()}
+    except JsonError:
+        return None
+
+
+def save_invited(store: Store, invited: Mapping[str, str]) -> None:
+    store.save_text(_INVITED_KEY, json.dumps(invited))
 
 
 def has_name(text: str) -> bool:

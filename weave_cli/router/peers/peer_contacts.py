@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 import logging
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Set
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -99,6 +99,8 @@ class PeerContacts:
     rejections: Callable[[float], Mapping[PeerName, Rejection]]
     """Peers that this or another host rejected after their introduction."""
     to_unix: ToUnix = same_time
+    revoked: Set[PeerName] = frozenset()
+    """The hosts that are no longer members, so that their silence is expected."""
     _contacts: dict[PeerName, _Contact] = field(default_factory=dict)
     _unreachable: set[PeerName] = field(default_factory=set)
     _refusals: dict[str, _Refusal] = field(default_factory=dict)
@@ -225,6 +227,7 @@ class PeerContacts:
             for name, silence in self._silences.items()
             # An owner that no longer owns anything was removed with `weave rmpeer`.
             if name in owners or not silence.was_owner or self.is_known(name)
+            if name not in self.revoked
         ]
 
     def unreachable(self) -> list[UnreachablePeer]:

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Set
 from dataclasses import replace
 from typing import Final
 
 from weave_cli.base.host_port import host_of, join_host_port
+from weave_cli.base.names import PeerName
 from weave_cli.router.context import RouterContext
 from weave_cli.router.mesh.rate_limit import RateLimiter
 from weave_cli.router.mesh.whereabouts import Whereabouts
@@ -46,7 +47,17 @@ class PeerFinder:
         self.channel.recall_departures(self._book.departed)
         self._reviews = RateLimiter(0.0)
         self._seen: object = None
+        self._revoked: Set[PeerName] = frozenset()
         self._is_stopped = False
+
+    def find_peer(self, text: str) -> PeerName | None:
+        """The peer that was last seen at this target, also before a restart."""
+        return self._book.targets[text].name if text in self._book.targets else None
+
+    def set_revoked(self, names: Set[PeerName]) -> None:
+        if names != self._revoked:
+            self._revoked = names
+            self._seen = None
 
     def list_departed(self) -> set[str]:
         """The addresses of the targets whose hosts have left the mesh."""
@@ -117,7 +128,9 @@ class PeerFinder:
                 neighbour = Neighbour(address, link.remote_uid, link.name_since, address in local_addresses)
                 book.remember(link.remote, neighbour)
         book.neighbours = {
-            name: entry for name, entry in book.neighbours.items() if not self.channel.has_left(entry.uid)
+            name: entry
+            for name, entry in book.neighbours.items()
+            if not self.channel.has_left(entry.uid) and name not in self._revoked
         }
 
     def _review_targets(self, now: float) -> None:

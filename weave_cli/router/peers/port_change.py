@@ -16,6 +16,7 @@ from weave_cli.base.names import MESH_PORT
 from weave_cli.base.secret_files import NETWORK_FILE, read_secret_file
 from weave_cli.daemon.router_options import RouterOptions
 from weave_cli.router.peers.address_book import BOOK_KEY, AddressBook
+from weave_cli.router.peers.configured_peers import read_invited, save_invited
 from weave_cli.router.store.database import Store
 
 log = logging.getLogger(__name__)
@@ -40,6 +41,8 @@ def follow_port_change(store: Store, options: RouterOptions) -> None:
     log.info("the port has changed from %d to %d: expecting the same of the other members", old, new)
     if targets is not None:
         store.save_targets([*dict.fromkeys(move_port(target, old, new) for target in targets)])
+    if invited := read_invited(store):
+        save_invited(store, {move_port(target, old, new): key for target, key in invited.items()})
     book = AddressBook.decode(store.find_text(BOOK_KEY) or "")
     book.move_port(old, new)
     store.save_text(BOOK_KEY, book.encode())

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import random
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Set
 
 from weave_cli.base.host_port import join_host_port
 from weave_cli.base.names import PeerName
@@ -154,6 +154,12 @@ class PeersSubsystem:
             self.runner.settle()
             self.monitor.watch()
         self.contacts.settle()
+
+    def set_revoked(self, names: Set[PeerName]) -> None:
+        """Stop expecting these hosts to return."""
+        self.monitor.revoked = names
+        self.contacts.revoked = names
+        self.finder.set_revoked(names)
 
     def trusts(self, remote_ip: str) -> bool:
         return is_in_subnets(remote_ip, self._context.options.trusted_subnets)

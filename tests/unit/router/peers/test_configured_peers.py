@@ -48,6 +48,10 @@ class FakeStore:
     def targets(self) -> list[str] | None:
         return self.saved
 
+    def find_text(self, key: str) -> None: ...
+
+    def save_text(self, key: str, text: str) -> None: ...
+
     def save_targets(self, targets: Sequence[str]) -> None:
         self.saved = list(targets)
 

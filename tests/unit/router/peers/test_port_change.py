@@ -7,6 +7,7 @@ import pytest
 
 from weave_cli.base.secret_files import NETWORK_FILE, write_secret_file
 from weave_cli.daemon.router_options import RouterOptions
+from weave_cli.router.peers.configured_peers import read_invited, save_invited
 from weave_cli.router.peers.port_change import follow_port_change
 from weave_cli.router.store.database import Store
 
@@ -24,6 +25,17 @@ def start(directory: Path, port: int, *peers: str) -> list[str] | None:
         )
         store.commit()
         return store.targets()
+
+
+def test_target_from_an_invitation_keeps_its_key(tmp_path: Path) -> None:
+    write_secret_file(tmp_path / NETWORK_FILE, {"password": "00"})
+    start(tmp_path, 6783)
+    with closing(Store(tmp_path / "weave.db")) as store:
+        save_invited(store, {_TARGETS[0]: "key"})
+        store.commit()
+    start(tmp_path, 7000)
+    with closing(Store(tmp_path / "weave.db")) as store:
+        assert read_invited(store) == {_MOVED[0]: "key"}
 
 
 def test_targets_of_a_member_follow_its_port_and_a_rollback(tmp_path: Path) -> None:
