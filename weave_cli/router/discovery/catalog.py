@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 import json
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Hashable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any, Final
@@ -22,6 +22,7 @@ Document = dict[str, Any]
 _Listings = Sequence[tuple[str, Listing]]
 
 _HOST_LABEL: Final = "works.weave.host"
+_MONITORING_PREFIX: Final = "prometheus"
 _STATUS_TEXTS: Final = {
     Health.NONE: "Up",
     Health.STARTING: "Up (health: starting)",
@@ -86,16 +87,24 @@ def _select_containers(listings: _Listings, held: _Listings) -> Iterator[tuple[s
         yield host, [*listing.containers, *last]
     if held:
         definitions = Definitions((record.name, details.labels) for record, details in serving)
-        # Other proxies have no service names: equal labels make a replica.
-        labelled = {frozenset(details.labels.items()) for _, details in serving if details.labels}
+        replicas = {key for _, details in serving for key in _list_replica_keys(details)}
         for host, listing in held:
-            unique = (entry for entry in listing.containers if not _has_replica(entry, labelled))
+            unique = (entry for entry in listing.containers if not _has_replica(entry.details, replicas))
             yield host, [entry for entry in unique if _is_needed(entry, served, definitions)]
 
 
-def _has_replica(container: ListedContainer, labelled: set[frozenset[tuple[str, str]]]) -> bool:
-    labels = container.details.labels
-    return frozenset(labels.items()) in labelled and not has_traefik_labels(labels)
+def _has_replica(details: ContainerDetails, replicas: set[Hashable]) -> bool:
+    """Whether a container has a replica for another proxy than Traefik, which has no service names."""
+    if not details.labels or has_traefik_labels(details.labels):
+        return False
+    return not replicas.isdisjoint(_list_replica_keys(details))
+
+
+def _list_replica_keys(details: ContainerDetails) -> set[Hashable]:
+    """The values of which replicas share at least one. All labels but Prometheus's may define routes."""
+    labels = frozenset(details.labels.items())
+    routing = frozenset(label for label in labels if not label[0].lower().startswith(_MONITORING_PREFIX))
+    return {routing} if routing else {labels, details.image}
 
 
 def _is_needed(container: ListedContainer, served: set[str], definitions: Definitions) -> bool:

@@ -254,3 +254,10 @@ async def test_silent_host_keeps_only_the_containers_without_a_substitute(mesh):
     await settle()
     assert await server.discover() == {"web.host1", "site.host2"}
     assert (await server.read_discovery())["missingHosts"] == []
+
+
+async def test_subscription_ends_when_it_is_not_renewed(mesh):
+    server, home = await serve_site(mesh)
+    await server.call("DELETE", "/discovery/weave")
+    await asyncio.sleep(16)
+    assert await home.call("GET", "/discovery-subscriptions") == {}

@@ -81,6 +81,9 @@ def list_names(silent, running=(), stopping=()):
         pytest.param(SITE | {"traefik.http.routers.api.middlewares": "a"}, STANDBY, True, id="open standby"),
         pytest.param({"caddy": "a"}, {"caddy": "a"}, False, id="replica for another proxy"),
         pytest.param({"caddy": "a"}, {"caddy": "b"}, True, id="other site of another proxy"),
+        pytest.param({"caddy": "a", "Prometheus.port": "1"}, {"caddy": "a"}, False, id="other monitoring"),
+        pytest.param({"prometheus.id": "1"}, {"prometheus.id": "2"}, False, id="only monitoring"),
+        pytest.param({"caddy": "a", "prometheus": "1"}, {"prometheus": "1"}, True, id="monitored site"),
         pytest.param({"traefik.enable": "true"}, {"traefik.enable": "true"}, True, id="routed by name"),
         pytest.param({}, {}, True, id="no labels"),
         pytest.param(ROUTE, ROUTE, False, id="same route to another service"),
@@ -89,6 +92,14 @@ def list_names(silent, running=(), stopping=()):
 )
 def test_silent_container_stays_unless_it_has_a_substitute(silent, other, stays):
     assert ("silent" in list_names(silent, (make_container("other", other),))) == stays
+
+
+@pytest.mark.parametrize(("job", "stays"), [("a", False), ("b", True)])
+def test_monitored_container_of_another_image_is_a_substitute_only_with_equal_labels(job, stays):
+    other = ListedContainer(
+        make_record("other"), ContainerDetails(image="db", labels={"prometheus.job": job})
+    )
+    assert ("silent" in list_names({"prometheus.job": "a"}, (other,))) == stays
 
 
 def test_starting_and_stopping_containers_are_no_substitutes():
