@@ -6,7 +6,7 @@ Text that peers control is escaped here, because it ends up in status pages, log
 from __future__ import annotations
 
 import math
-from collections.abc import Container, Iterable, Iterator
+from collections.abc import Container, Iterator
 from datetime import UTC, datetime
 
 from weave_cli import __version__
@@ -18,7 +18,7 @@ from weave_cli.net.addresses import format_address
 from weave_cli.router.context import RouterContext
 from weave_cli.router.datapath.overlay_connections import OverlayConnections
 from weave_cli.router.datapath.subsystem import DataPathSubsystem
-from weave_cli.router.dns.records.table import StoredRecord
+from weave_cli.router.dns.records.table import RecordTable
 from weave_cli.router.dns.registry.registry import NameRegistry
 from weave_cli.router.dns.server.server import DnsServer
 from weave_cli.router.ipam.allocator import Allocator
@@ -297,7 +297,7 @@ def add_leases(report: Ipam, leases: Leases) -> None:
         report["HasLapsed"] = True
 
 
-def report_names(registry: NameRegistry, server: DnsServer, records: Iterable[StoredRecord]) -> Dns:
+def report_names(registry: NameRegistry, server: DnsServer, records: RecordTable) -> Dns:
     """Build weaveDNS's section of the report."""
     current = sorted((s for s in records if not s.is_former), key=lambda s: (s.origin, s.record.name))
     return {
@@ -324,6 +324,16 @@ def report_names(registry: NameRegistry, server: DnsServer, records: Iterable[St
             }
             for stored in current
         ],
+        "Services": [
+            {
+                "Origin": format_peer_name(origin),
+                "Project": escape_line(service.project),
+                "Service": escape_line(service.name),
+                "Networks": list(map(escape_line, service.networks)),
+            }
+            for origin, services in sorted(records.services.by_host.items())
+            for service in sorted(services)
+        ],
     }
 
 
@@ -339,4 +349,4 @@ def _escape_record(record: ContainerRecord) -> ContainerRecord:
         for endpoint in record.endpoints
     )
     container, name, service = map(escape_line, (record.id, record.name, record.service))
-    return ContainerRecord(container, name, service, record.health, endpoints)
+    return ContainerRecord(container, name, service, record.health, endpoints, escape_line(record.project))

@@ -357,6 +357,15 @@ class DnsContainer(ContainerData):
     Origin: str
 
 
+class DnsService(TypedDict):
+    """A Compose service of which the host `Origin` has a container, running or not."""
+
+    Origin: str
+    Project: str
+    Service: str
+    Networks: list[str]
+
+
 class Dns(TypedDict):
     """weaveDNS's part of a report."""
 
@@ -367,6 +376,8 @@ class Dns(TypedDict):
     Entries: list[DnsEntry] | None
     Containers: NotRequired[list[DnsContainer]]
     """The container records; absent in reports of 0.2.0 and earlier."""
+    Services: NotRequired[list[DnsService]]
+    """Absent in reports of 0.8.0 and earlier."""
 
 
 class Proxy(TypedDict):

@@ -13,6 +13,7 @@ from typing import Final
 from weave_cli.attach.records import NameScope, list_name_scopes, read_project
 from weave_cli.cli.doctor.checks.blocked_names import find_blocked_names
 from weave_cli.cli.doctor.checks.hidden_services import find_hidden_services
+from weave_cli.cli.doctor.checks.leftover_services import check_leftover_services
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding
 from weave_cli.engine.facts import RunningContainer
@@ -38,6 +39,7 @@ def check_docker_answers(context: CheckContext, containers: Sequence[RunningCont
             yield from find_blocked_names(client, local, known, resolve)
         if any(endpoint.network_id in scopes for endpoint in container.endpoints):
             yield from find_hidden_services(client, local, known, resolve)
+    yield from check_leftover_services(context)
 
 
 def _describe(container: RunningContainer, scopes: Mapping[str, NameScope]) -> ContainerRecord:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Sequence, Set
 from typing import NamedTuple
 
 from weave_cli.router.dns.records.table import RecordTable, fold_relative
@@ -15,6 +15,8 @@ class OwnService(NamedTuple):
 
     project: str
     listings: Sequence[ComposeService]
+    vacated_networks: Set[str] = frozenset()
+    """If the service was removed: the IDs of its networks, on which any container may take over its name."""
 
     def admits(self, record: ContainerRecord | None) -> bool:
         """Whether the client may get this container for the service's name."""
@@ -49,4 +51,7 @@ def find_own_service(records: RecordTable, name: str, client: ContainerRecord) -
         and is_in_project(stored.record, client.project)
         for stored, endpoint in records.find_name(name)
     )
-    return OwnService(client.project, listings) if listings or is_running else None
+    if is_running or any(listing not in records.services.removed for listing in listings):
+        return OwnService(client.project, listings)
+    vacated = {network for listing in listings for network in listing.networks}
+    return OwnService(client.project, listings, vacated) if listings else None

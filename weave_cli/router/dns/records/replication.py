@@ -185,7 +185,9 @@ class RecordReplicator(Gossiper):
                 message = replace(message, services=frozenset())
             self._apply(source, message, now)
         elif isinstance(message, RecordRequest):
-            response = self._make_confirmation() if message.have == self._stamp else self._get_snapshot()
+            # A confirmation of version 0 would look like a snapshot without services.
+            is_current = message.have == self._stamp and self._stamp.version > 0
+            response = self._make_confirmation() if is_current else self._get_snapshot()
             self.channel.unicast(source, response.encode(now))
 
     def on_gossip(self, data: bytes, now: float) -> None:

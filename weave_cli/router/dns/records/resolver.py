@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator, Sequence
 from typing import Final, NamedTuple, TypeVar
 
-from weave_cli.base.names import EXTERN_OWNER, PeerName
+from weave_cli.base.names import EXTERN_OWNER, MESH_NETWORK, PeerName
 from weave_cli.net.roles import Role
 from weave_cli.router.dns.records.own_service import OwnService, find_own_service, is_service_name
 from weave_cli.router.dns.records.table import Member, RecordTable, fold_relative
@@ -163,13 +163,16 @@ class NameResolver:
     def _find_entries(self, name: str, own: OwnService | None) -> Sequence[NameEntry]:
         entries = self._names.find(name)
         if own:
-            entries = [
-                entry
-                for entry in entries
-                if entry.container_id == EXTERN_OWNER  # the operator's, not another project's
-                or own.admits(self._records.find_record(entry.origin, entry.container_id))
-            ]
+            entries = [entry for entry in entries if self._is_admitted(entry, own)]
         return self._without_ambiguous_entries(entries)
+
+    def _is_admitted(self, entry: NameEntry, own: OwnService) -> bool:
+        if entry.container_id == EXTERN_OWNER:  # the operator's, not another project's
+            return True
+        record = self._records.find_record(entry.origin, entry.container_id)
+        # Containers of Go routers have no record, and are on the automatic network.
+        networks = [e.network_id for e in self._find_endpoints(entry)] if record else [f"name:{MESH_NETWORK}"]
+        return own.admits(record) or not own.vacated_networks.isdisjoint(networks)
 
     def _find_wildcard(self, name: str) -> Sequence[NameEntry]:
         """The wildcard of the closest ancestor that has one, unless a closer ancestor exists (RFC 4592)."""
@@ -231,7 +234,11 @@ class NameResolver:
             return ()
         members = self._find_members(name, client, allows_host=question.is_in_domain)
         if own:
-            members = [member for member in members if own.admits(member.stored.record)]
+            members = [
+                member
+                for member in members
+                if own.admits(member.stored.record) or member.endpoint.network_id in own.vacated_networks
+            ]
         if not members and question.is_in_domain:
             members = self._find_by_id(name)
         if members:

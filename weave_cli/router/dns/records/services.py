@@ -17,7 +17,10 @@ MAX_SERVICES: Final = 20_000
 
 
 class ServiceTable:
-    """One thread changes the table; any thread may use `has_name` and `find`. Names are in lower case."""
+    """One thread changes the table; any thread may read `removed` and call `has_name` and `find`.
+
+    Names are in lower case.
+    """
 
     def __init__(self) -> None:
         self.by_host: dict[PeerName, frozenset[ComposeService]] = {}
@@ -25,8 +28,8 @@ class ServiceTable:
         self.on_put: list[Callable[[], None]] = []
         self._by_name: Mapping[str, list[ComposeService]] = {}
         #: Removed services, with the interfaces of the clients that were running then. Otherwise
-        #: `docker compose down` on one host would send them to another project.
-        self._removed: Mapping[ComposeService, set[str]] = {}
+        #: `docker compose down` on one host would send them to a project on another of their networks.
+        self.removed: Mapping[ComposeService, set[str]] = {}
 
     def has_name(self, name: str) -> bool:
         return name in self._by_name
@@ -40,7 +43,7 @@ class ServiceTable:
             for service in self._by_name.get(name, ())
             if service.project == client.project
             and (networks.intersection(service.networks) or client.service in service.neighbours)
-            and interfaces & self._removed.get(service, interfaces)
+            and interfaces & self.removed.get(service, interfaces)
         ]
 
     def put(
@@ -60,7 +63,7 @@ class ServiceTable:
     def _reindex(self, replaced: Iterable[ComposeService], clients: Mapping[str, set[str]]) -> None:
         current = set[ComposeService]().union(*self.by_host.values())
         candidates = {
-            **self._removed,
+            **self.removed,
             **{service: clients.get(service.project, set()) for service in replaced},
         }
         removed = [
@@ -68,8 +71,11 @@ class ServiceTable:
             for service, interfaces in candidates.items()
             if service not in current and interfaces.intersection(clients.get(service.project, ()))
         ]
-        self._removed = dict(removed[-MAX_SERVICES:])
+        self.put_removed(dict(removed[-MAX_SERVICES:]))
+
+    def put_removed(self, removed: Mapping[ComposeService, set[str]]) -> None:
+        self.removed = removed
         by_name: dict[str, list[ComposeService]] = {}
-        for service in (*current, *self._removed):
+        for service in set(removed).union(*self.by_host.values()):
             by_name.setdefault(fold_name(service.name), []).append(service)
         self._by_name = by_name

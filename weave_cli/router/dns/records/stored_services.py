@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import json
 import logging
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
 from typing import Final, NamedTuple
 
 from weave_cli.base.errors import UsageError
 from weave_cli.base.json_values import Json
 from weave_cli.base.names import PeerName, format_peer_name, parse_peer_name
+from weave_cli.host.system.identity import read_boot_id
 from weave_cli.router.dns.records.table import RecordTable
 from weave_cli.router.store.database import Store
 from weave_cli.router_api.compose_services import ComposeService, format_services, parse_services
@@ -17,13 +18,14 @@ from weave_cli.router_api.compose_services import ComposeService, format_service
 log = logging.getLogger(__name__)
 
 _KEY: Final = "compose services"
+_REMOVED_KEY: Final = "removed compose services"
 MAX_ABSENCE_S: Final = 30 * 86400
 
 
 class _Host(NamedTuple):
     services: frozenset[ComposeService]
     absent_since: int = 0
-    """The Unix time of the first save at which it was not in the mesh; 0 if it is."""
+    """The Unix time at which it was first missed in the mesh; 0 if it is."""
 
 
 class StoredServices:
@@ -40,14 +42,20 @@ class StoredServices:
         self._is_known = is_known
         self._unix_time = unix_time
         self._saved = _parse(store.find_text(_KEY) or "{}")
+        self._absent_since = {
+            name: host.absent_since for name, host in self._saved.items() if host.absent_since
+        }
         for name, host in self._saved.items():
-            if not host.absent_since or unix_time() - host.absent_since < MAX_ABSENCE_S:
+            if not self._has_expired(name):
                 table.put_services(name, host.services)
+        self._saved_removed = _parse_removed(store.find_text(_REMOVED_KEY) or "")
+        table.services.put_removed(self._saved_removed)
         table.services.on_put.append(self.save)
 
     def save(self) -> None:
+        self._update_absences()
         hosts = {
-            name: _Host(services, self._find_absence(name))
+            name: _Host(services, self._absent_since.get(name, 0))
             for name, services in self._table.services.by_host.items()
         }
         if hosts != self._saved:
@@ -60,24 +68,33 @@ class StoredServices:
                 for name, host in hosts.items()
             }
             self._store.save_text(_KEY, json.dumps(rows))
+        if (removed := self._table.services.removed) != self._saved_removed:
+            self._saved_removed = removed
+            self._store.save_text(_REMOVED_KEY, _format_removed(removed))
 
     def drop_removed_hosts(self, list_owners: Callable[[], Collection[PeerName]]) -> None:
-        """Drop the services of absent hosts that own no addresses, as after `weave reset` or `weave rmpeer`.
+        """Drop the services of hosts that have been absent for too long, or are absent and own no addresses.
+
+        A host owns none after `weave reset` or `weave rmpeer`.
 
         list_owners: returns the owners of addresses; none while the ring is unknown.
         """
-        absent = [name for name in self._table.services.by_host if not self._is_known(name)]
-        if absent and (owners := list_owners()):
-            for name in absent:
-                if name not in owners:
-                    log.info("dropping the Compose services of %s, which has left", format_peer_name(name))
-                    self._table.put_services(name, frozenset())
+        self._update_absences()
+        owners = list_owners() if self._absent_since else ()
+        for name in list(self._absent_since):
+            if self._has_expired(name) or (owners and name not in owners):
+                log.info("dropping the Compose services of %s, which has left", format_peer_name(name))
+                self._table.put_services(name, frozenset())
 
-    def _find_absence(self, name: PeerName) -> int:
-        if self._is_known(name):
-            return 0
-        saved = self._saved.get(name)
-        return saved.absent_since if saved and saved.absent_since else int(self._unix_time())
+    def _update_absences(self) -> None:
+        self._absent_since = {
+            name: self._absent_since.get(name) or int(self._unix_time())
+            for name in self._table.services.by_host
+            if not self._is_known(name)
+        }
+
+    def _has_expired(self, name: PeerName) -> bool:
+        return name in self._absent_since and self._unix_time() - self._absent_since[name] >= MAX_ABSENCE_S
 
 
 def _parse(text: str) -> dict[PeerName, _Host]:
@@ -89,3 +106,25 @@ def _parse(text: str) -> dict[PeerName, _Host]:
     except (ValueError, UsageError) as error:
         log.warning("discarding the unreadable list of Compose services: %s", error)
         return {}
+
+
+def _format_removed(removed: Mapping[ComposeService, set[str]]) -> str:
+    rows = [
+        {"services": format_services([service]), "interfaces": sorted(interfaces)}
+        for service, interfaces in removed.items()
+    ]
+    return json.dumps({"boot": read_boot_id(), "removed": rows})
+
+
+def _parse_removed(text: str) -> Mapping[ComposeService, set[str]]:
+    """Return nothing after a reboot, when the names of the interfaces may belong to other containers."""
+    try:
+        if text and (saved := Json.parse(text))["boot"].raw == read_boot_id():
+            return {
+                service: set(row["interfaces"].texts())
+                for row in saved["removed"].elements()
+                for service in parse_services(row["services"].raw)
+            }
+    except (ValueError, UsageError) as error:
+        log.warning("discarding the unreadable list of removed Compose services: %s", error)
+    return {}

@@ -12,6 +12,7 @@ from weave_cli.base.errors import UsageError
 from weave_cli.cli.doctor.checks.hidden_services import find_hidden_services
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.plugin.compose_services import derive_services
+from weave_cli.router.dns.records import stored_services
 from weave_cli.router.dns.records.messages import shared_services
 from weave_cli.router.dns.records.stored_services import MAX_ABSENCE_S, StoredServices
 from weave_cli.router.dns.records.table import RecordTable
@@ -63,6 +64,35 @@ def test_own_service_or_nothing(names, name):
     names.table.put_services(OTHER, frozenset())
     assert names.ask(app, name) == "NXDOMAIN"
     assert names.ask(start(names, container("shop", "later", "10.32.0.8", "shop", "proxy")), name) == _FOREIGN
+
+
+@pytest.mark.parametrize("name", ["redis", "redis.weave.local"])
+def test_removed_service_leaves_its_name_to_others_on_its_networks(names, name):
+    app = start(names, _APP)
+    names.put(container("store", "redis", "10.32.0.3", "shop"), "redis")
+    for origin in (OTHER, THIRD):
+        names.table.put_services(origin, _LISTED)
+    for origin in (OTHER, THIRD):
+        assert names.ask(app, name) == "NXDOMAIN"
+        names.table.put_services(origin, frozenset())
+    assert names.ask(app, name) == "10.32.0.3"
+    names.put(_REDIS)
+    assert names.ask(app, name) == _OWN
+
+
+@pytest.mark.parametrize(("boot", "answer"), [("first", "NXDOMAIN"), ("second", _FOREIGN)])
+def test_removed_service_is_remembered_until_a_reboot(names, monkeypatch, boot, answer):
+    texts = {}
+    store = SimpleNamespace(find_text=texts.get, save_text=texts.__setitem__)
+    before = Names()
+    monkeypatch.setattr(stored_services, "read_boot_id", lambda: "first")
+    StoredServices(store, before.table, US.__eq__, lambda: 1)
+    start(before, _APP)
+    for services in (_LISTED, frozenset()):
+        before.table.put_services(OTHER, services)
+    monkeypatch.setattr(stored_services, "read_boot_id", lambda: boot)
+    StoredServices(store, names.table, US.__eq__, lambda: 1)
+    assert names.ask(start(names, _APP), "redis") == answer
 
 
 def test_a_name_that_the_operator_added_still_resolves(names):
@@ -124,6 +154,19 @@ def test_services_of_a_removed_host_are_dropped(owners, kept):
         table.put_services(origin, _LISTED)
     stored.drop_removed_hosts(lambda: owners)
     assert table.services.by_host.keys() == kept
+
+
+def test_services_of_an_absent_host_expire_while_the_router_runs():
+    table = RecordTable()
+    host = SimpleNamespace(now=1, is_known=True)
+    store = SimpleNamespace(find_text=lambda _: None, save_text=lambda *_: None)
+    stored = StoredServices(store, table, lambda _: host.is_known, lambda: host.now)
+    table.put_services(OTHER, _LISTED)
+    for host.is_known in (False, True, False, False):
+        assert table.services.by_host
+        stored.drop_removed_hosts(lambda: [OTHER])
+        host.now += MAX_ABSENCE_S
+    assert not table.services.by_host
 
 
 def test_labels_of_an_image_that_compose_built_make_no_project():

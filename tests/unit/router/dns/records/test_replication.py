@@ -23,6 +23,7 @@ from weave_cli.router.dns.records.replication import RecordReplicator
 from weave_cli.router.dns.records.snapshot import save_record_snapshot, take_record_snapshot
 from weave_cli.router.dns.registry.recovery import RECOVERY_S
 from weave_cli.router.store.database import Store
+from weave_cli.router_api.compose_services import ComposeService
 
 US, THEM = PeerName(1), PeerName(2)
 
@@ -68,6 +69,14 @@ def test_late_updates_and_those_of_another_run_are_ignored() -> None:
     for stamp in (Stamp(2, 1), Stamp(7, 9)):
         host.receive(Update(stamp, 0, {"db": make_record("db")}))
     assert host.list_ids() == []
+
+
+def test_restarted_router_does_not_withdraw_its_stored_services() -> None:
+    host = Host()
+    services = frozenset({ComposeService("shop", "db", ("id-shop",))})
+    host.records.table.put_services(US, services)
+    host.records.on_unicast(THEM, RecordRequest(Stamp(1, 0)).encode(), 0)
+    assert host.sent == [Update(Stamp(1, 0), 0, {}, services)]
 
 
 def test_local_endpoints_and_interfaces_are_neither_sent_nor_accepted() -> None:

@@ -1,0 +1,98 @@
+"""Finds stopped Compose services that keep clients from a running container with the same name."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Callable, Iterator, Sequence
+
+from weave_cli.attach.records import read_project
+from weave_cli.cli.doctor.context import CheckContext
+from weave_cli.cli.doctor.findings import Finding, note
+from weave_cli.engine.client import Docker
+from weave_cli.engine.lookup import list_container_rows
+from weave_cli.router_api.compose_services import is_in_project
+from weave_cli.router_api.container_records import ContainerRecord, parse_record
+from weave_cli.router_api.discovery import PROJECT_LABEL, SERVICE_LABEL
+from weave_cli.router_api.report.reports import DnsService, Report
+
+#: Container records, each with the peer name of its host.
+_Records = Sequence[tuple[str, ContainerRecord]]
+
+
+def check_leftover_services(context: CheckContext) -> Iterator[Finding]:
+    if context.report is not None:
+        yield from find_leftover_services(
+            context.report, lambda service: _list_stopped(context.docker, service)
+        )
+
+
+def find_leftover_services(
+    report: Report, list_stopped: Callable[[DnsService], Sequence[str]]
+) -> Iterator[Finding]:
+    """Note each stopped service that hides another project's container on the same network.
+
+    The service may be stopped on purpose, so this is only a note. `list_stopped` returns the names of a
+    service's containers on this host.
+    """
+    if (dns := report.get("DNS")) is None:
+        return
+    records = [(row["Origin"], parse_record(row)) for row in dns.get("Containers", ())]
+    nicknames = {peer["Name"]: peer["NickName"] for peer in report["Router"]["Peers"]}
+    for service in dns.get("Services", ()):
+        if (pair := _find_hidden(service, records)) is None:
+            continue
+        client, hidden = pair
+        origin = service["Origin"]
+        host = nicknames.get(origin) or origin
+        subject = f"service {service['Service']} of project {service['Project']}"
+        if origin not in nicknames:
+            place = f"on the absent host {host}"
+            fix = f"# Start that host. If it is gone for good: weave rmpeer {origin}"
+        elif origin == report["Router"]["Name"] and (names := list_stopped(service)):
+            place = f"is stopped ({', '.join(names)}) and"
+            fix = f"# Start it. If it is a leftover: docker rm {shlex.join(names)}"
+        else:
+            place = f"is stopped on {host} and"
+            fix = f"# Start it. If it is a leftover, remove it: 'weave doctor' on {host} says how."
+        yield note(
+            "containers.stopped-service",
+            f"{subject} {place} hides the running container {hidden.name} from {client.name}",
+            why=f"while the project has this service, {service['Service']} resolves to no other container",
+            fix=fix,
+        )
+
+
+def _find_hidden(service: DnsService, records: _Records) -> tuple[ContainerRecord, ContainerRecord] | None:
+    """Return a client, and a container that it would get for the service's name after a removal."""
+    name = service["Service"]
+    own = [(origin, record) for origin, record in records if is_in_project(record, service["Project"])]
+    if any(record.service == name for _, record in own):
+        return None
+    named = [
+        (origin, record, endpoint)
+        for origin, record in records
+        for endpoint in record.endpoints
+        if name in endpoint.names and endpoint.network_id in service["Networks"]
+    ]
+    for client_origin, client in own:
+        networks = {endpoint.network_id for endpoint in client.endpoints}
+        has_link = any(alias == name for endpoint in client.endpoints for alias, _ in endpoint.links)
+        reachable = [
+            (origin, record)
+            for origin, record, endpoint in named
+            if endpoint.network_id in networks and not endpoint.is_blocked_for(client.endpoints)
+        ]
+        # Docker answers for the client's host itself, and weaveDNS for the client's project.
+        is_answered = has_link or any(entry[0] == client_origin or entry in own for entry in reachable)
+        if client.project and reachable and not is_answered:
+            return client, reachable[0][1]
+    return None
+
+
+def _list_stopped(docker: Docker, service: DnsService) -> list[str]:
+    labels = [f"{PROJECT_LABEL}={service['Project']}", f"{SERVICE_LABEL}={service['Service']}"]
+    return sorted(
+        min(row["Names"], key=lambda name: name.count("/")).removeprefix("/")  # the others are links
+        for row in list_container_rows(docker, all=True, filters={"label": labels})
+        if read_project(row["Labels"]) and row["State"] in ("created", "exited")
+    )
