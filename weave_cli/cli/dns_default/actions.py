@@ -15,12 +15,13 @@ from weave_cli.base.lock import host_lock
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.cli.dns_default import changes, notices
-from weave_cli.cli.dns_default.changes import MAX_FALLBACKS, Edit, apply_edits, is_usable
+from weave_cli.cli.dns_default.changes import MAX_FALLBACKS, Edit, apply_edits
 from weave_cli.cli.dns_default.state import DockerDns, read_docker_dns
 from weave_cli.cli.framework.output_options import get_output, print_dry_run
 from weave_cli.cli.framework.session import root_session
 from weave_cli.cli.output.progress import Progress
 from weave_cli.host.system.host_resolver import list_name_servers, list_resolver_options
+from weave_cli.host.system.replaced_servers import is_usable
 from weave_cli.router_api.responses import NoDnsError
 
 
@@ -55,9 +56,10 @@ def disable(*, dry_run: bool) -> None:
         state = read_docker_dns(settings)
         address = _find_address(settings)
         if _apply(changes.plan_disable(state, address), "disabled", progress, dry_run=dry_run):
-            if state.record and state.record.upstream and state.dockerd and not state.needs_restart:
-                servers = ", ".join(state.record.upstream)
-                progress.notice(f"WARNING: until Docker restarts, containers bypass {servers}.")
+            record = state.record
+            upstream = changes.list_replaced(state, record.servers[0]) if record and record.upstream else []
+            if upstream and state.dockerd and not state.needs_restart:
+                progress.notice(f"WARNING: until Docker restarts, containers bypass {', '.join(upstream)}.")
             _report(settings, state, address, progress)
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ipaddress
 import json
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
@@ -16,6 +15,7 @@ from weave_cli.base.plan import PlannedAction, removal
 from weave_cli.base.reporter import Reporter
 from weave_cli.cli.dns_default import daemon_json, files, resolver_options
 from weave_cli.cli.dns_default.state import DockerDns
+from weave_cli.host.system.replaced_servers import is_usable, select_usable
 
 #: Resolvers read three `nameserver` lines, and weaveDNS takes one.
 MAX_FALLBACKS: Final = 2
@@ -42,24 +42,12 @@ def apply_edits(edits: Iterable[Edit]) -> None:
             edit.run()
 
 
-def is_usable(server: str) -> bool:
-    """Whether dockerd accepts the address, and it means the same in a container as on the host."""
-    try:
-        address = ipaddress.ip_address(server)
-    except ValueError:
-        return False
-    if isinstance(address, ipaddress.IPv6Address) and (address.is_link_local or address.scope_id):
-        return False
-    return not (address.is_loopback or address.is_unspecified or address.is_multicast)
-
-
 def list_replaced(state: DockerDns, address: str) -> list[str]:
     """Return the user's own name servers for containers. address: of weaveDNS."""
     if _was_listed(state, address):
         return []
     former = json.loads(_find_former(state.text or "", state.record, address) or "null") or []
-    servers = (str(ipaddress.ip_address(server)) for server in former if is_usable(server))
-    return [server for server in dict.fromkeys(servers) if server != address]
+    return list(select_usable(former, address))
 
 
 def _was_listed(state: DockerDns, address: str) -> bool:

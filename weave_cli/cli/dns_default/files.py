@@ -14,7 +14,7 @@ from weave_cli.base.errors import HostError
 from weave_cli.base.host_files import on_host, read_small_file, real_host_path
 from weave_cli.base.json_values import Json
 from weave_cli.cli.dns_default import daemon_json
-from weave_cli.host.system.host_names import DNS_DEFAULT_RECORD
+from weave_cli.host.system.replaced_servers import DNS_DEFAULT_RECORD
 
 DAEMON_JSON: Final = "/etc/docker/daemon.json"
 RECORD: Final = DNS_DEFAULT_RECORD
@@ -39,7 +39,8 @@ class Record(NamedTuple):
     options: list[str] | None = None
     """The value of `dns-opts` that was added, if any."""
     upstream: tuple[str, ...] = ()
-    """The servers to which weaveDNS forwards instead of the host's. The router reads this key."""
+    """The servers to which weaveDNS forwards instead of the host's. The daemons read this key, `file`
+    and `servers`."""
     was_listed: bool = False
     """The servers in `former` were only fallbacks, which the user had listed after weaveDNS."""
 

@@ -2,8 +2,8 @@
 
 Docker copies both into a container only when it starts. The router must see no other host files. The plugin
 controls Docker anyway, so it mounts the host's /etc and /run under HOST_FILES and publishes copies for the
-router. Without a plugin, the router sees changes at its next start. The record of `weave dns-default enable`
-is published in the same way.
+router. Without a plugin, the router sees changes at its next start. The name servers that weaveDNS has
+replaced in Docker are published in the same way, but not daemon.json, which may contain passwords.
 
 Outside containers there is no HOST_FILES, and the files are read directly.
 """
@@ -11,10 +11,12 @@ Outside containers there is no HOST_FILES, and the files are read directly.
 from __future__ import annotations
 
 import asyncio
+import json
 import logging
 import os
 from collections.abc import Callable, Iterable
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -22,14 +24,13 @@ from weave_cli.base.atomic_files import replace_file
 from weave_cli.base.host_files import HOST_FILES, follow_links
 from weave_cli.base.json_values import Json
 from weave_cli.base.names import STATE_DIRECTORY
+from weave_cli.host.system.replaced_servers import DNS_DEFAULT_RECORD, ReplacedServers
 
 log = logging.getLogger(__name__)
 
 _POLL_INTERVAL_S: Final = 2.0
 _RESOLV_CONF: Final = "/etc/resolv.conf"
 _HOSTS: Final = "/etc/hosts"
-#: A separate file, because dockerd does not start with an unknown key in its own.
-DNS_DEFAULT_RECORD: Final = "/etc/docker/weave-dns-default.json"
 
 #: Where the plugin publishes the copies, in the volume shared by both containers.
 _COPIES: Final = Path(STATE_DIRECTORY, "host")
@@ -50,11 +51,16 @@ def read_resolv_conf(path: str, lists_router: Callable[[str], bool]) -> str | No
     return (_read(published) or text) if text is not None and lists_router(text) else text
 
 
-def read_replaced_servers(resolv_conf: str) -> tuple[str, ...]:
-    """Return the name servers that weaveDNS has replaced in Docker, given the router's option value."""
-    is_container = Path(resolv_conf).is_relative_to(HOST_FILES)
-    text = _read(_copy_of(DNS_DEFAULT_RECORD, _COPIES) if is_container else Path(DNS_DEFAULT_RECORD))
-    with suppress(ValueError):  # doctor reports a damaged record
+def follow_replaced_servers(resolv_conf: str) -> Callable[[], tuple[str, ...]]:
+    """Return a reader of the servers that weaveDNS replaces in Docker, given the router's option value."""
+    if Path(resolv_conf).is_relative_to(HOST_FILES):
+        return read_published_servers
+    return partial(ReplacedServers().read, Path("/"))
+
+
+def read_published_servers(published: Path = _COPIES) -> tuple[str, ...]:
+    text = _read(_copy_of(DNS_DEFAULT_RECORD, published))
+    with suppress(ValueError):
         return tuple(Json.parse(text or "{}").get("upstream", []).texts())
     return ()
 
@@ -85,17 +91,28 @@ def refresh_copies(published: Path = _COPIES, container_root: Path = Path("/")) 
                 copy.write_text(text)  # in place, because a bind-mounted file cannot be replaced
 
 
-def publish_copies(root: Path = HOST_FILES, published: Path = _COPIES, *, is_first: bool = False) -> None:
+def publish_copies(
+    root: Path = HOST_FILES,
+    published: Path = _COPIES,
+    *,
+    is_first: bool = False,
+    replaced: ReplacedServers | None = None,
+) -> None:
     """Publish the host's files for the router if they have changed. Raises OSError.
 
-    With `is_first`, rewrite even an unchanged copy, so that it becomes the newest file.
+    With `is_first`, rewrite even an unchanged copy, so that it becomes the newest file. `replaced` keeps
+    the replaced servers between calls.
     """
+    servers = (replaced or ReplacedServers()).read(root)
+    texts = {
+        DNS_DEFAULT_RECORD: json.dumps({"upstream": servers}) if servers else None,
+        **{path: read_host_file(path, root) for path in (_RESOLV_CONF, _HOSTS)},
+    }
     published.mkdir(exist_ok=True)
     # The router can write here, so do not follow its symlinks to host files.
     directory = os.open(published, os.O_PATH | os.O_DIRECTORY | os.O_NOFOLLOW)
     try:
-        for path in (DNS_DEFAULT_RECORD, _RESOLV_CONF, _HOSTS):
-            text = read_host_file(path, root)
+        for path, text in texts.items():
             copy = _copy_of(path, Path(f"/proc/self/fd/{directory}"))
             if text is not None and (is_first or _read(copy) != text):
                 replace_file(copy, text.encode(), mode=0o644)
@@ -108,9 +125,10 @@ def publish_copies(root: Path = HOST_FILES, published: Path = _COPIES, *, is_fir
 async def keep_copies_current() -> None:
     """Publish the copies whenever the host's files change. Runs forever."""
     is_first = True
+    replaced = ReplacedServers()
     while True:
         try:
-            publish_copies(is_first=is_first)
+            publish_copies(is_first=is_first, replaced=replaced)
             is_first = False
         except OSError as error:
             log.warning("cannot copy the host's resolver configuration for the router: %s", error)

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from functools import partial
 from pathlib import Path
 
-from weave_cli.host.system.host_names import read_replaced_servers
+from weave_cli.host.system.host_names import follow_replaced_servers
 from weave_cli.router.context import RouterContext
 from weave_cli.router.dns.late_addresses import may_come_later
 from weave_cli.router.dns.records.replication import RecordReplicator
@@ -66,7 +65,7 @@ class DnsSubsystem:
             domain=self.registry.domain,
             ttl=options.dns_ttl,
             resolv_conf=Path(options.resolv_conf),
-            read_replaced=partial(read_replaced_servers, options.resolv_conf),
+            read_replaced=follow_replaced_servers(options.resolv_conf),
             # The router must keep running if Docker has no bridge.
             freebind=follows_bridge or may_come_later(listen[0], options),
             is_complete=names.is_complete,

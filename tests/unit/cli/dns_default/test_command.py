@@ -15,8 +15,9 @@ from weave_cli.base.settings import read_settings
 from weave_cli.cli.dns_default import files
 from weave_cli.cli.dns_default.changes import apply_edits, plan_reset
 from weave_cli.cli.dns_default.state import read_docker_dns
-from weave_cli.cli.doctor.checks.default_dns_effects import check_upstream
+from weave_cli.cli.doctor.checks.default_dns_effects import check_outdated_upstream, check_upstream
 from weave_cli.cli.doctor.checks.resolvers import check_default
+from weave_cli.host.system.replaced_servers import ReplacedServers
 
 _WEAVE = "172.17.0.1"
 _SERVERS = [_WEAVE, "192.0.2.53"]
@@ -285,6 +286,23 @@ def test_doctor_follows_a_change_of_the_resolver(host: DockerHost) -> None:
     host.restart_docker()
     assert "bypass 192.0.2.2" in host.run("disable")["notices"][0]
     assert json.loads(host.config.read_text()) == {"dns": ["192.0.2.2"]}
+
+
+def test_daemons_and_disable_follow_an_edit_without_another_enable(host: DockerHost) -> None:
+    host.config.write_text('{"dns": ["192.0.2.1"]}')
+    host.run("enable", "--no-fallback")
+    host.restart_docker()
+    assert ReplacedServers().read(host.root) == ("192.0.2.1",)
+    host.config.write_text(json.dumps({"dns": [_WEAVE, "192.0.2.2"]}))
+    assert ReplacedServers().read(host.root) == ("192.0.2.2",)
+    assert "bypass 192.0.2.2" in host.run("disable")["notices"][0]
+    assert ReplacedServers().read(host.root) == ()
+
+
+def test_doctor_names_a_server_that_a_router_without_the_plugin_has_kept() -> None:
+    (finding,) = check_outdated_upstream(["192.0.2.1", "192.0.2.2"], ["192.0.2.2"])
+    assert "to 192.0.2.1, which" in finding.message
+    assert not list(check_outdated_upstream(["192.0.2.2"], ["192.0.2.2"]))
 
 
 @pytest.mark.parametrize("option", ["--no-fallback", "--fallback=192.0.2.2"])

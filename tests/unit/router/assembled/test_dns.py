@@ -11,6 +11,7 @@ import pytest
 from tests.fakes.dns_upstream import fake_upstream
 from tests.unit.router.assembled.hosts import eventually, settle
 from weave_cli.base.errors import HostError
+from weave_cli.cli.doctor.checks.leftover_services import find_leftover_services
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.router.dns import subsystem
 from weave_cli.router.dns.registry.registry import TOMBSTONE_LIFE_S
@@ -58,11 +59,15 @@ async def test_servers_that_weavedns_has_replaced_in_docker_take_precedence(mesh
     (host,) = mesh.add_hosts(1)
     (host.directory / "resolv.conf").write_text("nameserver 127.0.0.55\n")
     record = host.directory / "dns-default.json"
-    record.write_text(json.dumps({"upstream": [_UPSTREAM]}))
-    monkeypatch.setattr("weave_cli.host.system.host_names.DNS_DEFAULT_RECORD", str(record))
+    config = host.directory / "daemon.json"
+    record.write_text(json.dumps({"file": str(config), "servers": ["172.17.0.1"], "upstream": [_UPSTREAM]}))
+    monkeypatch.setattr("weave_cli.host.system.replaced_servers.DNS_DEFAULT_RECORD", str(record))
+    monkeypatch.setattr("weave_cli.router.dns.server.resolv_conf.CHECK_INTERVAL_S", 0)
     await host.start()
     assert host.report()["DNS"]["Upstream"] == [_UPSTREAM]
     assert await host.resolve("example.test") == _FORWARDED
+    config.write_text(json.dumps({"dns": ["172.17.0.1", "192.0.2.2"]}))
+    assert host.report()["DNS"]["Upstream"] == ["192.0.2.2"]
 
 
 async def test_server_follows_the_address_of_dockers_bridge(mesh, upstream):
@@ -171,3 +176,28 @@ async def test_compose_services_of_an_absent_host_are_kept_until_it_is_removed(m
     assert list_hosts() == {other.name}
     await host.call("DELETE", f"/peer/{other.nickname}")
     assert not list_hosts()
+
+
+async def test_doctor_names_a_stopped_service_that_hides_a_running_one(mesh):
+    async def diagnose(host):
+        await settle()
+        findings = find_leftover_services(host.report(), lambda _: ["shop-db-1"])
+        return "".join(f"{finding.message} {finding.fix}" for finding in findings)
+
+    async def list_db(network):
+        services = [{"Project": "shop", "Service": "db", "Networks": [network]}]
+        await home.call("PUT", "/compose-services", services=json.dumps(services))
+
+    server, home = await mesh.launch(2)
+    await server.run_container("app", Project="shop", Service="app")
+    await home.run_container("db", Project="store", Service="db")
+    await list_db("key:shop")
+    assert not await diagnose(server), "the running one is on a further network"
+    await list_db("name:weave")
+    assert "is stopped on host2 and hides the running container db from app" in await diagnose(server)
+    assert "docker rm shop-db-1" in await diagnose(home)
+    await home.run_container("own", Project="shop", Service="db")
+    assert not await diagnose(server)
+    await home.remove_container("own")
+    await server.run_container("db", Project="store", Service="db")
+    assert not await diagnose(server), "Docker answers with the one on the client's host"

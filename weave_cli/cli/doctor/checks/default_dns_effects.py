@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 
 from weave_cli.cli.dns_default.changes import list_replaced
 from weave_cli.cli.dns_default.side_effects import advise_own_server, describe_delay
@@ -50,4 +50,15 @@ def check_cut_off(names: Sequence[str], fallbacks: Sequence[str]) -> Iterator[Fi
             f"containers on a macvlan or ipvlan network cannot reach weaveDNS: {', '.join(names)}",
             why=f"it is Docker's default name server, so {describe_delay(fallbacks)}",
             fix=f"# {advise_own_server(fallbacks)}",
+        )
+
+
+def check_outdated_upstream(upstream: Sequence[str], listed: Collection[str]) -> Iterator[Finding]:
+    """Check the servers of a router that does not see the host's files. listed: the servers in those."""
+    if listed and (outdated := [server for server in upstream if server not in listed]):
+        yield note(
+            "dns.upstream",
+            f"weaveDNS forwards other names to {', '.join(outdated)}, which this host no longer lists",
+            why="the router learns of changes from the plugin, which is not running",
+            fix="# Start the plugin.",
         )

@@ -76,6 +76,9 @@ def check_resolvers(context: CheckContext) -> Iterator[Finding]:
             yield from default_dns_effects.check_upstream(
                 state, address, dns["Upstream"], side_effects.responds
             )
+        if dns is not None and is_container and not has_plugin:
+            listed = (*state.servers, *list_name_servers(), *(state.record.upstream if state.record else ()))
+            yield from default_dns_effects.check_outdated_upstream(dns["Upstream"], listed)
     if address is None or (report is None and context.client is None):
         return
     rows = list_container_rows(context.docker, all=True)

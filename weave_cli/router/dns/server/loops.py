@@ -47,6 +47,8 @@ class LoopGuard:
         self._rng = rng
         self._lock = threading.Lock()
         self._checks: dict[str, _Check] = {}
+        #: The servers for which `_checks` are valid.
+        self._checked: Sequence[str] = ()
         #: The text that marks the probes for each server.
         self._tokens: dict[str, bytes] = {}
         #: The sender from which each server's probe last returned, and when.
@@ -69,6 +71,9 @@ class LoopGuard:
         """The queries, by server, to send before one of this sender is forwarded. Usually there are none."""
         replaced = self._list_replaced()
         with self._lock:
+            if replaced != self._checked:
+                self._checked = replaced
+                self._checks.clear()
             check = self._checks.get(sender, _Check())
             if not replaced or check.is_conclusive or now < check.at + RECHECK_S:
                 return {}

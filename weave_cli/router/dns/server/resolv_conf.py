@@ -11,6 +11,7 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from weave_cli.base.clock import read_steady
+from weave_cli.host.system.replaced_servers import REWRITE_S
 
 log = logging.getLogger(__name__)
 
@@ -47,6 +48,7 @@ class ResolvConf:
         self._lock = threading.Lock()
         self._checked_at: float | None = None
         self._text: str | None = None
+        self._blank_since: float | None = None
         self._servers: tuple[str, ...] = ()
 
     def servers(self) -> tuple[str, ...]:
@@ -63,7 +65,7 @@ class ResolvConf:
         with self._lock:
             if self._checked_at is None or now - self._checked_at >= CHECK_INTERVAL_S:
                 self._checked_at = now
-                self._reload()
+                self._reload(now)
                 self._reload_replaced()
 
     def _reload_replaced(self) -> None:
@@ -75,12 +77,15 @@ class ResolvConf:
                 "Docker's former name servers, used instead of the host's: %s", ", ".join(replaced) or "none"
             )
 
-    def _reload(self) -> None:
+    def _reload(self, now: float) -> None:
         text = self._read()
+        blank_since = now if self._blank_since is None else self._blank_since
+        self._blank_since = None
         if text is None or text == self._text:
             return
         listed = parse_nameservers(text)
-        if not listed and self._servers:
+        if not listed and self._servers and now - blank_since < REWRITE_S:
+            self._blank_since = blank_since
             return  # The file is being rewritten; keep the previous servers for now.
         self._text = text
         self._servers = tuple(server for server in listed or [_LOCAL_SERVER] if not self._is_ours(server))

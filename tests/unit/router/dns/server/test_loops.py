@@ -84,5 +84,13 @@ def test_probes_are_repeated_only_after_a_failure():
     assert not guard.take_probes("client", 1001)
 
 
+def test_a_new_server_is_probed():
+    replaced = ["a"]
+    guard = LoopGuard(lambda: tuple(replaced), list, random.Random(1))
+    guard.take_probes("client", 0)
+    replaced[0] = "b"
+    assert guard.take_probes("client", 1).keys() == {"b"}
+
+
 def test_servers_of_the_host_get_no_probes():
     assert not LoopGuard(list, lambda: ["h"], random.Random(1)).take_probes("client", 0)

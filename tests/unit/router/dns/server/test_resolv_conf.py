@@ -100,6 +100,15 @@ def test_file_without_servers_means_the_local_one(host: Host) -> None:
     assert host.servers() == ("127.0.0.1",)
 
 
+def test_file_that_stays_without_servers_is_followed(host: Host) -> None:
+    for _ in range(2):
+        host.write("/etc/resolv.conf", "nameserver 10.0.0.1\n")
+        assert host.servers() == ("10.0.0.1",)
+        host.write("/etc/resolv.conf", "search example.com\n")
+        assert {host.servers() for _ in range(10)} == {("10.0.0.1",)}
+    assert host.servers() == ("127.0.0.1",)
+
+
 def test_change_is_seen_at_the_next_check_and_not_before() -> None:
     texts, clock = ["nameserver 10.0.0.1"], Clock()
     conf = ResolvConf(lambda: texts[-1], lambda server: False, clock)

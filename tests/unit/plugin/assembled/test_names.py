@@ -1,0 +1,91 @@
+"""What the plugin passes on to weaveDNS follows its source, also if a daemon was down meanwhile."""
+
+import json
+
+import pytest
+
+from weave_cli.host.system.host_names import read_published_servers
+from weave_cli.router_api.discovery import ONEOFF_LABEL, PROJECT_LABEL, SERVICE_LABEL
+
+_WEAVE = "172.17.0.1"
+_OLD = "192.0.2.1"
+_NEW = "192.0.2.2"
+#: It did not become a fallback server, so only the record has it.
+_THIRD = "192.0.2.3"
+
+
+def enable(host, file="/etc/docker/daemon.json", upstream=(_OLD, _THIRD)):
+    """Leave the files as `weave dns-default enable` does, and return the path of daemon.json."""
+    config = host.root / "etc/docker/daemon.json"
+    config.parent.mkdir(exist_ok=True)
+    config.write_text(json.dumps({"dns": [_WEAVE, _OLD]}))
+    record = {"file": file, "servers": [_WEAVE, _OLD], "upstream": upstream}
+    config.with_name("weave-dns-default.json").write_text(json.dumps(record))
+    return config
+
+
+def read_upstream(host, after_s=3):
+    host.wait(after_s)
+    return list(read_published_servers(host.root / "state/host"))
+
+
+def test_replaced_servers_follow_daemon_json(host):
+    config = enable(host)
+    host.launch()
+    assert read_upstream(host) == [_OLD, _THIRD]
+
+    text = json.dumps({"proxies": {"http-proxy": "secret"}, "dns": [_WEAVE, _NEW]}, indent=2)
+    config.with_name("new").write_text(text, "utf-8-sig", newline="\r\n")
+    config.with_name("new").rename(config)
+    assert read_upstream(host) == [_NEW]
+    assert not any("secret" in file.read_text() for file in (host.root / "state/host").iterdir())
+
+    for unfinished, duration_s in (("", 5), (text[:-9], 30), ('{"dns": "x"}', 3), ("", 5)):
+        config.write_text(unfinished)
+        assert read_upstream(host, duration_s) == [_NEW]
+    for settings, servers in (({"dns": [_WEAVE]}, []), ({"dns": [_THIRD]}, [_THIRD]), ({}, [])):
+        config.write_text(json.dumps(settings))
+        assert read_upstream(host) == servers
+
+    host.plugin.stop()
+    config.write_text(text)
+    host.start_plugin()
+    assert read_upstream(host) == [_NEW]
+    config.unlink()
+    assert read_upstream(host) == [_NEW]
+    assert read_upstream(host, 15) == []
+
+
+def test_replaced_servers_come_only_from_a_record_that_has_some(host):
+    config = enable(host, upstream=())
+    config.write_text(json.dumps({"dns": [_WEAVE, _NEW]}))
+    host.launch()
+    assert read_upstream(host) == []
+    enable(host, file="/srv/not-mounted/daemon.json")
+    assert read_upstream(host, 15) == [_OLD, _THIRD]
+    host.plugin.stop()
+    config.with_name("weave-dns-default.json").unlink()
+    host.start_plugin()
+    assert read_upstream(host) == []
+
+
+@pytest.mark.parametrize("absent", ["", "plugin", "router"])
+def test_compose_service_ends_with_its_last_container(host, absent):
+    def list_services():
+        host.wait(3)
+        return [service["Service"] for service in host.report()["DNS"]["Services"]]
+
+    host.launch()
+    host.docker.run("db", Labels={PROJECT_LABEL: "shop", SERVICE_LABEL: "db", ONEOFF_LABEL: "False"})
+    host.docker.stop("db")
+    assert list_services() == ["db"]
+    stop, start = {
+        "": (list, list),
+        "plugin": (host.plugin.stop, host.start_plugin),
+        "router": (host.stop_router, host.start_router),
+    }[absent]
+    stop()
+    host.docker.remove("db")
+    host.wait(3)
+    start()
+    assert list_services() == []
