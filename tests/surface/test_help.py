@@ -33,11 +33,6 @@ def test_help_fits_on_one_screen(show):
     assert show("help") == show("--help")
 
 
-def test_help_begins_with_three_commands_that_set_up_a_mesh(show):
-    start = re.findall(r"^ +weave (.+?) +#", show("--help"), re.MULTILINE)
-    assert start == ["launch --encrypt", "invite", "network create shop"]
-
-
 def test_help_lists_the_everyday_commands_and_says_where_the_rest_are(show):
     text = show("--help")
     listed = _list_commands(text)

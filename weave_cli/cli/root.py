@@ -117,9 +117,11 @@ def weave(context: click.Context) -> None:
     """Join Docker hosts into a mesh, where containers reach each other by name.
 
     \b
-      weave launch --encrypt     # on the first host
-      weave invite               # prints the command to run on the next host
-      weave network create shop  # then 'docker run --net=shop' on any host
+      host1$ weave launch --encrypt
+      host1$ weave invite  # prints a command: run it on host2
+      host1$ weave network create shop
+      host1$ docker run -dit --name web --net=shop busybox
+      host2$ docker run --rm --net=shop $(weave dns-args) busybox ping -c1 web
     """
     if context.invoked_subcommand is None:
         if get_output(context).is_json:
