@@ -195,11 +195,7 @@ def test_an_invited_ephemeral_host_reboots_stops_leaves_and_is_revoked(
     wait_for_ping(host1, "first", kept)
     until(lambda: leases(host2) == [600], 30, "the lease has the default length")
     host3.run("weave stop")
-    until(
-        lambda: "is removed in 10 min" in host2.run(PAGE),
-        30,
-        "status announces the removal",
-    )
+    until(lambda: "it is ephemeral, and is removed in" in host2.run(PAGE), 30, "status announces the removal")
     assert not host2.run("weave rmpeer host3").startswith("0 ")
     until(lambda: not leases(host1) and "host3" not in shares(host1).values(), 30, "it is removed")
 
