@@ -59,9 +59,8 @@ _RETRY_S: Final = 0.15
 _MAX_CANDIDATES: Final = 64
 #: Docker is not probed while more containers than this wait for the plugin to start them.
 _BULK_START_THRESHOLD: Final = 32
-#: A replacement is looked for among this many of the newest containers, and for at most this long.
+#: A replacement is looked for among this many of the newest containers.
 _MAX_REPLACEMENTS: Final = 32
-_REPLACEMENT_LIMIT_S: Final = 1.0
 
 
 class StartGuesser:
@@ -138,7 +137,7 @@ class StartGuesser:
         if await self._is_docker_starting(_RESPONSE_S):
             return None
         try:
-            async with asyncio.timeout(_REPLACEMENT_LIMIT_S):
+            async with asyncio.timeout(_LIMIT_S):
                 return await self._guess_inherited(pool)
         except (DockerError, TimeoutError) as error:
             log.info("cannot determine whether a replacement is starting: %s", describe_error(error))

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.fakes.docker_engine import FakeContainer, FakeDocker, FakeEngine
+from tests.fakes.virtual_time import VirtualTimeLoop
 from weave_cli.attach.addresses.states import State
 from weave_cli.attach.addresses.table import AddressTable, ContainerAddress
 from weave_cli.base.errors import DockerError, UsageError
@@ -51,9 +52,14 @@ class Guesser(StartGuesser):
 
 class Docker(FakeDocker):
     is_starting = False
+    latency_s = 0.0
 
     def away_s(self) -> float:
         return 5.0 if self.is_starting else 0.0
+
+    async def call(self, function, *args, **kwargs):
+        await asyncio.sleep(self.latency_s)
+        return await super().call(function, *args, **kwargs)
 
 
 def find(
@@ -71,6 +77,7 @@ def find(
     name: str = "",
     renamed: Mapping[str, str] | None = None,
     replacements: Collection[str] = (),
+    loop_factory=None,
 ) -> Cidr | None:
     """Find the last address on a host with stopped containers web and db, and others without an address.
 
@@ -149,7 +156,8 @@ def find(
         finally:
             journal.close()
 
-    return asyncio.run(run())
+    with asyncio.Runner(loop_factory=loop_factory) as runner:
+        return runner.run(run())
 
 
 def test_the_only_container_that_can_be_starting_gets_its_last_address(tmp_path: Path) -> None:
@@ -269,6 +277,13 @@ def test_a_single_replacement_does_not_wait_for_its_own_probe(tmp_path: Path) ->
     probed: set[str] = set()
     assert find(tmp_path, "new", replacements=["new"], probed=probed)
     assert "new" not in probed
+
+
+@pytest.mark.parametrize(("latency_s", "inherits"), [(1.0, True), (2.0, False)])
+def test_a_replacement_waits_three_seconds_for_a_slow_docker(tmp_path, monkeypatch, latency_s, inherits):
+    monkeypatch.setattr(Docker, "latency_s", latency_s)
+    found = find(tmp_path, "new", replacements=["new"], loop_factory=lambda: VirtualTimeLoop(monkeypatch))
+    assert bool(found) == inherits
 
 
 def test_nothing_is_probed_without_a_replacement(tmp_path: Path) -> None:
