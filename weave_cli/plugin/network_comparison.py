@@ -39,9 +39,9 @@ class Comparison(NamedTuple):
 
 
 def to_docker_network(entry: NetworkEntry, *, has_ipv6: bool) -> DockerNetwork | None:
-    """The network that Docker should have for an entry of the router's list; None if it was removed."""
+    """The network that Docker should have for an entry of the router's list; None if it should have none."""
     definition = entry.definition
-    if definition.is_removed:
+    if definition.is_removed or entry.is_excluded:
         return None
     network = DockerNetwork(
         name=entry.name,

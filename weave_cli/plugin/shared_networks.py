@@ -24,6 +24,7 @@ from weave_cli.net.container_isolation import isolates_containers
 from weave_cli.net.roles import Role, read_role
 from weave_cli.plugin.docker_networks import NetworkKeeper
 from weave_cli.plugin.journal import Journal
+from weave_cli.plugin.name_clashes import NameClashes
 from weave_cli.plugin.network_comparison import Action, Comparison, compare, to_docker_network
 from weave_cli.router_api.aio import AsyncRouterClient
 from weave_cli.router_api.network_calls import put_copies, watch_networks
@@ -40,6 +41,8 @@ _DEBOUNCE_S: Final = 2.0
 _MEMBER_ACTIONS: Final = ("start", "die", "destroy", "rename")
 #: Journal key of the networks that refuse new containers, which must also hold while Docker starts.
 _REFUSING_KEY: Final = "outdated networks"
+#: Earlier releases show the detail as the reason of a failure.
+_AFTER_CLASH: Final = Comparison(state=CopyState.WAITING, differences=("a local network had that name",))
 
 
 class SharedNetworks(NetworkKeeper):
@@ -57,6 +60,8 @@ class SharedNetworks(NetworkKeeper):
         self._on_replaced = on_replaced
         self._refusing: dict[str, str] = json.loads(journal.find_fact(_REFUSING_KEY) or "{}")
         """Names by network ID."""
+        self._clashes = NameClashes(journal)
+        self._requested: set[str] = set()
         self._revision = ""
         self._entries: Sequence[NetworkEntry] | None = None
         self._watched_ids: set[str] = set()
@@ -95,6 +100,7 @@ class SharedNetworks(NetworkKeeper):
             self._reconnect_now.clear()
             try:
                 while update := await self._router.send(watch_networks(self._revision)):
+                    self._requested |= update.requested
                     self._set_entries(update.revision, update.entries)
                 # During an upgrade, the router may still be a release that has to be polled.
                 self._set_entries("", await self._router.list_network_entries())
@@ -140,9 +146,15 @@ class SharedNetworks(NetworkKeeper):
         """Apply the router's list once, and return the results by name. Raises DockerError."""
         supports_ipv6 = has_ipv6()
         wanted = {entry.name: to_docker_network(entry, has_ipv6=supports_ipv6) for entry in entries}
+        # A request applies to what Docker has after it, so a later one is left for the next comparison.
+        requested = self._requested
+        self._requested = set()
+        all_networks = await self._docker.call(list_driver_networks)
+        defined = {entry.name for entry in entries if not entry.definition.is_removed}
+        self._clashes.update(all_networks, defined, requested)
         networks = [
             network
-            for network in await self._docker.call(list_driver_networks)
+            for network in all_networks
             if network.name in wanted or network.labels.get(SHARED_LABEL) == network.name
         ]
         self._watched_ids.update(network.id for network in networks)
@@ -155,6 +167,8 @@ class SharedNetworks(NetworkKeeper):
         )
 
         def compare_with(name: str, network: DockerNetwork | None) -> Comparison:
+            if network is None and wanted.get(name) and name in self._clashes:
+                return _AFTER_CLASH
             is_in_use = any(entry.is_running for entry in members[name])
             return compare(name, wanted.get(name), network, is_in_use=is_in_use)
 
@@ -215,6 +229,9 @@ class SharedNetworks(NetworkKeeper):
 def _describe(
     comparison: Comparison, version: int, network: DockerNetwork | None, attachments: Sequence[Attachment]
 ) -> Copy:
+    is_local = network is not None and network.labels.get(SHARED_LABEL) != network.name
+    if comparison is _AFTER_CLASH or (is_local and comparison.state is not CopyState.NAME_TAKEN):
+        attachments = ()  # those of a local network are reported only while it is in the way
     has_hubs = network is not None and isolates_containers(network.options)
     running = (
         Member(entry.container_name, entry.address, is_hub=has_hubs and read_role(entry.mac) is Role.HUB)

@@ -33,9 +33,16 @@ def list_host_copies(name: str, *, is_local: bool = False) -> Call[list[HostCopy
     return Call(method="GET", path=f"/network/{quote(name, safe='')}/hosts", form=form, read=_find_json)
 
 
+def accept_network(name: str) -> Call[None]:
+    """Let this host apply a network that waits for its operator."""
+    return Call(method="POST", path=f"/network/{quote(name, safe='')}/accept", read=responses.check)
+
+
 def _find_list(response: responses.Response) -> NetworkList | None:
-    document = _find_json(response)
-    return NetworkList(document["revision"], decode_entries(document["networks"])) if document else None
+    if not (document := _find_json(response)):
+        return None
+    requested = frozenset(document.get("requested", ()))
+    return NetworkList(document["revision"], decode_entries(document["networks"]), requested)
 
 
 def _find_json(response: responses.Response) -> Any:

@@ -29,6 +29,10 @@ class CopyState(StrEnum):
     BLOCKED = "blocked"
     """A conflict in which no further container may start."""
     NAME_TAKEN = "name-taken"
+    WAITING = "waiting"
+    """The host applies the definition only when its operator asks."""
+    EXCLUDED = "excluded"
+    """The host's `--only-networks` does not list the network."""
     ORPHANED = "orphaned"
     """Running containers use a network that the mesh does not list."""
     FAILED = "failed"
@@ -53,7 +57,7 @@ class Copy(NamedTuple):
     version: int = 0
     """The version of the definition that it was compared with."""
     details: tuple[str, ...] = ()
-    """Docker's settings that differ, as KEY=VALUE, or its error."""
+    """The settings that differ, as KEY=VALUE, Docker's error, or the reason for waiting."""
     running: tuple[Member, ...] = ()
     has_stopped: bool = False
     """Whether stopped containers need the network."""

@@ -62,6 +62,8 @@ class NetworkEntry(NamedTuple):
     definition: Definition
     hosts: tuple[str, ...] = ()
     """The nicknames of the hosts that have containers on it."""
+    is_excluded: bool = False
+    """Whether this host's `--only-networks` leaves it out."""
 
     def as_data(self) -> dict[str, object]:
         """The representation in JSON output."""
@@ -81,11 +83,14 @@ class NetworkList(NamedTuple):
 
     revision: str
     entries: list[NetworkEntry]
+    requested: frozenset[str] = frozenset()
+    """The networks that this host's operator has asked for since the last list."""
 
 
 def encode_entries(entries: list[NetworkEntry]) -> list[dict[str, Any]]:
     return [
         {"name": entry.name, "key": entry.key, **encode_definition(entry.definition), "hosts": [*entry.hosts]}
+        | ({"excluded": True} if entry.is_excluded else {})
         for entry in entries
     ]
 
@@ -94,7 +99,13 @@ def decode_entries(rows: object) -> list[NetworkEntry]:
     """Raises RouterError for malformed data."""
     try:
         return [
-            NetworkEntry(row["name"].text(), row["key"].text(), decode_definition(row), row["hosts"].texts())
+            NetworkEntry(
+                row["name"].text(),
+                row["key"].text(),
+                decode_definition(row),
+                row["hosts"].texts(),
+                is_excluded=row.get("excluded", False).boolean(),
+            )
             for row in Json(rows).elements()
         ]
     except (JsonError, UsageError) as error:

@@ -93,6 +93,8 @@ def test_only_added_keys_are_ignored():
         ("router.expose.subsystem", "_KEY", "network exposures"),
         ("router.ipam.founding", "_VOTERS_KEY", "known_voters"),
         ("router.peers.port_change", "_KEY", "port"),
+        ("router.networks.directory", "_ACCEPTED_KEY", "networksAccepted"),
+        ("plugin.name_clashes", "_KEY", "network names"),
         ("plugin.wiring", "_SHARING_KEY", "engine shares networks"),
         ("plugin.shared_networks", "_REFUSING_KEY", "outdated networks"),
     ],

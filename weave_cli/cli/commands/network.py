@@ -80,5 +80,8 @@ def remove() -> None:
 def wait() -> None:
     """Wait until Docker on this host has a network as it is defined.
 
+    It also accepts a network that waits for this host's operator: one whose name a local network had, or a
+    changed one on a host with --only-networks.
+
     Fails after 30 s, or at once if running containers or a local network prevent it.
     """

@@ -14,7 +14,7 @@ from weave_cli.base.settings import read_settings
 from weave_cli.cli.framework.output_options import get_output
 from weave_cli.deploy.router_call import call_router
 from weave_cli.deploy.status import read_report
-from weave_cli.router_api.network_calls import list_host_copies
+from weave_cli.router_api.network_calls import accept_network, list_host_copies
 from weave_cli.router_api.network_copies import CopyState
 from weave_cli.router_api.report.networks import HostCopy, describe_with_fix, to_problem
 
@@ -46,7 +46,7 @@ def wait_for_hosts(name: str) -> None:
         get_output().notice(f"WARNING: cannot check the other hosts: {error.message}", NoticeCode.NOT_APPLIED)
         return
     for host in hosts:
-        if host["state"] != CopyState.READY:
+        if host["state"] not in (CopyState.READY, CopyState.EXCLUDED):
             problem = to_problem(name, host, is_local=host is hosts[0])
             get_output().notice(f"WARNING: {describe_with_fix(problem)}", NoticeCode.NOT_APPLIED)
 
@@ -83,10 +83,18 @@ def wait(*, name: str) -> None:
         raise UsageError(f"no such shared network: {name}", hint="'weave network ls' lists them.")
     deadline = read_steady() + _LOCAL_LIMIT_S
     while hosts := read_hosts(name, is_local=True):
-        if hosts[0]["state"] == CopyState.READY:
+        state = hosts[0]["state"]
+        if state == CopyState.READY:
             return
-        if hosts[0]["state"] not in (*_LIMITS_S, CopyState.FAILED) or read_steady() > deadline:
+        if state == CopyState.EXCLUDED:
+            raise UsageError(
+                f"this host's --only-networks does not list network {name}",
+                hint="Add it to the list with 'weave relaunch --only-networks'.",
+            )
+        if state not in (*_LIMITS_S, CopyState.FAILED, CopyState.WAITING) or read_steady() > deadline:
             raise DockerError(describe_with_fix(to_problem(name, hosts[0], is_local=True)))
+        if state == CopyState.WAITING:  # otherwise the command only reads, which needs no privileges
+            call_router(lambda api: api.send(accept_network(name)), read_settings())
         time.sleep(_POLL_S)
     raise RouterError(
         "the running router is an earlier version, which does not report the state of networks",

@@ -38,6 +38,7 @@ class NetworkRoutes:
             web.put("/network/{name}", self.create),
             web.delete("/network/{name}", self.remove),
             web.get("/network/{name}/hosts", self.list_hosts, allow_head=False),
+            web.post("/network/{name}/accept", self.accept),
             web.post("/network-watch", self.watch),
             web.put("/network-copies", self.put_copies),
         ]
@@ -92,6 +93,10 @@ class NetworkRoutes:
         self._router.networks.remove(request.match_info["name"])
         return web.Response(status=204)
 
+    async def accept(self, request: web.Request) -> web.Response:
+        self._router.networks.accept(request.match_info["name"])
+        return web.Response(status=204)
+
     async def list_hosts(self, request: web.Request) -> web.Response:
         name = request.match_info["name"]
         status = self._router.network_status
@@ -104,7 +109,8 @@ class NetworkRoutes:
         if not await feed.watch((await read_form(request)).get("revision", "")):
             return text_response("the router is stopping\n", status=503)
         rows = encode_entries(self._router.networks.networks())
-        return json_response({"revision": feed.revision, "networks": rows})
+        requested = self._router.networks.take_requests()
+        return json_response({"revision": feed.revision, "networks": rows, "requested": requested})
 
     async def put_copies(self, request: web.Request) -> web.Response:
         form = await read_form(request)

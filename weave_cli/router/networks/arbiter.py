@@ -77,6 +77,11 @@ def _derive_vni(name: str, definition: Definition) -> int:
     return derive_isolated_network(network_key(name, definition)).vni
 
 
+def _with_counterparts(ours: Definition, latest: Definition) -> Definition:
+    """An address must have one counterpart on all hosts."""
+    return replace(ours, allocated_from=latest.allocated_from) if ours.subnet == latest.subnet else ours
+
+
 class NetworkArbiter:
     """Call `update` after each change of its inputs, and regularly while `is_waiting`."""
 
@@ -106,21 +111,24 @@ class NetworkArbiter:
     def update(self, now: float) -> bool:
         """Decide what can be decided, and publish our report. Returns whether that changed any definition."""
         channel = self._channel
-        before = (dict(channel.latest), dict(channel.held))
+        before = (dict(channel.latest), dict(channel.held), dict(channel.accepted))
         self.is_waiting = False
         self._used_timers.clear()
         self._hold_changed()
         if channel.held:  # the decisions also count this host
             self._publish_use(now)
         for name in list(channel.held):
-            self._settle(name, now)
+            if not channel.list_unaccepted(name):
+                self._settle(name, now)
         self._restore_removed(now)
+        for name in channel.latest.keys() & channel.only_networks:
+            self._keep_accepted(name)
         self._repeat_restored(now)
         self._publish_use(now)
         self._publish_problems(now)
         self._applied = dict(channel.networks)
         self._timers = {key: self._timers[key] for key in self._used_timers}
-        return before != (channel.latest, channel.held)
+        return before != (channel.latest, channel.held, channel.accepted)
 
     def find_copy(self, name: str) -> Copy:
         """This host's state for the latest definition."""
@@ -128,6 +136,12 @@ class NetworkArbiter:
             return Copy(CopyState.NO_PLUGIN)
         copy = self.copies.get(name, Copy(CopyState.PENDING))
         latest = self._channel.latest.get(name)
+        if latest and (changes := self._channel.list_unaccepted(name)):
+            if copy.state is CopyState.NAME_TAKEN:
+                return copy._replace(version=latest.version)
+            return copy._replace(state=CopyState.WAITING, version=latest.version, details=changes)
+        if latest and self._channel.needs_automatic_network(name):
+            return Copy(CopyState.FAILED, latest.version, ("--only-networks needs an isolated network",))
         if latest and copy.version != latest.version:
             return copy._replace(state=CopyState.PENDING, details=())
         return copy
@@ -144,6 +158,16 @@ class NetworkArbiter:
             if not ours.is_removed and self._channel.latest.get(name) != ours:
                 self._channel.held.setdefault(name, Held(ours))
 
+    def _keep_accepted(self, name: str) -> None:
+        """Hold the accepted definition while the latest one waits for the operator; otherwise advance it."""
+        channel = self._channel
+        latest = channel.latest[name]
+        if channel.list_unaccepted(name):
+            ours = channel.held[name].definition if name in channel.held else channel.accepted[name]
+            channel.held[name] = Held(_with_counterparts(ours, latest))
+        elif not latest.is_removed and channel.find_wanted(name) == latest:
+            channel.accepted[name] = latest
+
     def _settle(self, name: str, now: float) -> None:
         held = self._channel.held
         ours = held[name].definition
@@ -158,9 +182,7 @@ class NetworkArbiter:
                 del held[name]
                 self._restore(name, ours)
             case _Outcome.FOLLOW if self._is_still_needed(name, ours):
-                if ours.subnet == latest.subnet:  # an address must have one counterpart on all hosts
-                    ours = replace(ours, allocated_from=latest.allocated_from)
-                held[name] = Held(ours, yields_to=fingerprint(name, latest))
+                held[name] = Held(_with_counterparts(ours, latest), yields_to=fingerprint(name, latest))
             case _Outcome.FOLLOW:
                 del held[name]
             case _Outcome.WAIT:

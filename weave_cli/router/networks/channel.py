@@ -7,14 +7,15 @@ because a Go router would deliver them to its only bridge. The channel also carr
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import replace
 from typing import Final
 
 from weave_cli.base.clock import ToUnix, same_time
 from weave_cli.base.names import PeerName
-from weave_cli.net.network_definition import MAX_NETWORKS, Definition
+from weave_cli.net.network_definition import MAX_NETWORKS, Definition, fingerprint
 from weave_cli.router.mesh.gossip import Gossiper, PeerDirectory
+from weave_cli.router.networks.acceptance import list_unaccepted_changes
 from weave_cli.router.networks.definitions import Held, merge_definitions, next_version
 from weave_cli.router.networks.messages import NetworkUpdate, Presence, decode_update
 
@@ -34,6 +35,7 @@ class NetworkChannel(Gossiper):
         on_change: Callable[[], None],
         on_defined: Callable[[], None],
         is_owner_away: Callable[[], bool],
+        only_networks: Collection[str] = (),
         to_unix: ToUnix = same_time,
     ) -> None:
         """Create the gossip channel for networks.
@@ -48,6 +50,9 @@ class NetworkChannel(Gossiper):
         self._networks: dict[str, Definition] = {}
         self.held: dict[str, Held] = {}
         """Maintained by the arbiter."""
+        self.only_networks = only_networks
+        self.accepted: dict[str, Definition] = {}
+        """The definition that this host last accepted for each of `only_networks`. It outlasts a removal."""
         self.removed: dict[str, Definition] = {}
         """The definition that last lost against each tombstone in a merge."""
         self.witnessed: set[str] = set()
@@ -90,6 +95,31 @@ class NetworkChannel(Gossiper):
             return self._networks
         return self._networks | {name: held.definition for name, held in self.held.items()}
 
+    def is_excluded(self, name: str) -> bool:
+        return bool(self.only_networks) and name not in self.only_networks
+
+    def needs_automatic_network(self, name: str) -> bool:
+        """Whether a listed network is a part of the automatic one, which a host with a list never has."""
+        return name in self.only_networks and "automatic network" not in self.find_wanted(name).restrictions
+
+    def find_wanted(self, name: str) -> Definition:
+        """The definition that Docker should have: the latest, unless this host has not yielded to it."""
+        held = self.held.get(name)
+        return held.definition if held and not held.yields_to else self._networks[name]
+
+    def list_unaccepted(self, name: str) -> tuple[str, ...]:
+        """The changes in the latest definition that wait for this host's operator."""
+        if name not in self.accepted or name not in self._networks:
+            return ()
+        return list_unaccepted_changes(self.accepted[name], self._networks[name])
+
+    def accept(self, name: str) -> None:
+        """Follow the latest definition at the operator's request, without disputing it."""
+        if self.list_unaccepted(name):
+            latest = self.accepted[name] = self._networks[name]
+            self.held[name] = Held(self.networks[name], yields_to=fingerprint(name, latest))
+        self._on_defined()
+
     def restore(self, networks: Mapping[str, Definition]) -> None:
         self._networks = dict(networks)
 
@@ -116,6 +146,8 @@ class NetworkChannel(Gossiper):
         version = next_version(self._to_unix(now), -1 if before is None else before.version)
         origin = version if before is None else min(before.origin, self.networks[name].origin)
         self._networks[name] = replace(definition, version=version, origin=origin)
+        if name in self.only_networks and not definition.is_removed:
+            self.accepted[name] = self._networks[name]
         self.removed.pop(name, None)
         self.witnessed.add(name)
         self._on_defined()

@@ -59,6 +59,8 @@ _KEYS: Final = ("networks", "networksOutside")
 _HELD_KEY: Final = "networksHeld"
 #: Since 0.7.0: see former_blocks.py.
 _FORMER_KEY: Final = "networksFormer"
+#: Since 0.9.0: the definitions that a host with `--only-networks` has accepted.
+_ACCEPTED_KEY: Final = "networksAccepted"
 _SURVEY_CACHE_S: Final = 5.0
 #: Prefix length of automatically chosen subnets.
 _CHOSEN_PREFIX_LEN: Final = 24
@@ -101,6 +103,8 @@ class NetworkDirectory:
         self._list_available = list_available
         self._cached_survey: SubnetSurvey | None = None
         self._surveyed_at = 0.0
+        self._requests: dict[str, Definition] = {}
+        """The networks that this host's operator has asked for, until the plugin is told."""
 
     def restore(self) -> None:
         texts = {key: self._store.find_text(key) for key in _KEYS}
@@ -110,10 +114,18 @@ class NetworkDirectory:
             rows = Json.parse(self._store.find_text(_HELD_KEY) or "{}")
             for name, definition in decode_definitions(rows).items():
                 self._channel.held[name] = Held(definition, rows[name].get("yieldsTo", "").text())
+            self._restore_accepted()
             text = self._store.find_text(_FORMER_KEY)
             self._former.restore(decode_blocks(Json.parse(text)) if text else None, self._known())
         except (ValueError, UsageError) as error:
             log.error("cannot load the stored networks: %s", error)
+
+    def _restore_accepted(self) -> None:
+        """A network that is newly listed starts with the definition that the host has."""
+        channel = self._channel
+        applied = {name: network for name, network in channel.networks.items() if not network.is_removed}
+        known = applied | decode_definitions(Json.parse(self._store.find_text(_ACCEPTED_KEY) or "{}"))
+        channel.accepted = {name: known[name] for name in known.keys() & channel.only_networks}
 
     def save(self) -> None:
         """Store the current definitions."""
@@ -124,6 +136,7 @@ class NetworkDirectory:
         for name, held in self._channel.held.items():
             rows[name]["yieldsTo"] = held.yields_to
         self._store.save_text(_HELD_KEY, json.dumps(rows))
+        self._store.save_text(_ACCEPTED_KEY, json.dumps(encode_definitions(self._channel.accepted)))
         self._former.observe(self._known())
         self._former.review(self._clock())  # notes the hosts that are here to see the change
         self._save_former()
@@ -138,17 +151,24 @@ class NetworkDirectory:
 
     def networks(self) -> list[NetworkEntry]:
         """All networks, also removed ones, sorted by name."""
+        channel = self._channel
         return [
-            NetworkEntry(name, self._key(name), self._accepted(name), tuple(self._hosts(name)))
-            for name in sorted(self._channel.latest)
+            NetworkEntry(
+                name,
+                self._key(name),
+                channel.find_wanted(name),
+                tuple(self._hosts(name)),
+                is_excluded=channel.is_excluded(name) or channel.needs_automatic_network(name),
+            )
+            for name in sorted(channel.latest)
         ]
 
     def subnets(self) -> Sequence[Cidr]:
-        return [read_subnet(network.subnet) for network in self._active()]
+        return [read_subnet(network.subnet) for network in self._admitted()]
 
     def has_ipv6(self) -> bool:
         """Whether any network gives IPv6 addresses to containers."""
-        return any(IPV6_OPTION in dict(network.options) for network in self._active())
+        return any(IPV6_OPTION in dict(network.options) for network in self._admitted())
 
     async def create(self, name: str, request: NetworkRequest) -> str:
         """Create a network on all hosts. Raises UsageError if that is not possible.
@@ -173,6 +193,7 @@ class NetworkDirectory:
         )
         decode_definition(Json(encode_definition(definition)))  # peers would close the connection
         self._channel.define(name, definition, self._clock())
+        self._requests[name] = self._channel.latest[name]
         self._pump()
         if subnet or self._default is None or not placement.subnet.network.overlaps(self._default.network):
             return ""
@@ -180,6 +201,32 @@ class NetworkDirectory:
             hosts = ", ".join(survey.outdated_hosts)
             return f"weave 0.2.0 and earlier require this: upgrade {hosts}, then create {name} again."
         return "No private subnet outside the range is free on all hosts. Choose one with --subnet."
+
+    def accept(self, name: str) -> None:
+        """Apply a network that waits for this host's operator. Raises UsageError if there is none."""
+        latest = self._channel.latest.get(name)
+        if latest is None or latest.is_removed:
+            raise UsageError(f"there is no network {name!r:.80}")
+        self._check_listed(name)
+        log.info("the operator accepts network %s with subnet %s", name, latest.subnet)
+        self._requests[name] = latest
+        self._channel.accept(name)
+        self._pump()
+
+    def take_requests(self) -> list[str]:
+        """The networks that the operator has asked for since the last call, if they are unchanged."""
+        latest = self._channel.latest
+        names = [name for name, network in self._requests.items() if latest.get(name) == network]
+        self._requests.clear()
+        return names
+
+    def _check_listed(self, name: str) -> None:
+        if self._channel.is_excluded(name):
+            names = ",".join((*self._channel.only_networks, name))
+            raise UsageError(
+                f"this host's --only-networks does not list network {name}",
+                hint=f"To add it, run 'weave relaunch --only-networks {names}'.",
+            )
 
     async def _get_survey(self) -> SubnetSurvey:
         """Cache the survey briefly, for networks that are created in a row."""
@@ -191,11 +238,15 @@ class NetworkDirectory:
     def _check_new(self, name: str) -> Cidr:
         """Return the address range. Raises UsageError if no network with this name can be created."""
         check_name(name)
+        self._check_listed(name)
         if self._whole is None:
             raise UsageError("cannot create a network: the address allocator is disabled")
         known = self._channel.latest.get(name)
         if known is not None and not known.is_removed:
-            raise UsageError(f"network {name} already exists, with subnet {known.subnet}")
+            raise UsageError(
+                f"network {name} already exists, with subnet {known.subnet}",
+                hint=f"To use it on this host, run 'weave network wait {name}'.",
+            )
         if not self._channel.has_room(name, self._clock()):
             raise UsageError(
                 f"cannot create network {name}: {MAX_NETWORKS} names are in use, including those of removed"
@@ -228,13 +279,8 @@ class NetworkDirectory:
         self._channel.define(name, removed, self._clock())
         self._pump()
 
-    def _accepted(self, name: str) -> Definition:
-        """The definition that Docker should have: the latest, unless this host may still dispute it."""
-        held = self._channel.held.get(name)
-        return held.definition if held and not held.yields_to else self._channel.latest[name]
-
     def _key(self, name: str) -> str:
-        return network_key(name, self._accepted(name))
+        return network_key(name, self._channel.find_wanted(name))
 
     def _hosts(self, name: str) -> list[str]:
         holders = self._channel.holders(derive_isolated_network(self._key(name)).vni)
@@ -318,9 +364,8 @@ class NetworkDirectory:
         blocks = () if survey.outdated_hosts else survey.free_blocks
         # A chosen subnet's offset is a multiple of the range's size.
         mapped_differently = [block.subnet for block in self._former if block.offset % whole.network.size]
-        return place_outside(whole, blocks, parts(), [*self.subnets(), *mapped_differently]) or Placement(
-            first
-        )
+        subnets = [read_subnet(network.subnet) for network in self._active()]
+        return place_outside(whole, blocks, parts(), [*subnets, *mapped_differently]) or Placement(first)
 
     def _known(self) -> list[Definition]:
         held = (entry.definition for entry in self._channel.held.values())
@@ -328,6 +373,14 @@ class NetworkDirectory:
 
     def _active(self) -> list[Definition]:
         return [network for network in self._known() if not network.is_removed]
+
+    def _admitted(self) -> list[Definition]:
+        """The definitions that may affect this host's containers."""
+        channel = self._channel
+        if not channel.only_networks:
+            return self._active()
+        listed = (network for name, network in channel.networks.items() if name in channel.only_networks)
+        return [network for network in listed if not network.is_removed]
 
     def _reserved(self) -> list[Cidr]:
         return [network.reserved for network in self._active()]

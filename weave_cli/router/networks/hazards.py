@@ -66,8 +66,11 @@ class AddressHazards:
             return None
         agreed = SubnetOffsets.of(channel.latest.values()).find(Range(address, address + 1))
         for name, network in channel.latest.items():
-            is_applied = name not in channel.held and not network.is_removed
-            if is_applied and agreed != offset and address in read_subnet(network.subnet).network:
+            # The plugin blocks an outdated copy that may duplicate addresses, unless this host keeps it.
+            is_left_to_plugin = name in channel.held and not channel.list_unaccepted(name)
+            if network.is_removed or is_left_to_plugin:
+                continue
+            if agreed != offset and address in read_subnet(network.subnet).network:
                 reason = f"is on network {name}, which overlaps an outdated network of this host"
                 return Hazard(read_subnet(network.subnet).network, reason)
         return None

@@ -77,7 +77,9 @@ class NetworkStatus:
             copy = copy._replace(running=copy.running[: len(copy.running) // 2])
         definition = self._channel.networks.get(name)
         free = self._count_free(definition.reserved) if definition and not definition.is_removed else 0
-        return {"copy": encode_copy(copy), "count": count, "free": free}
+        response = {"copy": encode_copy(copy), "count": count, "free": free}
+        # Not a state of the copy, because earlier releases would take an unknown one for a failure.
+        return response | {"excluded": True} if self._channel.is_excluded(name) else response
 
     async def inspect_local(self, name: str) -> HostCopy:
         """This host's state. Raises UsageError for an unknown network."""
@@ -120,6 +122,8 @@ class NetworkStatus:
                 row["containerCount"] = count
                 if latest and copy.version != latest.version:
                     row["state"] = CopyState.PENDING
+            if response.get("excluded", False).boolean() and copy.state is not CopyState.ORPHANED:
+                row["state"] = CopyState.EXCLUDED
             row["freeAddresses"] = free
             row["exposure"] = report.exposures.get(name) if report else None
             return row

@@ -71,6 +71,7 @@ class NetworksSubsystem:
             on_change=self._members_changed,
             on_defined=lambda: self.monitor.definitions_changed(),
             is_owner_away=is_owner_away,
+            only_networks=options.only_networks,
             to_unix=context.to_unix,
         )
         former = FormerBlocks(list_owners, self._is_following)
@@ -173,7 +174,10 @@ class NetworksSubsystem:
 
     def _update_internal_dns(self) -> None:
         if self._internal_dns:
-            self._internal_dns.update(self.channel.networks)
+            channel = self.channel
+            self._internal_dns.update(
+                {name: network for name, network in channel.networks.items() if not channel.is_excluded(name)}
+            )
 
     def _update_registry(self) -> None:
         if self._registry:

@@ -50,6 +50,8 @@ _REASONS: Final[dict[str, str]] = {
     CopyState.CONFLICT: "runs containers on a conflicting definition",
     CopyState.BLOCKED: "runs containers on a conflicting definition, and starts no new ones",
     CopyState.NAME_TAKEN: "has a local network of that name",
+    CopyState.WAITING: "is waiting for its operator to accept it",
+    CopyState.EXCLUDED: "does not list it in --only-networks",
     CopyState.ORPHANED: "runs containers on it, although it was removed",
     CopyState.FAILED: "cannot apply the definition",
     CopyState.NO_PLUGIN: "does not run the plugin, and follows when it does",
@@ -82,8 +84,8 @@ def describe_problem(problem: NetworkProblem) -> str:
 
 
 def describe_with_fix(problem: NetworkProblem) -> str:
-    if problem["State"] == CopyState.NAME_TAKEN:
-        return f"{describe_problem(problem)}. {_describe_name_choice(problem)}"
+    if choice := describe_choice(problem):
+        return f"{describe_problem(problem)}. {choice}"
     command = format_update(problem)
     fix = f". On {problem['NickName']}, run: {command}" if command else ""
     return describe_problem(problem) + fix
@@ -91,8 +93,8 @@ def describe_with_fix(problem: NetworkProblem) -> str:
 
 def format_fix(problem: NetworkProblem) -> str:
     """The line to paste on the affected host; empty if there is none."""
-    if problem["State"] == CopyState.NAME_TAKEN:
-        return f"# {_describe_name_choice(problem)}"
+    if choice := describe_choice(problem):
+        return f"# {choice}"
     return format_update(problem)
 
 
@@ -108,16 +110,26 @@ def format_update(problem: NetworkProblem) -> str:
     return ""
 
 
-def _describe_name_choice(problem: NetworkProblem) -> str:
-    """The local network is the operator's, and may be meant to stay separate."""
+def describe_choice(problem: NetworkProblem) -> str:
+    """The advice if the remedy opens containers to other hosts, and so may be unwanted; otherwise empty."""
     network = problem["Network"]
     host = escape_line(problem["NickName"])  # a line break would end the comment
-    replace = f"docker network rm {network} && weave network wait {network}"
-    return (
-        "To keep both, create the shared network under another name. Replacing the local one deletes its"
-        f" settings, and lets other hosts reach its containers. For that, run on {host}:"
-        f" {_while_stopped(' '.join(problem['Containers']), replace)}"
-    )
+    containers = " ".join(problem["Containers"])
+    wait = f"weave network wait {network}"
+    match problem["State"]:
+        case CopyState.NAME_TAKEN:
+            return (
+                "To keep both, create the shared network under another name. Replacing the local one deletes"
+                f" its settings, and lets other hosts reach its containers. For that, run on {host}:"
+                f" {_while_stopped(containers, f'docker network rm {network} && {wait}')}"
+            )
+        case CopyState.WAITING:
+            return (
+                "If you did not intend this network or change, undo it. Accepting it lets other hosts reach"
+                f" every container that joins {network}. For that, run on {host}:"
+                f" {_while_stopped(containers, wait)}"
+            )
+    return ""
 
 
 def _while_stopped(containers: str, command: str) -> str:

@@ -20,7 +20,9 @@ _OFFSET = _SUBNET.start - _SHOP.reserved.address
 
 def find(latest, offset=_OFFSET, *, held=None, users=(), uses_latest=True, former=None, is_following=False):
     """The hazard for _ADDRESS. former: a definition that the other host may still have."""
-    channel = SimpleNamespace(latest=latest, held=held or {}, networks=latest | (held or {}))
+    channel = SimpleNamespace(
+        list_unaccepted=lambda name: (), latest=latest, held=held or {}, networks=latest | (held or {})
+    )
     blocks = FormerBlocks(lambda: [_OTHER], lambda _: is_following)
     blocks.observe([former] if former else [])
     blocks.observe(latest.values())

@@ -8,7 +8,7 @@ from typing import Final
 from weave_cli.cli.doctor.findings import Finding, as_comment, failure, note, warning
 from weave_cli.router_api.network_copies import CopyState
 from weave_cli.router_api.report.address_conflicts import advise_on_overlap, describe_overlap
-from weave_cli.router_api.report.networks import NetworkProblem, describe_problem, format_fix
+from weave_cli.router_api.report.networks import NetworkProblem, describe_choice, describe_problem, format_fix
 from weave_cli.router_api.report.reports import Report
 from weave_cli.router_api.report.versions import describe_versions
 
@@ -16,6 +16,7 @@ _CONSEQUENCES: Final[dict[str, str]] = {
     CopyState.CONFLICT: "those containers may not reach the ones on other hosts",
     CopyState.BLOCKED: "those containers lack the network's restrictions, or may duplicate its addresses",
     CopyState.NAME_TAKEN: "containers there join the local network, and do not reach the ones on other hosts",
+    CopyState.WAITING: "until then, containers there may not reach the ones on other hosts",
     CopyState.ORPHANED: "those containers cannot start again",
 }
 
@@ -48,8 +49,8 @@ def check_versions(report: Report | None) -> Iterator[Finding]:
 def _advise(problem: NetworkProblem) -> str:
     host = problem["NickName"]
     command = format_fix(problem)
-    if problem["State"] == CopyState.NAME_TAKEN:
-        return as_comment(command.removeprefix("#"))  # it names the host
+    if choice := describe_choice(problem):
+        return as_comment(choice)  # it names the host
     if command:
         # Pasted on another host, it could stop containers that have the same names.
         return command if problem["IsLocal"] else as_comment(f"on {host}: {command}")
