@@ -24,9 +24,12 @@ _THREAD_LIMIT_S = 120
 
 
 class VirtualTimeLoop(asyncio.SelectorEventLoop):
-    """Also sets the clock of `read_steady`. Its clients should use Unix sockets, which have no latency."""
+    """Also sets the steady clock of weave_cli.base.clock, and with `moves_system_time` its system time."""
 
-    def __init__(self, monkeypatch):
+    def __init__(self, monkeypatch, *, moves_system_time=False):
+        self._marker = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+        self._marker.bind(("127.0.0.1", 0))
+        self._marker.connect(self._marker.getsockname())
         self._now = 0.0
         self._iterations = 0
         self._lock = threading.Condition()
@@ -36,8 +39,12 @@ class VirtualTimeLoop(asyncio.SelectorEventLoop):
         selector = selectors.DefaultSelector()
         self._select, selector.select = selector.select, self._select_or_skip
         super().__init__(selector)
-        clock = SimpleNamespace(clock_gettime=lambda _: self._now, time=time.time)
+        read_time = (lambda: self.epoch + self.time()) if moves_system_time else time.time
+        clock = SimpleNamespace(clock_gettime=lambda _: self._now, time=read_time)
         monkeypatch.setattr("weave_cli.base.clock.time", clock)
+        #: Added to the steady clock to get the system time.
+        self.epoch = time.time() - self.time()
+        monkeypatch.setattr("weave_cli.daemon.tasks._PHASE_S", read_steady())
         monkeypatch.setattr("weave_cli.daemon.tasks.threading", SimpleNamespace(Thread=self._make_thread))
         monkeypatch.setattr(
             "weave_cli.engine.async_client.threading", SimpleNamespace(Lock=lambda: _Lock(self))
@@ -59,6 +66,10 @@ class VirtualTimeLoop(asyncio.SelectorEventLoop):
         self._count_thread(1)
         future.add_done_callback(lambda _: self._count_thread(-1))
         return future
+
+    def close(self):
+        super().close()
+        self._marker.close()
 
     def _make_thread(self, target, **options):
         def run():
@@ -103,6 +114,10 @@ class VirtualTimeLoop(asyncio.SelectorEventLoop):
             events = self._select(_THREAD_LIMIT_S)
             assert events, "a thread is stuck"
             return events
+        if timeout_s:
+            # A busy kernel defers loopback packets. It keeps their order, so this one arrives last.
+            self._marker.send(b".")
+            self._marker.recv(1)
         events = self._select(0)
         if timeout_s and not events:
             self._now += timeout_s

@@ -10,8 +10,8 @@ from functools import partial
 
 import pytest
 
+from tests.fakes.virtual_time import VirtualTimeLoop
 from tests.unit.router.assembled.hosts import Mesh, create_task
-from tests.unit.router.assembled.skipping_loop import SkippingLoop
 
 #: Simulated time.
 _LIMIT_S = 3600
@@ -45,7 +45,8 @@ def pytest_pyfunc_call(pyfuncitem):
     exceptions = _Exceptions()
     logging.root.addHandler(exceptions)
     try:
-        with asyncio.Runner(loop_factory=partial(SkippingLoop, mesh.monkeypatch)) as runner:
+        make_loop = partial(VirtualTimeLoop, mesh.monkeypatch, moves_system_time=True)
+        with asyncio.Runner(loop_factory=make_loop) as runner:
             runner.get_loop().set_task_factory(create_task)
             runner.run(_run(pyfuncitem.obj(**arguments), mesh, exceptions))
     finally:
