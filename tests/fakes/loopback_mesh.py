@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import os
 import random
-import socket
 import time
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from contextlib import asynccontextmanager
@@ -18,6 +17,7 @@ from unittest.mock import Mock
 
 from tests.fakes.gossip import FakeWordChannel, words
 from tests.fakes.mesh_nodes import make_node
+from tests.fakes.ports import reserve_port
 from tests.fakes.router_disk import MemoryStore
 from tests.fakes.until import until
 from weave_cli.base.names import PeerName
@@ -74,9 +74,8 @@ class LoopbackPeer:
 
     def __init__(self, number: int, *, discovery: bool = True, password: bytes | None = None) -> None:
         self.name = PeerName(0x7A0000000000 + number)
-        with socket.socket() as probe:
-            probe.bind(("", 0))
-            self.port: int = probe.getsockname()[1]
+        self.reservation = reserve_port()
+        self.port: int = self.reservation.getsockname()[1]
         self.uid = random.getrandbits(63) + 1
         self.node = make_node(
             self.name,
@@ -193,7 +192,7 @@ class LoopbackPeer:
 
 @asynccontextmanager
 async def loopback_peers(*peers: LoopbackPeer) -> AsyncIterator[None]:
-    """Start the peers on entry and stop them on exit."""
+    """Start the peers on entry; stop them and release their ports on exit."""
     for peer in peers:
         await peer.start()
     try:
@@ -201,6 +200,7 @@ async def loopback_peers(*peers: LoopbackPeer) -> AsyncIterator[None]:
     finally:
         for peer in peers:
             await peer.stop()
+            peer.reservation.close()
         # Aborted transports notify their protocols in the loop's next iteration.
         await asyncio.sleep(0)
 

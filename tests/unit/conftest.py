@@ -13,6 +13,7 @@ import pytest
 
 from tests.fakes.docker_api import running_docker
 from tests.fakes.docker_engine import FakeEngine
+from tests.fakes.ports import reserve_port
 from tests.fakes.router_http import CannedRouterApi, serving
 from tests.isolation import isolate_tier
 from tests.prerequisites import require_program
@@ -103,6 +104,12 @@ def certificates(tmp_path_factory: pytest.TempPathFactory) -> Path:
     subprocess.run(run, check=True, capture_output=True)
     (directory / "ca.pem").write_bytes((directory / "cert.pem").read_bytes())
     return directory
+
+
+@pytest.fixture
+def port() -> Iterator[int]:
+    with reserve_port() as reservation:
+        yield reservation.getsockname()[1]
 
 
 @pytest.fixture

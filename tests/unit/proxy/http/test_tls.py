@@ -28,12 +28,6 @@ def _client(certificates: Path, *, has_certificate: bool = True) -> ssl.SSLConte
     return context
 
 
-def _free_port() -> int:
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return int(probe.getsockname()[1])
-
-
 async def _respond_after_eof(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
     """Respond only after the end of the input, as with `docker run -i`."""
     await reader.readuntil(_HEAD)
@@ -100,8 +94,7 @@ def _try_request(port: int, context: ssl.SSLContext | None) -> bytes:
 
 
 @pytest.mark.parametrize("verifies", [False, True])
-async def test_half_close(tmp_path: Path, certificates: Path, verifies: bool) -> None:
-    port = _free_port()
+async def test_half_close(tmp_path: Path, certificates: Path, verifies: bool, port: int) -> None:
     async with running_proxy(
         tmp_path, _respond_after_eof, tls=_server(certificates, verifies=verifies), port=port
     ):
@@ -114,9 +107,8 @@ async def test_half_close(tmp_path: Path, certificates: Path, verifies: bool) ->
 
 @pytest.mark.parametrize("is_plain", [False, True])
 async def test_clients_without_a_certificate_are_rejected(
-    tmp_path: Path, certificates: Path, is_plain: bool
+    tmp_path: Path, certificates: Path, is_plain: bool, port: int
 ) -> None:
-    port = _free_port()
     async with running_proxy(
         tmp_path, _respond_after_eof, tls=_server(certificates, verifies=True), port=port
     ):
@@ -127,10 +119,9 @@ async def test_clients_without_a_certificate_are_rejected(
 
 
 async def test_unfinished_handshakes_are_limited(
-    tmp_path: Path, certificates: Path, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, certificates: Path, monkeypatch: pytest.MonkeyPatch, port: int
 ) -> None:
     monkeypatch.setattr(server, "_MAX_HANDSHAKES", 3)
-    port = _free_port()
     async with running_proxy(tmp_path, _respond_after_eof, tls=_server(certificates), port=port):
         connections = [await asyncio.open_connection("127.0.0.1", port) for _ in range(5)]
         for reader, _ in connections[:2]:

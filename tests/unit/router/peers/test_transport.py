@@ -52,13 +52,6 @@ class FakeRunner(MeshRunner):
         self.closed.append(failure.message)
 
 
-def free_port() -> int:
-    with socket.socket() as probe:
-        probe.bind(("", 0))  # the listener uses all addresses, and other tests hold ports on 127.0.0.2
-        port: int = probe.getsockname()[1]
-        return port
-
-
 async def send(port: int, *packets: bytes) -> None:
     """Send packets on a new connection and close it, ignoring any response."""
     try:
@@ -128,9 +121,9 @@ async def test_ten_thousand_random_packets_do_no_harm(
     assert not [record for record in caplog.records if record.levelno >= logging.ERROR]
 
 
-async def test_number_of_unfinished_handshakes_is_limited(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_number_of_unfinished_handshakes_is_limited(monkeypatch: pytest.MonkeyPatch, port: int) -> None:
     monkeypatch.setattr(transport, "_MAX_HANDSHAKES", 3)
-    runner, port = FakeRunner(), free_port()
+    runner = FakeRunner()
     listener = Transport(runner, US, clock, port)
     await listener.listen()
     try:
@@ -153,11 +146,9 @@ async def test_number_of_unfinished_handshakes_is_limited(monkeypatch: pytest.Mo
     await until(lambda: len(runner.closed) == 5)
 
 
-async def test_one_address_cannot_lock_out_others(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
+async def test_one_address_cannot_lock_out_others(monkeypatch: pytest.MonkeyPatch, port: int) -> None:
     monkeypatch.setattr(transport, "_MAX_HANDSHAKES", 3)
-    runner, port = FakeRunner(), free_port()
+    runner = FakeRunner()
     listener = Transport(runner, US, clock, port)
     await listener.listen()
     opened: list[asyncio.StreamWriter] = []
@@ -229,8 +220,8 @@ async def test_dial_times_out(monkeypatch: pytest.MonkeyPatch) -> None:
             client.close()
 
 
-async def test_close_is_reported_once() -> None:
-    runner, port = FakeRunner(), free_port()
+async def test_close_is_reported_once(port: int) -> None:
+    runner = FakeRunner()
     listener = Transport(runner, US, clock, port)
     await listener.listen()
     try:
@@ -244,8 +235,10 @@ async def test_close_is_reported_once() -> None:
         await listener.stop()
 
 
-async def test_a_client_may_hang_up_before_it_is_accepted(caplog: pytest.LogCaptureFixture) -> None:
-    runner, port = FakeRunner(), free_port()
+async def test_a_client_may_hang_up_before_it_is_accepted(
+    caplog: pytest.LogCaptureFixture, port: int
+) -> None:
+    runner = FakeRunner()
     listener = Transport(runner, US, clock, port)
     await listener.listen()
     try:
