@@ -132,7 +132,7 @@ REPORT_DIFFERENCES = {
 #: What the Go router's report does not have.
 REPORT_ADDITIONS = {
     *("UnreachablePeers", "SilentPeers", "RefusedHosts", "Seconds", "RetrySeconds"),
-    *("Peer", "Encrypted", "Fallback", "Error", "ErrorCode", "ClockSkew", "Containers"),
+    *("Peer", "Encrypted", "Fallback", "Error", "ErrorCode", "ClockSkew", "Containers", "Services"),
 }
 
 
