@@ -87,6 +87,8 @@ class MeshNode:
         self._membership = Membership(
             self._local_peer, self._peers, self._routes, self._channels, self._maker, rng, self._events.append
         )
+        #: Peers whose connection has ended, and may have lost messages, while others still reach them.
+        self._interrupted: set[PeerName] = set()
         # Randomized, so that routers that start together do not gossip at the same time.
         self._next_gossip = now + rng.uniform(0, GOSSIP_INTERVAL_S)
 
@@ -247,6 +249,8 @@ class MeshNode:
         # Its other connections may still be open, but this one must show at once whether the cause remains.
         needs_state |= self.rejections.is_recent(features.name, now)
         needs_state |= is_old_silent  # the messages that were queued on the old connection are lost
+        needs_state |= features.name in self._interrupted
+        self._interrupted.discard(features.name)
         is_reached = not has_restarted and features.name in self._routes.gossip.unicast
         candidate.is_shortcut = is_reached and are_well_connected(self._local_peer.peer, features.extra)
         if is_undescribed:
@@ -315,6 +319,9 @@ class MeshNode:
 
     def _remove(self, connection: LocalConnection, failure: Failure, now: float) -> None:
         self._local_peer.remove(connection)
+        if connection.established:
+            self._interrupted = {name for name in self._interrupted if name in self._peers}
+            self._interrupted.add(connection.remote)
         if connection.outbound:
             self._schedule.ended(connection.address, failure, now, was_established=connection.established)
         self._membership.topology_changed(now)
