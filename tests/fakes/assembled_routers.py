@@ -119,7 +119,7 @@ class Host:
         core.prepare = self._prepare
         core.set_mtu = self._set_mtu
         core.open = _succeed
-        datapath.shortcut.start = datapath.mac_withdrawal.start = _ignore
+        datapath.shortcut.start = datapath.mac_withdrawal.start = datapath.announcer.start = _ignore
         connections.start_connection = self._start_connection
         connections.end_connection = lambda conn_id: self._neighbours.pop(conn_id, None)
         connections.list_neighbours = lambda: list(self._neighbours.values())

@@ -127,6 +127,9 @@ class FakeKernel:
     def attach_role_filters(self, name, mac, addresses):
         self.links[name].has_role_filters = True
 
+    def record_bindings(self, port, mac, addresses):
+        pass
+
     def announce_endpoint(self, mac, addresses, *, bridge, uplinks):
         pass
 

@@ -23,7 +23,7 @@ class FakeVethPairs(VethPairs):
         self.error: str | None = None
         self.hangs = False
 
-    async def create(self, endpoint_id: str, mac: str | None, *addresses: int, is_new: bool = False) -> str:
+    async def create(self, endpoint_id: str, mac: str | None, *addresses: int) -> str:
         if self.hangs:
             await asyncio.Event().wait()
         if self.error:

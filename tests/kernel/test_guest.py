@@ -13,6 +13,7 @@ import pytest
 
 from tests.kernel.namespaces import Host, Underlay, call_in
 from weave_cli.base.errors import HostError
+from weave_cli.host.devices.bindings import list_bindings
 from weave_cli.host.devices.guest import attach_guest, detach_guest, read_guest, restore_guest
 from weave_cli.host.firewall.rules import FirewallFacts
 from weave_cli.host.netlink.netns import call_in_namespace, is_in_our_namespace, read_interfaces
@@ -112,6 +113,17 @@ def test_the_interface_ignores_router_advertisements(container: Container) -> No
     """This also holds on a kernel without the bridge port filter."""
     container.attach(ONE)
     assert container.run("sysctl -n net.ipv6.conf.ethwe.accept_ra").strip() == "0"
+
+
+def test_attached_addresses_are_recorded_for_the_router(container: Container) -> None:
+    def list_recorded() -> set[int]:
+        return {binding.address for binding in container.from_host(list_bindings)}
+
+    container.attach(ONE)
+    container.attach(TWO)
+    assert list_recorded() == {ONE.address, TWO.address}
+    container.from_host(lambda: detach_guest(container.pid, [ONE]))
+    assert list_recorded() == {TWO.address}
 
 
 def test_a_moved_address_is_announced(container: Container) -> None:

@@ -158,6 +158,7 @@ PURE = (
     "weave_cli.proxy.rewriting.entrypoint",
     "weave_cli.proxy.rewriting.hostname",
     "weave_cli.proxy.rewriting.proxied",
+    "weave_cli.router.datapath.announcements",
     "weave_cli.router.datapath.control_messages",
     "weave_cli.router.datapath.forwarder.checksum_offload",
     "weave_cli.router.datapath.forwarder.encryption",

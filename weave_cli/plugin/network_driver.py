@@ -200,7 +200,7 @@ class NetworkDriver:
         if request.address6 and await self._endpoints.is_in_use(request.address6, request.endpoint_id):
             raise AddressInUseError(request.address6)
         addresses = filter(None, (request.address, request.address6))
-        return await self._links.create(request.endpoint_id, mac, *addresses, is_new=mac != last_mac)
+        return await self._links.create(request.endpoint_id, mac, *addresses)
 
     async def _check_unallocated(self, request: CreateEndpointRequest) -> None:
         """Refuse addresses that did not come from the router's allocator if another host uses them."""

@@ -8,15 +8,12 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Collection, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
 from functools import partial
 from typing import Final
 
-from weave_cli.attach.addresses.observation import is_connected
 from weave_cli.attach.registrar.router_monitor import StartupGrace
-from weave_cli.base.clock import read_steady
 from weave_cli.base.errors import HostError, StoreError
 from weave_cli.base.names import (
     BRIDGE,
@@ -27,6 +24,7 @@ from weave_cli.base.names import (
     host_link,
 )
 from weave_cli.host.devices.arp import announce_endpoint
+from weave_cli.host.devices.bindings import record_bindings
 from weave_cli.host.devices.bridge import BridgeNotFoundError
 from weave_cli.host.devices.role_filters import attach_role_filters
 from weave_cli.host.devices.veth import (
@@ -49,9 +47,6 @@ log = logging.getLogger(__name__)
 #: Seconds until a failed deletion is retried.
 _RETRY_S: Final = 1.0
 _CLOSE_LIMIT_S: Final = 2.0
-#: For this long after our start, the router may not be connected yet, so announcements are repeated.
-_BOOT_S: Final = 30.0
-_ANNOUNCE_AGAIN_S: Final = (1, 2, 3, 5, 8, 13, 21)
 
 
 class VethPairs:
@@ -64,22 +59,18 @@ class VethPairs:
         self._thread = ThreadPoolExecutor(max_workers=1, thread_name_prefix="links")
         self._pending_deletions: list[str] = []
         self._wake = asyncio.Event()
-        self._boot_ends_at = read_steady() + _BOOT_S
-        self._is_closed = False
 
-    async def create(self, endpoint_id: str, mac: str | None, *addresses: int, is_new: bool = False) -> str:
+    async def create(self, endpoint_id: str, mac: str | None, *addresses: int) -> str:
         """Create a pair and return the MAC address of the guest end, `mac` if given.
 
         Announces the IP addresses to the other hosts. Raises HostError without a bridge, or if the kernel
-        refuses. is_new: other hosts may know another MAC address for these IP addresses.
+        refuses.
         """
         return await self._startup.retry(
-            partial(self._create, endpoint_id, mac, addresses, is_new=is_new), BridgeNotFoundError
+            partial(self._create, endpoint_id, mac, addresses), BridgeNotFoundError
         )
 
-    async def _create(
-        self, endpoint_id: str, mac: str | None, addresses: Sequence[int], *, is_new: bool
-    ) -> str:
+    async def _create(self, endpoint_id: str, mac: str | None, addresses: Sequence[int]) -> str:
         endpoint = self._journal.read_endpoint(endpoint_id)
         config = self._journal.find_network(endpoint.network)
         bridge = BRIDGE
@@ -103,17 +94,8 @@ class VethPairs:
             check_ipv6_mtu(veth.mtu, "the network's MTU", hint)
         if addresses:
             # Docker need not wait for this; the container is up a moment later.
-            announce = partial(_announce, veth.mac, addresses, bridge, uplinks)
-            self._thread.submit(announce)
-            if is_new and read_steady() < self._boot_ends_at:
-                for delay_s in _ANNOUNCE_AGAIN_S:
-                    loop.call_later(delay_s, self._announce_again, endpoint_id, announce)
+            self._thread.submit(_announce, host_link(endpoint_id), veth.mac, addresses, bridge, uplinks)
         return veth.mac
-
-    def _announce_again(self, endpoint_id: str, announce: Callable[[], None]) -> None:
-        with suppress(StoreError):
-            if not self._is_closed and self._journal.read_endpoint(endpoint_id).cidr:
-                self._thread.submit(lambda: announce() if is_connected(endpoint_id) else None)
 
     async def _ensure_isolated_network(self, key: str, bridge: str) -> None:
         """Ask the router to create an isolated network's bridge.
@@ -180,7 +162,6 @@ class VethPairs:
 
     async def close(self) -> None:
         """Delete the remaining pairs if that is quick."""
-        self._is_closed = True
         try:
             async with asyncio.timeout(_CLOSE_LIMIT_S):
                 await self._delete_pending()
@@ -223,8 +204,10 @@ def _isolate(endpoint_id: str, mac: str, addresses: Sequence[int]) -> None:
         raise
 
 
-def _announce(mac: str, addresses: Sequence[int], bridge: str, uplinks: Collection[str]) -> None:
+def _announce(port: str, mac: str, addresses: Sequence[int], bridge: str, uplinks: Collection[str]) -> None:
+    """Send the first announcement. The router repeats it."""
     try:
+        record_bindings(port, mac, addresses)
         announce_endpoint(mac, addresses, bridge=bridge, uplinks=uplinks)
     except (HostError, OSError) as error:
         log.warning("could not announce %s to other hosts: %s", format_address(addresses[0]), error)

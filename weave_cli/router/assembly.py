@@ -452,6 +452,7 @@ class Router:
 
     def _on_silence_change(self, silent: frozenset[PeerName]) -> None:
         self._peers.contacts.set_silent(silent)
+        self._datapath.announcer.set_silent(silent)
         self.discovery.set_silent(silent)
         if self.members:
             self.members.silent = silent

@@ -38,6 +38,25 @@ def announce(device: str, mac: str, addresses: Iterable[int]) -> None:
                 sock.send(_make_announcement(source, address))
 
 
+class UplinkAnnouncer:
+    """Sends announcements to other hosts only. It keeps its socket, because closing one is slow."""
+
+    def __init__(self) -> None:
+        """Raises OSError."""
+        self._socket = socket.socket(socket.AF_PACKET, socket.SOCK_RAW)
+        self._socket.setblocking(False)
+
+    def send(self, mac: str, address: int, uplinks: Iterable[str]) -> None:
+        """Send through those of the uplinks that exist and are up, as if the bridge had flooded the frame."""
+        frame = _make_announcement(pack_mac(mac), address)
+        for name in uplinks:
+            with suppress(OSError):
+                self._socket.sendto(frame, (name, int.from_bytes(frame[12:14], "big")))
+
+    def close(self) -> None:
+        self._socket.close()
+
+
 def _make_announcement(mac: bytes, address: int) -> bytes:
     if is_address6(address):
         return _ALL_NODES + mac + ETHERTYPE_IPV6 + advertise_neighbour(address, mac)

@@ -14,6 +14,7 @@ from typing import Final
 from weave_cli.base.clock import read_steady
 from weave_cli.base.names import GUEST_LINK, GUEST_LINK_PREFIX, HOST_LINK_PREFIX, READY_SYSCTL
 from weave_cli.host.devices.arp import announce
+from weave_cli.host.devices.bindings import record_bindings
 from weave_cli.host.devices.port_guard import HAIRPIN
 from weave_cli.host.devices.veth import create_endpoint_veth
 from weave_cli.host.netlink.endpoint_requests import PortOption, ensure_device_route, move_link, set_port
@@ -81,6 +82,7 @@ def attach_guest(
             _ensure_multicast_route()
 
     call_in_namespace(pid, finish)
+    _record_bindings(pid)
 
 
 def release_entrypoint(pid: int) -> bool:
@@ -99,6 +101,7 @@ def is_entrypoint_released(pid: int) -> bool:
 def detach_guest(pid: int, cidrs: Collection[Cidr]) -> None:
     """Remove IPv4 addresses and their derived IPv6 addresses. The interface is removed with the last one."""
     call_in_namespace(pid, lambda: _remove(cidrs))
+    _record_bindings(pid)
 
 
 def restore_guest(pid: int, before: tuple[Cidr, ...] | None) -> None:
@@ -138,6 +141,14 @@ def _announce(cidrs: Sequence[Cidr]) -> None:
     if cidrs:
         _wait_for_carrier(GUEST_LINK)
         announce(GUEST_LINK, get_link(GUEST_LINK).mac, (cidr.address for cidr in cidrs))
+
+
+def _record_bindings(pid: int) -> None:
+    """Let the router repeat the announcements."""
+    for interface in read_interfaces(pid):
+        if interface.name == GUEST_LINK:
+            addresses = (cidr.address for cidr in (*interface.addresses, *interface.addresses6))
+            record_bindings(f"{HOST_LINK_PREFIX}{pid}", interface.mac, addresses)
 
 
 def _wait_for_carrier(name: str) -> None:

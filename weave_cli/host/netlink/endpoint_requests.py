@@ -38,6 +38,7 @@ _IFLA_MTU = 4
 _IFLA_MASTER = 10
 _IFLA_LINKINFO = 18
 _IFLA_NET_NS_PID = 19
+_IFLA_IFALIAS = 20
 _INFO_KIND = 1
 _INFO_DATA = 2
 _INFO_SLAVE_DATA = 5
@@ -108,6 +109,10 @@ def filter_bridge(index: int) -> None:
 def move_link(index: int, pid: int, name: str) -> None:
     """Move a device into a process's network namespace, and rename it."""
     request(NEWLINK, _encode_link({_IFLA_NET_NS_PID: pid, _IFLA_IFNAME: name}, index))
+
+
+def set_alias(name: str, alias: str) -> None:
+    request(NEWLINK, _encode_link({_IFLA_IFNAME: name, _IFLA_IFALIAS: alias.encode()}))
 
 
 def bring_up(index: int) -> None:

@@ -89,6 +89,8 @@ class OverlayConnections:
         self.preparation: asyncio.Task[None] | None = None
         #: Called when there is a new path, or news about the MTU of a path or a neighbour.
         self.on_mtu_evidence: Callable[[], None] = lambda: None
+        #: Called with the other peers that have a route, after each change of the routes.
+        self.on_routes: Callable[[frozenset[PeerName]], None] = lambda _: None
         self._settings = settings
         self._mtu = mtu
         self._tasks = tasks
@@ -241,6 +243,7 @@ class OverlayConnections:
         self._next_hops = frozenset(hops[name] for name in indirect)
         self.vxlan.set_relays(self._next_hops)
         self._choose_relays()
+        self.on_routes(frozenset(hops))
 
     def list_neighbours(self) -> list[Neighbour]:
         """The neighbours that offer a kernel overlay. Sleeve alone needs no common MTU."""

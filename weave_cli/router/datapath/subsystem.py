@@ -12,6 +12,7 @@ from weave_cli.host.system.own_addresses import list_external_addresses
 from weave_cli.net.addresses import is_ipv6
 from weave_cli.net.ipv6 import Ipv6Subnets
 from weave_cli.router.context import RouterContext
+from weave_cli.router.datapath.announcer import Announcer
 from weave_cli.router.datapath.datapath import DataPath
 from weave_cli.router.datapath.exposures import ExposureManager
 from weave_cli.router.datapath.mac_withdrawal import MacWithdrawal
@@ -48,6 +49,8 @@ class DataPathSubsystem:
         self.mtu = MtuService(context, self.core, expects_ipv6=self.ipv6.is_in_use)
         self._mtu_task: asyncio.Task[None] | None = None
         self.mac_withdrawal = MacWithdrawal(context.name, self.core.forget_macs, pump.run)
+        self.announcer = Announcer(context.clock)
+        self.core.connections.on_routes = self.announcer.set_routed
         self.shortcut = Shortcut(is_enabled=options.wants_shortcut)
         self.exposures = ExposureManager(
             context.store, self.core.upkeep.set_exposures, pump.run_for_caller, ipv6_subnets
@@ -58,10 +61,12 @@ class DataPathSubsystem:
         await self.core.open()
         self._mtu_task = supervise("MTU", self.mtu.run)
         self.mac_withdrawal.start()
+        self.announcer.start()
         self.shortcut.start()
 
     def stop_timers(self) -> None:
         self.mac_withdrawal.stop()
+        self.announcer.stop()
 
     async def stop(self) -> None:
         if self._mtu_task:

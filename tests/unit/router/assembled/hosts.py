@@ -332,7 +332,7 @@ class Host(assembled_routers.Host):
         connections.start_connection = self._start_connection
         connections.end_connection = lambda conn_id: self._neighbours.pop(conn_id, None)
         connections.list_neighbours = lambda: list(self._neighbours.values())
-        connections.set_routes = core.forget_all_macs = lambda *_: None
+        connections.sleeve.set_routes = core.forget_all_macs = lambda *_: None
         connections.kernel.expel = self.expelled.add
         connections.kernel.stop_sending = self.cut_off.add
         taps.forget_macs = lambda peer, macs: self.forgotten_macs.append((peer, *macs.values()))

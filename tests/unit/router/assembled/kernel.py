@@ -57,6 +57,8 @@ class Kernel:
         #: The other ends of the router's packet sockets and TAP devices.
         self.wires = {}
         self.fdb_events = None
+        self.bindings = set()
+        self.announced = []
 
     @property
     def config(self):
@@ -117,6 +119,23 @@ class Kernel:
         with ours, self.fdb_events:
             ours.setblocking(False)
             yield ours
+
+    @contextmanager
+    def open_binding_events(self):
+        ours, self._binding_events = socket.socketpair(type=socket.SOCK_DGRAM)
+        with ours, self._binding_events:
+            ours.setblocking(False)
+            yield ours
+
+    def add_binding(self, binding):
+        self.bindings.add(binding)
+        self._binding_events.send(BRIDGE.encode())
+
+    def list_bindings(self):
+        return set(self.bindings)
+
+    def is_current(self, binding):
+        return binding in self.bindings
 
     # Isolated networks
 
@@ -254,6 +273,14 @@ class _Shortcut:
         return None
 
 
+class _UplinkAnnouncer:
+    def send(self, mac, address, uplinks):
+        current_kernel.get().announced.append((mac, address, uplinks))
+
+    def close(self):
+        pass
+
+
 class _Sentinel:
     def exists(self):
         return current_kernel.get().has_sentinel
@@ -280,6 +307,7 @@ def _ignore(*_, **__):
 
 #: The functions that each module of the router calls, and that `Kernel` has.
 _CALLS = {
+    "datapath.announcer": "is_current list_bindings open_binding_events",
     "datapath.exposures": "read_exposed",
     "datapath.host_upkeep": "ensure_network",
     "datapath.isolated_networks": "ensure_bridge is_link_present list_isolated_networks remove_network",
@@ -316,6 +344,7 @@ def install_kernel(monkeypatch):
     replacements |= {
         "assembly.DiscoveryServer": lambda name: DiscoveryServer(name, current_kernel.get().directory / "d"),
         "assembly.SENTINEL": _Sentinel(),
+        "datapath.announcer.UplinkAnnouncer": _UplinkAnnouncer,
         "datapath.datapath.release_ports": _ignore,
         "datapath.exposures.remove_exposed": _ignore,
         "datapath.isolated_networks.IsolatedNetworkManager._is_ready": lambda manager, network: (

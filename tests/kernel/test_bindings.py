@@ -1,0 +1,79 @@
+"""The router announces only the addresses that weave has given to an interface, while it has them."""
+
+from __future__ import annotations
+
+from contextlib import closing
+
+from tests.kernel.namespaces import Host, Underlay, call_in, packet_socket
+from weave_cli.host.changes import receive_pending
+from weave_cli.host.devices.arp import UplinkAnnouncer
+from weave_cli.host.devices.bindings import (
+    is_current,
+    list_bindings,
+    may_change_bindings,
+    open_binding_events,
+    record_bindings,
+)
+from weave_cli.host.devices.bridge import ensure_bridge
+from weave_cli.host.netlink.links import pack_mac
+from weave_cli.net.addresses import format_address, parse_any_address
+from weave_cli.net.networks import AUTOMATIC
+
+BRIDGE_MAC = "7a:00:00:00:00:01"
+MAC = "02:00:00:00:00:07"
+
+
+def list_current(host: Host) -> set[tuple[str, str, int]]:
+    bindings = call_in(host.namespace, lambda: list(filter(is_current, list_bindings())))
+    return {(format_address(binding.address), binding.mac, binding.network.vni) for binding in bindings}
+
+
+def test_a_container_has_the_recorded_addresses_that_are_on_its_interface(underlay: Underlay) -> None:
+    host = underlay.host()
+    call_in(host.namespace, lambda: ensure_bridge(BRIDGE_MAC, 1450))
+    container = host.container()
+    for command in (f"link set eth0 address {MAC}", "addr add 10.9.0.7/24 dev eth0"):
+        underlay.run_in(container, f"ip {command}")
+    underlay.run_in(container, "ip addr add fd00::7/64 dev eth0 nodad")
+    host.run("ip link set vethwl1 alias mine")
+    assert list_current(host) == set()
+
+    def record() -> list[bytes]:
+        with open_binding_events() as events:
+            record_bindings("vethwl1", MAC, map(parse_any_address, ("10.9.0.7", "fd00::7", "10.9.0.8")))
+            return receive_pending(events)
+
+    assert any(map(may_change_bindings, call_in(host.namespace, record)))
+    assert list_current(host) == {("10.9.0.7", MAC, AUTOMATIC.vni), ("fd00::7", MAC, AUTOMATIC.vni)}
+    underlay.run_in(container, "ip link set eth0 address 02:00:00:00:00:08")
+    assert list_current(host) == set()
+
+
+def test_an_exposed_host_has_the_addresses_of_its_own_interfaces(underlay: Underlay) -> None:
+    host = underlay.host()
+    call_in(host.namespace, lambda: ensure_bridge(BRIDGE_MAC, 1450))
+    host.run(f"ip link add weaveex-00002a address {MAC} type veth peer name weavexp-00002a")
+
+    def expose() -> list[bytes]:
+        with open_binding_events() as events:
+            host.run("ip addr add 10.9.0.1/24 dev weave")
+            return receive_pending(events)
+
+    assert any(map(may_change_bindings, call_in(host.namespace, expose)))
+    host.run("ip addr add 10.8.0.1/24 dev weaveex-00002a")
+    assert list_current(host) == {("10.9.0.1", BRIDGE_MAC, AUTOMATIC.vni), ("10.8.0.1", MAC, 0x2A)}
+
+
+def test_announcements_of_both_families_leave_through_the_uplinks_that_exist(underlay: Underlay) -> None:
+    host = underlay.host()
+    other = underlay.host()
+    host.run(f"ip link add uplink up type vxlan id 7 remote {other.address} dstport 6784")
+    other.run("ip link add uplink up type vxlan id 7 dstport 6784")
+    with (
+        packet_socket(other.namespace, "uplink") as far,
+        closing(call_in(host.namespace, UplinkAnnouncer)) as announcer,
+    ):
+        for text, ethertype in (("10.9.0.7", b"\x08\x06"), ("fd00::7", b"\x86\xdd")):
+            announcer.send(MAC, parse_any_address(text), ("absent", "uplink"))
+            frame = next(frame for frame in iter(lambda: far.recv(200), b"") if frame[6:12] == pack_mac(MAC))
+            assert frame[12:14] == ethertype
