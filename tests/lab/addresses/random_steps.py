@@ -5,6 +5,9 @@ A line is a command on a host, or an action of the lab. `&`: at the same moment 
     host1$ docker run -d --init --restart always --name a1 --net weave --ip 10.32.0.17 busybox sleep 1d
     & host2$ docker stop -t 1 b2
     host3! reboot
+
+`host1! stall 2.5` drops the host's packets for so many seconds from the start of its round. Without a number,
+the stall ends with the round's other steps, or after 10 s.
 """
 
 from __future__ import annotations
@@ -20,7 +23,8 @@ from tests.lab.addresses.consistency import PROXIED, Container, Host, find_fault
 from tests.placements import Placement
 
 #: Network `weave` is small, so freed addresses are soon reused and hosts request space from each other.
-LAUNCH_OPTIONS: Final = "--ipalloc-range 10.32.0.0/22 --ipalloc-default-subnet 10.32.0.0/26"
+DEFAULT_SUBNET: Final = "10.32.0.0/26"
+LAUNCH_OPTIONS: Final = f"--ipalloc-range 10.32.0.0/22 --ipalloc-default-subnet {DEFAULT_SUBNET}"
 #: Created with `weave network create`.
 ISOLATED_NETWORK: Final = "shop"
 #: The label of containers that took the name of another one.
@@ -54,6 +58,9 @@ _HEALING: Final = 0.2
 _NETWORK_SHARE: Final = 0.25
 #: While a host is separated, all do, for this many steps.
 _SEPARATED_STEPS: Final = 12
+_STALL_S: Final = (2.0, 5.0)
+#: The end of a stall would also end the partitions of these actions.
+_PARTITIONS: Final = frozenset({"isolate", "separate", "expire-cut"})
 
 _LINE: Final = re.compile(r"(& )?host(\d+)([$!]) (.+)")
 #: A letter and the host's number.
@@ -81,6 +88,16 @@ class Step:
     @property
     def is_disruption(self) -> bool:
         return self.is_action or self.command.startswith(("kill", "weave stop"))
+
+    @property
+    def is_stall(self) -> bool:
+        return self.is_action and self.command.startswith("stall")
+
+    @property
+    def stall_s(self) -> float | None:
+        """The length of a stall; None if it lasts as long as its round."""
+        seconds = self.command.partition(" ")[2]
+        return float(seconds) if seconds else None
 
     @property
     def container(self) -> str:
@@ -372,8 +389,9 @@ DISRUPTIONS: Final[Sequence[Kind]] = (
 class Chooser:
     """Chooses rounds deterministically from a seed and the observed state of the hosts."""
 
-    def __init__(self, seed: int, *, disruptions: float) -> None:
-        """disruptions: the fraction of rounds that contain a disruption."""
+    def __init__(self, seed: int, *, disruptions: float, stalls: float) -> None:
+        """disruptions, stalls: the fractions of rounds that contain one."""
+        self._stalls = stalls
         self._chance = random.Random(seed)
         self._disruptions = disruptions
         self._isolated = 0
@@ -404,7 +422,16 @@ class Chooser:
                 step if step.network else replace(step, command=_ADDRESS.sub(option, step.command))
                 for step in steps
             ]
-        return tuple(steps)
+        return (*steps, *self._choose_stall(steps))
+
+    def _choose_stall(self, steps: Sequence[Step]) -> list[Step]:
+        """Return a stall of a host that has a step in this round, or nothing."""
+        if not self._stalls or self._isolated or any(step.command in _PARTITIONS for step in steps):
+            return []
+        rng = self._chance
+        if rng.random() >= self._stalls:
+            return []
+        return [Step(rng.choice(steps).host, f"stall {rng.uniform(*_STALL_S):.1f}", True)]
 
     def _next_while_separated(self, hosts: Sequence[Host]) -> Round:
         """One step on the changing networks, as often on one side as on the other."""

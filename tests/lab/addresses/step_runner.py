@@ -5,13 +5,16 @@ from __future__ import annotations
 import re
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor, wait
 from itertools import chain
 from typing import Any, Final
 
 from tests.lab.addresses.consistency import EVENTUAL, Fault, Host, find_faults
 from tests.lab.addresses.duplicates import DuplicateJudge, describe_reports, resolve_duplicate
 from tests.lab.addresses.observation import ObservationError, Observer
+from tests.lab.addresses.probes import INTERVAL_S, find_unreached
 from tests.lab.addresses.random_steps import (
+    DEFAULT_SUBNET,
     FIRST_NETWORK,
     ISOLATED_NETWORK,
     LAUNCH_OPTIONS,
@@ -35,12 +38,17 @@ from tests.lab.stored_config import LOSE_VOLUME
 
 #: The plugin reconciles every 12 s instead of every minute. That is also how long it waits before it removes
 #: an orphan, so it must exceed the 10 s that one of Docker's calls may take.
-_LAUNCH: Final = f"{plugin_hooks(reconcile_interval_s=12)} weave launch {LAUNCH_OPTIONS}"
+_HOOKS: Final = plugin_hooks(reconcile_interval_s=12)
 #: How long hosts may take to settle: after commands, after a disruption, and until leftovers are removed.
 _SETTLE_S: Final = 15.0
 _DISRUPTED_S: Final = 120.0
 _EVENTUAL_S: Final = 150.0
 _COMMAND_S: Final = 60.0
+#: After a stall, every address is reached within 3 s, unless a daemon or a host has been restarted as well.
+_LOST_AFTER_STALL: Final = round(3 / INTERVAL_S)
+_LOST_AFTER_DISRUPTION: Final = round(60 / INTERVAL_S)
+#: After a longer stall, routers replace their connections, which is slow on an overloaded machine.
+_MAX_STALL_S: Final = 10.0
 _SHOWN_ROUNDS: Final = 40
 #: The last host is always ephemeral, with a lease that no isolation outlasts. Any host may get the short one.
 _LONG_LEASE: Final = "--ephemeral=1h"
@@ -67,11 +75,12 @@ class Runner:
         """The state of the hosts when they last settled."""
 
     def launch(self) -> None:
-        """Launch weave on all hosts, and wait until they are connected."""
+        """Launch the first host with `--encrypt` and the others with `--join`."""
         at_once(*(lambda host=host: host.run("weave setup", timeout=300) for host in self._hosts))
-        at_once(*(lambda host=host: self._launch_on(host) for host in self._hosts))
-        for host in self._hosts:
-            wait_for_connections(host, len(self._hosts) - 1, timeout=60)
+        self._launch_on(self._hosts[0], "--encrypt")
+        for host in self._hosts[1:]:
+            self._join(host)
+        self._wait_for_full_mesh()
         self._hosts[0].run(f"weave network create {ISOLATED_NETWORK}")
         for host in self._hosts:
             until(
@@ -93,11 +102,16 @@ class Runner:
         self.rounds.append(steps)
         is_disrupted = any(step.is_disruption for step in steps)
         before = self.seen
-        results = at_once(*(lambda step=step: self._carry_out(step) for step in steps))
+        stall = next((step for step in steps if step.is_stall), None)
+        steps = tuple(step for step in steps if step is not stall)
+        results = self._carry_out_during(stall, steps) if stall else self._carry_out_all(steps)
         if is_disrupted or self._cut:
             self._accept_shortages()
         self._judge.note_steps([step for step, result in zip(steps, results, strict=True) if not result])
         self.seen = self._settle(steps, before, _DISRUPTED_S if is_disrupted else _SETTLE_S)
+        if stall:
+            self._wait_for_full_mesh()
+            self._check_reached(_LOST_AFTER_DISRUPTION)
         if not self._cut:
             self._resolve_duplicates()
         if readdressed := list(find_readdressed(before, self.seen, steps)):
@@ -161,6 +175,36 @@ class Runner:
     def _has_settled(self) -> bool:
         self.seen = self._settle((), self.seen, _DISRUPTED_S)
         return not self._since
+
+    def _carry_out_during(self, stall: Step, steps: Round) -> list[str]:
+        """Run the steps while a host's packets are dropped, and check the traffic right after that."""
+        host = self._hosts[stall.host - 1]
+        self._wait_for_full_mesh()
+        self._check_reached(_LOST_AFTER_DISRUPTION)  # this fills the neighbour caches
+        self._lab.partition([host], [other for other in self._hosts if other is not host])
+        with ThreadPoolExecutor(1) as worker:
+            results = worker.submit(self._carry_out_all, steps)
+            if stall.stall_s is None:
+                wait((results,), _MAX_STALL_S)
+            else:
+                time.sleep(stall.stall_s)
+            self._lab.unblock()
+            if not any(step.is_disruption for step in steps):
+                self._check_reached(_LOST_AFTER_STALL, lambda: not results.done())
+            return results.result()
+
+    def _check_reached(self, max_lost: int, is_changing: Callable[[], bool] = lambda: False) -> None:
+        subnets = {DEFAULT_SUBNET, self.seen[0].subnets[ISOLATED_NETWORK]}
+        if problems := find_unreached(self._hosts, subnets, max_lost=max_lost, is_changing=is_changing):
+            raise AssertionError(self._explain(problems))
+
+    def _wait_for_full_mesh(self) -> None:
+        for host in self._hosts:
+            wait_for_connections(host, len(self._hosts) - 1, timeout=_DISRUPTED_S)
+        until(self._do_all_respond, _DISRUPTED_S, "all hosts respond")
+
+    def _carry_out_all(self, steps: Round) -> list[str]:
+        return at_once(*(lambda step=step: self._carry_out(step) for step in steps)) if steps else []
 
     def _carry_out(self, step: Step) -> str:
         """Run a step. Returns an error message, or "" on success."""
@@ -271,7 +315,7 @@ class Runner:
         self._observers[host.number - 1].forget_all()
         self._judge.forget(host.name)
         # Other hosts may have allocated addresses that this host's containers still use.
-        self._follow_advice(host, self._launch_on(host))
+        self._follow_advice(host, self._join(host))
 
     def _expire_off(self, host: LabHost) -> None:
         self._expire(host, host.power_off, host.boot)
@@ -307,7 +351,8 @@ class Runner:
                 host.sh(f"docker restart -t 1 {container.name}")
         for observer in self._observers:
             observer.forget_taken(dict.fromkeys(given, "the heir's container"))
-        self._relaunch(host)
+        lease = _LONG_LEASE if host is self._hosts[-1] else "--unset ephemeral"
+        host.run(f"{_HOOKS} weave relaunch {lease}", timeout=_DISRUPTED_S)
         # The others have stopped dialling it.
         for peer in self._hosts:
             if peer is not host:
@@ -326,11 +371,14 @@ class Runner:
         for command in re.findall(r"another one: (.+)", output):
             host.sh(command)
 
-    def _launch_on(self, host: LabHost, lease: str = "") -> str:
-        """Launch weave and return its output."""
-        lease = lease or (_LONG_LEASE if host is self._hosts[-1] else "")
-        others = " ".join(other.ip for other in self._hosts if other is not host)
-        return host.run(f"{_LAUNCH} {lease} {others} 2>&1", timeout=_DISRUPTED_S)
+    def _join(self, host: LabHost) -> str:
+        """Launch weave with an invitation, and return its output."""
+        token = next(other for other in self._hosts if other is not host).run("weave invite -q")
+        return self._launch_on(host, f"--join {token} {_LONG_LEASE if host is self._hosts[-1] else ''}")
+
+    def _launch_on(self, host: LabHost, options: str = "") -> str:
+        """Launch weave, with its stored options if it has any, and return its output."""
+        return host.run(f"{_HOOKS} weave launch {LAUNCH_OPTIONS} {options} 2>&1", timeout=_DISRUPTED_S)
 
     def _cut_off(self, host: LabHost) -> None:
         self._cut.add(host.number)

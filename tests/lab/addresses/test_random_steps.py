@@ -1,7 +1,7 @@
 """Random steps on three hosts: Docker, kernel and router agree after each round, and nothing leaks.
 
-The steps come from `--seed`. With `--minutes`, they include kills, reboots and partitions, and go on until
-the time is up. A failure saves them as lines that can be shortened and replayed with `--steps-file`.
+The steps come from `--seed`. With `--minutes`, they include kills, reboots, partitions and stalls, and go on
+until the time is up. A failure saves them as lines that can be shortened and replayed with `--steps-file`.
 """
 
 import sys
@@ -20,6 +20,16 @@ from tests.lab.operations import address
 _SHORT_RUN = 40
 #: The fraction of rounds with a disruption. The short run has no time for those.
 _DISRUPTIONS = 0.15
+_STALLS = 0.3
+#: Both replacements get the old address with a new MAC address, and their first announcements are lost.
+_REPLACED_DURING_A_STALL = """
+host1$ docker run -d --init --name a1 --net shop busybox sleep 1d
+& host1$ docker run -d --init --name b1 --net weave --ip 10.32.0.17 busybox sleep 1d
+& host2$ docker run -d --init --name a2 --net shop busybox sleep 1d && docker network connect weave a2
+host1! stall
+& host1$ docker rm -f a1 && docker run -d --init --name a1 --net shop busybox sleep 1d
+& host1$ docker rm -f b1 && docker run -d --init --name b1 --net weave --ip 10.32.0.17 busybox sleep 1d
+"""
 
 
 def pytest_generate_tests(metafunc):
@@ -40,7 +50,8 @@ def runner(lab, three_hosts):
 
 
 def choose_rounds(runner, seed, minutes):
-    chooser = Chooser(seed, disruptions=_DISRUPTIONS if minutes else 0)
+    yield from parse_rounds(_REPLACED_DURING_A_STALL)
+    chooser = Chooser(seed, disruptions=_DISRUPTIONS if minutes else 0, stalls=_STALLS if minutes else 0)
     end = time.monotonic() + 60 * minutes
     while time.monotonic() < end if minutes else sum(map(len, runner.rounds)) < _SHORT_RUN:
         yield chooser.next_round(runner.seen)
@@ -57,7 +68,7 @@ def test_docker_kernel_and_router_agree_after_random_steps(runner, minutes, pyte
         saved.write_text(format_rounds(runner.rounds) + "\n")
         error.add_note(f"seed {seed}; to replay these steps, add --steps-file={saved}")
         raise
-    actions = Counter(step.command for steps in runner.rounds for step in steps if step.is_action)
+    actions = Counter(step.command.split()[0] for steps in runner.rounds for step in steps if step.is_action)
     for kind, text in (("recreated", "$RECREATE"), ("replaced", REPLACEMENT), ("proxied", "weave.sock")):
         actions[kind] = format_rounds(runner.rounds).count(text)
     sys.stdout.write(

@@ -19,7 +19,7 @@ HOSTS = (make_host(1, DB, stopped(WEB)), make_host(2, FAR))
 
 
 def rounds_of(seed: int) -> list[Round]:
-    chooser = Chooser(seed, disruptions=0.2)
+    chooser = Chooser(seed, disruptions=0.2, stalls=0.3)
     return [chooser.next_round(HOSTS) for _ in range(300)]
 
 
@@ -31,6 +31,18 @@ def test_steps_of_a_round_use_different_containers() -> None:
     for steps in rounds_of(3):
         names = [step.container for step in steps if step.container]
         assert len(names) == len(set(names)), steps
+
+
+def test_stalls_last_two_to_five_seconds_and_never_end_a_partition() -> None:
+    is_cut = False
+    lengths = []
+    for steps in rounds_of(5):
+        commands = {step.command for step in steps}
+        is_cut = "heal" not in commands and (is_cut or not commands.isdisjoint({"isolate", "separate"}))
+        stalls = [step.stall_s or 0 for step in steps if step.is_stall]
+        assert not (stalls and (is_cut or "expire-cut" in commands)), steps
+        lengths += stalls
+    assert 2 <= min(lengths) < max(lengths) <= 5
 
 
 def test_formatted_steps_can_be_parsed() -> None:

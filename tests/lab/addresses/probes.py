@@ -1,0 +1,138 @@
+"""Pings every address of some subnets from the containers and exposed addresses on all other hosts.
+
+It starts no process, and counts lost probes instead of seconds, so an overloaded machine only slows it down.
+"""
+
+from __future__ import annotations
+
+import os
+import select
+import socket
+import time
+from collections import Counter, defaultdict
+from collections.abc import Callable, Collection, Iterable, Sequence
+from contextlib import ExitStack, suppress
+from typing import Final, NamedTuple, TypeVar
+
+from tests.lab.hosts import LabHost
+from tests.lab.queries import ask_router
+from tests.lab.shell import CommandError
+from weave_cli.base.errors import HostError
+from weave_cli.host.netlink.links import dump_addresses, dump_links
+from weave_cli.host.netlink.netns import call_in_namespace_fd
+from weave_cli.net.addresses import format_address
+from weave_cli.net.packets import internet_checksum
+
+T = TypeVar("T")
+
+INTERVAL_S: Final = 0.2
+_CONTAINERS: Final = "/run/docker/netns"
+_HOST: Final = "/proc/1/ns/net"
+_ECHO_REPLY: Final = 0
+_ECHO_REQUEST: Final = 8
+
+
+class Interface(NamedTuple):
+    host: LabHost
+    namespace: str
+    subnet: str
+    address: str
+    mac: str
+
+    def __str__(self) -> str:
+        return f"{self.address} ({self.mac}) on {self.host.name}"
+
+
+Pair = tuple[Interface, Interface]
+"""A client and its target."""
+
+
+def find_unreached(
+    hosts: Sequence[LabHost],
+    subnets: Collection[str],
+    *,
+    max_lost: int,
+    is_changing: Callable[[], bool] = lambda: False,
+) -> list[str]:
+    """Probe until each client has reached each target, and describe the pairs that lose too many probes.
+
+    Interfaces may come and go meanwhile. is_changing: whether more may come.
+    """
+    reached: set[Pair] = set()
+    lost: Counter[Pair] = Counter()
+    while True:
+        is_last = not is_changing()
+        interfaces = [interface for host in hosts for interface in _list_interfaces(host, subnets)]
+        pairs = {
+            (client, target)
+            for client in interfaces
+            for target in interfaces
+            if client.host is not target.host and client.subnet == target.subnet
+        } - reached
+        if failed := [pair for pair in pairs if lost[pair] > max_lost]:
+            return sorted(f"{client} lost over {max_lost} probes to {target}" for client, target in failed)
+        if is_last and not pairs:
+            return []
+        reached |= _probe(pairs)
+        lost.update(pairs - reached)
+        for host in hosts:  # a router that gets no CPU time delays the next probe as well
+            with suppress(CommandError):
+                ask_router(host, "/ip")
+
+
+def _list_interfaces(host: LabHost, subnets: Collection[str]) -> Iterable[Interface]:
+    for namespace in (_HOST, *(f"{_CONTAINERS}/{name}" for name in os.listdir(host.outside(_CONTAINERS)))):
+        if namespace.endswith("/default"):  # the host's own
+            continue
+        with suppress(OSError, HostError):  # the container is starting or stopping
+            links, addresses = _inside(host, namespace, lambda: (dump_links(), dump_addresses()))
+            for link in links:
+                for cidr in addresses.get(link.index, ()):
+                    if link.has_carrier and (subnet := str(cidr.subnet)) in subnets:
+                        yield Interface(host, namespace, subnet, format_address(cidr.address), link.mac)
+
+
+def _probe(pairs: Iterable[Pair]) -> set[Pair]:
+    """Send one probe for each pair, and return the pairs that got a reply within the interval."""
+    targets: defaultdict[Interface, list[Interface]] = defaultdict(list)
+    for client, target in pairs:
+        targets[client].append(target)
+    reached: set[Pair] = set()
+    # An open socket keeps the namespace of a removed container alive, so none outlasts the interval.
+    with ExitStack() as stack:
+        clients = {}
+        for client, its_targets in targets.items():
+            with suppress(OSError, HostError):
+                sock = stack.enter_context(_inside(client.host, client.namespace, _open_socket))
+                clients[sock] = client
+                for target in its_targets:
+                    sock.sendto(_make_request(target), (target.address, 0))
+        deadline = time.monotonic() + INTERVAL_S
+        while ready := select.select(clients, (), (), max(deadline - time.monotonic(), 0))[0]:
+            for sock in ready:
+                message = sock.recv(1500)[20:]
+                client = clients[sock]
+                reached |= {
+                    (client, target)
+                    for target in targets[client]
+                    if message[0] == _ECHO_REPLY and message[8:] == str(target).encode()
+                }
+    return reached
+
+
+def _make_request(target: Interface) -> bytes:
+    head = bytes((_ECHO_REQUEST, 0))
+    rest = bytes(4) + str(target).encode()
+    return head + internet_checksum(head + rest).to_bytes(2, "big") + rest
+
+
+def _open_socket() -> socket.socket:
+    return socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_ICMP)
+
+
+def _inside(host: LabHost, namespace: str, function: Callable[[], T]) -> T:
+    opened = os.open(host.outside(namespace), os.O_RDONLY | os.O_CLOEXEC)
+    try:
+        return call_in_namespace_fd(opened, function)
+    finally:
+        os.close(opened)
