@@ -2,7 +2,7 @@
 
 import asyncio
 
-from tests.unit.router.assembled.hosts import eventually, settle
+from tests.unit.router.assembled.hosts import eventually
 from weave_cli.base.connection_failures import Failure
 from weave_cli.host.devices.bindings import Binding
 from weave_cli.net.networks import AUTOMATIC
@@ -58,7 +58,7 @@ async def test_gossip_that_a_broken_connection_has_lost_follows_on_the_next_one(
     (link,) = (link for link in host.router._peers.runner._links.values() if link.peer == other.name)
     link.send = lambda *_: None
     await host.run_container("web")
-    await settle()
+    await asyncio.sleep(5)  # the name is sent twice
     assert "web" not in other.list_names()
     link.close(Failure("connection reset"))
     await eventually(lambda: "web" in other.list_names())
