@@ -39,6 +39,7 @@ async def restart_with_former_state(host):
     await host.restart()
 
 
+@pytest.mark.acts("stop dialling a revoked host")
 @pytest.mark.parametrize("is_upgraded", [False, True])
 async def test_dialled_target_ends_and_may_then_be_given_by_hand(mesh, is_upgraded):
     home, server = await dial_server(mesh)
@@ -71,6 +72,7 @@ async def test_target_that_an_earlier_revocation_has_left_ends_with_the_upgrade(
     assert home.list_stored_targets() == [server.ip] * is_given_again
 
 
+@pytest.mark.refrains("stop dialling a revoked host")
 @pytest.mark.parametrize("is_given_before", [False, True])
 async def test_target_that_the_user_has_also_given_stays(mesh, is_given_before):
     home, server = await dial_server(mesh, is_given=is_given_before)
