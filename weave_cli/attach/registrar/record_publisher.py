@@ -10,7 +10,7 @@ from weave_cli.base.clock import read_steady
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.events import Event
 from weave_cli.engine.facts import RunningContainer
-from weave_cli.engine.lookup import find_running
+from weave_cli.engine.lookup import find_listed_running
 from weave_cli.router_api.aio import AsyncRouterClient
 from weave_cli.router_api.container_records import Health
 
@@ -77,11 +77,11 @@ class RecordPublisher:
 
     async def refresh(self, container_id: str) -> None:
         """Inspect a container, and update or remove its record."""
-        container = await self._docker.call(find_running, container_id)
+        container = await self._docker.call(find_listed_running, container_id)
         if container is None and container_id in self._published:
             await self.remove(container_id)
             # If it has just been restarted, the removed record may be a new one from another process.
-            container = await self._docker.call(find_running, container_id)
+            container = await self._docker.call(find_listed_running, container_id)
         if container is not None:
             await self.update(container)
 

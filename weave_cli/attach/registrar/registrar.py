@@ -32,7 +32,7 @@ from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.attachments import list_running_networks
 from weave_cli.engine.events import HEALTH_ACTIONS, ContainerEvent, Event
 from weave_cli.engine.facts import RunningContainer
-from weave_cli.engine.lookup import find_running
+from weave_cli.engine.lookup import find_listed_running, find_running
 from weave_cli.net.addresses import format_address
 from weave_cli.router_api.aio import AsyncRouterClient
 from weave_cli.router_api.sync import RouterUnreachableError
@@ -212,7 +212,7 @@ class Registrar(ABC):
                 await self._put_sidecar(container_id)
 
     async def _put_sidecar(self, container_id: str) -> None:
-        if (container := await self._docker.call(find_running, container_id)) is not None:
+        if (container := await self._docker.call(find_listed_running, container_id)) is not None:
             self._records.remember(container)
             if read_network_owner(container):
                 await self._put_record(container)
@@ -280,9 +280,12 @@ class Registrar(ABC):
             await self._put_sidecar(container_id)
         wanted: dict[str, Set[DnsName]] = {}
         for container_id in sorted(await self._select(running)):
-            if (container := await self._docker.call(find_running, container_id)) is not None:
+            if (container := await self._docker.call(find_listed_running, container_id)) is not None:
                 await self._put_record(container)
                 wanted[container_id] = await self._find_wanted(container, domain)
+            else:
+                # Docker cannot inspect it, so it keeps its names. If it has just stopped, an event follows.
+                wanted[container_id] = self._names.get(container_id, frozenset())
         for container_id in sorted(set(published).difference(wanted)):
             await self._refresh_record(container_id)
         await self._replace_all(present, wanted, stopped=named.difference(running))

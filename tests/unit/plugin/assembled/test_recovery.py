@@ -152,3 +152,14 @@ def test_a_running_container_that_docker_cannot_inspect_prevents_no_reconnection
     host.kernel.remove_link(host_link(host.docker.endpoint("web")["EndpointID"]))
     host.wait(3)
     assert host_link(host.docker.endpoint("web")["EndpointID"]) in host.kernel.list_ports()
+
+
+def test_a_container_that_docker_cannot_inspect_costs_no_container_its_name(host):
+    host.launch()
+    for name in ("damaged", "web"):
+        host.docker.run(name)
+    host.wait(1)
+    damage(host, "damaged")
+    host.replace_router()
+    for name in ("damaged", "web"):
+        assert host.resolve(name) == [host.docker.address(name)]

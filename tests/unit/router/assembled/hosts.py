@@ -1,6 +1,6 @@
 """Hosts with the real router, which tests use through its API, its DNS server and its kernel (kernel.py).
 
-The clock is simulated (skipping_loop.py), so `asyncio.sleep` costs no real time and is exact under any load.
+The clock is simulated (fakes/virtual_time.py), so `asyncio.sleep` takes no time and is exact under any load.
 """
 
 import asyncio
