@@ -12,6 +12,7 @@ import pytest
 from tests.advice import covers
 from tests.lab.browser import open_page
 from tests.lab.checks import assert_refused, until, wait_for_ping
+from tests.lab.compose import compose_plugin
 from tests.lab.doctor.diagnosis import find_fix
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.networks.shared import problems, run_on
@@ -23,6 +24,7 @@ Pair = tuple[LabHost, LabHost]
 
 _GUIDE = Path(__file__).parents[3] / "docs/guides/moving.md"
 _RELEASE_0_5 = "cd061dc1"
+_PHOTOS = "services: {db: {image: busybox, command: sleep 1d, init: true}}"
 
 
 def subnets(host: LabHost) -> dict[str, str]:
@@ -39,6 +41,29 @@ def test_a_network_that_docker_removed_comes_back(launched_pair: Pair) -> None:
     host2.run("docker run --name job --net=shop busybox true && docker network rm shop")
     until(lambda: networks(host2) == {"shop"}, 20, "the network is back")
     host2.run("weave network wait shop && docker start -a job")
+
+
+def test_a_private_project_keeps_its_network_until_the_operator_shares_it(launched_pair: Pair) -> None:
+    def compose(action: str) -> None:
+        home.run(f"docker compose -p photos -f - {action}", stdin=_PHOTOS)
+
+    server, home = launched_pair
+    read_driver = "docker network inspect -f '{{.Driver}}' photos_default"
+    compose_plugin.install(home)
+    compose("up -d")
+    server.run("weave network create photos_default")
+    until(lambda: problems(home) == [("photos_default", "host2", "name-taken")], 30, "home sees the clash")
+    assert_refused(home.sh("weave network wait photos_default"), "has a local network")
+    compose("down")
+    advice = find_fix(home, "is waiting for its operator")
+    home.run(advice)  # only a comment
+    compose("up -d")
+    assert home.run(read_driver) == "bridge"
+
+    compose("down")
+    home.run(advice.partition("run on host2: ")[2])
+    assert home.run(read_driver) == "weave"
+    until(lambda: not problems(server), 30, "no host waits")
 
 
 @pytest.mark.night

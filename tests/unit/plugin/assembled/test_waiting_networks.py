@@ -152,6 +152,7 @@ def test_the_accepted_definition_stays_until_the_operator_asks(host):
     assert host.docker.address("web", "edge").startswith("10.40.1.")
     (problem,) = host.report()["NetworkProblems"]
     assert (problem["State"], problem["Details"]) == ("waiting", ["subnet=10.40.2.0/24", "internal=false"])
+    assert problem["Containers"] == ["web"]
 
     host.docker.stop("web")
     host.ask_router(accept_network("edge"))
