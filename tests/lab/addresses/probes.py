@@ -12,13 +12,23 @@ import time
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import ExitStack, suppress
+from functools import partial
 from typing import Final, NamedTuple, TypeVar
 
 from tests.lab.hosts import LabHost
 from tests.lab.queries import ask_router
 from tests.lab.shell import CommandError
 from weave_cli.base.errors import HostError
-from weave_cli.host.netlink.links import dump_addresses, dump_links
+from weave_cli.host.devices.fdb import NDA_DST, NDA_LLADDR
+from weave_cli.host.netlink.links import dump_addresses, dump_links, pack_mac
+from weave_cli.host.netlink.netlink_socket import (
+    CREATE,
+    NEIGHBOUR,
+    NEWNEIGH,
+    REPLACE,
+    encode_attributes,
+    request,
+)
 from weave_cli.host.netlink.netns import call_in_namespace_fd
 from weave_cli.net.addresses import format_address
 from weave_cli.net.packets import internet_checksum
@@ -30,11 +40,13 @@ _CONTAINERS: Final = "/run/docker/netns"
 _HOST: Final = "/proc/1/ns/net"
 _ECHO_REPLY: Final = 0
 _ECHO_REQUEST: Final = 8
+_NUD_REACHABLE: Final = 2
 
 
 class Interface(NamedTuple):
     host: LabHost
     namespace: str
+    ifindex: int
     subnet: str
     address: str
     mac: str
@@ -47,28 +59,37 @@ Pair = tuple[Interface, Interface]
 """A client and its target."""
 
 
+def warm_caches(hosts: Sequence[LabHost], subnets: Collection[str]) -> list[Interface]:
+    """Confirm each client's neighbour entries, as TCP traffic does and pings do not. Returns the clients."""
+    interfaces = [interface for host in hosts for interface in _list_interfaces(host, subnets)]
+    for client, target in _pair(interfaces):
+        body = NEIGHBOUR.pack(socket.AF_INET, client.ifindex, _NUD_REACHABLE, 0, 0) + encode_attributes(
+            {NDA_DST: socket.inet_aton(target.address), NDA_LLADDR: pack_mac(target.mac)}
+        )
+        with suppress(OSError, HostError):  # the container is stopping
+            _inside(client.host, client.namespace, partial(request, NEWNEIGH, body, CREATE | REPLACE))
+    return interfaces
+
+
 def find_unreached(
     hosts: Sequence[LabHost],
     subnets: Collection[str],
     *,
     max_lost: int,
+    clients: Collection[Interface] | None = None,
     is_changing: Callable[[], bool] = lambda: False,
 ) -> list[str]:
     """Probe until each client has reached each target, and describe the pairs that lose too many probes.
 
     Interfaces may come and go meanwhile. is_changing: whether more may come.
+    clients: the only interfaces that send probes. A new one's ARP requests would hide a lost announcement.
     """
     reached: set[Pair] = set()
     lost: Counter[Pair] = Counter()
     while True:
         is_last = not is_changing()
         interfaces = [interface for host in hosts for interface in _list_interfaces(host, subnets)]
-        pairs = {
-            (client, target)
-            for client in interfaces
-            for target in interfaces
-            if client.host is not target.host and client.subnet == target.subnet
-        } - reached
+        pairs = {pair for pair in _pair(interfaces) if clients is None or pair[0] in clients} - reached
         if failed := [pair for pair in pairs if lost[pair] > max_lost]:
             return sorted(f"{client} lost over {max_lost} probes to {target}" for client, target in failed)
         if is_last and not pairs:
@@ -80,6 +101,15 @@ def find_unreached(
                 ask_router(host, "/ip")
 
 
+def _pair(interfaces: Sequence[Interface]) -> list[Pair]:
+    return [
+        (client, target)
+        for client in interfaces
+        for target in interfaces
+        if client.host is not target.host and client.subnet == target.subnet
+    ]
+
+
 def _list_interfaces(host: LabHost, subnets: Collection[str]) -> Iterable[Interface]:
     for namespace in (_HOST, *(f"{_CONTAINERS}/{name}" for name in os.listdir(host.outside(_CONTAINERS)))):
         if namespace.endswith("/default"):  # the host's own
@@ -89,7 +119,9 @@ def _list_interfaces(host: LabHost, subnets: Collection[str]) -> Iterable[Interf
             for link in links:
                 for cidr in addresses.get(link.index, ()):
                     if link.has_carrier and (subnet := str(cidr.subnet)) in subnets:
-                        yield Interface(host, namespace, subnet, format_address(cidr.address), link.mac)
+                        yield Interface(
+                            host, namespace, link.index, subnet, format_address(cidr.address), link.mac
+                        )
 
 
 def _probe(pairs: Iterable[Pair]) -> set[Pair]:

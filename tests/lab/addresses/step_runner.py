@@ -12,7 +12,7 @@ from typing import Any, Final
 from tests.lab.addresses.consistency import EVENTUAL, Fault, Host, find_faults
 from tests.lab.addresses.duplicates import DuplicateJudge, describe_reports, resolve_duplicate
 from tests.lab.addresses.observation import ObservationError, Observer
-from tests.lab.addresses.probes import INTERVAL_S, find_unreached
+from tests.lab.addresses.probes import INTERVAL_S, find_unreached, warm_caches
 from tests.lab.addresses.random_steps import (
     DEFAULT_SUBNET,
     FIRST_NETWORK,
@@ -180,7 +180,8 @@ class Runner:
         """Run the steps while a host's packets are dropped, and check the traffic right after that."""
         host = self._hosts[stall.host - 1]
         self._wait_for_full_mesh()
-        self._check_reached(_LOST_AFTER_DISRUPTION)  # this fills the neighbour caches
+        self._check_reached(_LOST_AFTER_DISRUPTION)
+        clients = warm_caches(self._hosts, self._list_probed_subnets())
         self._lab.partition([host], [other for other in self._hosts if other is not host])
         with ThreadPoolExecutor(1) as worker:
             results = worker.submit(self._carry_out_all, steps)
@@ -190,13 +191,17 @@ class Runner:
                 time.sleep(stall.stall_s)
             self._lab.unblock()
             if not any(step.is_disruption for step in steps):
-                self._check_reached(_LOST_AFTER_STALL, lambda: not results.done())
+                self._check_reached(
+                    _LOST_AFTER_STALL, clients=clients, is_changing=lambda: not results.done()
+                )
             return results.result()
 
-    def _check_reached(self, max_lost: int, is_changing: Callable[[], bool] = lambda: False) -> None:
-        subnets = {DEFAULT_SUBNET, self.seen[0].subnets[ISOLATED_NETWORK]}
-        if problems := find_unreached(self._hosts, subnets, max_lost=max_lost, is_changing=is_changing):
+    def _check_reached(self, max_lost: int, **options: Any) -> None:
+        if problems := find_unreached(self._hosts, self._list_probed_subnets(), max_lost=max_lost, **options):
             raise AssertionError(self._explain(problems))
+
+    def _list_probed_subnets(self) -> set[str]:
+        return {DEFAULT_SUBNET, self.seen[0].subnets[ISOLATED_NETWORK]}
 
     def _wait_for_full_mesh(self) -> None:
         for host in self._hosts:
