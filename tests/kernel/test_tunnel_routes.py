@@ -3,8 +3,10 @@
 import json
 
 from tests.kernel.namespaces import call_in
+from weave_cli.host.devices import wireguard
 from weave_cli.host.devices.tunnel_routes import set_tunnel_routes
 from weave_cli.host.devices.wireguard import TUNNEL_TABLE
+from weave_cli.host.netlink.iproute import call_iproute
 from weave_cli.host.netlink.links import get_link
 
 
@@ -17,3 +19,25 @@ def test_routes_are_added_changed_and_removed_but_the_default_route_stays(underl
         routes = json.loads(host.run(f"ip -j route show table {TUNNEL_TABLE}"))
         seen = {route["dst"]: route.get("metrics", [{}])[0].get("mtu") for route in routes}
         assert seen == {"default": None, **mtus}
+
+
+def test_the_default_route_is_restored_beside_a_narrow_path_and_removed_without_its_rule(underlay):
+    host = underlay.host()
+    host.run("ip link add tunnel up type veth peer name far")
+    host.run("ip address add 192.0.2.9/32 dev tunnel")
+    index = call_in(host.namespace, lambda: get_link("tunnel").index)
+    settings = wireguard.TunnelSettings(address="192.0.2.9", udp_port=6784)
+    before = host.run("ip -4 route show table all")
+
+    def repair():
+        call_iproute(lambda netlink: wireguard._ensure_routes(netlink, index, settings))
+        set_tunnel_routes(index, {"192.0.2.1": 1220})
+        return host.run(f"ip route show table {TUNNEL_TABLE}")
+
+    routes = call_in(host.namespace, repair)
+    host.run(f"ip route del default dev tunnel table {TUNNEL_TABLE}")
+    assert call_in(host.namespace, repair) == routes
+
+    host.run(f"ip rule del table {TUNNEL_TABLE}")
+    call_in(host.namespace, wireguard.remove_tunnel)
+    assert host.run("ip -4 route show table all") == before

@@ -130,7 +130,7 @@ def remove_tunnel() -> bool:
 def _remove_routes(netlink: IPRoute) -> None:
     for rule in _our_rules(_list_rules(netlink)):
         netlink.rule("del", **rule)
-        dump(lambda: netlink.flush_routes(family=_AF_INET, table=TUNNEL_TABLE))
+    dump(lambda: netlink.flush_routes(family=_AF_INET, table=TUNNEL_TABLE))
 
 
 def reconcile_peers(wanted: Mapping[str, TunnelPeer | None]) -> None:
@@ -141,10 +141,11 @@ def reconcile_peers(wanted: Mapping[str, TunnelPeer | None]) -> None:
     """
     with _open_wireguard() as wireguard:
         present = _read_peers(wireguard)
-        for public_key, peer in present.items():
+        for public_key, peer in list(present.items()):
             successor = wanted.get(peer.address)
             if peer.address not in wanted or (successor and successor.public_key != public_key):
                 _remove_peer(wireguard, public_key)
+                del present[public_key]
         for address, wanted_peer in wanted.items():
             if wanted_peer is not None:
                 _set_peer(wireguard, address, wanted_peer, present.get(wanted_peer.public_key))
@@ -235,10 +236,11 @@ def _ensure_routes(netlink: IPRoute, index: int, wanted: TunnelSettings) -> None
     for rule in present:
         if rule not in needed:
             netlink.rule("del", **rule)
+    # Only default routes count: the table also has one for each narrow path.
     devices = {
         route.get_attr("RTA_OIF")
         for route in dump(lambda: netlink.route("dump", family=_AF_INET, table=TUNNEL_TABLE))
-        if route.get_attr("RTA_TABLE") == TUNNEL_TABLE
+        if route.get_attr("RTA_TABLE") == TUNNEL_TABLE and not route["dst_len"]
     }
     ours = {"dst": "0.0.0.0/0", "table": TUNNEL_TABLE, "proto": _PROTO_KERNEL}
     if None not in devices:
