@@ -12,6 +12,10 @@ from weave_cli.net.addresses import Cidr, is_ipv6, parse_subnet
 VXLAN_OVERHEAD: Final = 50
 #: Outer IPv4 and UDP headers, WireGuard's header and its authentication tag, in bytes.
 WIREGUARD_OVERHEAD: Final = 60
+#: Outer IPv4 and UDP headers, sleeve's own headers, and the inner Ethernet header, in bytes.
+SLEEVE_OVERHEAD: Final = 62
+#: What encryption adds to a packet of sleeve, in bytes.
+SLEEVE_ENCRYPTION_OVERHEAD: Final = 24
 #: How many bytes longer the IPv6 header is than the IPv4 header.
 IPV6_OVERHEAD: Final = 20
 #: Reserved addresses that no real network uses. They appear only inside WireGuard.

@@ -28,6 +28,7 @@ from weave_cli.base.plurals import format_count
 from weave_cli.base.settings import is_older
 from weave_cli.net.ipv6 import MIN_IPV6_MTU
 from weave_cli.router_api.report.connections import find_refusal
+from weave_cli.router_api.report.lower_mtu import find_measured_mtu, guess_mtu, list_black_holes
 from weave_cli.router_api.report.reports import FallbackCode, OverlayFallback, Router
 
 
@@ -46,8 +47,6 @@ ADD_ADDRESS_FAMILY: Final = "# give one of the two hosts an address of the other
 _SEE_DOCTOR: Final = "weave doctor there shows the command"
 _REMOVE_FIRST: Final = "discards this host's addresses, so remove its containers first"
 _FIRST_WITH_WIREGUARD: Final = "5.6"
-#: The lowest MTU that IPv6 allows.
-_SAFE_MTU: Final = 1280
 
 _ADVICE: Final[Mapping[FailureCode, Advice]] = {
     FailureCode.CONNECTION_REFUSED: Advice(
@@ -202,20 +201,19 @@ def advise_on_ports(port: int) -> str:
 
 
 def advise_on_mtu(path_mtu: object = None, router: Router | None = None) -> str:
-    """With the `router`, the advice respects the minimum of IPv6."""
-    mtu, remark = (path_mtu, "") if isinstance(path_mtu, int) else (_SAFE_MTU, "or less, ")
-    if router and _has_ipv6(router):
+    """With the `router`, the advice is an MTU below the current one that IPv6 allows, if there is one."""
+    measured = path_mtu if isinstance(path_mtu, int) else None
+    if router:
+        measured = find_measured_mtu(router, measured)
+    mtu = measured or (guess_mtu(router) if router else MIN_IPV6_MTU)
+    if mtu is None:
+        return "# find what drops large packets between the hosts; 'weave doctor' there may name an MTU"
+    remark = "" if measured else "or less, "
+    if router and "Mtu" in router and router["Mtu"]["HasIpv6"]:
+        if mtu < MIN_IPV6_MTU and (router["Mtu"]["Value"] <= MIN_IPV6_MTU or list_black_holes(router)):
+            return "# let IP fragments pass between the hosts, or widen the path: IPv6 needs an MTU of 1280"
         mtu, remark = max(mtu, MIN_IPV6_MTU), ""
     return f"WEAVE_MTU={mtu} weave relaunch  # {remark}on all hosts, then restart their containers"
-
-
-def is_at_ipv6_minimum(router: Router) -> bool:
-    """Whether IPv6 rules out a lower MTU."""
-    return _has_ipv6(router) and router["Mtu"]["Value"] == MIN_IPV6_MTU
-
-
-def _has_ipv6(router: Router) -> bool:
-    return "Mtu" in router and router["Mtu"]["HasIpv6"]
 
 
 def advise_on_wireguard(kernel_release: str) -> str:
@@ -234,8 +232,6 @@ def advise_on_slowdown(fallback: OverlayFallback, router: Router) -> str:
             return advise_on_wireguard(os.uname().release)
         case FallbackCode.PORT_MISMATCH:
             return f"# on that host: weave relaunch --force --port={router['Port']}"
-        case FallbackCode.BLACK_HOLE if is_at_ipv6_minimum(router):
-            return "# let IP fragments pass between the hosts: IPv6 allows no lower MTU"
         case FallbackCode.BLACK_HOLE:
             return advise_on_mtu(router=router)
     return f"# open UDP port {fallback.get('Port', data_port)} on both hosts ({_SEE_DOCTOR})"

@@ -35,6 +35,7 @@ from weave_cli.router_api.report.connections import (
     is_self,
 )
 from weave_cli.router_api.report.host_states import CONNECT_S, Host, HostState, list_hosts
+from weave_cli.router_api.report.lower_mtu import list_black_holes
 from weave_cli.router_api.report.mtu import is_at_minimum
 from weave_cli.router_api.report.report_states import KERNEL_OVERLAYS
 from weave_cli.router_api.report.reports import FallbackCode, LocalConnection, Report, Router
@@ -88,13 +89,13 @@ def check_connections(router: Router, *, mtu: int | None, underlay_mtu: int) -> 
         else:
             yield _explain_target(connection, router)
     yield from _check_old_password(router)
+    has_wireguard = any((connection["Attrs"] or {}).get("name") == "wireguard" for connection in connections)
     if agreed := router.get("Mtu"):
         slowed = {each["Peer"]["Name"] for each in connections if _is_slowed_by_mismatch(each, router)}
-        yield from check_agreement(agreed, slowed)
-    if mtu is not None:
-        has_wireguard = any(
-            (connection["Attrs"] or {}).get("name") == "wireguard" for connection in connections
+        yield from check_agreement(
+            agreed, slowed, can_fragment=has_wireguard and not list_black_holes(router)
         )
+    if mtu is not None:
         has_ipv6 = any(
             connection["Address"].startswith("[") and connection["Attrs"] for connection in connections
         )
@@ -174,7 +175,7 @@ def _check_established(connection: LocalConnection, router: Router) -> Iterator[
             "connections.overlay",
             f"{peer}: using {overlay} because {slowdown['Overlay']} does not work{where}:"
             f" {slowdown['Reason']}",
-            why="this is several times slower and uses more CPU",
+            why="this is slower and uses more CPU",
             fix=advise_on_slowdown(slowdown, router),
         )
     path_mtu = attributes.get("path_mtu")

@@ -109,7 +109,7 @@ def check_ports(context: CheckContext) -> Iterator[Finding]:
             yield note(
                 code,
                 f"no listener on {label}",
-                why="the router encrypts container traffic itself, which is several times slower",
+                why="the router encrypts container traffic itself, which is slower",
                 fix=advise_on_wireguard(platform.release()),
             )
         elif owner is None:

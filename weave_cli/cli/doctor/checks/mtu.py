@@ -17,9 +17,12 @@ from weave_cli.router_api.report.mtu import (
 )
 
 
-def check_agreement(mtu: MtuReport, slowed: Container[str]) -> Iterator[Finding]:
-    """`slowed`: the names of the peers whose connections have left the kernel for lost large packets."""
-    yield from _check_low_mtu(mtu)
+def check_agreement(mtu: MtuReport, slowed: Container[str], *, can_fragment: bool) -> Iterator[Finding]:
+    """`slowed`: the names of the peers whose connections have left the kernel for lost large packets.
+
+    `can_fragment`: WireGuard is in use, and no path is known to drop its fragments.
+    """
+    yield from _check_low_mtu(mtu, can_fragment=can_fragment)
     if larger := find_larger_containers(mtu):
         if mtu["Kept"] <= mtu["Value"]:  # otherwise the check of containers names each one
             yield (warning if mtu["Kept"] or slowed else note)(
@@ -40,12 +43,12 @@ def check_agreement(mtu: MtuReport, slowed: Container[str]) -> Iterator[Finding]
         yield (warning if peer["Name"] in slowed else note)(
             "connections.mtu-mismatch",
             f"this host has {ours}, but {peer['NickName']} has {theirs}",
-            why="traffic between them needs sleeve, which is several times slower",
+            why="traffic between them needs sleeve, which is slower",
             fix=_advise(mtu, peer),
         )
 
 
-def _check_low_mtu(mtu: MtuReport) -> Iterator[Finding]:
+def _check_low_mtu(mtu: MtuReport, *, can_fragment: bool) -> Iterator[Finding]:
     value = mtu["Value"]
     if 0 < mtu.get("Kept", 0) < mtu["Wanted"]:
         message = f"containers on this host hold the MTU of all hosts at {value} instead of {mtu['Wanted']}"
@@ -55,14 +58,18 @@ def _check_low_mtu(mtu: MtuReport) -> Iterator[Finding]:
             "connections.low-mtu",
             f"an MTU of {value} is too low for IPv6, and may be for QUIC, also within one host",
             why="another host has WEAVE_MTU, a release before 0.8.0, or containers that keep this MTU",
-            fix=f"# upgrade all hosts, or run on each: WEAVE_MTU={MIN_IPV6_MTU} weave relaunch",
+            fix="# unless a path needs that MTU, upgrade all hosts,"
+            f" or run on each: WEAVE_MTU={MIN_IPV6_MTU} weave relaunch",
         )
     elif is_at_minimum(mtu) and not mtu["IsExplicit"] and mtu.get("Narrowest", value) < value:
+        # An explicit MTU ends the limit on the route in the tunnel, but not that of the default route.
+        helps = can_fragment and mtu["Uplink"] >= value
+        fix = f"# WireGuard in a VPN can fragment, slowly. On both hosts: WEAVE_MTU={value} weave relaunch"
         yield note(
             "connections.narrow-path",
             f"a path to another host has room for {mtu['Narrowest']} bytes of a container's packet",
             why="TCP adapts, and UDP after losing one datagram; QUIC needs 1228 bytes on that path",
-            fix=f"# WireGuard in a VPN can fragment, slowly. On both hosts: WEAVE_MTU={value} weave relaunch",
+            fix=fix if helps else "",
         )
 
 

@@ -5,6 +5,7 @@ from typing import get_args
 
 import pytest
 
+from tests.fakes.mesh_reports import mesh_report
 from weave_cli.cli.doctor.actions import format_results
 from weave_cli.cli.doctor.connectivity.results import (
     Evidence,
@@ -117,6 +118,8 @@ def test_results_are_formatted() -> None:
 
 @pytest.mark.parametrize("has_ipv6", [False, True])
 def test_the_advice_on_lost_large_packets_respects_the_minimum_of_ipv6(has_ipv6: bool) -> None:
-    evidence = replace(_FINE, router={"Mtu": {"HasIpv6": has_ipv6}})
+    evidence = replace(
+        _FINE, router={**mesh_report(2)["Router"], "Mtu": {"HasIpv6": has_ipv6, "Value": 1450}}
+    )
     loss = diagnose("host2", probes("mtu"), evidence)
     assert ("or less" in loss.fix) is not has_ipv6
