@@ -296,3 +296,28 @@ def test_traffic_between_containers_keeps_its_source_address(host: Host, backend
     with udp_socket(inside, port=5001) as first, udp_socket(outside, port=5001) as second:
         second.sendto(b"to the exposed subnet", ("10.32.1.1", 5001))
         assert first.recvfrom(100)[1] == ("10.32.1.2", 5001)
+
+
+@pytest.mark.parametrize("backend", BACKENDS)
+def test_a_dnat_between_neighbours_is_masqueraded_only_without_bridge_filtering(
+    host: Host, backend: str
+) -> None:
+    add_docker_rules(host, backend)
+    host.run("sysctl -qw net.ipv4.ip_forward=1")
+    host.run(f"{backend} -w -t nat -A PREROUTING -d 10.32.0.1 -p udp -j DNAT --to 10.32.1.2")
+    exposure = Exposure(parse_cidr("10.32.0.1/16"), masquerades=False)
+    config = replace(CONFIG, firewall=FirewallFacts(exposures=(exposure,)))
+    call_in(host.namespace, lambda: ensure_network(config))
+    near, far = host.container(), host.container()
+    for is_filtered, source in ((0, "10.32.0.1"), (1, "10.32.1.1")):
+        host.run(f"sysctl -qw net.bridge.bridge-nf-call-iptables={is_filtered}")
+        call_in(host.namespace, lambda: ensure_network(config))
+        assert not call_in(host.namespace, lambda: ensure_network(config)).rules_changed
+        # With filtering, that rule would also separate the containers on an operator's own bridge.
+        assert ("! --ctstate DNAT" in host.run(f"{backend} -w -S WEAVE-FORWARD")) != is_filtered
+        port = 5000 + is_filtered
+        with udp_socket(near) as client, udp_socket(far, port=port) as server:
+            client.sendto(b"request", ("10.32.0.1", port))
+            sender = server.recvfrom(100)[1]
+            server.sendto(b"response", sender)
+            assert (sender[0], client.recvfrom(100)[1]) == (source, ("10.32.0.1", port))

@@ -20,10 +20,10 @@ def _inside(host, container):
     return f"nsenter --net --target {pid}"
 
 
-def list_open_paths(host, source, target):
+def list_open_paths(host, source, target, *, clears_flags=True):
     """Return how one container's packets reach the other's address on docker_gwbridge.
 
-    The router's port flags are cleared first, as in the moment before it has set them.
+    clears_flags: clear the router's port flags first, as in the moment before it has set them.
     """
     sender, receiver = _inside(host, source), _inside(host, target)
     gateway, device = host.run(f"{sender} ip route show default").split()[2:5:2]
@@ -33,7 +33,8 @@ def list_open_paths(host, source, target):
     paths = []
     for path, via in (("bridged", ""), ("routed", f"via {gateway}")):
         before = host.run(count)
-        host.run("ls /sys/class/net/docker_gwbridge/brif | xargs -n1 bridge link set isolated off dev")
+        if clears_flags:
+            host.run("ls /sys/class/net/docker_gwbridge/brif | xargs -n1 bridge link set isolated off dev")
         host.run(f"{sender} ip route add {address} {via} dev {device}")
         host.sh(f"{sender} busybox ping -c1 -W1 {address}")
         host.run(f"{sender} ip route del {address}")

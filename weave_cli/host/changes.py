@@ -17,7 +17,7 @@ from typing import Final
 
 from weave_cli.base.names import BRIDGE, TUNNEL_DEVICE
 from weave_cli.host.devices.wireguard import TUNNEL_TABLE
-from weave_cli.host.firewall.iptables import has_br_netfilter
+from weave_cli.host.firewall.iptables import filters_bridges, has_br_netfilter
 from weave_cli.host.firewall.nftables import DOCKER_BRIDGE_CHAIN, NETLINK_NETFILTER, NFNLGRP_NFTABLES
 from weave_cli.host.netlink.netlink_socket import MAX_DATAGRAM_SIZE, open_events
 from weave_cli.host.netlink.routes import list_routing_rules, list_table
@@ -95,6 +95,7 @@ def take_snapshot() -> tuple[object, ...]:
         _read_routing_rules(),
         _read_tunnel_routes(),
         has_br_netfilter(),
+        [filters_bridges(ipv6=ipv6) for ipv6 in (False, True)],
     )
 
 

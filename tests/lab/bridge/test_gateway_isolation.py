@@ -45,6 +45,7 @@ def test_weave_isolates_the_containers_of_a_host_that_filters_no_bridge(spare_ho
     host.run("weave stop", timeout=120)
     assert list_open_paths(host, "web", "other") == []
     run_nft(host, f"delete table {_TABLE}")
+    host.run("iptables -F WEAVE-FORWARD")
     assert list_open_paths(host, "web", "other") == ["bridged", "routed"]
     (finding,) = list_findings(host, "gateway.isolation")
     host.run(finding["mend"], timeout=300)

@@ -56,7 +56,7 @@ def test_concurrent_attach_gives_each_container_one_address(launched_host: LabHo
     bridge, container = ps_addresses(host, "weave:expose"), ps_addresses(host, "c1")
     assert bridge in ([], ["10.2.1.9/24"]) and container[1:] in ([], ["10.2.1.1/24"])
     rules = host.run("iptables -w -t nat -S WEAVE")
-    assert rules.count("MASQUERADE") == 2 * len(bridge)
+    assert rules.count("/24 -j MASQUERADE") == 2 * len(bridge)
     owned = report(host)["IPAM"]["ActiveIPs"]
     assert owned == _CONTAINERS and orphaned_veths(host) == ""
     assert host.run("weave expose 10.2.1.9/24") == "10.2.1.9"

@@ -34,7 +34,8 @@ def exposed(host: LabHost) -> list[str]:
 
 
 def rules(host: LabHost) -> str:
-    return host.run("iptables -w -S | grep -i weave; iptables -w -t nat -S | grep -i weave")
+    """Return weave's rules, except those that only connections with a DNAT match."""
+    return host.run("(iptables -w -S; iptables -w -t nat -S) | grep -i weave | grep -v 'ctstate DNAT'")
 
 
 @pytest.mark.smoke

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import platform
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from itertools import chain
 from typing import Final
 
 from weave_cli.base.errors import WeaveError
@@ -26,6 +27,7 @@ from weave_cli.cli.doctor.checks.gateway import check_gateway
 from weave_cli.cli.doctor.checks.networks import check_networks, check_versions
 from weave_cli.cli.doctor.checks.plugin import check_plugin
 from weave_cli.cli.doctor.checks.resolvers import check_resolvers
+from weave_cli.cli.doctor.checks.unfiltered_bridges import check_unfiltered_bridges
 from weave_cli.cli.doctor.context import CheckContext, DockerRequiredError, read_context
 from weave_cli.cli.doctor.findings import Finding, Findings, as_comment, failure, note
 from weave_cli.cli.doctor.firewall_facts import read_firewall
@@ -39,7 +41,9 @@ CATEGORIES: Final[Mapping[str, Callable[[CheckContext], Iterable[Finding]]]] = {
     "image": docker.check_image,
     "daemons": daemons.check_daemons,
     "ports": host.check_ports,
-    "firewall": lambda context: check_firewall(read_firewall(context)),
+    "firewall": lambda context: chain(
+        check_firewall(read_firewall(context)), check_unfiltered_bridges(context)
+    ),
     "access": access.check_access,
     "ranges": host.check_ranges,
     "connections": connections.check_mesh,

@@ -14,11 +14,17 @@ from pathlib import Path
 from typing import Final
 
 from weave_cli.base.errors import HostError
-from weave_cli.host.firewall.iptables import LEGACY, NFT, find_docker_bridges, for_ipv6, list_rules
+from weave_cli.host.firewall.iptables import (
+    LEGACY,
+    NFT,
+    filters_bridges,
+    find_docker_bridges,
+    for_ipv6,
+    list_rules,
+)
 from weave_cli.host.firewall.listed_rules import matches_interface
 from weave_cli.host.firewall.nftables import FORWARD, PREROUTING, BaseChain, list_base_chains
 from weave_cli.host.firewall.probe_results import is_iptables_table
-from weave_cli.host.system.sysctls import read_sysctl
 from weave_cli.net.networks import BRIDGE_PREFIX, Network
 
 _POSTROUTING = 4
@@ -87,13 +93,17 @@ class BridgeHooks:
 
     @cached_property
     def _listings(self) -> dict[tuple[str, str], list[str]]:
-        """The rules of both backends, by program and table. No program is run for a missing table."""
-        tables = {(program, table) for program in (LEGACY, for_ipv6(LEGACY)) for table in _TABLES} | {
-            (NFT if chain.family == "ip" else for_ipv6(NFT), chain.table)
-            for chain in self._chains
-            if _belongs_to_iptables(chain) and chain.table in _TABLES
-        }
-        return {key: list_rules(*key) for key in sorted(tables)}
+        return read_listings(self._chains, _TABLES)
+
+
+def read_listings(chains: Sequence[BaseChain], tables: Collection[str]) -> dict[tuple[str, str], list[str]]:
+    """Return the rules of both backends, by program and table. No program is run for a missing table."""
+    keys = {(program, table) for program in (LEGACY, for_ipv6(LEGACY)) for table in tables} | {
+        (NFT if chain.family == "ip" else for_ipv6(NFT), chain.table)
+        for chain in chains
+        if _belongs_to_iptables(chain) and chain.table in tables
+    }
+    return {key: list_rules(*key) for key in sorted(keys)}
 
 
 def sees_frames(chain: BaseChain, *, calls_iptables: bool) -> bool:
@@ -136,4 +146,4 @@ def _belongs_to_iptables(chain: BaseChain) -> bool:
 
 
 def _calls_iptables() -> bool:
-    return any(read_sysctl(f"bridge/bridge-nf-call-{name}") == "1" for name in ("iptables", "ip6tables"))
+    return filters_bridges(ipv6=False) or filters_bridges(ipv6=True)

@@ -20,7 +20,7 @@ from typing import Final
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError, describe_error
 from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE
-from weave_cli.host.firewall.iptables import has_br_netfilter
+from weave_cli.host.firewall.iptables import filters_bridges, has_br_netfilter
 from weave_cli.host.firewall.nftables import FAMILIES, FORWARD, GATEWAY_TABLE, NETLINK_NETFILTER
 from weave_cli.host.netlink.endpoint_requests import filter_bridge
 from weave_cli.host.netlink.links import find_link, kernel_errors
@@ -32,7 +32,6 @@ from weave_cli.host.netlink.netlink_socket import (
     list_objects,
     request_batch,
 )
-from weave_cli.host.system.sysctls import read_sysctl
 
 # From linux/netfilter.h and linux/netfilter/nf_tables.h.
 _INET: Final = 1
@@ -75,7 +74,7 @@ _Message = tuple[int, bytes, int]
 
 def filters_all_bridges() -> bool:
     """Whether bridged IPv4 and IPv6 packets of the whole host pass iptables already."""
-    return all(read_sysctl(f"bridge/bridge-nf-call-{name}") == "1" for name in ("iptables", "ip6tables"))
+    return filters_bridges(ipv6=False) and filters_bridges(ipv6=True)
 
 
 def can_isolate() -> bool:
@@ -103,6 +102,11 @@ def ensure_isolation() -> bool:
             code=Code.FIREWALL,
         ) from error
     return bool(missing)
+
+
+def is_isolation_complete() -> bool:
+    """Whether each table that this host needs has its rule."""
+    return all(map(_has_rule, _choose_families()))
 
 
 def list_isolation_tables() -> list[str]:

@@ -22,7 +22,12 @@ from weave_cli.base.host_files import on_host
 from weave_cli.base.names import BRIDGE, BRIDGE_VETH_PREFIX, find_network_id
 from weave_cli.host.firewall.conntrack import remove_unmasqueraded
 from weave_cli.host.firewall.kernel_modules import MissingModulesError, find_missing_modules
-from weave_cli.host.firewall.nftables import has_docker_table, list_chain_names, list_docker_bridges
+from weave_cli.host.firewall.nftables import (
+    GATEWAY_TABLE,
+    has_docker_table,
+    list_chain_names,
+    list_docker_bridges,
+)
 from weave_cli.host.firewall.placement import Position, place_jump, read_chain
 from weave_cli.host.firewall.rules import (
     FILTER,
@@ -32,6 +37,7 @@ from weave_cli.host.firewall.rules import (
     Chain,
     Exposure,
     FirewallFacts,
+    has_gateway_guard,
     is_masqueraded,
     removable_chains,
     wanted_chains,
@@ -41,6 +47,7 @@ from weave_cli.host.netlink.links import NEEDS_ROOT, find_link, list_addresses
 from weave_cli.host.system.binaries import find_program, run_program
 from weave_cli.host.system.firewall_lock import share_lock
 from weave_cli.host.system.own_addresses import list_ipv6_addresses
+from weave_cli.host.system.sysctls import read_sysctl
 from weave_cli.net.addresses import Cidr6
 from weave_cli.net.ipv6 import list_derived_addresses
 
@@ -106,11 +113,13 @@ def ensure_rules_without_router(facts: FirewallFacts) -> None:
 def find_repairs(facts: FirewallFacts, backend: str, *, ipv6: bool = False) -> list[str]:
     """Return what `ensure_rules` would change, as input for `iptables-restore`."""
     facts = replace(_with_ipv6_exposures(facts), mesh_address=read_mesh_address(backend))
-    chains = wanted_chains(_with_host_state(facts, backend, ipv6=ipv6), ipv6=ipv6)
+    facts = _with_host_state(facts, backend, ipv6=ipv6)
     program = for_ipv6(backend) if ipv6 else backend
-    return [
-        line for table in _REQUIRED_TABLES for line in plan_repair(list_rules(program, table), chains, table)
-    ]
+    listings = {table: list_rules(program, table) for table in _REQUIRED_TABLES}
+    # That rule only repeats another, and follows a sysctl that the router may not have polled yet.
+    facts = replace(facts, guards_gateway=has_gateway_guard(listings[FILTER]))
+    chains = wanted_chains(facts, ipv6=ipv6)
+    return [line for table, listing in listings.items() for line in plan_repair(listing, chains, table)]
 
 
 def read_exposures() -> tuple[Exposure, ...]:
@@ -250,11 +259,15 @@ def _as_transaction(table: str, lines: list[str]) -> list[str]:
 def _with_host_state(facts: FirewallFacts, backend: str, *, ipv6: bool) -> FirewallFacts:
     """Add the facts that are read from the host."""
     interfaces = [name for _, name in socket.if_nameindex()]
+    is_filtered = filters_bridges(ipv6=ipv6)
     return replace(
         facts,
         is_joined=any(name.startswith(BRIDGE_VETH_PREFIX) for name in interfaces),
         docker_bridges=find_docker_bridges(list_rules(backend), interfaces, list_docker_bridges()),
         has_br_netfilter=has_br_netfilter(),
+        filters_bridges=is_filtered,
+        # Unfiltered, the rule sees only routed packets, and so leaves an operator's own bridge open.
+        guards_gateway=not is_filtered or bool(list_chain_names("inet", GATEWAY_TABLE)),
         # Listing a legacy table creates it, and every packet then passes through it.
         has_mangle=bool(facts.isolated_exposures)
         and _can_list(for_ipv6(backend) if ipv6 else backend, MANGLE),
@@ -296,8 +309,13 @@ def find_docker_bridges(
 
 
 def has_br_netfilter() -> bool:
-    """Whether frames between bridge ports pass through the firewall."""
+    """Whether the module is loaded that lets frames between bridge ports pass through the firewall."""
     return _BR_NETFILTER.exists()
+
+
+def filters_bridges(*, ipv6: bool) -> bool:
+    """Whether this family's packets pass through the firewall between the ports of all bridges."""
+    return read_sysctl(f"bridge/bridge-nf-call-{'ip6tables' if ipv6 else 'iptables'}") == "1"
 
 
 def has_legacy_tables() -> bool:

@@ -56,10 +56,15 @@ RULES: Final = """
 -A WEAVE-FORWARD -i weave-wg -j DROP  if tunnel
 -A WEAVE-FORWARD -i weaveex-+ -j WEAVE-EXPOSED  if own
 -A WEAVE-FORWARD -o weaveex-+ -j WEAVE-EXPOSED  if own
+# The responses of published ports to the connections that the chain WEAVE masquerades.
+-A WEAVE-FORWARD -d {unmasqueraded} -i {outer_bridge} -o weave -m conntrack --ctstate DNAT --ctdir REPLY \
+-j RETURN  if unfiltered
 # An exposed host routes into the network, but not for containers of isolated networks via the gateway bridge.
 -A WEAVE-FORWARD -i {outer_bridge} -o weave -j DROP
 # Docker does not isolate containers on the gateway bridge in IPv6 unless it manages ip6tables.
 -A WEAVE-FORWARD -i docker_gwbridge -o docker_gwbridge -j DROP  if ipv6
+# Repeats the rule of gateway_isolation.py, which `iptables-save` does not save.
+-A WEAVE-FORWARD -i docker_gwbridge -o docker_gwbridge -m conntrack ! --ctstate DNAT -j DROP  if gateway_guard
 # Masqueraded as this host, a container could otherwise inject frames into any network on other hosts.
 -A WEAVE-FORWARD -i {bridge} ! -o {bridge} -j WEAVE-MESH-PORTS
 
@@ -173,6 +178,10 @@ RULES: Final = """
 # Docker inserts a rule at the top for each network that it creates, but those match other packets.
 :WEAVE  if translates
 -A POSTROUTING -j WEAVE
+# A container responds to its neighbour over the bridge, where only br_netfilter could undo a DNAT. So the
+# neighbour's connection must appear to come from this host, also if it goes to a published port.
+-A WEAVE -s {exposed} -d {exposed} -o weave -m conntrack --ctstate DNAT -j MASQUERADE  if unfiltered
+-A WEAVE -s {unmasqueraded} -o {outer_bridge} -m conntrack --ctstate DNAT -j MASQUERADE  if unfiltered
 -A WEAVE -o weave -j ACCEPT  if joined
 # Containers have no route back to admitted machines, or to the host's other addresses.
 -A WEAVE -o weaveex-+ -m mark --mark {mark} -j MASQUERADE  if own
@@ -265,7 +274,11 @@ class FirewallFacts:
     Traffic into ours is then not translated.
     """
     has_br_netfilter: bool = True
-    """Whether iptables also sees frames between bridge ports."""
+    """Whether that module is loaded, so that iptables may also see frames between bridge ports."""
+    filters_bridges: bool = True
+    """Whether iptables does see them on all bridges, in the address family of the rules."""
+    guards_gateway: bool = False
+    """Whether iptables may drop all packets that it sees between two containers on docker_gwbridge."""
     has_mangle: bool = True
     """Whether iptables can use that table. It cannot if nft has created one of the same name."""
     docker_bridges: tuple[str, ...] = ()
@@ -344,6 +357,9 @@ def _values(facts: FirewallFacts, *, ipv6: bool) -> dict[str, Any]:
         "former_dns": facts.former_dns_addresses,
         "exposed": [exposure.subnet for exposure in exposures],
         "masqueraded": [exposure.subnet for exposure in exposures if exposure.masquerades],
+        "unmasqueraded": [exposure.subnet for exposure in exposures if not exposure.masquerades],
+        "unfiltered": not facts.filters_bridges,
+        "gateway_guard": facts.guards_gateway and not ipv6,
         "trusted": trusted,
         "ipv4": not ipv6,
         "ipv6": ipv6,
@@ -440,6 +456,12 @@ def _read_isolated_exposures(listing: Sequence[str]) -> tuple[IsolatedExposure, 
         allow_from = tuple(parse_any_cidr(source) if source else type(cidr)(0, 0) for source in sources)
         exposures.append(IsolatedExposure(device, cidr, allow_from))
     return tuple(exposures)
+
+
+def has_gateway_guard(listing: Sequence[str]) -> bool:
+    """Whether the output of `iptables -S` has the rule that `guards_gateway` adds."""
+    start = f"-A WEAVE-FORWARD -i {DOCKER_GATEWAY_BRIDGE} -o {DOCKER_GATEWAY_BRIDGE} "
+    return any(line.startswith(start) for line in listing)
 
 
 def is_masqueraded(subnet: Cidr, nat_listing: Sequence[str]) -> bool:

@@ -17,7 +17,7 @@ from weave_cli.engine.facts import Facts
 from weave_cli.engine.gateway_settings import is_isolated_by_weave
 from weave_cli.host.devices.port_guard import HAIRPIN, ISOLATED, has_flag
 from weave_cli.host.firewall.docker_rules import DOCKER_RULES_LOST, has_lost_docker_rules
-from weave_cli.host.firewall.gateway_isolation import list_isolation_tables
+from weave_cli.host.firewall.gateway_isolation import is_isolation_complete
 from weave_cli.host.netlink.interfaces import find_interface_address
 from weave_cli.host.netlink.links import find_link, list_links
 from weave_cli.host.netlink.netns import call_in_namespace, read_guest_addresses
@@ -50,7 +50,7 @@ def check_gateway(context: CheckContext) -> Iterator[Finding]:
         yield note("gateway.guests", guests.message, why=guests.why, fix=guests.fix)
     if bridge:
         endpoints = bridge.get("Containers") or {}
-        if endpoints and is_isolated_by_weave(bridge) and not list_isolation_tables():
+        if endpoints and is_isolated_by_weave(bridge) and not is_isolation_complete():
             yield warning(
                 "gateway.isolation",
                 f"the rules that isolate the containers on {DOCKER_GATEWAY_BRIDGE} are missing",
