@@ -25,6 +25,7 @@ from weave_cli.host.firewall.rules import Exposure
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.net.ipam_init import IpamInit
 from weave_cli.net.ipv6 import Ipv6Subnets
+from weave_cli.net.network_limit import NetworkLimit
 from weave_cli.net.networks import Network
 from weave_cli.router.datapath.exposures import ExposureManager
 from weave_cli.router.datapath.isolated_networks import IsolatedNetworkManager
@@ -205,7 +206,14 @@ class ApiRouter:
         self.exposures = ExposureManager(self.store, self.set_exposures, self.pump, self.ipv6_subnets)
         self.exposures._is_recalled.set()  # there is no earlier run to restore
         self.isolated_networks = IsolatedNetworkManager(
-            US, 6784, lambda: 1450, _ignore_networks, tunnel=None, has_vxlan6=lambda: False, source=None
+            US,
+            6784,
+            lambda: 1450,
+            _ignore_networks,
+            tunnel=None,
+            has_vxlan6=lambda: False,
+            source=None,
+            limit=NetworkLimit(),
         )
         channel = NetworkChannel(
             US, self.node, on_change=lambda: None, on_defined=lambda: None, is_owner_away=lambda: False

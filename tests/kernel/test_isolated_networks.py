@@ -19,6 +19,7 @@ from tests.kernel.programs import eventually
 from tests.kernel.routers import Router
 from weave_cli.base.names import PeerName
 from weave_cli.host.devices.veth import is_link_present
+from weave_cli.net.network_limit import NetworkLimit
 from weave_cli.net.networks import Network, derive_isolated_network
 from weave_cli.router.datapath.isolated_networks import IsolatedNetworkManager, OnChange
 from weave_cli.router.datapath.overlay.vni_header import VXLAN_HEADER, mark_frame, mark_of
@@ -343,6 +344,7 @@ def make_manager(on_change: OnChange, idle_s: float = 60.0) -> IsolatedNetworkMa
         tunnel=None,
         has_vxlan6=lambda: False,
         source=None,
+        limit=NetworkLimit(),
         idle_s=idle_s,
     )
 

@@ -50,6 +50,8 @@ class Configuration(NamedTuple):
     """A further network has `--isolate-containers`. It is internal and exposed like the other one."""
     ip_range: bool = False
     """A further network has `--ip-range`. It is internal, has IPv6 and is exposed like the other one."""
+    only_networks: bool = False
+    """At the end, the last host is relaunched with `--only-networks` for a further network."""
 
     @property
     def families(self) -> tuple[int, ...]:
@@ -98,11 +100,11 @@ ALL: Final = _parse("""
 20.10 ipv6 dialled  automatic family  default  proxy  current
       ipv6 discovery
 20.10 ipv4 dialled  isolated  address option   plugin 6a369167
-      expose forward ephemeral expose_network services isolate_containers
+      expose forward ephemeral expose_network services isolate_containers only_networks
 20.10 ipv4 invited  isolated  family  underlay attach current
       ipv6 discovery expose_network isolate_containers ip_range
 20.10 dual none     automatic address option   attach 516f65ce
-      ipv6 expose discovery ip_range
+      ipv6 expose discovery ip_range only_networks
 20.10 ipv4 password automatic address default  proxy  516f65ce
       dns_default no_shortcut expose_network ip_range
 20.10 ipv4 trusted  internal  all     default  attach 6a369167
@@ -112,7 +114,7 @@ ALL: Final = _parse("""
 28.5  ipv6 invited  internal  address option   plugin 516f65ce
       dns_default no_shortcut expose_network services
 28.5  ipv6 invited  automatic all     default  proxy  6a369167
-      ipv6 forward ephemeral no_shortcut ip_range
+      ipv6 forward ephemeral no_shortcut ip_range only_networks
 28.5  ipv6 none     isolated  all     default  plugin 6a369167
       dns_default expose_network services isolate_containers
 28.5  ipv4 none     internal  family  underlay proxy  current
@@ -120,9 +122,9 @@ ALL: Final = _parse("""
 28.5  ipv6 password isolated  all     option   attach current
       expose ephemeral
 28.5  dual password internal  family  underlay plugin 6a369167
-      ipv6 forward discovery services isolate_containers
+      ipv6 forward discovery services isolate_containers only_networks
 28.5  ipv6 trusted  automatic address underlay plugin current
-      ipv6 dns_default discovery expose_network services isolate_containers ip_range
+      ipv6 dns_default discovery expose_network services isolate_containers ip_range only_networks
 28.5  dual trusted  isolated  family  option   proxy  516f65ce
       forward ephemeral no_shortcut discovery services isolate_containers
 """)

@@ -16,7 +16,7 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from tests.lab import security_checks
-from tests.lab.checks import until, wait_for_ping
+from tests.lab.checks import assert_refused, until, wait_for_ping
 from tests.lab.combinations import ALL, Configuration
 from tests.lab.deployment import ALIAS, LOW_MTU, LOW_UNDERLAY_MTU, NETWORK, Address, Container, Deployment
 from tests.lab.discovery.discovery_client import list_containers, wait_for_containers
@@ -93,6 +93,8 @@ def test_features_work_together_and_survive_restarts(deployment: Deployment) -> 
     restart(deployment, members[:1], "weave relaunch --recreate router")
     restart(deployment, members, f"weave stop && {PRUNE} && weave launch --resume")
     run_checks(deployment, check_traffic, check_discovery, check_exposure, check_doctor)
+    if deployment.config.only_networks:
+        check_only_networks(deployment)
     at_once(*(partial(check_reset, *pair) for pair in zip(members, before, strict=True)))
 
 
@@ -133,6 +135,26 @@ def read_service_options(host: LabHost) -> list[set[str]]:
         " xargs -0 </proc/$(systemctl show --property=MainPID --value ${unit##*/})/cmdline; done"
     ).stdout.splitlines()
     return [{word for word in line.split() if word.startswith("--")} - {"--resume"} for line in lines]
+
+
+def check_only_networks(deployment: Deployment) -> None:
+    first, *_, last = deployment.members
+    first.run(f"weave network create {'--ipv6 ' * deployment.config.ipv6}front")
+    assert_refused(last.sh("weave relaunch --only-networks front"), "would cut off what is in use")
+    last.run("docker rm -f $(docker ps -aq --filter ancestor=busybox)")
+    until(lambda: "vethw" not in last.run("ip link"), 30, "the containers' interfaces are gone")
+    last.run("weave relaunch --only-networks front", timeout=180)
+    for host in (first, last):
+        host.run(
+            f"docker run -d --init --name front{host.number} --net=front $(weave dns-args) busybox sleep 1d"
+        )
+    for near, far in ((first, last), (last, first)):
+        wait_for_ping(near, f"front{near.number}", f"front{far.number}.front.weave.local", timeout=60)
+    for command in ("docker network create -d weavemesh other", "weave run busybox true", "weave expose"):
+        assert "--only-networks front" in last.sh(command).stderr, command
+    assert "only the containers on front" in last.sh("weave doctor --verbose").stdout
+    assert "is not tested" in first.run(f"weave connectivity test --hosts {last.name} 2>&1", timeout=180)
+    check_doctor(deployment)
 
 
 def check_traffic(deployment: Deployment) -> None:

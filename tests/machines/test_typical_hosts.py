@@ -211,3 +211,30 @@ def test_exposure_names_and_ufw_rules_survive_a_relaunch_and_a_reboot(module_lab
     check()
     one.reboot()
     check()
+
+
+@pytest.mark.guarantees("lets only VXLAN packets out of the WireGuard tunnel")
+def test_a_host_with_only_networks_takes_only_vxlan_from_the_tunnel(machines, shop):
+    """This comes last, because it leaves the second host with the option."""
+    one, two = machines
+    far = find_endpoint(two, "web2")
+    two.run("weave relaunch --only-networks shop", timeout=900)
+    wait_for_overlay(machines, "wireguard")
+    wait_for_ping(one, f"docker exec web1 ping -c1 -s 1300 {far.address}")
+
+    # This rule only counts. It comes after the tunnel's filter, and before the firewall drops anything.
+    run_on_all(machines, "iptables -w -t raw -I PREROUTING -i weave-wg -p udp --dport 9")
+    links = run_on_all(machines, "ip -j -d link show weave-vxlan")
+    first, second = (json.loads(link)[0]["linkinfo"]["info_data"]["local"] for link in links)
+
+    def count(machine):
+        rows = machine.run("iptables -w -t raw -vxnL PREROUTING").splitlines()
+        return next(int(row.split()[0]) for row in rows if "dpt:9" in row.split())
+
+    def arrives_without_the_option():
+        one.run(f"python3 - 0 03 000001 {first} {second} 9", stdin=_FORGE)
+        two.run(f"python3 - 0 03 000001 {second} {first} 9", stdin=_FORGE)
+        return count(one) > 0
+
+    until(arrives_without_the_option, SETTLE_S, "the first host gets a datagram through the tunnel", every=2)
+    assert count(two) == 0

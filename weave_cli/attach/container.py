@@ -37,6 +37,7 @@ from weave_cli.base.names import make_local_mac
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.deploy.own_containers import kill_container
+from weave_cli.deploy.stored_limit import refuse_if_limited
 from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker
 from weave_cli.engine.facts import RunningContainer
@@ -93,6 +94,7 @@ def attach(
     attempt = attempt or AttachAttempt(container.id)
     api = RouterClient(settings.http_address)
     with undone_by(partial(_kill, client, container, options.on_failure)), owner_lock(container.id, reporter):
+        refuse_if_limited()
         with container_errors(container.pid, name):
             present = find_present(api, container.pid, container.name, specs)
         for cidr in present.values():

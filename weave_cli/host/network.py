@@ -25,6 +25,7 @@ from weave_cli.host.devices.bridge import ensure_bridge, ensure_exposed, read_br
 from weave_cli.host.devices.bridge_ports import find_bridge_mtu, find_port_mtu, find_tunnel_mtu
 from weave_cli.host.devices.port_guard import release_docker_ports
 from weave_cli.host.devices.tap import ensure_tap_port
+from weave_cli.host.devices.uplink_filters import filter_bridge, filter_tunnel, filter_uplink
 from weave_cli.host.devices.veth import is_link_present
 from weave_cli.host.devices.vxlan import ensure_vxlan, remove_vxlan_devices
 from weave_cli.host.devices.wireguard import (
@@ -47,6 +48,7 @@ from weave_cli.host.system.modules import advise_on_modules
 from weave_cli.host.system.sysctls import ensure_sysctls, read_sysctl, set_sysctls
 from weave_cli.net.addresses import Cidr, Cidr6, is_ipv6
 from weave_cli.net.ipv6 import MIN_IPV6_MTU, derive_address6, find_ipv4
+from weave_cli.net.network_limit import Admitted
 from weave_cli.net.networks import (
     AUTOMATIC,
     BRIDGE_PREFIX,
@@ -100,6 +102,8 @@ class HostNetworkConfig:
     makes_tunnel: bool = True
     uses_ipv6: bool = False
     """Whether any hosts in the mesh, not necessarily this one, are connected over IPv6."""
+    is_limited: bool = False
+    """Whether the host has `--only-networks`, which closes the automatic network."""
 
     @property
     def source(self) -> str | None:
@@ -162,6 +166,9 @@ def ensure_network(config: HostNetworkConfig) -> HostNetwork:
     rules_changed = ensure_rules(config.firewall)
     ipv6_rules_changed, ipv6_error = _try_ipv6_rules(config.firewall)
     tunnel, tunnel_failure = _try_tunnel(config.tunnel if config.makes_tunnel else None, mtu, underlay_mtu)
+    if config.tunnel is not None:
+        ports = (config.firewall.mesh_port + 1, config.firewall.mesh_port + 2)  # see WEAVE-TUNNEL
+        filter_tunnel(config.tunnel.address, ports, is_limited=config.is_limited)
     guard_error = _try_guard(config)
     has_vxlan6 = config.wants_vxlan6 and not ipv6_error
     vxlan, tap, refused = ensure_ports(
@@ -172,6 +179,7 @@ def ensure_network(config: HostNetworkConfig) -> HostNetwork:
         config.tunnel,
         has_vxlan6=has_vxlan6,
         source=config.source,
+        admitted=() if config.is_limited else None,
     )
     exposed = _list_exposed(
         config.firewall, with_ipv6=not ipv6_error and read_sysctl(_BRIDGE_DISABLE_IPV6) == "0"
@@ -213,12 +221,15 @@ def ensure_ports(
     *,
     has_vxlan6: bool = False,
     source: str | None = None,
+    admitted: Admitted = None,
 ) -> tuple[Link, Link | None, list[str]]:
     """Connect a network's bridge to other hosts. Returns the VXLAN and TAP devices and the failed sysctls."""
     port_mtu = find_port_mtu(network.bridge, mtu)
-    vxlan = ensure_vxlan(vxlan_mac, port_mtu, udp_port, network, tunnel, source=source)
+    filter_bridge(network, admitted)
+    filter_uplink(network.tap, admitted)
+    vxlan = ensure_vxlan(vxlan_mac, port_mtu, udp_port, network, tunnel, source=source, admitted=admitted)
     if has_vxlan6:
-        ensure_vxlan(vxlan_mac, port_mtu, udp_port, network, ipv6=True, source=source)
+        ensure_vxlan(vxlan_mac, port_mtu, udp_port, network, ipv6=True, source=source, admitted=admitted)
     else:
         remove_link(network.vxlan6)
     return vxlan, ensure_tap_port(port_mtu, name=network.tap, bridge=network.bridge), ensure_sysctls(network)

@@ -27,6 +27,9 @@ from weave_cli.net.addresses import Cidr, is_ipv6, parse_any_cidr
 #: The VNI of the automatic network: "wev" in ASCII.
 SHARED_VNI: Final = 0x776576
 
+#: Heartbeats between routers are frames of the automatic network with this EtherType.
+HEARTBEAT_ETHERTYPE: Final = 0x88B5
+
 #: Device names of an isolated network are these prefixes followed by the VNI in hexadecimal.
 BRIDGE_PREFIX: Final = "weavebr-"
 VXLAN_PREFIX: Final = "weavevx-"

@@ -6,6 +6,7 @@ An empty list means that the host has no such limit.
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from typing import Final
 
 from weave_cli.base.errors import UsageError
@@ -31,3 +32,12 @@ def parse_only_networks(text: str) -> tuple[str, ...]:
             hint="Name networks of 'weave network create'.",
         )
     return tuple(names)
+
+
+def describe_refusal(subject: str, listed: Sequence[str]) -> UsageError:
+    """Return the error for what the list rules out. subject: such as "the automatic network"."""
+    return UsageError(
+        f"{subject} is not available on a host with --only-networks {','.join(listed)}",
+        hint="Use a listed network, or change the list with 'weave relaunch --only-networks'."
+        " To accept all networks: weave relaunch --unset only-networks",
+    )

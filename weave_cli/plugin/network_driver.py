@@ -18,8 +18,10 @@ from weave_cli.attach.addresses.table import Key
 from weave_cli.base.clock import read_steady
 from weave_cli.base.errors import StoreError, UsageError, WeaveError
 from weave_cli.net.addresses import parse_cidr
-from weave_cli.net.network_config import default_config, parse_config, unknown_options
+from weave_cli.net.network_config import NetworkConfig, default_config, parse_config, unknown_options
+from weave_cli.net.network_limit import list_keys
 from weave_cli.net.networks import AUTOMATIC, derive_isolated_network
+from weave_cli.net.only_networks import describe_refusal
 from weave_cli.net.roles import Role
 from weave_cli.plugin import protocol
 from weave_cli.plugin.endpoint_roles import choose_mac, choose_role
@@ -51,6 +53,7 @@ class NetworkDriver:
         *,
         is_global: bool,
         wants_multicast_route: bool,
+        only_networks: Sequence[str],
         isolating_addresses: set[int],
         on_unknown_network: Callable[[], Awaitable[None]],
         on_unused: Callable[[str], None],
@@ -73,6 +76,7 @@ class NetworkDriver:
         prepare_gateway: awaited with a container's CIDR before Docker connects it to its gateway bridge.
         may_be_on_lan: whether the container with this network and endpoint may also be on a LAN.
         """
+        self._only_networks = only_networks
         self._prepare_gateway = prepare_gateway
         self._may_be_on_lan = may_be_on_lan
         self._check_network = check_network
@@ -113,6 +117,7 @@ class NetworkDriver:
     async def create_network(self, body: Mapping[str, Any]) -> Reply:
         request = protocol.parse_create_network(body)
         config = parse_config(self._name, request.network_id, request.options)
+        self._check_listed(config)
         if unknown := unknown_options(request.options):
             log.warning("network %s: unknown options %s", request.network_id, ", ".join(unknown))
         if not self._is_global and _DOCKER_ADDRESS_SPACES.intersection(request.address_spaces):
@@ -140,6 +145,7 @@ class NetworkDriver:
             # Created on another host. Use the defaults unless Docker provides the options quickly.
             self._journal.save_network(request.network_id, default_config(self._name, request.network_id))
             await self._on_unknown_network()
+        self._check_listed(self._journal.find_network(request.network_id))
         role = await self._choose_role(request)
         is_ours = (
             self._addresses.table.is_allocated(request.address, request.network_id)
@@ -163,6 +169,11 @@ class NetworkDriver:
             raise
         log.debug("endpoint %s: %s %s", request.endpoint_id, request.cidr, mac)
         return protocol.endpoint_reply(request, mac)
+
+    def _check_listed(self, config: NetworkConfig | None) -> None:
+        """Raise UsageError for a network that `--only-networks` rules out."""
+        if self._only_networks and config and config.isolated_network not in list_keys(self._only_networks):
+            raise describe_refusal("this network", self._only_networks)
 
     async def _choose_role(self, request: CreateEndpointRequest) -> Role:
         """Return the endpoint's role. Raises WeaveError rather than let a container start unfiltered."""

@@ -167,6 +167,7 @@ class Plugin:
             HostsFiles(self._options.containers_directory),
             is_global=is_global,
             wants_multicast_route=self._options.wants_multicast_route,
+            only_networks=self._options.only_networks,
             isolating_addresses=self._ipam.isolating_addresses,
             on_unknown_network=self._cleaner.refresh_options,
             on_unused=self._drop_isolated_network_later,

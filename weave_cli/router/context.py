@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from weave_cli.base.clock import ToUnix
 from weave_cli.base.names import PeerName
 from weave_cli.daemon.router_options import RouterOptions
+from weave_cli.net.network_limit import NetworkLimit
 from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.pump import Pump
 from weave_cli.router.store.database import Store
@@ -29,6 +30,11 @@ class RouterContext:
     store: Store
     node: MeshNode
     pump: Pump
+    #: What `--only-networks` lets other hosts reach.
+    limit: NetworkLimit = field(init=False)
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "limit", NetworkLimit(self.options.only_networks))
 
     def unix_time(self) -> float:
         return self.to_unix(self.clock())

@@ -125,6 +125,7 @@ async def running_drivers(
                 HostsFiles(""),
                 is_global=False,
                 wants_multicast_route=True,
+                only_networks=(),
                 isolating_addresses=addresses.isolating_addresses,
                 on_unused=unused.append,
                 on_unknown_network=lambda: asyncio.sleep(0),

@@ -13,6 +13,7 @@ from weave_cli.base.names import BRIDGE_VETH_PEER_PREFIX, BRIDGE_VETH_PREFIX
 from weave_cli.cli.commands.bridge_type import find_bridge_type
 from weave_cli.cli.framework.session import root_session
 from weave_cli.deploy.router_call import call_router
+from weave_cli.deploy.stored_limit import refuse_if_limited
 from weave_cli.engine.client import open_docker
 from weave_cli.host.devices.veth import join_bridges
 from weave_cli.host.firewall.iptables import ensure_rules_without_router, read_exposures
@@ -29,6 +30,7 @@ def create_bridge() -> None:
 
 def attach_bridge(*, bridge: str | None) -> None:
     with root_session() as (settings, progress):
+        refuse_if_limited()
         other = settings.docker_bridge if bridge is None else bridge
         if len(BRIDGE_VETH_PREFIX + other) > _MAX_DEVICE_NAME:
             raise UsageError(

@@ -26,6 +26,7 @@ from weave_cli.cli.framework.options import split_addresses_only
 from weave_cli.cli.framework.output_options import emit_addresses, print_dry_run
 from weave_cli.cli.framework.session import root_session
 from weave_cli.deploy.router_call import call_router, explain_unreachable, is_router_down
+from weave_cli.deploy.stored_limit import refuse_if_limited
 from weave_cli.host.devices.bridge import ensure_exposed, read_exposed, remove_exposed
 from weave_cli.host.firewall.iptables import ensure_rules_without_router, read_exposures
 from weave_cli.host.firewall.rules import Exposure
@@ -56,6 +57,7 @@ def expose(
             hint="Omit it: containers on an isolated network have no route back to other machines.",
         )
     with root_session() as (settings, progress):
+        refuse_if_limited("'weave expose'")
         if network is not None:
             cidrs = expose_network(
                 settings, network, progress, allow_from=sources, wants_dns=dns is not False, fqdn=fqdn

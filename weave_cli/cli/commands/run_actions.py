@@ -15,6 +15,7 @@ from weave_cli.cli.framework.options import split_container
 from weave_cli.cli.framework.output_options import emit_addresses, emit_container, print_dry_run
 from weave_cli.cli.framework.session import docker_session
 from weave_cli.deploy import own_containers
+from weave_cli.deploy.stored_limit import refuse_if_limited
 from weave_cli.engine import lookup
 from weave_cli.engine.facts import NotRunningError
 from weave_cli.host.devices.guest import read_guest
@@ -32,6 +33,7 @@ def run(
     no_multicast_route: bool,
 ) -> None:
     with docker_session() as (docker, settings, progress):
+        refuse_if_limited()
         options = AttachOptions(
             rewrites_hosts=not no_rewrite_hosts,
             wants_multicast_route=not no_multicast_route,
@@ -50,6 +52,7 @@ def run(
 def start(*, arguments: tuple[str, ...]) -> None:
     specs, container = split_container(arguments)
     with docker_session() as (docker, settings, progress):
+        refuse_if_limited()
         check_assignable(specs)
         container_id = lookup.get_container_id(docker, container)
         was_running = lookup.find_running(docker, container_id) is not None

@@ -285,6 +285,7 @@ def _router(report: Report) -> dict[str, Any]:
         "encryption": router["Encryption"],
         "peerDiscovery": router["PeerDiscovery"],
         "trustedSubnets": list(router["TrustedSubnets"]),
+        "onlyNetworks": list(report.get("OnlyNetworks", ())),
         "missingAddress": router.get("MissingAddress"),
         "nameConflicts": [
             {

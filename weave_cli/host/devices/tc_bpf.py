@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import socket
 import struct
 from contextlib import suppress
@@ -13,6 +14,7 @@ from weave_cli.host.netlink.netlink_socket import CREATE, EXCLUSIVE, NESTED, enc
 # From linux/rtnetlink.h, pkt_sched.h and pkt_cls.h.
 _NEWQDISC = 36
 _NEWTFILTER = 44
+_DELTFILTER = 45
 _TCA_KIND = 1
 _TCA_OPTIONS = 2
 _TCA_BPF_OPS_LEN = 4
@@ -52,3 +54,13 @@ def attach_program(
     header = _TCMSG.pack(index, 1, direction, priority << 16 | socket.htons(_ETH_P_ALL))
     attributes = encode_attributes({_TCA_KIND: "bpf", _TCA_OPTIONS | NESTED: options})
     request(_NEWTFILTER, header + attributes, CREATE if replaces else CREATE | EXCLUSIVE)
+
+
+def remove_program(index: int, direction: int, priority: int) -> None:
+    """Remove the filter with this priority, if there is one. Raises OSError."""
+    header = _TCMSG.pack(index, 0, direction, priority << 16 | socket.htons(_ETH_P_ALL))
+    try:
+        request(_DELTFILTER, header + encode_attributes({_TCA_KIND: "bpf"}))
+    except OSError as error:
+        if error.errno not in (errno.ENOENT, errno.EINVAL, errno.EOPNOTSUPP):  # no filter, qdisc or support
+            raise

@@ -23,6 +23,7 @@ from weave_cli.host.devices.bridge import get_bridge
 from weave_cli.host.devices.bridge_ports import isolate_port
 from weave_cli.host.devices.fdb import block_link_local
 from weave_cli.host.devices.tc_bpf import add_qdisc
+from weave_cli.host.devices.uplink_filters import filter_uplink
 from weave_cli.host.devices.wireguard import TunnelSettings
 from weave_cli.host.netlink.iproute import call_iproute
 from weave_cli.host.netlink.links import (
@@ -38,6 +39,7 @@ from weave_cli.host.netlink.links import (
 )
 from weave_cli.host.system.modules import make_modules_hint
 from weave_cli.net.addresses import is_ipv6
+from weave_cli.net.network_limit import Admitted
 from weave_cli.net.networks import AUTOMATIC, VXLAN6_PREFIX, VXLAN_PREFIX, Network
 from weave_cli.net.overlays import WIREGUARD_OVERHEAD
 
@@ -74,6 +76,7 @@ def ensure_vxlan(
     *,
     ipv6: bool = False,
     source: str | None = None,
+    admitted: Admitted = None,
 ) -> Link:
     """Create or repair the device as an isolated port of the bridge.
 
@@ -103,6 +106,7 @@ def ensure_vxlan(
     with suppress(OSError):
         add_qdisc(device.index)
     set_link(device, f"set up the VXLAN device {name}", mac=mac, mtu=mtu, master=master.index)
+    filter_uplink(name, admitted)
     isolate_port(device)
     bring_up_on_port(device, f"the VXLAN device {name}", udp_port)
     return get_link(name)

@@ -32,6 +32,7 @@ from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker, docker_errors, read_engine_facts
 from weave_cli.host.netlink.interfaces import find_dns_address
 from weave_cli.host.system import systemd
+from weave_cli.lifecycle.checks.only_networks import check_unused
 from weave_cli.lifecycle.checks.ports import NeededPort, list_needed_ports
 from weave_cli.lifecycle.checks.proxy import list_proxy_ports, resolve_proxy
 from weave_cli.lifecycle.checks.router import (
@@ -43,6 +44,7 @@ from weave_cli.lifecycle.checks.router import (
 )
 from weave_cli.lifecycle.local_host import Host
 from weave_cli.net.addresses import split_target
+from weave_cli.net.only_networks import parse_only_networks
 
 _DOCKER_UNIT: Final = "docker.service"
 _USE_LAUNCH_HINT: Final = "Use 'weave launch' instead, whose containers Docker starts at boot"
@@ -143,6 +145,11 @@ def check_daemon(
     else:
         check_host(options.get(flags.HOST), state.config.get("router", flags.HOST), reporter)
         _check_router(host, options, effective, config.password is not None, reporter)
+        listed = options.get(flags.ONLY_NETWORKS)
+        if listed and listed != flags.ONLY_NETWORKS.get(
+            active[0] if active else state.config.values("router")
+        ):
+            check_unused(client, parse_only_networks(listed))
         ranges = [flags.IPALLOC_RANGE.get(instance.values) for instance in state.list_instances("router")]
         if options.get(flags.IPALLOC_RANGE) not in ranges:
             host.check_range(options.get(flags.IPALLOC_RANGE), reporter)

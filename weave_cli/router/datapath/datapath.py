@@ -43,6 +43,7 @@ class DataPath:
         self._tasks = Tasks("data path task failed")
         self.connections = OverlayConnections(settings, rng=rng, mtu=lambda: self.mtu, tasks=self._tasks)
         self.connections.vxlan.source = config.source or ""
+        self.connections.sleeve.taps.limit = settings.limit
         self.macs = self.connections.sleeve.taps.automatic.fdb
         self.isolated_networks = IsolatedNetworkManager(
             settings.name,
@@ -52,6 +53,7 @@ class DataPath:
             tunnel=settings.tunnel,
             has_vxlan6=lambda: self.upkeep.network.vxlan6_index is not None,
             source=config.source,
+            limit=settings.limit,
         )
         self._traffic = TrafficMonitor(
             self.connections.vxlan.ends, self._list_vxlan_devices, self._check_path

@@ -23,6 +23,7 @@ from weave_cli.host.devices.wireguard import TunnelSettings
 from weave_cli.host.netlink.links import find_link, get_link
 from weave_cli.host.network import ensure_ports, list_isolated_networks, remove_network
 from weave_cli.host.system.sysctls import ensure_sysctls
+from weave_cli.net.network_limit import Admitted, NetworkLimit
 from weave_cli.net.networks import Network, derive_isolated_network
 from weave_cli.router.datapath.overlay.device_macs import isolated_device_macs
 
@@ -52,6 +53,7 @@ class IsolatedNetworkManager:
         tunnel: TunnelSettings | None,
         has_vxlan6: Callable[[], bool],
         source: str | None,
+        limit: NetworkLimit,
         idle_s: float = _IDLE_S,
     ) -> None:
         """Start with no isolated networks.
@@ -67,6 +69,9 @@ class IsolatedNetworkManager:
         self._tunnel = tunnel
         self._has_vxlan6 = has_vxlan6
         self._source = source
+        self.limit = limit
+        #: What the filters of each network admit.
+        self._admitted: dict[Network, Admitted] = {}
         self._idle_s = idle_s
         self._used_at: dict[Network, float] = {}
         self._reserved_until: dict[Network, float] = {}
@@ -92,7 +97,7 @@ class IsolatedNetworkManager:
     async def ensure(self, key: str) -> Network:
         """Create the network for this key if necessary. Waits until the data path is open.
 
-        Raises UsageError for an invalid key, and HostError if another network has the same VNI.
+        Raises UsageError for an invalid or unlisted key, and HostError if another network has the same VNI.
         """
         async with self.hold(key) as network:
             self._reserved_until[network] = read_steady() + _ATTACH_GRACE_S
@@ -103,8 +108,10 @@ class IsolatedNetworkManager:
         """Like `ensure`, for a caller that adds its port to the bridge within the block."""
         network = derive_isolated_network(key)
         await self._is_open.wait()
+        if not self.limit.find_admitted(key):
+            self.limit.refuse("this network")
         async with self._changing:
-            if not self._is_ready(network):
+            if not self._is_current(network):
                 await asyncio.to_thread(self._create_devices, network)
                 self._used_at[network] = read_steady()
                 await self._on_change(self.isolated_networks)
@@ -159,7 +166,7 @@ class IsolatedNetworkManager:
                     await self._remove(network)
             for network in self._used_at:
                 ensure_sysctls(network)  # `sysctl --system` and udev reset them
-            broken = [network for network in self._used_at if not self._is_ready(network)]
+            broken = [network for network in self._used_at if not self._is_current(network)]
             for network in broken:
                 log.warning("repairing missing or changed devices of isolated network %06x", network.vni)
                 await asyncio.to_thread(self._create_devices, network)
@@ -174,9 +181,14 @@ class IsolatedNetworkManager:
             return False
         self._used_at.pop(network, None)
         self._reserved_until.pop(network, None)
+        self._admitted.pop(network, None)
         log.info("removed unused isolated network %06x", network.vni)
         await self._on_change(self.isolated_networks)
         return True
+
+    def _is_current(self, network: Network) -> bool:
+        admitted = self.limit.find_admitted(network.key)
+        return self._is_ready(network) and self._admitted.get(network) == admitted
 
     def _is_ready(self, network: Network) -> bool:
         ports = network.uplinks if self._has_vxlan6() else (network.vxlan, network.tap)
@@ -190,6 +202,7 @@ class IsolatedNetworkManager:
         ensure_bridge(
             bridge_mac, self._mtu(), network, device_mtu=find_bridge_mtu(network.bridge, self._mtu())
         )
+        admitted = self.limit.find_admitted(network.key)
         _, _, failed_sysctls = ensure_ports(
             network,
             vxlan_mac,
@@ -198,6 +211,8 @@ class IsolatedNetworkManager:
             self._tunnel,
             has_vxlan6=self._has_vxlan6(),
             source=self._source,
+            admitted=admitted,
         )
+        self._admitted[network] = admitted
         if failed_sysctls:
             log.warning("cannot set sysctls: %s", ", ".join(failed_sysctls))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final
 
 from weave_cli.base.names import DOCKER_BRIDGE, HTTP_ADDRESS, PeerName
@@ -10,6 +10,7 @@ from weave_cli.host.devices.wireguard import TunnelSettings
 from weave_cli.host.firewall.rules import FirewallFacts
 from weave_cli.host.network import HostNetworkConfig
 from weave_cli.net.addresses import Cidr, is_in_subnets
+from weave_cli.net.network_limit import NetworkLimit
 from weave_cli.net.overlays import choose_ports
 from weave_cli.router.datapath.overlay.device_macs import bridge_mac, overlay_mac
 from weave_cli.router.datapath.vxlan.wireguard import is_tunnel_address, tunnel_address
@@ -43,6 +44,7 @@ class DataPathSettings:
     wants_vxlan: bool = True
     uses_ipv6: bool = False
     """Some hosts of the mesh are known to be connected by IPv6."""
+    limit: NetworkLimit = field(default_factory=NetworkLimit)
 
     def allows_vxlan(self, address: str) -> bool:
         """Whether VXLAN may be used with this IP address: inside the tunnel, or unencrypted."""
@@ -82,4 +84,5 @@ def make_network_config(settings: DataPathSettings) -> HostNetworkConfig:
         ),
         tunnel=settings.tunnel,
         uses_ipv6=settings.uses_ipv6,
+        is_limited=bool(settings.limit.names),
     )

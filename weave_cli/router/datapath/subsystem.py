@@ -44,6 +44,7 @@ class DataPathSubsystem:
             wants_vxlan=options.wants_fastdp,
             clear_sources=None if options.password_file is None else options.trusted_subnets,
             uses_ipv6=self.ipv6.is_in_use,
+            limit=context.limit,
         )
         self.core = DataPath(settings, rng=random.Random(context.uid + 1))
         self.mtu = MtuService(context, self.core, expects_ipv6=self.ipv6.is_in_use)

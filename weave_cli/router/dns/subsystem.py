@@ -9,6 +9,7 @@ from pathlib import Path
 from weave_cli.host.system.host_names import follow_replaced_servers
 from weave_cli.router.context import RouterContext
 from weave_cli.router.dns.late_addresses import may_come_later
+from weave_cli.router.dns.records.limited_resolver import LimitedResolver
 from weave_cli.router.dns.records.replication import RecordReplicator
 from weave_cli.router.dns.records.resolver import NameResolver
 from weave_cli.router.dns.records.snapshot import save_record_snapshot, take_record_snapshot
@@ -55,6 +56,8 @@ class DnsSubsystem:
         records.restore(take_record_snapshot(store, context.unix_time()), clock())
         self.services = StoredServices(store, records.table, context.node.is_known, context.unix_time)
         self.resolver = NameResolver(self.registry, names, records.table)
+        if context.limit.names:
+            self.resolver = LimitedResolver(self.registry, names, records.table, context.name, context.limit)
         self.is_complete = names.is_complete
         follows_bridge = options.dns_follows_bridge
         recursion = RecursionPolicy(options.dns_allow_recursion, options.docker_bridge)

@@ -91,6 +91,8 @@ class Responder:
 
         Returns the addresses and those networks. Raises WeaveError on failure.
         """
+        if listed := self._isolated_networks.limit.names:  # its address is one of the automatic network
+            return {"problem": f"it has --only-networks {','.join(listed)}", "limited": True}
         async with self._lock:
             if self._endpoint is None:
                 self._endpoint = await self._create_endpoint()

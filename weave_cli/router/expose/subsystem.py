@@ -101,6 +101,7 @@ class ExposeSubsystem:
         self, name: str, *, allow_from: tuple[Cidr, ...], wants_dns: bool, hostnames: Sequence[str]
     ) -> None:
         """Add an exposure or replace its settings. On failure, raises WeaveError and changes nothing."""
+        self._context.limit.refuse("'weave expose'")
         await self._is_started.wait()
         async with self._changing:
             definition = self._check(name, allow_from)
@@ -274,6 +275,8 @@ class ExposeSubsystem:
     async def _connect(self, name: str, link: ExposureLink) -> None:
         is_new = name not in self._links
         try:
+            if self._context.limit.names:  # it was stored before the host got the option
+                raise HostError("this host has --only-networks", hint=f"Run 'weave hide --network {name}'.")
             if await asyncio.to_thread(find_link, link.network.exposure) is None:
                 await asyncio.to_thread(_check_routes, link)
             async with self._datapath.isolated_networks.hold(link.network.key):

@@ -11,6 +11,7 @@ from aiohttp import web
 from weave_cli.base.errors import UsageError
 from weave_cli.base.names import EXPOSE_OWNER, EXTERN_OWNER
 from weave_cli.net.addresses import format_address, is_address6, parse_any_address, parse_any_cidr
+from weave_cli.net.network_limit import NetworkLimit, list_keys
 from weave_cli.router.discovery.subsystem import DiscoverySubsystem
 from weave_cli.router.dns.service import NameRecordService
 from weave_cli.router.http.parameters import accepts_json, read_flag, read_form, text_response, to_json
@@ -20,7 +21,8 @@ from weave_cli.router_api.discovery import parse_details
 
 
 class NameRoutes:
-    def __init__(self, names: NameRecordService, discovery: DiscoverySubsystem) -> None:
+    def __init__(self, names: NameRecordService, discovery: DiscoverySubsystem, limit: NetworkLimit) -> None:
+        self._limit = limit
         self._discovery = discovery
         self._names = names
 
@@ -116,7 +118,14 @@ class NameRoutes:
         return web.Response(status=204)
 
     async def put_services(self, request: web.Request) -> web.Response:
-        self._names.put_services(parse_services(_read_json(await read_form(request), "services")))
+        services = parse_services(_read_json(await read_form(request), "services"))
+        if self._limit.names:  # stopped containers may still be on other networks
+            listed = {f"key:{key}" for key in list_keys(self._limit.names)}
+            services = frozenset(
+                service._replace(networks=tuple(filter(listed.__contains__, service.networks)))
+                for service in services
+            )
+        self._names.put_services(services)
         return web.Response(status=204)
 
 

@@ -85,7 +85,9 @@ def make_application(
     if router.addresses is not None:
         application.add_routes(AddressRoutes(router.addresses).routes())
     if router.names is not None:
-        application.add_routes(NameRoutes(router.names, router.discovery).routes())
+        application.add_routes(
+            NameRoutes(router.names, router.discovery, router.isolated_networks.limit).routes()
+        )
         application.add_routes(DiscoveryRoutes(router.discovery).routes())
 
     async def add_instance_header(_request: web.Request, response: web.StreamResponse) -> None:

@@ -132,6 +132,7 @@ def _router_block(report: Report) -> str:
         ("Connections", f"{len(router['Connections'])}" + (f" ({by_state})" if by_state else "")),
         ("Peers", f"{len(router['Peers'])}" + (f" (with {links} connections)" if links else "")),
         ("TrustedSubnets", ", ".join(router["TrustedSubnets"]) or "none"),
+        *([("OnlyNetworks", ", ".join(report["OnlyNetworks"]))] if "OnlyNetworks" in report else []),
         *(("Waiting", message) for message in describe_missing_address(router)),
         *(("NameConflict", describe_conflict(conflict)) for conflict in router.get("NameConflicts", ())),
         *(("Exposed", describe_exposure(exposure)) for exposure in report.get("Exposures", ())),

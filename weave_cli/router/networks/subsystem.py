@@ -138,6 +138,8 @@ class NetworksSubsystem:
     def add_to(self, report: Report) -> None:
         self.status.add_to(report)
         self.duplicates.add_to(report)
+        if listed := self._context.limit.names:
+            report["OnlyNetworks"] = list(listed)
 
     def peers_forgotten(self, names: frozenset[PeerName]) -> None:
         self.channel.peers_forgotten(names)
@@ -180,6 +182,7 @@ class NetworksSubsystem:
             )
 
     def _update_registry(self) -> None:
+        self._context.limit.update(self.channel.networks)
         if self._registry:
             self._registry.set_isolated_subnets(self.directory.subnets())
 

@@ -462,6 +462,8 @@ class Report(TypedDict):
     """The addresses that are in use on several hosts; present only if there are any."""
     OverlappingNetworks: NotRequired[list[NetworkOverlap]]
     """The shared networks whose subnets overlap; present only if there are any."""
+    OnlyNetworks: NotRequired[list[str]]
+    """The list of `--only-networks`."""
     OtherVersions: NotRequired[dict[str, str]]
     """The versions that differ from this router's, by peer name; present only if there are any."""
     RefusedPrograms: NotRequired[list[RefusedProgram]]

@@ -5,7 +5,7 @@ import socket
 
 import pytest
 
-from tests.fakes.docker_commands import send_request
+from tests.fakes.docker_commands import RefusedError, send_request
 from weave_cli.base.names import SWARM_SOCKET
 
 BOTH = ["NetworkDriver", "IpamDriver"]
@@ -43,6 +43,20 @@ def test_the_managed_plugin_only_serves_the_swarm(host):
     assert describe(host, SWARM_SOCKET) == (["NetworkDriver"], "global")
     assert host.docker.list_networks("weave") == []
     assert "Plugin" not in host.report()
+
+
+def test_only_listed_networks_can_be_created_and_joined(host):
+    host.launch()
+    host.create_network("edge")
+    host.plugin.stop()
+    host.start_plugin("--only-networks=edge")
+    host.docker.run("web", "edge")
+    refusal = "not available on a host with --only-networks edge"
+    with pytest.raises(RefusedError, match=refusal):
+        host.docker.run("db")
+    for driver in ("weave", "weavemesh"):
+        with pytest.raises(RefusedError, match=refusal):
+            host.docker.create_network("local", driver, "192.0.2.0/24", address_driver="default")
 
 
 def test_a_call_that_has_lost_its_body_is_refused(host):

@@ -12,7 +12,7 @@ from weave_cli.base.errors import UsageError
 from weave_cli.base.host_port import host_of, parse_host_port
 from weave_cli.base.plurals import format_count
 from weave_cli.cli.doctor.context import CheckContext
-from weave_cli.cli.doctor.findings import Finding, as_comment, ok, warning
+from weave_cli.cli.doctor.findings import Finding, as_comment, note, ok, warning
 from weave_cli.cli.framework.arguments import list_option_values
 from weave_cli.deploy import flags
 from weave_cli.engine.facts import OurContainer
@@ -21,6 +21,7 @@ from weave_cli.net.addresses import is_loopback
 from weave_cli.net.proxy_listeners import parse_listen_address
 from weave_cli.router_api.report.advice import advise_on_refused_change
 from weave_cli.router_api.report.reports import RefusedProgram
+from weave_cli.router_api.sync import RouterClient
 
 
 def check_access(context: CheckContext) -> Iterator[Finding]:
@@ -28,10 +29,24 @@ def check_access(context: CheckContext) -> Iterator[Finding]:
         yield _check_proxy(context.proxy.command, context.config.get("proxy", flags.LISTEN) or ())
     if _is_running(context.router):
         yield _check_api(context.router.command)
+    if context.router_runs and (listed := context.config.get("router", flags.ONLY_NETWORKS)):
+        yield from _check_only_networks(context, listed.split(","))
     for client in context.report.get("RefusedPrograms", ()) if context.report else ():
         is_local = client["User"] is not None and host_of(client["Address"])
         process = find_tcp_program(parse_host_port(client["Address"])) if is_local else None
         yield explain_refusal(client, str(process or ""), control_socket(context.settings.http_address))
+
+
+def _check_only_networks(context: CheckContext, listed: Sequence[str]) -> Iterator[Finding]:
+    yield ok("access.only-networks", f"other hosts reach only the containers on {', '.join(listed)}")
+    defined = {network.name for network in RouterClient(context.settings.http_address).list_networks()}
+    for name in (name for name in listed if name not in defined):
+        yield note(
+            "access.listed-network",
+            f"--only-networks lists {name}, but the mesh has no such network",
+            why="this host will accept the first definition that any host gives it",
+            fix=as_comment(f"run 'weave network create {name}', or correct the list with 'weave relaunch'"),
+        )
 
 
 def _is_running(daemon: OurContainer | None) -> TypeGuard[OurContainer]:

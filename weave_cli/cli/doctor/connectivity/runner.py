@@ -38,6 +38,7 @@ from weave_cli.cli.doctor.connectivity.results import (
 )
 from weave_cli.deploy.image.builder import build_image
 from weave_cli.deploy.status import read_report
+from weave_cli.deploy.stored_limit import refuse_if_limited
 from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker
 from weave_cli.net.addresses import format_address, is_ipv6, parse_any_cidr
@@ -68,6 +69,7 @@ def run_test(
     `requested` selects hosts by nickname, name or address; empty means all, None means no other hosts. Raises
     RouterError if no router is running, and UsageError for an unknown host.
     """
+    refuse_if_limited("the connectivity test")
     report = read_report(settings)
     hosts = Hosts(names=frozenset(), down={}) if requested is None else choose_hosts(report, requested)
     router = lookup.find_our_container(client, settings.router_container)
@@ -109,12 +111,13 @@ def _test_all(
     targets = [_Target(host="", address=ip, fqdn=pair.second.fqdn) for ip in pair.second.addresses]
     if hosts.names:
         reporter.progress("starting responders on the other hosts")
-        offers = [
-            offer
-            for response in api.inquire("responder")
-            if response["name"] in hosts.names
-            for offer in _read_offers(response)
-        ]
+        offers: list[_Target | TargetResult] = []
+        for response in (each for each in api.inquire("responder") if each["name"] in hosts.names):
+            if (response["content"] or {}).get("limited") is True:
+                host = escape_line(str(response["nickname"] or response["name"]))
+                reporter.notice(f"Host {host} is not tested: it has --only-networks.", NoticeCode.NOTE)
+            else:
+                offers += _read_offers(response)
         targets += (offer for offer in offers if isinstance(offer, _Target))
         yield from (offer for offer in offers if isinstance(offer, TargetResult))
     for address, why in hosts.down.items():

@@ -60,8 +60,11 @@ class Observation:
 class MtuAgreement:
     """Derives the MTU from observations. The attributes are valid after the first `update`."""
 
-    def __init__(self, explicit: int | None, stored: Mapping[PeerName, HostLimits]) -> None:
-        """explicit: WEAVE_MTU. stored: the previous run's `list_limiting`."""
+    def __init__(
+        self, explicit: int | None, stored: Mapping[PeerName, HostLimits], *, is_limited: bool = False
+    ) -> None:
+        """explicit: WEAVE_MTU. stored: the previous run's `list_limiting`. is_limited: `--only-networks`."""
+        self._is_limited = is_limited
         self.limit = self.mtu = _NO_LIMIT
         #: The MTU that the hosts would use if this host's containers, and larger ones elsewhere, allowed it.
         self.wanted = _NO_LIMIT
@@ -132,7 +135,7 @@ class MtuAgreement:
         """Follow the lowest limit, unless new containers would then differ from running ones."""
         announcements = list(filter(None, seen.hosts.values()))
         needs_ipv6 = seen.has_ipv6 or any(host.has_ipv6 for host in announcements)
-        minimum = MIN_IPV6_MTU if needs_ipv6 else _MIN_MTU
+        minimum = MIN_IPV6_MTU if needs_ipv6 or self._is_limited else _MIN_MTU
         self.limit = self._path_limit
         self.wanted = max(min((self.limit, *(host.limit for host in announcements))), minimum)
         fixed = 0 if seen.has_proxy else seen.containers

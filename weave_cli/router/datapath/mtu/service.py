@@ -58,7 +58,9 @@ class MtuService:
         datapath.connections.on_mtu_evidence = self.update_soon
         #: None until this host has met another one.
         self._stored = context.store.find_text(_LIMITS_KEY)
-        self._agreement = MtuAgreement(context.options.mtu, decode_limits(self._stored or "{}"))
+        self._agreement = MtuAgreement(
+            context.options.mtu, decode_limits(self._stored or "{}"), is_limited=bool(context.limit.names)
+        )
         self._expects_ipv6 = expects_ipv6
         self._uplink = 0
         #: By connection ID; None without a route.

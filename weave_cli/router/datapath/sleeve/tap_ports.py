@@ -6,15 +6,17 @@ import asyncio
 import logging
 import os
 import time
-from collections.abc import Collection, Container, Mapping
+from collections.abc import Callable, Collection, Container, Mapping
 
 from weave_cli.base.errors import HostError
 from weave_cli.base.names import PeerName
 from weave_cli.host.devices.bridge_ports import find_port_mtu
 from weave_cli.host.devices.fdb import TapEntries
 from weave_cli.host.devices.tap import ensure_tap_port, open_tap
+from weave_cli.host.devices.uplink_filters import filter_uplink
 from weave_cli.host.devices.veth import is_link_present
 from weave_cli.host.system.sysctls import ensure_sysctls
+from weave_cli.net.network_limit import Admitted, NetworkLimit
 from weave_cli.net.networks import AUTOMATIC, Network
 from weave_cli.router.datapath.forwarder.messages import (
     ForgetIsolatedNetwork,
@@ -32,8 +34,9 @@ log = logging.getLogger(__name__)
 class TapPort:
     """A TAP device: its file descriptor, shared with the sleeve process, and its forwarding entries."""
 
-    def __init__(self, network: Network) -> None:
+    def __init__(self, network: Network, find_admitted: Callable[[Network], Admitted]) -> None:
         self.network = network
+        self._find_admitted = find_admitted
         self.fdb = TapFdb()
         self.descriptor: int | None = None
         self._entries: TapEntries | None = None
@@ -55,6 +58,8 @@ class TapPort:
         name = self.network.tap
         bridge = self.network.bridge
         ensure_sysctls(self.network)
+        if (admitted := self._find_admitted(self.network)) is not None:
+            filter_uplink(name, admitted)
         port = ensure_tap_port(find_port_mtu(bridge, mtu), name=name, bridge=bridge)
         if port is None:
             raise HostError(f"the TAP device {name} was removed while it was being set up")
@@ -85,8 +90,9 @@ class TapPorts:
 
     def __init__(self, process: SleeveProcess) -> None:
         self._process = process
+        self.limit = NetworkLimit()
         #: The process inherits this one; the others are sent to it.
-        self.automatic = TapPort(AUTOMATIC)
+        self.automatic = TapPort(AUTOMATIC, self._find_admitted)
         self._ports = {AUTOMATIC.vni: self.automatic}
         self._members: Mapping[int, frozenset[PeerName]] = {}
         self._by_vxlan: set[PeerName] = set()
@@ -148,10 +154,13 @@ class TapPorts:
         for port in self._ports.values():
             port.close()
 
+    def _find_admitted(self, network: Network) -> Admitted:
+        return self.limit.find_admitted(network.key)
+
     async def _open(self, network: Network, mtu: int) -> None:
         if former := self._ports.pop(network.vni, None):
             former.close()
-        port = TapPort(network)
+        port = TapPort(network, self._find_admitted)
         try:
             await port.open()
             await port.attach(mtu)

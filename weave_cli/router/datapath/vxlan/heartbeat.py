@@ -11,9 +11,10 @@ from enum import IntEnum
 from typing import Final
 
 from weave_cli.base.names import PeerName, pack_peer_name, unpack_peer_name
+from weave_cli.net.networks import HEARTBEAT_ETHERTYPE
 from weave_cli.router.datapath.overlay.device_macs import heartbeat_mac, overlay_mac
 
-ETHERTYPE: Final = 0x88B5
+ETHERTYPE: Final = HEARTBEAT_ETHERTYPE
 ETHERNET_HEADER_LEN: Final = 14
 
 SUB_TAG_ACKNOWLEDGED: Final = 0

@@ -1,0 +1,64 @@
+"""What a host with `--only-networks` accepts from other hosts. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
+from typing import NamedTuple
+
+from weave_cli.base.errors import UsageError
+from weave_cli.net.addresses import Cidr
+from weave_cli.net.container_isolation import KEY_PREFIX
+from weave_cli.net.ipv6 import parse_subnet6
+from weave_cli.net.network_definition import Definition, read_subnet
+from weave_cli.net.only_networks import describe_refusal
+
+#: The subnets whose packets other hosts may send into a network: none if empty, and any frame if None.
+Admitted = tuple[Cidr, ...] | None
+
+
+class ListedNetwork(NamedTuple):
+    name: str
+    key: str
+    subnets: tuple[Cidr, ...]
+    """The IPv4 subnet, and the IPv6 subnet if it has one."""
+
+
+class NetworkLimit:
+    """The listed networks that have a definition. One thread updates it, and any thread may read it."""
+
+    def __init__(self, names: Sequence[str] = ()) -> None:
+        #: Empty on a host without the option.
+        self.names = names
+        self.networks: Sequence[ListedNetwork] = ()
+
+    def update(self, accepted: Mapping[str, Definition]) -> None:
+        """Follow the definitions that this host has accepted."""
+        known = ((name, accepted[name]) for name in self.names if name in accepted)
+        self.networks = [
+            _describe(name, definition) for name, definition in known if not definition.is_removed
+        ]
+
+    def find_admitted(self, key: str = "") -> Admitted:
+        """What the isolated network with this key accepts; without a key, the automatic network."""
+        if not self.names:
+            return None
+        return next((network.subnets for network in self.networks if network.key == key), ())
+
+    def refuse(self, subject: str) -> None:
+        """Raise UsageError on a host with the option."""
+        if self.names:
+            raise describe_refusal(subject, self.names)
+
+
+def list_keys(names: Iterable[str]) -> set[str]:
+    """The keys that shared networks with these names can have. No definition can choose another one."""
+    return {f"{prefix}{name}" for name in names for prefix in ("name:", KEY_PREFIX)}
+
+
+def _describe(name: str, definition: Definition) -> ListedNetwork:
+    subnets = [read_subnet(definition.subnet)]
+    with suppress(UsageError):  # no IPv6
+        subnets.append(parse_subnet6(definition.subnet6))
+    prefix = KEY_PREFIX if definition.isolates_containers else "name:"
+    return ListedNetwork(name, f"{prefix}{name}", tuple(subnets))
