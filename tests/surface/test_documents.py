@@ -32,6 +32,13 @@ def test_the_index_links_to_every_page() -> None:
     assert set(docs.rglob("*.md")) - linked == set()
 
 
+@pytest.mark.parametrize("page", ["README.md", "docs/guides/https.md"])
+def test_the_snippet_for_https_is_from_the_file_that_a_lab_test_runs(page: str) -> None:
+    (snippet,) = re.findall(r"^```yaml\n(.*?)^```", (ROOT / page).read_text(), re.DOTALL | re.MULTILINE)
+    remaining = iter((ROOT / "docs/examples/https/home/compose.override.yaml").read_text().splitlines())
+    assert [line for line in snippet.splitlines() if line not in remaining] == []
+
+
 def _list_commands(text: str) -> Iterator[str]:
     """Command lines of `weave` in code, but for those that show a form: [OPTIONS], {a|b}, PEER... ."""
     blocks = re.findall(r"^```[^\n]*\n(.*?)^```", text, re.DOTALL | re.MULTILINE)

@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import re
 import shutil
-import subprocess
-from collections.abc import Callable, Iterator
-from contextlib import ExitStack
+from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 
@@ -18,6 +16,7 @@ from tests.lab.compose import compose_plugin, shop_images
 from tests.lab.examples.tutorial import read_steps
 from tests.lab.host_snapshot import take_snapshot
 from tests.lab.hosts import Lab, LabHost
+from tests.lab.nat import Hide, translating
 from tests.lab.needs import CACHE
 from tests.lab.operations import at_once, list_problems, start, wait_for_connections
 from tests.lab.peers.health import wait_until_ok
@@ -27,32 +26,10 @@ _DOCS = Path(__file__).parents[3] / "docs"
 _IN_SHOP = "cd /var/lib/shop && export COMPOSE_FILE=docker-compose.yml:traefik.yml"
 _STARTS = "docker inspect -f '{{.Name}} {{.State.StartedAt}}' $(docker ps -q)"
 
-Hide = Callable[..., None]
-
 
 @pytest.fixture
 def hide(lab: Lab) -> Iterator[Hide]:
-    """`hide(home, *servers)` puts a NAT between them, through which only home can connect."""
-    gateway = lab.switch.address(254)
-
-    def on_switch(command: str) -> None:
-        subprocess.run(["ip", "netns", "exec", lab.switch.namespace, "bash", "-c", command], check=True)
-
-    def add(home: LabHost, *servers: LabHost) -> None:
-        for server in servers:
-            home.run(f"ip route add {server.ip} via {gateway}")
-            undo.callback(home.sh, f"ip route del {server.ip}")
-            rule = f"INPUT -t mangle -s {server.ip} -m conntrack --ctstate NEW -j DROP"
-            home.run(f"iptables -w -I {rule}")
-            undo.callback(home.sh, f"iptables -w -D {rule}")
-
-    with ExitStack() as undo:
-        on_switch("ip neighbour flush all")  # a host that an earlier test has replaced has a new MAC address
-        on_switch("sysctl -qw net.ipv4.ip_forward=1 net.ipv4.conf.{all,br0}.send_redirects=0")
-        undo.callback(on_switch, "sysctl -qw net.ipv4.ip_forward=0 net.ipv4.conf.{all,br0}.send_redirects=1")
-        for rule in ("POSTROUTING -t nat -j MASQUERADE", "INPUT -j DROP"):
-            on_switch(f"iptables -w -A {rule}")
-            undo.callback(on_switch, f"iptables -w -D {rule}")
+    with translating(lab) as add:
         yield add
 
 

@@ -1,0 +1,87 @@
+"""A lab host that stands for the internet: a name server, `pebble` as the ACME server, and a visitor."""
+
+from __future__ import annotations
+
+import fcntl
+import json
+import tempfile
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Final
+
+from tests.lab import debian
+from tests.lab.checks import until
+from tests.lab.hosts import LabHost
+from tests.lab.needs import CACHE
+
+_ROOT: Final = CACHE / "pebble"
+_PEBBLE: Final = {
+    "listenAddress": ":14000",
+    "managementListenAddress": "127.0.0.1:15000",
+    "certificate": "/tmp/acme.pem",
+    "privateKey": "/tmp/acme.key",
+    "httpPort": 80,
+    "tlsPort": 443,
+}
+
+
+class Internet:
+    def __init__(self, host: LabHost) -> None:
+        self.host = host
+        self.directory_url = f"https://{host.ip}:14000/dir"
+
+    def serve_names(self, addresses: Mapping[str, str], *clients: LabHost) -> None:
+        """Start the name server, and make these hosts use it."""
+        unused = ("defaultIPv4", "defaultIPv6", "http01", "https01", "tlsalpn01")
+        options = " ".join(f"-{name}=" for name in unused)
+        self.host.run(f"{_ROOT}/usr/bin/pebble-challtestsrv -dns01 :53 {options} >/tmp/dns.log 2>&1 &")
+        until(lambda: self.host.run("ss -Hltn sport 8055"), 60, "the name server listens")
+        for name, address in addresses.items():
+            record = json.dumps({"host": name, "addresses": [address]})
+            self.host.run("curl -sSf -d @- 127.0.0.1:8055/add-a", stdin=record)
+        for host in (self.host, *clients):
+            host.run(f"echo nameserver {self.host.ip} >/etc/resolv.conf")
+
+    def start_authority(self) -> str:
+        """Start the ACME server, and return the certificate that its clients must trust."""
+        self.host.run(
+            "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=acme"
+            f" -addext subjectAltName=IP:{self.host.ip} -keyout /tmp/acme.key -out /tmp/acme.pem"
+        )
+        self.host.outside("/tmp/pebble.json").write_text(json.dumps({"pebble": _PEBBLE}))
+        # By default, pebble delays validations and rejects valid requests at random.
+        self.host.run(
+            f"PEBBLE_VA_NOSLEEP=1 PEBBLE_WFE_NONCEREJECT=0 {_ROOT}/usr/bin/pebble -config /tmp/pebble.json"
+            f" -dnsserver {self.host.ip}:53 >/tmp/pebble.log 2>&1 & echo $! >/tmp/pebble.pid"
+        )
+        fetch_root = "curl -sSfk https://127.0.0.1:15000/roots/0 | tee /tmp/root.pem"
+        until(lambda: self.host.run(fetch_root), 60, "the ACME server has a root certificate")
+        return self.host.run("cat /tmp/acme.pem")
+
+    def stop_authority(self) -> None:
+        self.host.run("kill -KILL $(cat /tmp/pebble.pid)")
+
+    def visit(self, command: str, *, stdin: str = "") -> str:
+        """Run a command line of curl that trusts only the ACME server's root certificate."""
+        return self.host.run(f"CURL_CA_BUNDLE=/tmp/root.pem {command} -sS -m 10", stdin=stdin)
+
+
+@contextmanager
+def internet_beside(host: LabHost) -> Iterator[Internet]:
+    _unpack()
+    neighbor = host.neighbor(100)
+    try:
+        yield Internet(neighbor)
+    finally:
+        neighbor.power_off()
+
+
+def _unpack() -> None:
+    CACHE.mkdir(parents=True, exist_ok=True)
+    with open(f"{_ROOT}.lock", "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not _ROOT.exists():
+            with tempfile.TemporaryDirectory(dir=CACHE) as work:
+                debian.unpack(["pebble"], debian.find_release(), Path(work, "root"), Path(work, "apt"))
+                Path(work, "root").rename(_ROOT)
