@@ -11,11 +11,11 @@ import shutil
 import sys
 import sysconfig
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Set
 from dataclasses import dataclass
 from importlib import metadata
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
@@ -51,6 +51,13 @@ _IPTABLES: Final = (
 )  # fmt: skip
 #: `weave doctor` uses it to copy the host's tables for probing. A host without nftables may lack it.
 _NFT: Final = "nft"
+
+
+class Requirement(NamedTuple):
+    """The normalized names in a requirement such as `aiohttp[speedups]`."""
+
+    name: str
+    extras: frozenset[str]
 
 
 def find_interpreter() -> Path:
@@ -96,15 +103,18 @@ def find_distributions() -> list[Distribution]:
     it. Raises HostError if weave has no package metadata.
     """
     distributions: dict[str, Distribution] = {}
+    visited: set[Requirement] = set()
     pending = _own_requirements()
     while pending:
-        name = pending.pop()
-        if name not in distributions and name != _OWN_DISTRIBUTION:
+        name, extras = requirement = pending.pop()
+        # Another package may require the same distribution with other extras.
+        if requirement not in visited and name != _OWN_DISTRIBUTION:
+            visited.add(requirement)
             try:
                 distributions[name] = metadata.distribution(name)
             except metadata.PackageNotFoundError:
                 continue
-            pending += parse_requirements(read_facts(distributions[name]).requirements)
+            pending += parse_requirements(read_facts(distributions[name]).requirements, extras)
     return [distributions[name] for name in sorted(distributions)]
 
 
@@ -198,18 +208,24 @@ def find_host_programs() -> list[Path]:
     return programs
 
 
-def parse_requirements(lines: list[str]) -> list[str]:
-    """Return the normalized names of the requirements, excluding those of extras."""
-    names = []
+def parse_requirements(lines: list[str], extras: Set[str] = frozenset()) -> list[Requirement]:
+    """Return the requirements of a distribution that is installed with these extras."""
+    requirements = []
     for line in lines:
         requirement, _, marker = line.partition(";")
-        match = re.match(r"\s*([A-Za-z0-9._-]+)", requirement)
-        if match and not re.search(r"\bextra\s*==", marker):
-            names.append(re.sub(r"[-_.]+", "-", match[1]).lower())
-    return names
+        match = re.match(r"\s*([A-Za-z0-9._-]+)\s*(?:\[(.*?)\])?", requirement)
+        needed_by = set(map(_normalize, re.findall(r"""\bextra\s*==\s*["'](.*?)["']""", marker)))
+        if match and (not needed_by or needed_by & extras):
+            own_extras = frozenset(map(_normalize, re.findall(r"[^,\s]+", match[2] or "")))
+            requirements.append(Requirement(_normalize(match[1]), own_extras))
+    return requirements
 
 
-def _own_requirements() -> list[str]:
+def _normalize(name: str) -> str:
+    return re.sub(r"[-_.]+", "-", name).lower()
+
+
+def _own_requirements() -> list[Requirement]:
     try:
         return parse_requirements(metadata.requires(_OWN_DISTRIBUTION) or [])
     except metadata.PackageNotFoundError:

@@ -50,7 +50,25 @@ def test_requirements_are_normalized_and_exclude_extras() -> None:
         "brotli; extra == 'speedups'",
         'aiodns ; (sys_platform == "linux") and extra=="speedups"',
     ]
-    assert parse_requirements(lines) == ["aiohttp", "charset-normalizer", "zope-interface", "pywin32"]
+    names = [requirement.name for requirement in parse_requirements(lines)]
+    assert names == ["aiohttp", "charset-normalizer", "zope-interface", "pywin32"]
+
+
+@pytest.mark.parametrize("own", [("app", "lib"), ("lib", "app")])
+def test_extras_that_a_dependency_asks_for_are_included(tmp_path, monkeypatch, own) -> None:
+    requirements = {
+        "own": own,
+        "app": ["lib [Fast_IO, tls] >=1"],
+        "lib": ['fast; extra == "fast-io"', "lib[certs]; extra == 'tls'", "certs; extra=='certs'"],
+        **dict.fromkeys(("fast", "certs", "docs"), ("docs; extra == 'docs'",)),
+    }
+    for name, lines in requirements.items():
+        (tmp_path / f"{name}-1.dist-info").mkdir()
+        text = f"Name: {name}\n" + "".join(f"Requires-Dist: {line}\n" for line in lines)
+        (tmp_path / f"{name}-1.dist-info/METADATA").write_text(text)
+    monkeypatch.syspath_prepend(tmp_path)
+    monkeypatch.setattr(installation, "_OWN_DISTRIBUTION", "own")
+    assert [item.name for item in find_distributions()] == ["app", "certs", "fast", "lib"]
 
 
 def test_indirect_dependencies_are_included_but_development_tools_are_not() -> None:
@@ -71,7 +89,7 @@ def test_facts_match_the_metadata() -> None:
 
 def test_egg_requirements_are_read_from_requires_txt(tmp_path: Path) -> None:
     facts = read_facts(_distribution(tmp_path, "egg", {"requires.txt": "six\n\n[extra]\nyaml\n"}))
-    assert parse_requirements(facts.requirements) == ["six"]
+    assert parse_requirements(facts.requirements) == [("six", frozenset())]
     assert find_record(_distribution(tmp_path / "x", "egg", {}), facts) is None
 
 
