@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from functools import cached_property
+from http import HTTPStatus
 from typing import Any, Final
 
 import requests
@@ -17,6 +18,7 @@ from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import DockerError
 from weave_cli.base.http_session import unwrap_error
 from weave_cli.base.settings import MIN_ENGINE_VERSION, Settings, is_older
+from weave_cli.engine.api_version import choose_version
 from weave_cli.engine.errors import (
     QueryError,
     UnexpectedResponseError,
@@ -78,7 +80,7 @@ def open_docker(settings: Settings) -> Docker:
             version, newest_api_version = _read_versions(api)
     except QueryError as error:
         raise unreachable(settings, ValueError(error.reason)) from error
-    api_version = settings.api_version or newest_api_version
+    api_version = choose_version(settings, newest_api_version)
     if not api_version:
         raise unreachable(settings, ValueError("the response has no API version"))
     if is_older(api_version, _MIN_API_VERSION):
@@ -89,7 +91,22 @@ def open_docker(settings: Settings) -> Docker:
             code=Code.DOCKER_TOO_OLD,
         )
     check_engine_version(version)
-    return Docker(settings, api_version)
+    client = Docker(settings, api_version)
+    if settings.api_version or api_version == newest_api_version or not _is_version_refused(client):
+        return client
+    # The refusal should have named the oldest version that the engine accepts.
+    oldest = choose_version(settings, newest_api_version)
+    return Docker(settings, newest_api_version if oldest == api_version else oldest)
+
+
+def _is_version_refused(client: Docker) -> bool:
+    """Whether the engine refuses the client's API version. Raises DockerError."""
+    with docker_errors("read Docker's version"), suppress(UnexpectedResponseError):
+        try:
+            send_request(client.api, "GET", "/_ping")
+        except APIError as error:
+            return error.status_code == HTTPStatus.BAD_REQUEST
+    return False
 
 
 def _read_versions(api: APIClient) -> tuple[str, str]:

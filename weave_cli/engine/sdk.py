@@ -27,7 +27,7 @@ from weave_cli.engine.api_version import VERSION_HEADER, add_version, learn_vers
 from weave_cli.engine.errors import UnexpectedResponseError, unreachable
 from weave_cli.engine.transport import connect, request_headers, request_path
 
-#: The SDK requires an API version. The adapter replaces this one with the engine's.
+#: The SDK requires an API version. The adapter replaces this one with its own choice.
 _NEWEST_VERSION: Final = "999.0"
 _EMPTY_CONFIG: Final = Path(__file__).with_name("sdk_config")
 _ENVIRONMENT_LOCK: Final = threading.Lock()
@@ -113,15 +113,16 @@ class _EngineAdapter(SocketAdapter):
         """Send a request, and once more if the engine has rejected the version that we assumed."""
         target = self.request_url(request, None)
         response = super().send(request, *args, **options)
-        learn_version(self._settings, response.headers.get(VERSION_HEADER))
+        is_rejected = response.status_code == HTTPStatus.BAD_REQUEST
+        # Reading the body also keeps an ssh connection usable.
+        refusal = response.content if is_rejected else b""
+        learn_version(self._settings, response.headers.get(VERSION_HEADER), refusal)
         if response.is_redirect and request.path_url.startswith(f"/v{_NEWEST_VERSION}/"):
             # Docker redirects before it checks the version, so the new path must not fix our guess.
             location = response.headers["Location"]
             response.headers["Location"] = re.sub(r"^/v[0-9.]+/", f"/v{_NEWEST_VERSION}/", location)
         is_repeatable = request.body is None or isinstance(request.body, str | bytes)
-        is_rejected = response.status_code == HTTPStatus.BAD_REQUEST
         if is_rejected and is_repeatable and self.request_url(request, None) != target:
-            response.raw.drain_conn()  # closing it unread would end an ssh connection
             return super().send(request, *args, **options)
         return response
 

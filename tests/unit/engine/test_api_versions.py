@@ -1,4 +1,4 @@
-"""Clients use the engine's own API version, because Docker 29 rejects versions before 1.44."""
+"""Clients use the newest tested API version, or the closest one that the engine accepts."""
 
 from __future__ import annotations
 
@@ -27,6 +27,7 @@ from weave_cli.engine.streams import open_stream
 #: The lowest and highest API version of Docker 29 and of Docker 20.10.
 _NEWEST: Final = ("1.44", "1.52")
 _OLDEST: Final = ("1.12", "1.41")
+_FUTURE: Final = ("1.55", "1.60")
 
 
 def _set_version(api: FakeDockerApi, versions: tuple[str, str], version: str) -> None:
@@ -43,25 +44,45 @@ def api(tmp_path: Path) -> Iterator[FakeDockerApi]:
         yield running
 
 
-@pytest.mark.parametrize(("versions", "version"), [(_OLDEST, "20.10.24"), (_NEWEST, "29.0.0")])
-def test_every_client_uses_the_engines_api_version(
-    api: FakeDockerApi, versions: tuple[str, str], version: str
+@pytest.mark.parametrize(
+    ("versions", "version", "given", "used"),
+    [
+        (_OLDEST, "20.10.24", "", "1.41"),
+        (_NEWEST, "29.0.0", "", "1.51"),
+        (_NEWEST, "29.0.0", "1.52", "1.52"),
+        (_FUTURE, "33.0.0", "", "1.55"),
+    ],
+)
+def test_every_client_uses_the_same_api_version(
+    api: FakeDockerApi, versions: tuple[str, str], version: str, given: str, used: str
 ) -> None:
     _set_version(api, versions, version)
-    settings = api.settings()
+    settings = api.settings(DOCKER_API_VERSION=given)
     with closing(open_docker(settings)) as client:
+        api.requests.clear()
         assert read_engine_facts(client).version == version
         assert find_running(client, "web") == find_running(settings, "web") is not None
     assert read_info(settings) == {"ServerVersion": version}
     with pytest.raises(DockerError, match="page not found"):
         open_stream(settings, "/containers/web/attach")
-    assert {path.split("/")[1] for path in api.requests} == {"_ping", "version", f"v{versions[1]}"}
+    assert {path.split("/")[1] for path in api.requests} == {f"v{used}"}
+
+
+def test_a_refusal_that_names_no_version_leads_to_the_engines_newest(api: FakeDockerApi) -> None:
+    _set_version(api, _NEWEST, "29.0.0")
+    api.responses["/v1.51/_ping"], api.statuses["/v1.51/_ping"] = {"message": "unsupported"}, 400
+    assert open_docker(api.settings()).api_version == "1.52"
 
 
 @pytest.mark.parametrize("query", [read_info, partial(query_docker, path="/info")], ids=["sdk", "completion"])
 @pytest.mark.parametrize(
     ("versions", "sent"),
-    [(_NEWEST, "1.44 1.52"), (_OLDEST, "1.44 1.41 1.41"), (("1.50", "1.60"), "1.44 1.60 1.60")],
+    [
+        (_NEWEST, "1.44 1.51"),
+        (_OLDEST, "1.44 1.41 1.41"),
+        (("1.50", "1.60"), "1.44 1.51 1.51"),
+        (_FUTURE, "1.44 1.55 1.55"),
+    ],
 )
 def test_only_an_engine_that_rejects_the_guess_costs_a_request(
     api: FakeDockerApi, query: Callable[[Settings], object], versions: tuple[str, str], sent: str
@@ -72,7 +93,7 @@ def test_only_an_engine_that_rejects_the_guess_costs_a_request(
 
 
 def test_a_process_follows_a_change_of_the_engine(api: FakeDockerApi) -> None:
-    for versions in (_OLDEST, _NEWEST, _OLDEST):
+    for versions in (_OLDEST, _NEWEST, _FUTURE, _NEWEST, _OLDEST):
         _set_version(api, versions, "any")
         assert find_running(api.settings(), "web") is not None
 
@@ -111,7 +132,12 @@ async def test_daemon_survives_engine_upgrade_and_downgrade(
         client.follow_events(lambda: subscriptions.append(1), lambda event: None)
     )
     try:
-        for versions, version in ((_OLDEST, "20.10.24"), (_NEWEST, "29.0.0"), (_OLDEST, "20.10.24")):
+        for versions, version in (
+            (_OLDEST, "20.10.24"),
+            (_NEWEST, "29.0.0"),
+            (_FUTURE, "33.0.0"),
+            (_OLDEST, "20.10.24"),
+        ):
             _set_version(api, versions, version)
             count = len(subscriptions)
             # The first new subscription may have started before the version changed.

@@ -111,8 +111,8 @@ def add_stopped(api: FakeDockerApi, version: str, mode: str, endpoint: dict[str,
     return details
 
 
-def disconnected(api: FakeDockerApi) -> list[DisconnectedContainer]:
-    with closing(open_docker(api.settings())) as client:
+def disconnected(api: FakeDockerApi, **variables: str) -> list[DisconnectedContainer]:
+    with closing(open_docker(api.settings(**variables))) as client:
         return list(list_disconnected(client, "weave"))
 
 
@@ -121,7 +121,7 @@ REMOVED = {"NetworkID": "a" * 64, "IPAMConfig": {"IPv4Address": "10.32.0.7", "IP
 
 @pytest.mark.parametrize(("version", "passes_mac"), [("1.41", False), ("1.44", True), ("1.52", True)])
 def test_endpoint_settings_are_preserved(api: FakeDockerApi, version: str, passes_mac: bool) -> None:
-    """Before Docker 25 the container keeps its MAC address; from 29 on only older API versions show it."""
+    """Before Docker 25 the container keeps its MAC address; from 29 on only API versions before 1.52 show it."""
     add_stopped(
         api, version, "weave", {**REMOVED, "GwPriority": 3, "Aliases": ["db.x", "c" * 12], "Gateway": "g"}
     )
@@ -132,8 +132,8 @@ def test_endpoint_settings_are_preserved(api: FakeDockerApi, version: str, passe
         "Aliases": ["db.x"],
         "DriverOpts": {MAC_OPTION: "02:00:00:00:00:11"} if passes_mac else {},
     }
-    assert (f"GET /v1.44{_INSPECT}" in api.requests) == (version != "1.41")
-    assert sum(request.endswith(_INSPECT) for request in api.requests) == (2 if version == "1.52" else 1)
+    inspections = [request for request in api.requests if request.endswith(_INSPECT)]
+    assert inspections == [f"GET /v{min(version, '1.51')}{_INSPECT}"]
     mac = f" --driver-opt={MAC_OPTION}=02:00:00:00:00:11" if passes_mac else ""
     assert container.connect_command("weave") == (
         f"docker network connect --ip=10.32.0.7 --ip6=fd00::7 --alias=db.x --gw-priority=3{mac} weave db"
@@ -153,7 +153,7 @@ def test_mac_is_read_in_a_version_that_the_engine_accepts(
     add_stopped(api, "1.52", "weave", REMOVED)
     api.versions = (oldest, "1.52")
     api.responses["/version"]["MinAPIVersion"] = oldest
-    (container,) = disconnected(api)
+    (container,) = disconnected(api, DOCKER_API_VERSION="1.52")
     assert (MAC_OPTION in container.endpoint["DriverOpts"]) == has_mac
 
 

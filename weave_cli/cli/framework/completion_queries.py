@@ -22,8 +22,9 @@ def query_docker(settings: Settings, path: str) -> Any:
     """Return the JSON document at a path of Docker's API."""
     target = request_target(settings, path)
     response, body = _get(connect(settings), target, request_headers(settings))
-    learn_version(settings, response.getheader(VERSION_HEADER))
-    if response.status == http.HTTPStatus.BAD_REQUEST and request_target(settings, path) != target:
+    is_rejected = response.status == http.HTTPStatus.BAD_REQUEST
+    learn_version(settings, response.getheader(VERSION_HEADER), body if is_rejected else b"")
+    if is_rejected and request_target(settings, path) != target:
         response, body = _get(connect(settings), request_target(settings, path), request_headers(settings))
     return _parse(response, body)
 
