@@ -184,7 +184,7 @@ def _find_granted_twice(hosts: Sequence[Host]) -> Iterator[Fault]:
 
 
 def _find_taken(hosts: Sequence[Host]) -> Iterator[Fault]:
-    """The address of a stopped container is only given to a container that requests it explicitly."""
+    """The address of a stopped container goes only to one that requests it explicitly, or takes its name."""
     reserved = {
         address: (host.name, container.name)
         for host in hosts
@@ -195,6 +195,8 @@ def _find_taken(hosts: Sequence[Host]) -> Iterator[Fault]:
     for host in hosts:
         for container in host.containers:
             for address in (container.addresses - container.wanted) & reserved.keys():
+                if reserved[address] == (host.name, f"{container.name}-old"):  # an interrupted edit
+                    continue
                 owner = " on ".join(reversed(reserved[address]))
                 yield Fault(
                     rule="taken",

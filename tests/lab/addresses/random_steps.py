@@ -29,6 +29,17 @@ LAUNCH_OPTIONS: Final = f"--ipalloc-range 10.32.0.0/22 --ipalloc-default-subnet 
 ISOLATED_NETWORK: Final = "shop"
 #: The label of containers that took the name of another one.
 REPLACEMENT: Final = "replacement"
+#: Portainer's Edit renames the old container, and starts the new one before it removes that.
+#: An interrupted edit may have left a container of that name.
+_BEGIN_EDIT: Final = (
+    "docker rm -f {name}-old 2>/dev/null; docker stop -t 1 {name} && docker rename {name} {name}-old"
+)
+_EDIT: Final = _BEGIN_EDIT + " && docker run -d --name {name} {rest} && docker rm {name}-old"
+#: The new container gets its address, and then fails to start.
+_ROLLED_BACK_EDIT: Final = (
+    _BEGIN_EDIT + " && ! docker run -d --rm --name {name} --user missing {rest}"
+    " && docker rename {name}-old {name} && docker start {name}"
+)
 #: Spread over the ring segments of all hosts.
 _FIXED: Final = tuple(f"10.32.0.{last}" for last in (5, 17, 27, 36, 47, 58))
 _SLOTS: Final = "abcde"
@@ -346,6 +357,8 @@ EVERYDAY: Final[Sequence[Kind]] = (
             " && docker rename $new {name} && docker start {name}"
         ),
     ),
+    Kind(4, _replace(_EDIT)),
+    Kind(3, _replace(_ROLLED_BACK_EDIT)),
     Kind(1, _on_container("docker kill", _is_running)),
     # 137: the container ended before the command in it did.
     Kind(1, _on_container("docker exec", _is_running, " kill -TERM 1 || [ $? = 137 ]")),

@@ -21,6 +21,14 @@ _SHORT_RUN = 40
 #: The fraction of rounds with a disruption. The short run has no time for those.
 _DISRUPTIONS = 0.15
 _STALLS = 0.3
+#: The kinds of step in the summary, each with a text from its command.
+_COUNTED = {
+    "recreated": "$RECREATE",
+    "replaced": REPLACEMENT,
+    "edited": "-old && docker run",
+    "rolled back": "--user missing",
+    "proxied": "weave.sock",
+}
 #: Both replacements get the old address with a new MAC address, and their first announcements are lost.
 _REPLACED_DURING_A_STALL = """
 host1$ docker run -d --init --name a1 --net shop busybox sleep 1d
@@ -69,7 +77,7 @@ def test_docker_kernel_and_router_agree_after_random_steps(runner, minutes, pyte
         error.add_note(f"seed {seed}; to replay these steps, add --steps-file={saved}")
         raise
     actions = Counter(step.command.split()[0] for steps in runner.rounds for step in steps if step.is_action)
-    for kind, text in (("recreated", "$RECREATE"), ("replaced", REPLACEMENT), ("proxied", "weave.sock")):
+    for kind, text in _COUNTED.items():
         actions[kind] = format_rounds(runner.rounds).count(text)
     sys.stdout.write(
         f"{sum(map(len, runner.rounds))} steps in {len(runner.rounds)} rounds; {dict(actions)}\n"

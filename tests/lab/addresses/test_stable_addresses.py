@@ -14,6 +14,8 @@ from tests.lab.recreate import RECREATE
 
 _RUN = "docker run -d --init --name app --net shop busybox sleep 1d"
 _COMPOSE = "docker compose -p site -f /tmp/site.json"
+_BEGIN_EDIT = "docker stop app && docker rename app app-old"
+_ROLL_BACK = "docker rm -f app && docker rename app-old app && docker start app"
 _PROJECT = {
     "services": {"app": {"image": "busybox", "init": True, "command": "sleep 1d", "container_name": "app"}},
     "networks": {"default": {"external": True, "name": "shop"}},
@@ -21,6 +23,9 @@ _PROJECT = {
 _REPLACEMENTS = {
     "after another container": f"docker rm -f app && docker run --rm --net shop busybox true && {_RUN}",
     "from inspect data": f"{RECREATE} app",
+    "Portainer's Edit": f"{_BEGIN_EDIT} && {_RUN} && docker rm app-old",
+    "rollback without a start": f"{_BEGIN_EDIT} && ! {_RUN.replace('--init', '-u missing')} && {_ROLL_BACK}",
+    "rollback after a start": f"{_BEGIN_EDIT} && {_RUN} && {_ROLL_BACK}",
     "disconnected first": (
         f"docker stop app && docker rename app old && docker network disconnect shop old && {_RUN}"
     ),
@@ -64,7 +69,7 @@ def test_a_replacement_gets_the_address_of_the_container_whose_name_it_takes(pai
     until(lambda: host1.run("docker run --rm --net shop busybox true") == "", 60, "the plugin serves again")
     assert run_on(host1, "app", "shop") == first
     host1.run(f"docker stop app && docker rename app backup && {_RUN} && docker start backup")
-    assert address(host1, "backup") == first != address(host1, "app")
+    assert address(host1, "app") == first != address(host1, "backup")
 
 
 @pytest.mark.night

@@ -91,10 +91,6 @@ PROJECTS = {
         f"""{_NGINX} serve app; nginx 'proxy_pass http://app;'
         docker stop app >&2; docker rename app old; serve app; docker rm old >&2; {_IS_SERVED}""",
         "served",
-        difference="An update removes the old container after it starts the new one, as Compose 1.29 does",
-        on_weave="unreachable",
-        remedy=f"""{_NGINX} serve app; nginx 'proxy_pass http://app;'
-        docker rm -f app >&2; serve app; {_IS_SERVED}""",
     ),
     "subnet of the first bridge": Scenario(
         """docker stop web client >&2; docker network rm docker_gwbridge >&2

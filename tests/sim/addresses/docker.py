@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from tests.sim.addresses.attacher import Attacher, Locks
 from weave_cli.attach.addresses import messages
 from weave_cli.attach.addresses.messages import Assignment, Containers, GrantRequest, Usage
+from weave_cli.attach.addresses.predecessors import Inheritance
 from weave_cli.attach.addresses.table import Key
 from weave_cli.base.errors import DockerError
 from weave_cli.net.addresses import Cidr
@@ -37,6 +38,8 @@ class Container:
     changed_at: float = -math.inf
     has_expired: bool = False
     """It was stopped for 30 s, and has not been attached since."""
+    former_names: frozenset[str] = frozenset()
+    """The names whose next holders may take its address."""
     operation: object = None
     """The start or stop in progress, which locks the container."""
 
@@ -75,6 +78,13 @@ class Docker:
     def remove(self, name):
         if (container := self._find_idle(name)) and not container.is_running:
             self.send_event("destroy", self.containers.pop(name).id)
+
+    def rename(self, name, new_name):
+        if (container := self._find_idle(name)) and new_name not in self.containers:
+            container.former_names |= {name}
+            container.name = new_name
+            self.containers[new_name] = self.containers.pop(name)
+            self.send_event("rename", container.id)
 
     def kill(self):
         self.is_up = False
@@ -158,7 +168,7 @@ class Docker:
                 ip_range=subnet,
                 required=container.fixed,
                 preferred=preferred,
-                inherited=inherited,
+                inherited=inherited and Inheritance(guess, inherited),
             )
         )
         if cidr is None or clock.is_lost("RequestAddress-response"):

@@ -71,6 +71,13 @@ class Host:
             self._disturb(lambda container: container.name in (name, guess))
             if guess != name and (other := self.docker.containers.get(guess)):
                 self._misattributed.add(other.mac)
+        self._promised = {
+            container: cidr
+            for container, cidr in self._promised.items()
+            if container.is_running
+            or (guess or name) not in container.former_names - {container.name}
+            or container.fixed
+        }
         self.docker.start(name, guess or name)
 
     def run(self, name, *arguments):
@@ -92,6 +99,19 @@ class Host:
                 new.fixed_mac = old.mac
                 self._copied.add(old.mac)
             self.start(name)
+
+    def rename(self, name, new_name):
+        self.docker.rename(name, new_name)
+
+    def edit(self, name):
+        """Begin Portainer's Edit. `remove NAME-old` or `roll-back NAME` ends it."""
+        if (old := self.docker.containers.get(name)) and not old.is_attached:
+            self.do(f"stop {name}; wait 0.1; rename {name} {name}-old")
+            self.do(f"create {name} {old.fixed or old.subnet}; start {name}")
+
+    def roll_back(self, name):
+        if f"{name}-old" in self.docker.containers:
+            self.do(f"stop {name}; wait 0.1; remove {name}; rename {name}-old {name}; start {name}")
 
     def wait(self, seconds):
         self.clock.run(float(seconds))

@@ -54,6 +54,8 @@ _LOSABLE = (
 )
 #: The shortest ones end between two messages of one operation.
 _WAITS_S = (0.001, 0.002, 0.003, 0.005, 0.1, 0.1, 1, 1, 4, 12, 25, 70)
+#: The last two keep the old container as a backup.
+_ENDS_OF_EDIT = ("remove {0}-old", "roll-back {0}", "start {0}-old", "stop {0}-old")
 _SCENARIOS_PER_SEED = 25
 
 
@@ -91,8 +93,9 @@ def make_steps(rng):
             f"stop {name}",
             f"remove {name}",
             f"recreate {name}",
+            f"edit {name}; wait {rng.choice(_WAITS_S)}; {rng.choice(_ENDS_OF_EDIT).format(name)}",
         )
-        steps += rng.choices(commands, (5, 5, 1, 1))[0].split("; ")
+        steps += rng.choices(commands, (5, 5, 1, 1, 1))[0].split("; ")
         steps.append(f"wait {rng.choice(_WAITS_S)}")
     return steps
 

@@ -288,6 +288,71 @@ def test_replacement_gets_another_address_at_once_if_that_one_is_not_free(stoppe
     assert stopped.address("web") not in (None, SECOND)
 
 
+# Replacements that start while the old container exists
+
+
+@pytest.mark.parametrize(
+    "steps",
+    [
+        "edit web; wait 1; remove web-old",
+        "lose event; edit web",
+        "rename web web-old; wait 600; run web",
+        "rename web web-old; wait 1; rename web-old backup; wait 1; run web",
+        "lose Join; edit web; wait 1; start web",
+        "edit web; wait 1; roll-back web; wait 1; edit web",
+    ],
+)
+def test_new_holder_of_a_name_gets_the_address_of_the_renamed_container(stopped, steps):
+    assert stopped.do(f"{steps}; wait 5").address("web") == SECOND
+
+
+@pytest.mark.parametrize(
+    "fault", ["", "lose Join", "lose RequestAddress-response", "slow ReadContainers 0.5"]
+)
+def test_old_container_has_its_address_after_a_rollback(stopped, fault):
+    old = stopped.docker.containers["web"]
+    assert stopped.do(f"{fault}; edit web; wait 2; roll-back web; wait 5").address("web") == SECOND
+    assert stopped.docker.containers["web"] is old
+
+
+@pytest.mark.parametrize(
+    ("steps", "heir"),
+    [
+        ("run web; run backup", True),
+        ("run web; stop web; wait 1; run backup; run web", True),
+        ("run backup; run web", False),
+        ("run backup; stop backup; wait 1; run web; run backup", False),
+        ("restart plugin; wait 1; run web; run backup", False),
+    ],
+)
+def test_of_a_backup_and_its_replacement_the_first_to_run_keeps_the_address(stopped, steps, heir):
+    stopped.do(f"rename web backup; wait 1; {steps}")
+    addresses = (stopped.address("web"), stopped.address("backup"))
+    assert addresses == ((SECOND, FIRST) if heir else (FIRST, SECOND))
+
+
+def test_backup_that_ran_too_briefly_to_be_observed_keeps_its_address(stopped):
+    stopped.do(
+        "rename web backup; wait 1; slow ReadContainers 2; start backup; wait 0.1; stop backup; wait 5"
+    )
+    assert stopped.do("run web; run backup").address("backup") == SECOND
+
+
+def test_container_that_was_renamed_while_running_keeps_its_address(host):
+    host.do("run next; rename next web; wait 1; stop web; wait 1; run next; run web")
+    assert (host.address("web"), host.address("next")) == (FIRST, SECOND)
+
+
+def test_fixed_address_does_not_pass_to_the_new_holder_of_the_name(host):
+    host.do(f"run web {FIRST}/27; stop web; wait 1; rename web web-old; run web; run web-old")
+    assert (host.address("web-old"), host.address("web")) == (FIRST, SECOND)
+
+
+def test_renamed_container_does_not_yield_to_an_earlier_user_of_its_address(stopped):
+    stopped.do("remove web; wait 1; run a; run b; stop b; wait 1; rename b b-old; wait 1; run web; run b-old")
+    assert stopped.address("b-old") == SECOND
+
+
 # MAC addresses
 
 

@@ -2,7 +2,7 @@
 
 from contextlib import closing
 
-from weave_cli.attach.addresses.predecessors import MAX_PREDECESSORS
+from weave_cli.attach.addresses.predecessors import MAX_PREDECESSORS, Inheritance
 from weave_cli.attach.addresses.table import AddressTable, ContainerAddress
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.plugin.journal import Journal
@@ -25,13 +25,14 @@ def test_a_name_passes_on_its_latest_address_in_each_subnet():
     assert table.find_inherited("db", SHOP.subnet) is None
 
 
-def test_a_renamed_container_keeps_its_address_until_it_leaves():
+def test_a_renamed_container_yields_only_to_its_former_name_until_it_leaves():
     table = AddressTable()
     observe(table, "web", SHOP)
     observe(table, "web-old", SHOP)
-    assert not table.is_free(SHOP.address)
+    assert table.may_inherit(Inheritance("web", SHOP))
+    assert not table.may_inherit(Inheritance("db", SHOP))
     observe(table, "web-old")
-    assert table.is_free(SHOP.address)
+    assert table.may_inherit(Inheritance("db", SHOP))
     assert table.find_inherited("web", SHOP.subnet) == SHOP
 
 

@@ -54,6 +54,7 @@ def test_the_address_of_a_stopped_container_is_taken() -> None:
     thief = running("b1", "10.32.0.5")
     assert rules(make_host(1, stopped(DB), thief)) == {"taken"}
     assert rules(make_host(1, stopped(DB), running("b1", "10.32.0.5", wanted="10.32.0.5"))) == set()
+    assert rules(make_host(1, replace(stopped(DB), name="b1-old"), thief)) == set()
 
 
 @pytest.mark.parametrize(

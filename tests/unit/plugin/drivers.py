@@ -84,7 +84,7 @@ class FakeStarts(StartGuesser):
     async def find_last_address(self, pool: Pool, name: str = "") -> Cidr | None:
         return self.last
 
-    async def find_inherited_address(self, pool: Pool, name: str = "") -> Cidr | None:
+    async def find_inherited_address(self, pool: Pool, name: str = "") -> None:
         return None
 
 

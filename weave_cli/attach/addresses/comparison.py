@@ -34,6 +34,8 @@ def compare_containers(table: AddressTable, read: Read, seen: Containers) -> Non
         before = table.containers.get(container_id, frozenset())
         addresses = list(_merge(container_id, container, before))
         table.set_container(container_id, addresses, container.name)
+        if container.is_running:
+            table.forget_former_names(container_id)
         for last in addresses:
             entry = table.get(Key(last.address))
             if last.is_configured and not container.is_running and not (entry and entry.is_held):

@@ -83,8 +83,8 @@ class AddressController:
     def request(self, request: GrantRequest, now: float) -> None:
         """Handle RequestAddress or CreateEndpoint. Exactly one Reply follows, by the request's deadline."""
         if request.inherited:
-            # The predecessor may have been removed a moment ago, or disconnected without an event.
-            for last in self._table.list_users(request.inherited.address):
+            # The predecessor may have been removed or renamed a moment ago, or disconnected without an event.
+            for last in self._table.list_users(request.inherited.cidr.address):
                 if not last.is_configured:
                     self._containers.add(last.container, now)
                     self._grants.unread.add(last.container)
@@ -113,6 +113,8 @@ class AddressController:
             self._containers.add(container, now)
             if action == "create":
                 self._grants.unread.add(container)
+        if action == "start":  # it may run too briefly to be observed
+            self._table.forget_former_names(container)
         if action in ("start", "die", "destroy"):
             attached = [entry for entry in self._table if entry.container == container]
             for entry in attached:  # it may have run too briefly to be observed

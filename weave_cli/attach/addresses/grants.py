@@ -27,6 +27,7 @@ from weave_cli.attach.addresses.messages import (
     Probe,
     Reply,
 )
+from weave_cli.attach.addresses.predecessors import Inheritance
 from weave_cli.attach.addresses.states import State, Trigger
 from weave_cli.attach.addresses.table import AddressEntry, AddressTable, Key
 from weave_cli.base.errors import UsageError, WeaveError
@@ -70,7 +71,7 @@ class _Pending:
     """The wait ends early when these containers have been read."""
     last_mac: str = ""
     """Of the container that the request is for, if that is known."""
-    inherited: Cidr | None = None
+    inherited: Inheritance | None = None
     """The request's inherited address, until it turns out not to be free."""
 
 
@@ -114,7 +115,7 @@ class Grants:
                 wake_at = min(wake_at, pending.not_before)
                 continue
             if pending.inherited:
-                pending.cidr = pending.inherited
+                pending.cidr = pending.inherited.cidr
             if pending.cidr is None:
                 waiting.append(pending)
             elif Key(pending.cidr.address) not in self._calls.busy:
@@ -208,7 +209,7 @@ class Grants:
         if outcome.result:
             error = AddressInUseError(cidr.address) if outcome.result is True else outcome.result
             self._fail(pending, error, outcome.now)
-        elif pending.inherited and not self._table.is_free(cidr.address):
+        elif pending.inherited and not self._table.may_inherit(pending.inherited):
             self._fail(pending, AddressInUseError(cidr.address), outcome.now)
         elif entry and began < entry.busy_until and _competes(request, entry):
             pending.not_before = entry.busy_until
@@ -258,7 +259,7 @@ class Grants:
         if isinstance(error, RouterUnreachableError) and now < self._startup_ends_at:
             pending.not_before = now + _STARTUP_RETRY_S
         elif pending.inherited:
-            log.info("a container does not get its predecessor's address %s: %s", pending.inherited, error)
+            log.info("container %s does not get its predecessor's address %s: %s", *pending.inherited, error)
             pending.cidr = None
             pending.inherited = None
         elif pending.cidr is not None and pending.request.required is None and is_taken(error):

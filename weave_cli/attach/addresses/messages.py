@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
+from weave_cli.attach.addresses.predecessors import Inheritance
 from weave_cli.attach.addresses.table import AddressTable, Key
 from weave_cli.net.addresses import Cidr
 
@@ -23,8 +24,8 @@ class GrantRequest:
     required: Cidr | None = None
     preferred: Cidr | None = None
     """A guess of the container's last address. It is checked like a required one, so it may be wrong."""
-    inherited: Cidr | None = None
-    """The address of the container that this one replaces. It is granted only if it is free."""
+    inherited: Inheritance | None = None
+    """The address of the container that this one replaces. See `AddressTable.may_inherit`."""
     is_gateway: bool = False
     container_name: str = ""
     endpoint: str = ""

@@ -6,12 +6,19 @@ Nothing is reserved: the router merely allocates released addresses last.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Final, Protocol
+from typing import Final, NamedTuple, Protocol
 
 from weave_cli.net.addresses import Cidr
 
 #: Beyond this, the oldest name is forgotten. The router holds back as many released addresses.
 MAX_PREDECESSORS: Final = 1024
+
+
+class Inheritance(NamedTuple):
+    """The name of a starting container, and the address that the last container of that name had."""
+
+    name: str
+    cidr: Cidr
 
 
 class PredecessorStore(Protocol):

@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass, replace
 from typing import Final, NamedTuple, Protocol, TypedDict, Unpack
 
-from weave_cli.attach.addresses.predecessors import Predecessors, PredecessorStore
+from weave_cli.attach.addresses.predecessors import Inheritance, Predecessors, PredecessorStore
 from weave_cli.attach.addresses.states import Origin, State, Trigger, next_state
 from weave_cli.net.addresses import Cidr, format_address
 
@@ -112,6 +112,8 @@ class AddressTable:
         self.networks: Collection[str] = ()
         """The IDs of the Docker networks that are known to get their addresses from this host's router."""
         self._predecessors = Predecessors()
+        self._former_names: dict[str, set[str]] = {}
+        """The names that each stopped container has given up since it stopped, by ID. They are not saved."""
         self.removed_leaks = 0
         self.trackers: dict[object, set[Key]] = {}
         """Each set collects the keys that change while it is listed here."""
@@ -172,7 +174,7 @@ class AddressTable:
     def find_inherited(self, name: str, subnet: Cidr) -> Cidr | None:
         """Return the address that the last container of this name had, unless a container has it now.
 
-        It may still be kept for that container, because a replacement can start before a removal is observed.
+        It may still be kept for that container, which may be renamed, or whose removal is not observed yet.
         """
         current = [
             last.cidr
@@ -191,10 +193,21 @@ class AddressTable:
         """Return the records of the containers that have this address, or get it at their next start."""
         return [last for last in self.list_container_addresses() if last.address == address]
 
-    def is_free(self, address: int) -> bool:
-        """Whether none of Docker's containers, running or stopped, is known to need the address."""
-        entry = self.get(Key(address))
-        return (entry is None or entry.state is State.RELEASING) and not self.list_users(address)
+    def may_inherit(self, inheritance: Inheritance) -> bool:
+        """Whether the address is free, or is kept only for a stopped container that has given up the name.
+
+        That container loses its claim only when the new one is seen running, so a failed start moves nothing.
+        """
+        name, cidr = inheritance
+        entry = self.get(Key(cidr.address))
+        if entry and entry.is_held:
+            return False
+        if users := self.list_users(cidr.address):
+            return all(
+                not last.is_configured and name in self._former_names.get(last.container, ())
+                for last in users
+            )
+        return entry is None or entry.state is State.RELEASING
 
     def list_container_addresses(self) -> list[ContainerAddress]:
         return [last for addresses in self.containers.values() for last in addresses]
@@ -264,12 +277,21 @@ class AddressTable:
         """Replace a container's addresses and name. Without addresses, it is forgotten."""
         addresses = frozenset(addresses)
         self._record_predecessor(container, addresses, name)
+        old_name = self.names.get(container, "")
+        if not addresses:
+            self.forget_former_names(container)
+        elif old_name not in ("", name):
+            self._former_names[container] = {old_name, *self._former_names.get(container, ())} - {name}
         before = self.containers.pop(container, None), self.names.pop(container, None)
         if addresses:
             self.containers[container] = addresses
             self.names[container] = name
         if before != (self.containers.get(container), self.names.get(container)):
             self._unsaved_containers.add(container)
+
+    def forget_former_names(self, container: str) -> None:
+        """Note that a container is in use under its present name, so its addresses stay its own."""
+        self._former_names.pop(container, None)
 
     def _record_predecessor(self, container: str, addresses: Iterable[ContainerAddress], name: str) -> None:
         """Remember the addresses that a name loses as its container is removed, renamed or disconnected."""

@@ -22,6 +22,7 @@ from contextlib import ExitStack, contextmanager
 from typing import Any, Final
 
 from weave_cli.attach.addresses.observation import is_connected, read_containers
+from weave_cli.attach.addresses.predecessors import Inheritance
 from weave_cli.attach.addresses.table import AddressTable, ContainerAddress
 from weave_cli.base.clock import read_steady
 from weave_cli.base.errors import DockerError, UsageError, describe_error
@@ -127,7 +128,7 @@ class StartGuesser:
         entries = [entry for entry in candidates if entry.container == container]
         return entries[0].cidr if len(entries) == 1 else None
 
-    async def find_inherited_address(self, pool: Pool, name: str = "") -> Cidr | None:
+    async def find_inherited_address(self, pool: Pool, name: str = "") -> Inheritance | None:
         """The address in the pool of the container that the starting one replaces; None if that is uncertain.
 
         name: of the starting container, if Docker sent it.
@@ -143,17 +144,17 @@ class StartGuesser:
             log.info("cannot determine whether a replacement is starting: %s", describe_error(error))
             return None
 
-    def _find_inherited(self, pool: Pool, name: str) -> Cidr | None:
+    def _find_inherited(self, pool: Pool, name: str) -> Inheritance | None:
         cidr = self._table.find_inherited(name, pool.subnet)
-        return cidr if cidr and cidr.address in pool.ip_range.network else None
+        return Inheritance(name, cidr) if cidr and cidr.address in pool.ip_range.network else None
 
-    async def _guess_inherited(self, pool: Pool) -> Cidr | None:
+    async def _guess_inherited(self, pool: Pool) -> Inheritance | None:
         """Identify a replacement by ruling out all other containers, which needs no probe to time out."""
         inherited = {
-            row["Id"]: cidr
+            row["Id"]: inheritance
             for row in await self._docker.call(list_newest_rows, _MAX_REPLACEMENTS)
             if not any(last.cidr.subnet == pool.subnet for last in self._table.containers.get(row["Id"], ()))
-            if (cidr := self._find_inherited(pool, read_row_name(row)))
+            if (inheritance := self._find_inherited(pool, read_row_name(row)))
         }
         if not inherited:
             return None

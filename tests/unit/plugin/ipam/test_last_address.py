@@ -145,7 +145,8 @@ def find(
         guesser.probed = set() if probed is None else probed
         try:
             if replacements:
-                return await guesser.find_inherited_address(POOL, name)
+                inheritance = await guesser.find_inherited_address(POOL, name)
+                return inheritance and inheritance.cidr
             if db_address:
                 with guesser.expect(containers["db"].id, waiting):
                     await guesser.find_last_address(POOL)
