@@ -121,7 +121,7 @@ REMOVED = {"NetworkID": "a" * 64, "IPAMConfig": {"IPv4Address": "10.32.0.7", "IP
 
 @pytest.mark.parametrize(("version", "passes_mac"), [("1.41", False), ("1.44", True), ("1.52", True)])
 def test_endpoint_settings_are_preserved(api: FakeDockerApi, version: str, passes_mac: bool) -> None:
-    """Before Docker 25 the container keeps its MAC address; from 29 on only API versions before 1.52 show it."""
+    """Before Docker 25 the container keeps its MAC address; later it is read from the container."""
     add_stopped(
         api, version, "weave", {**REMOVED, "GwPriority": 3, "Aliases": ["db.x", "c" * 12], "Gateway": "g"}
     )
