@@ -357,8 +357,6 @@ EVERYDAY: Final[Sequence[Kind]] = (
             " && docker rename $new {name} && docker start {name}"
         ),
     ),
-    Kind(4, _replace(_EDIT)),
-    Kind(3, _replace(_ROLLED_BACK_EDIT)),
     Kind(1, _on_container("docker kill", _is_running)),
     # 137: the container ended before the command in it did.
     Kind(1, _on_container("docker exec", _is_running, " kill -TERM 1 || [ $? = 137 ]")),
@@ -373,6 +371,9 @@ EVERYDAY: Final[Sequence[Kind]] = (
     Kind(0.5, _always("weave expose")),
     Kind(0.5, _always("weave hide")),
 )
+
+#: Only runs with disruptions add these. In CI, test_stable_addresses.py covers them.
+EDITS: Final[Sequence[Kind]] = (Kind(5, _replace(_EDIT)), Kind(4, _replace(_ROLLED_BACK_EDIT)))
 
 NETWORK_CHANGES: Final[Sequence[Kind]] = (
     Kind(2, _create_network),
@@ -407,6 +408,7 @@ class Chooser:
         self._stalls = stalls
         self._chance = random.Random(seed)
         self._disruptions = disruptions
+        self._everyday = (*EVERYDAY, *EDITS) if disruptions else EVERYDAY
         self._isolated = 0
         self._separated_steps = 0
 
@@ -427,7 +429,7 @@ class Chooser:
                 return tuple(steps)
         wanted = len(steps) + rng.choice(_AT_ONCE)
         while len(steps) < wanted:
-            kinds = NETWORK_CHANGES if rng.random() < _NETWORK_SHARE else EVERYDAY
+            kinds = NETWORK_CHANGES if rng.random() < _NETWORK_SHARE else self._everyday
             steps += self._choose(kinds, rng.choice(hosts), steps)
         if rng.random() < _SAME_ADDRESS:
             option = f"--ip {rng.choice(_FIXED)}"

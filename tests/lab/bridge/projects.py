@@ -92,6 +92,15 @@ PROJECTS = {
         docker stop app >&2; docker rename app old; serve app; docker rm old >&2; {_IS_SERVED}""",
         "served",
     ),
+    "update that renames the old container while it runs": Scenario(
+        f"""{_NGINX} serve app; nginx 'proxy_pass http://app;'
+        docker rename app old; sleep 3; docker stop old >&2; serve app; docker rm old >&2; {_IS_SERVED}""",
+        "served",
+        difference="An update removes the old container after it starts the new one, as Compose 1.29 does",
+        on_weave="unreachable",
+        remedy=f"""{_NGINX} serve app; nginx 'proxy_pass http://app;'
+        docker rm -f app >&2; serve app; {_IS_SERVED}""",
+    ),
     "subnet of the first bridge": Scenario(
         """docker stop web client >&2; docker network rm docker_gwbridge >&2
         NET=first; docker network create first >&2; subnet=$(ipam Subnet); docker network rm first >&2

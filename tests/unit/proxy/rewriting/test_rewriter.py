@@ -294,7 +294,7 @@ async def test_missing_program_is_reported_like_docker_does(docker: FakeDockerAp
             await finishing
         assert rejected.value.status == 400
         await exchange.close()
-    assert f"POST /v1.52/containers/{_ID}/stop?t=0" in docker.requests, "its restart policy must not apply"
+    assert f"POST /v1.51/containers/{_ID}/stop?t=0" in docker.requests, "its restart policy must not apply"
 
 
 async def test_commit_removes_the_wrapper(docker: FakeDockerApi) -> None:
