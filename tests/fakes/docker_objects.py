@@ -44,6 +44,7 @@ class FakeContainer:
     dns_names: tuple[str, ...] = ()
     links: tuple[str, ...] = ()
     health: str = ""
+    health_log: list[dict[str, Any]] = field(default_factory=list)
     is_paused: bool = False
 
     @property
@@ -80,8 +81,9 @@ class FakeContainer:
                 "Restarting": self.status == "restarting",
                 "Pid": 0 if self.status == "exited" else self.pid,
                 "Paused": self.is_paused,
-                **({"Health": {"Status": self.health}} if self.health else {}),
+                **({"Health": {"Status": self.health, "Log": self.health_log}} if self.health else {}),
                 "Error": self.error,
+                "StartedAt": "2026-01-01T12:00:00.123456789Z",
                 "FinishedAt": self.finished_at,
             },
             "Config": {

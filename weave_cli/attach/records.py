@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
+from dataclasses import replace
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
@@ -25,7 +26,7 @@ from weave_cli.base.names import (
 )
 from weave_cli.deploy.plugin_sockets import is_plugin_listening, is_swarm_plugin_listening
 from weave_cli.deploy.proxy_beacon import find_proxy
-from weave_cli.engine.facts import NetworkEndpoint, RunningContainer
+from weave_cli.engine.facts import SHORT_ID_LENGTH, NetworkEndpoint, RunningContainer
 from weave_cli.engine.lookup import find_running, list_network_rows
 from weave_cli.host.devices.container_links import read_peer_addresses
 from weave_cli.host.devices.veth import is_link_present
@@ -127,12 +128,12 @@ def read_network_owner(container: RunningContainer) -> str:
     return owner if kind == "container" else ""
 
 
-def read_project(labels: Mapping[str, str]) -> str:
+def read_project(labels: Mapping[str, str], *, is_hook: bool = False) -> str:
     """The Compose project that created a container; empty if there is none.
 
     Images that Compose has built carry the project's label too, and pass it on to `docker run`.
     """
-    return labels.get(PROJECT_LABEL, "")[:MAX_TEXT_LENGTH] if ONEOFF_LABEL in labels else ""
+    return labels.get(PROJECT_LABEL, "")[:MAX_TEXT_LENGTH] if is_hook or ONEOFF_LABEL in labels else ""
 
 
 def make_record(container: RunningContainer, scopes: Mapping[str, NameScope]) -> ContainerRecord | None:
@@ -154,7 +155,7 @@ def make_record(container: RunningContainer, scopes: Mapping[str, NameScope]) ->
         id=container.id,
         name=container.name[:MAX_TEXT_LENGTH],
         service=(container.service or container.compose_service)[:MAX_TEXT_LENGTH],
-        project=read_project(container.labels),
+        project=read_project(container.labels, is_hook=container.is_compose_hook),
         health=Health(container.health or Health.NONE),
         endpoints=tuple(records[:MAX_ENDPOINTS]),
     )
@@ -173,6 +174,9 @@ def make_details(container: RunningContainer) -> ContainerDetails | None:
         labels=container.labels,
         network_of=read_network_owner(container),
     )
+    if container.is_compose_hook:
+        # Its ports and labels, which come from its service or image, would make a proxy send it requests.
+        details = replace(details, ports=(), labels={ONEOFF_LABEL: "True"})
     return details if len(json.dumps(format_details(details))) <= MAX_DETAILS_BYTES else None
 
 
@@ -201,6 +205,8 @@ def _make_endpoint_records(
             by_locality.setdefault(scope.is_local(address, is_fixed=is_fixed), []).append(address)
     # Docker 25 moved the short ID and the hostname from the aliases to the DNS names.
     names = _limit_names((container.name, container.service, *endpoint.aliases, *endpoint.dns_names))
+    if container.is_compose_hook:
+        names = _limit_names((container.name, container.id[:SHORT_ID_LENGTH]))
     for is_local, addresses in by_locality.items():
         yield EndpointRecord(
             network_id=scope.id,
@@ -259,16 +265,22 @@ def publish_record(
         while (record := make_record(container, scopes)) is not None:
             if record.health is not Health.NONE and not _is_health_followed():
                 record = record._replace(health=Health.NONE)
+            elif container.is_health_presumed:  # no daemon may be polling it for a failed check
+                record = record._replace(health=Health.UNHEALTHY)
             api.send(endpoints.put_container(record, make_details(container)))
             if record.health is Health.NONE:
                 return
             # A daemon may have put a newer health just before, or missed it for lack of the interface.
             current = find_running(client, container.id)
-            if current is None or current.health == container.health:
+            if current is None or _list_health(current) == _list_health(container):
                 return
             container = current
         if is_detached:
             api.send(endpoints.remove_container(container.id))
+
+
+def _list_health(container: RunningContainer) -> tuple[str, bool]:
+    return container.health, container.is_health_presumed
 
 
 def _is_health_followed() -> bool:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from datetime import datetime
 from typing import Any, Final, NamedTuple
 
 from weave_cli.base.error_codes import Code, ExitStatus
@@ -112,8 +113,12 @@ class RunningContainer:
     service: str = ""
     """The swarm service it belongs to; empty if there is none."""
     compose_service: str = ""
+    is_compose_hook: bool = False
+    """It runs a `pre_start` hook. It has the aliases of its service, but is not a replica."""
     health: str = ""
     """The container's health: starting, healthy, unhealthy or paused; empty without a health check."""
+    is_health_presumed: bool = False
+    """It was healthy before a pause, and has not been checked since. Docker calls it unhealthy."""
     stop_signal: str = ""
     """The name or number of the signal that `docker stop` sends; empty for the default."""
     stop_timeout_s: int | None = None
@@ -134,7 +139,7 @@ class RunningContainer:
 
         A container created through the proxy also gets its container name, as on the plugin's networks.
         """
-        names = [self.fqdn] if self.fqdn else []
+        names = [self.fqdn] if self.fqdn and not self.is_compose_hook else []
         if self.is_proxied and domain is not None:
             names.append(f"{self.name}.{domain.rstrip('.')}")
         return tuple(dict.fromkeys(names))
@@ -214,7 +219,9 @@ def read_running(details: Facts | None) -> RunningContainer | None:
         endpoints=read_endpoints(details),
         service=labels.get("com.docker.swarm.service.name") or "",
         compose_service=labels.get("com.docker.compose.service") or "",
+        is_compose_hook=_is_compose_hook(details),
         health=_read_health(details["State"]),
+        is_health_presumed=_is_health_presumed(details["State"]),
         stop_signal=config.get("StopSignal") or "",
         stop_timeout_s=config.get("StopTimeout"),
         image=config.get("Image") or "",
@@ -224,12 +231,42 @@ def read_running(details: Facts | None) -> RunningContainer | None:
     )
 
 
+def _is_compose_hook(details: Facts) -> bool:
+    labels = details["Config"].get("Labels") or {}
+    project, service = (labels.get(f"com.docker.compose.{key}") for key in ("project", "service"))
+    if not project or not service or "com.docker.compose.oneoff" in labels:
+        return False
+    if "com.docker.compose.hook" in labels:
+        return True
+    # Before Compose 5.5.1, a hook has only the labels that `docker run` inherits from a Compose-built image.
+    aliases = {alias for endpoint in read_endpoints(details) for alias in endpoint.aliases}
+    if aliases & {f"{project}-{service}-0", f"{project}_{service}_0"}:
+        return True
+    # The service's `container_name` replaces that alias.
+    host_config = details["HostConfig"]
+    return service in aliases and bool(host_config.get("AutoRemove") and host_config.get("VolumesFrom"))
+
+
 def _read_health(state: Facts) -> str:
     """Docker calls a paused container unhealthy if it has a health check."""
     if state.get("Paused"):
         return "paused"
+    if _is_health_presumed(state):
+        return "healthy"
     status = (state.get("Health") or {}).get("Status")
     return str(status) if status in ("starting", "healthy", "unhealthy") else ""
+
+
+def _is_health_presumed(state: Facts) -> bool:
+    """Whether Docker calls a container unhealthy although its last check passed, as it does after a pause."""
+    health = state.get("Health") or {}
+    if state.get("Paused") or health.get("Status") != "unhealthy" or not health.get("Log"):
+        return False
+    last = health["Log"][-1]
+    if last["ExitCode"] != 0:
+        return False
+    # The log also has the checks from before a restart.
+    return datetime.fromisoformat(last["Start"]) >= datetime.fromisoformat(state["StartedAt"])
 
 
 def read_networks(details: Facts) -> Mapping[str, Facts]:

@@ -184,7 +184,8 @@ def make_endpoint_names(
     """
     if endpoint.network_id not in networks:
         return set()
-    extra_names = (f"{container.name}.{domain}", f"{container.service}.{domain}", *endpoint.aliases)
+    aliases = () if container.is_compose_hook else endpoint.aliases
+    extra_names = (f"{container.name}.{domain}", f"{container.service}.{domain}", *aliases)
     names: set[DnsName] = set()
     for text, is_fixed in ((endpoint.address, endpoint.is_fixed), (endpoint.address6, endpoint.is_fixed6)):
         if text:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
+from typing import Final
 
 from weave_cli.attach.records import NameScope, list_connected, list_name_scopes, make_details, make_record
 from weave_cli.attach.registrar.stop_signals import StopSignals
@@ -13,6 +14,8 @@ from weave_cli.engine.facts import RunningContainer
 from weave_cli.engine.lookup import find_listed_running
 from weave_cli.router_api.aio import AsyncRouterClient
 from weave_cli.router_api.container_records import Health
+
+_HEALTH_POLL_S: Final = 2.0
 
 
 class RecordPublisher:
@@ -38,11 +41,13 @@ class RecordPublisher:
         self._scopes: dict[str, NameScope] = {}
         self._published: set[str] = set()
         self._inspected: dict[str, RunningContainer] = {}
+        self._next_poll_at: dict[str, float] = {}
 
     def on_event(self, event: Event) -> None:
         self._stop_signals.on_event(event, read_steady())
         if event.action in ("die", "destroy"):
             self._inspected.pop(event.container_id, None)
+            self._next_poll_at.pop(event.container_id, None)
 
     def remember(self, container: RunningContainer) -> None:
         """Keep an inspection for `report_signal`. `weave attach` may give the container a record later."""
@@ -70,10 +75,20 @@ class RecordPublisher:
             if left_s := self._stop_signals.time_left(container, read_steady()):
                 record = record._replace(health=Health.STOPPING)
                 self._refresh_later(container.id, left_s)  # it may survive the signal
+            if container.is_health_presumed:
+                self._poll_health(container.id)
             self._published.add(container.id)
             await self._router.put_container(record, make_details(container))
         elif container.id in self._published:
             await self.remove(container.id)
+
+    def _poll_health(self, container_id: str) -> None:
+        """Schedule an inspection: Docker sends no event if a check fails while it already says unhealthy."""
+        now = read_steady()
+        # Other updates must not multiply the polls. The margin allows for a timer that fires early.
+        if self._next_poll_at.get(container_id, now) < now + _HEALTH_POLL_S / 2:
+            self._next_poll_at[container_id] = now + _HEALTH_POLL_S
+            self._refresh_later(container_id, _HEALTH_POLL_S)
 
     async def refresh(self, container_id: str) -> None:
         """Inspect a container, and update or remove its record."""

@@ -62,7 +62,7 @@ def _describe(container: RunningContainer, scopes: Mapping[str, NameScope]) -> C
         container.id,
         container.name,
         service=container.compose_service,
-        project=read_project(container.labels),
+        project=read_project(container.labels, is_hook=container.is_compose_hook),
         endpoints=tuple(endpoints),
     )
 
