@@ -22,6 +22,7 @@ from weave_cli.base.names import (
 from weave_cli.base.plurals import format_count
 from weave_cli.cli.doctor.checks.docker_answers import check_docker_answers
 from weave_cli.cli.doctor.checks.duplicates import check_docker_ipam, check_duplicates
+from weave_cli.cli.doctor.checks.missing_hubs import check_hubs
 from weave_cli.cli.doctor.checks.multicast import check_multicast
 from weave_cli.cli.doctor.checks.published_ports import check_published_ports
 from weave_cli.cli.doctor.context import CheckContext
@@ -73,6 +74,7 @@ def check_containers(context: CheckContext) -> Iterator[Finding]:
     yield from check_docker_ipam(context)
     yield from _check_networks(client)
     yield from check_docker_answers(context, with_network)
+    yield from check_hubs(context, with_network)
     yield from check_multicast(context, with_network)
     yield from check_published_ports(client, with_network)
     waiting = sorted(

@@ -105,8 +105,8 @@ def check_container_ndots(resolv_confs: Mapping[str, str], domain: str) -> Itera
     if names := [
         name
         for name, text in resolv_confs.items()
-        if _EMBEDDED_SERVER in _list_values(text, "nameserver")
-        and _blocks_short_names(_list_values(text, "options"), _list_values(text, "search"), domain)
+        if _EMBEDDED_SERVER in list_values(text, "nameserver")
+        and _blocks_short_names(list_values(text, "options"), list_values(text, "search"), domain)
     ]:
         yield note(
             "dns.ndots",
@@ -136,6 +136,6 @@ def _blocks_short_names(options: Sequence[str], search: Sequence[str], domain: s
     return not is_searched and any(re.match(r"ndots:[1-9]", option) for option in options)
 
 
-def _list_values(resolv_conf: str, keyword: str) -> list[str]:
+def list_values(resolv_conf: str, keyword: str) -> list[str]:
     lines = map(str.split, resolv_conf.splitlines())
     return [value for words in lines if words[:1] == [keyword] for value in words[1:]]

@@ -18,7 +18,7 @@ from weave_cli.base.names import EXTERN_OWNER, SHARED_KEY_OPTION
 from weave_cli.base.plurals import format_count
 from weave_cli.cli.dns_default import files, side_effects
 from weave_cli.cli.dns_default.state import DockerDns, read_docker_dns
-from weave_cli.cli.doctor.checks import default_dns_effects, docker_dns
+from weave_cli.cli.doctor.checks import default_dns_effects, docker_dns, short_names
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.dns_probes import find_route_problem, resolves
 from weave_cli.cli.doctor.findings import Finding, as_comment, failure, note, ok, warning
@@ -28,6 +28,7 @@ from weave_cli.engine.lookup import inspect_listed, list_container_rows, list_ne
 from weave_cli.host.netlink.interfaces import find_dns_address
 from weave_cli.host.netlink.netns import call_in_namespace, read_interfaces
 from weave_cli.host.system.host_resolver import list_name_servers, list_resolver_options, list_search_domains
+from weave_cli.router_api.container_records import parse_record
 from weave_cli.router_api.report.report_states import list_live_names
 from weave_cli.router_api.report.reports import Dns
 
@@ -50,6 +51,8 @@ class Client(NamedTuple):
     """All its networks are internal, so it cannot reach the host."""
     route_problem: str | None = None
     """Why it cannot reach weaveDNS on the host otherwise."""
+    unresolved_name: str | None = None
+    """The short name of a container on another host that it is to connect to, but cannot resolve."""
 
 
 def check_resolvers(context: CheckContext) -> Iterator[Finding]:
@@ -99,7 +102,7 @@ def check_resolvers(context: CheckContext) -> Iterator[Finding]:
         return
     remote = _list_remote_names(dns, report["Router"]["Name"])
     servers = defaults or list_name_servers()
-    clients = _list_clients(context, containers, address, dns["Domain"], servers)
+    clients = _list_clients(context, containers, address, dns, servers)
     yield from check_clients(clients, address, servers, remote, cache(resolves))
     on_weave = {client.name: resolv_confs[client.name] for client in clients if not client.is_internal}
     on_shared = {client.name for client in clients if client.network_servers}
@@ -227,16 +230,17 @@ def check_clients(
                 )
             continue
         needed = min((name for name in client.mentioned if name in remote_names), default=None)
-        if needed is None:
-            others.append(client.name)
         # Its server may forward to weaveDNS.
-        elif not any(resolves(server, needed) for server in servers[:1]):
+        is_resolved = needed is not None and any(resolves(server, needed) for server in servers[:1])
+        if unresolved := client.unresolved_name or (None if is_resolved else needed):
             yield warning(
                 code,
-                f"container {client.name} refers to {needed}, but does not use weaveDNS",
+                f"container {client.name} refers to {unresolved}, but does not use weaveDNS",
                 why="it cannot resolve that name, which is in its command or environment",
                 fix=fix,
             )
+        elif needed is None:
+            others.append(client.name)
     if others:
         names = docker_dns.format_names(others)
         yield note(
@@ -302,10 +306,12 @@ def _list_remote_names(dns: Dns, own_peer: str) -> set[str]:
 
 
 def _list_clients(
-    context: CheckContext, containers: Sequence[Facts], address: str, domain: str, defaults: Sequence[str]
+    context: CheckContext, containers: Sequence[Facts], address: str, dns: Dns, defaults: Sequence[str]
 ) -> list[Client]:
     networks = {row["Name"]: row for row in list_network_rows(context.docker)}
-    probe = partial(find_route_problem, address, domain)
+    probe = partial(find_route_problem, address, dns["Domain"])
+    known = list(map(parse_record, dns.get("Containers", ())))
+    local = {details["Id"] for details in containers}
 
     def examine(details: Facts) -> Client | None:
         container = read_running(details)
@@ -315,9 +321,18 @@ def _list_clients(
             if any(link.is_guest for link in read_interfaces(container.pid)):
                 has_musl = bool(glob(f"/proc/{container.pid}/root/lib/ld-musl-*"))
                 client = read_client(details, networks, has_musl=has_musl)
-                if client.is_internal or address not in (client.servers or defaults):
+                servers = client.servers or defaults
+                if address in servers and not client.is_internal:
+                    return client._replace(route_problem=call_in_namespace(container.pid, probe))
+                if client.is_internal or not set(servers).isdisjoint(client.network_servers):
                     return client
-                return client._replace(route_problem=call_in_namespace(container.pid, probe))
+                name = short_names.find_unresolved(
+                    details,
+                    short_names.list_remote_names(container.id, known, local),
+                    docker_dns.read_resolv_conf(details),
+                    lambda server, name: call_in_namespace(container.pid, partial(resolves, server, name)),
+                )
+                return client._replace(unresolved_name=name)
         return None
 
     # Concurrently, because each probe may time out.

@@ -1,0 +1,33 @@
+"""A warning about a missing hub needs a network without one, and a container that looks like a proxy."""
+
+import pytest
+
+from weave_cli.cli.doctor.checks.missing_hubs import find_missing_hub
+from weave_cli.engine.facts import NetworkEndpoint
+
+_ENDPOINT = NetworkEndpoint("e", "n", "10.48.0.2", ("proxy",), is_fixed=True, network_name="edge")
+_READER = {"Mounts": [{"Source": "/var/lib/weave-discovery/edge"}]}
+_PUBLISHER = {"Ports": [{"PublicPort": 443}]}
+_SPOKE = {"name": "site", "address": "", "hub": False}
+_HOST = {"state": "ready", "containers": [_SPOKE], "containerCount": 1, "exposure": None}
+
+
+@pytest.mark.parametrize(
+    ("row", "other_host", "verdict"),
+    [
+        (_READER, {}, "warning"),
+        (_PUBLISHER, {}, "warning"),
+        ({"Ports": [{"PrivatePort": 80}]}, {}, "note"),
+        (_READER, {"containers": [_SPOKE | {"hub": True}]}, "note"),
+        (_PUBLISHER, {"containers": [_SPOKE | {"hub": True}]}, ""),
+        (_PUBLISHER, {"exposure": {"addresses": ["10.48.0.9"]}}, ""),
+        (_PUBLISHER, {"containerCount": 500}, ""),
+        (_PUBLISHER, {"containers": [], "containerCount": 0}, ""),
+    ],
+)
+def test_verdict(row, other_host, verdict):
+    findings = list(find_missing_hub("edge", [("traefik", _ENDPOINT, row)], [_HOST, _HOST | other_host]))
+    assert [finding.verdict.label for finding in findings] == verdict.split()
+    if verdict == "warning":
+        assert findings[0].fix.startswith("# If traefik is meant to be a hub")
+        assert findings[0].fix.endswith("works.weave.hub=true --alias=proxy --ip=10.48.0.2 edge traefik")

@@ -1,0 +1,109 @@
+"""Finds a reverse proxy that is not a hub, as after a console recreated it without its endpoint options.
+
+Only the operator can say which container is a hub, so each fix is a comment.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from pathlib import PurePosixPath
+from typing import Final
+
+from weave_cli.attach.records import list_name_scopes
+from weave_cli.base.errors import RouterError
+from weave_cli.base.escaping import escape_line
+from weave_cli.base.names import DISCOVERY_DIRECTORY
+from weave_cli.cli.doctor.checks.docker_dns import format_names
+from weave_cli.cli.doctor.context import CheckContext
+from weave_cli.cli.doctor.findings import Finding, note, warning
+from weave_cli.engine.facts import Facts, NetworkEndpoint, RunningContainer
+from weave_cli.engine.lookup import list_container_rows
+from weave_cli.net.roles import HUB_OPTION, Role
+from weave_cli.router_api.network_calls import list_host_copies
+from weave_cli.router_api.network_copies import CopyState
+from weave_cli.router_api.report.networks import HostCopy
+from weave_cli.router_api.sync import RouterClient
+
+_WHY: Final = f"the hub is not running, or was recreated without {HUB_OPTION}, as by Portainer's editor"
+
+#: A container's name, its endpoint, and its row in `docker ps`.
+Spoke = tuple[str, NetworkEndpoint, Facts]
+
+
+def check_hubs(context: CheckContext, containers: Sequence[RunningContainer]) -> Iterator[Finding]:
+    scopes = list_name_scopes(context.docker)
+    if not context.router_runs or not any(scope.isolates_containers for scope in scopes.values()):
+        return
+    rows = {row["Id"]: row for row in list_container_rows(context.docker)}
+    spokes: dict[str, list[Spoke]] = {}
+    for container in containers:
+        for endpoint in container.endpoints:
+            scope = scopes.get(endpoint.network_id)
+            if scope and scope.read_role(endpoint) is Role.SPOKE:
+                spoke = container.name, endpoint, rows.get(container.id, {})
+                spokes.setdefault(endpoint.network_name, []).append(spoke)
+    api = RouterClient(context.settings.http_address)
+    for network in sorted(spokes):
+        with suppress(RouterError):  # other checks report a failing router, or a network that it lacks
+            hosts = api.send(list_host_copies(network))
+            yield from find_missing_hub(network, spokes[network], hosts or ())
+
+
+def find_missing_hub(network: str, spokes: Sequence[Spoke], hosts: Sequence[HostCopy]) -> Iterator[Finding]:
+    """Name the `spokes` of this host that look like a reverse proxy. `hosts` has the state of all hosts."""
+    code = "containers.no-hub"
+    has_no_hub = not any(map(_may_have_hub, hosts)) and sum(len(host["containers"]) for host in hosts) > 1
+    is_reported = False
+    for name, endpoint, row in spokes:
+        reads_discovery = _reads_discovery(row, network)
+        fix = f"# If {name} is meant to be a hub, run: {_format_reconnect(name, endpoint)}"
+        if has_no_hub and (reads_discovery or any(port.get("PublicPort") for port in row.get("Ports") or ())):
+            is_reported = True
+            yield warning(
+                code,
+                f"network {network} has no hub, so container {name} reaches no other container there",
+                why=_WHY,
+                fix=fix,
+            )
+        elif reads_discovery:
+            yield note(
+                code,
+                f"container {name} reads the discovery of network {network}, but is not a hub",
+                why="it reaches only the hubs among the containers that it finds",
+                fix=fix,
+            )
+    if has_no_hub and not is_reported:
+        names = format_names([name for name, _, _ in spokes])
+        yield note(
+            code,
+            f"network {network} has no hub, so these containers reach no other one there: {names}",
+            why=_WHY,
+            fix=f"# Start the hub, or on its host, connect it again with --driver-opt {HUB_OPTION}=true.",
+        )
+
+
+def _may_have_hub(host: HostCopy) -> bool:
+    if host["state"] == CopyState.OFFLINE:
+        return False
+    is_complete = host["containerCount"] == len(host["containers"])
+    return not is_complete or bool(host["exposure"]) or any(entry["hub"] for entry in host["containers"])
+
+
+def _reads_discovery(row: Facts, network: str) -> bool:
+    sources = (PurePosixPath(mount.get("Source") or "") for mount in row.get("Mounts") or ())
+    return any(source.is_relative_to(f"{DISCOVERY_DIRECTORY}/{network}") for source in sources)
+
+
+def _format_reconnect(name: str, endpoint: NetworkEndpoint) -> str:
+    """Docker forgets the settings of an endpoint when it disconnects it."""
+    options = [f"--alias={alias}" for alias in endpoint.aliases]
+    options += [f"--link={link}" for link in endpoint.links]
+    if endpoint.is_fixed:
+        options.append(f"--ip={endpoint.address}")
+    if endpoint.is_fixed6:
+        options.append(f"--ip6={endpoint.address6}")
+    target = [endpoint.network_name, name]
+    connect = ["docker", "network", "connect", "--driver-opt", f"{HUB_OPTION}=true", *options, *target]
+    return escape_line(f"docker network disconnect {shlex.join(target)} && {shlex.join(connect)}")
