@@ -24,6 +24,7 @@ from weave_cli.cli.doctor.checks.discovery import check_discovery
 from weave_cli.cli.doctor.checks.exposures import check_exposures
 from weave_cli.cli.doctor.checks.firewall import check_firewall
 from weave_cli.cli.doctor.checks.gateway import check_gateway
+from weave_cli.cli.doctor.checks.ipsec_policy import check_ipsec_policy
 from weave_cli.cli.doctor.checks.networks import check_networks, check_versions
 from weave_cli.cli.doctor.checks.plugin import check_plugin
 from weave_cli.cli.doctor.checks.resolvers import check_resolvers
@@ -42,7 +43,7 @@ CATEGORIES: Final[Mapping[str, Callable[[CheckContext], Iterable[Finding]]]] = {
     "daemons": daemons.check_daemons,
     "ports": host.check_ports,
     "firewall": lambda context: chain(
-        check_firewall(read_firewall(context)), check_unfiltered_bridges(context)
+        check_firewall(read_firewall(context)), check_unfiltered_bridges(context), check_ipsec_policy(context)
     ),
     "access": access.check_access,
     "ranges": host.check_ranges,

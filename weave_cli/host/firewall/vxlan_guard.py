@@ -52,6 +52,11 @@ def remove_guard() -> None:
     _reconcile({})
 
 
+def has_guard() -> bool:
+    """Whether the kernel has any of our policies. Raises OSError."""
+    return bool(_list_policies())
+
+
 def _select(udp_port: int, source: Cidr) -> bytes:
     address = source.network.start.to_bytes(source.BITS // 8, "big")
     port = udp_port.to_bytes(2, "big")
@@ -59,10 +64,14 @@ def _select(udp_port: int, source: Cidr) -> bytes:
     return _SELECTOR.pack(address, port, 0xFFFF, family, source.prefix_len, socket.IPPROTO_UDP)
 
 
+def _list_policies() -> dict[bytes, int]:
+    listed = map(_POLICY.unpack_from, list_objects(_GET, bytes(_POLICY_ID.size), _NETLINK_XFRM))
+    return {selector: action for selector, _, priority, _, action in listed if priority in _PRIORITIES}
+
+
 def _reconcile(wanted: Mapping[bytes, int]) -> None:
     """Make our policies match `wanted`, which maps selectors to actions."""
-    listed = map(_POLICY.unpack_from, list_objects(_GET, bytes(_POLICY_ID.size), _NETLINK_XFRM))
-    present = {selector: action for selector, _, priority, _, action in listed if priority in _PRIORITIES}
+    present = _list_policies()
     for selector, _ in present.items() - wanted.items():
         request(_DELETE, _POLICY_ID.pack(selector, _INBOUND), protocol=_NETLINK_XFRM)
     # Add the allow policies first, so that trusted hosts lose no packets.

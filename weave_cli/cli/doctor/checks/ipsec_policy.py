@@ -1,0 +1,36 @@
+"""Checks the IPsec policy that blocks unencrypted VXLAN on a host with a password."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from weave_cli.cli.doctor.context import CheckContext
+from weave_cli.cli.doctor.daemon_commands import format_log
+from weave_cli.cli.doctor.findings import Finding, note
+from weave_cli.host.firewall.vxlan_guard import has_guard
+
+
+def check_ipsec_policy(context: CheckContext) -> Iterator[Finding]:
+    """Ask the kernel, because the policy can also be removed after the router has added it."""
+    if context.clear_sources is None:
+        return
+    try:
+        if has_guard():
+            return
+        message = "the IPsec policy that blocks unencrypted VXLAN is missing"
+        fix = (
+            f"{format_log(context.router, context.settings.router_container)}  # says why, if it was refused"
+        )
+    except OSError as error:
+        message = (
+            f"the kernel refuses the IPsec policy that blocks unencrypted VXLAN: {error.strerror or error}"
+        )
+        fix = (
+            "# the kernel needs the module xfrm_user; on a 64-bit kernel, install weave with a 64-bit Python"
+        )
+    yield note(
+        "firewall.ipsec-policy",
+        message,
+        why="only the firewall closes that port, so other hosts can send frames while it is flushed",
+        fix=fix,
+    )
