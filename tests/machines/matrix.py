@@ -62,6 +62,9 @@ DEBIAN_UNSTABLE: Final = Userland(suite="sid", python="3.14", engine="28.5", pac
 
 _FIREWALLS: Final[tuple[Firewall, ...]] = ("none", "firewalld", "ufw", "nftables")
 
+#: firewalld runs there, but Docker does not create its zone.
+WITHOUT_DOCKER_ZONE: Final = Row(userland=DEBIAN_UNSTABLE, kernel="trixie", firewall="firewalld")
+
 ROWS: Final = (
     Row(userland=DEBIAN_12, kernel="bullseye", firewall="legacy"),
     Row(userland=DEBIAN_12, kernel="bookworm", firewall="legacy"),
@@ -72,6 +75,7 @@ ROWS: Final = (
     Row(userland=DEBIAN_13, kernel="trixie", firewall="none"),
     Row(userland=DEBIAN_13, kernel="trixie", firewall="firewalld"),
     Row(userland=DEBIAN_UNSTABLE, kernel="sid", firewall="none"),
+    WITHOUT_DOCKER_ZONE,
 )
 
 #: These have tests of their own.

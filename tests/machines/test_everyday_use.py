@@ -14,7 +14,7 @@ from tests.lab.checks import until
 from tests.lab.hosts import LabHost
 from tests.machines.checks import SETTLE_S, Host, find_problems, wait_for_ping
 from tests.machines.machine import Machine
-from tests.machines.matrix import ROWS, Firewall
+from tests.machines.matrix import ROWS, WITHOUT_DOCKER_ZONE, Firewall
 from tests.machines.steps import is_healthy, step
 
 #: A launch takes a second elsewhere.
@@ -93,7 +93,8 @@ def test_everyday_use(machine: Machine, peer: LabHost) -> None:
 def apply_doctor_fixes(machine: Machine) -> None:
     """Check that doctor reports exactly the expected firewall problems, and run its fixes."""
     fixes = {code: fix for code, fix in find_problems(machine).items() if code.startswith("firewall.")}
-    assert set(fixes) == _EXPECTED_PROBLEMS[machine.row.firewall]
+    blocked_names = {"firewall.dns"} if machine.row == WITHOUT_DOCKER_ZONE else set()
+    assert set(fixes) == _EXPECTED_PROBLEMS[machine.row.firewall] | blocked_names
     for fix in fixes.values():
         commands, _, remark = fix.partition("  # ")
         machine.run(commands)

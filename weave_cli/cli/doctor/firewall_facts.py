@@ -18,7 +18,7 @@ from weave_cli.cli.doctor.findings import Finding, Verdict
 from weave_cli.engine.attachments import list_driver_networks
 from weave_cli.host.devices.bridge import read_bridge
 from weave_cli.host.firewall import iptables
-from weave_cli.host.firewall.firewalld import drops_bridged_ipv6, find_zone
+from weave_cli.host.firewall.firewalld import drops_bridged_ipv6, find_zone, is_used_by_docker
 from weave_cli.host.firewall.listed_rules import find_blockers
 from weave_cli.host.firewall.nftables import list_docker_bridges
 from weave_cli.host.firewall.probe_results import Port, PortProbe
@@ -179,8 +179,8 @@ def _probe_dns(context: CheckContext) -> PortProbe | None:
     with suppress(HostError):  # already reported through `probe_error`
         path = Path(DOCKER_GATEWAY_BRIDGE, own, format_address(parse_address(gateway or own) + 1))
         result = probe_ports([("udp", DNS_PORT)], path)
-        # Docker adds the bridge to its firewalld zone when it creates it.
-        return None if gateway is None and _is_blocked_by_firewalld(result) else result
+        may_get_zone = gateway is None and _is_blocked_by_firewalld(result)
+        return None if may_get_zone and is_used_by_docker(context.settings.docker_bridge) else result
     return None
 
 

@@ -103,6 +103,17 @@ def find_zone(device: str) -> str:
     return ""
 
 
+def is_used_by_docker(docker_bridge: str) -> bool:
+    """Whether Docker adds new bridges to its zone, judging by that zone and by its default bridge.
+
+    Docker does not if it has started before firewalld, or has failed to create the zone.
+    """
+    with suppress(BusError), open_object(_NAME, _OBJECT) as firewalld:
+        if firewalld is not None and _DOCKER_ZONE in firewalld.call(_ZONE_API, "getZones"):
+            return bool(firewalld.call(_ZONE_API, "getZoneOfInterface", docker_bridge))
+    return False
+
+
 def drops_bridged_ipv6() -> bool:
     """Whether firewalld's reverse path filter drops bridged IPv6, for which the host has no route."""
     if read_sysctl("bridge/bridge-nf-call-ip6tables") != "1" or not find_zone(BRIDGE):
