@@ -47,7 +47,7 @@ class ReplacedServers:
         # If weaveDNS has replaced no server, those after it are only fallbacks.
         if record.upstream and (listed := self._read_listed(record.file, root)) is not None:
             # Unlike the file, the record also has the servers that did not become fallbacks.
-            is_unchanged = listed == record.servers
+            is_unchanged = listed == record.servers or _lists_chosen_fallbacks(listed, record)
             self._servers = record.upstream if is_unchanged else select_usable(listed, record.servers[0])
         return self._servers
 
@@ -66,6 +66,15 @@ class ReplacedServers:
             return () if value.is_null else tuple(value.texts())
         except ValueError:
             return None
+
+
+def _lists_chosen_fallbacks(listed: tuple[str, ...], record: _Record) -> bool:
+    """Whether the servers after weaveDNS stand where `--fallback` has put others than the replaced ones.
+
+    An edit there may only mean another fallback server, which must not take the place of a filter.
+    """
+    weave_dns, *fallbacks = record.servers
+    return listed[:1] == (weave_dns,) and not {*select_usable(fallbacks, weave_dns)} <= {*record.upstream}
 
 
 def is_usable(server: str) -> bool:

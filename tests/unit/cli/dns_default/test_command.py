@@ -299,6 +299,18 @@ def test_daemons_and_disable_follow_an_edit_without_another_enable(host: DockerH
     assert ReplacedServers().read(host.root) == ()
 
 
+def test_an_edit_of_chosen_fallbacks_does_not_bypass_the_resolver(host: DockerHost) -> None:
+    host.config.write_text('{"dns": ["192.0.2.1"]}')
+    host.run("enable", "--fallback=192.0.2.8")
+    for fallbacks in ([], ["192.0.2.8", "192.0.2.9"], ["192.0.2.9"]):
+        host.config.write_text(json.dumps({"dns": [_WEAVE, *fallbacks]}))
+        assert ReplacedServers().read(host.root) == ("192.0.2.1",)
+    host.run("enable")
+    assert ReplacedServers().read(host.root) == ("192.0.2.9",)
+    host.config.write_text('{"dns": ["192.0.2.2"]}')
+    assert ReplacedServers().read(host.root) == ("192.0.2.2",)
+
+
 def test_doctor_names_a_server_that_a_router_without_the_plugin_has_kept() -> None:
     (finding,) = check_outdated_upstream(["192.0.2.1", "192.0.2.2"], ["192.0.2.2"])
     assert "to 192.0.2.1, which" in finding.message
