@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import socket
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 
+from weave_cli.base.names import HOST_LINK_PREFIX, host_link
+from weave_cli.host.devices.veth import is_link_present
 from weave_cli.host.system.host_names import follow_replaced_servers
 from weave_cli.router.context import RouterContext
 from weave_cli.router.dns.late_addresses import may_come_later
@@ -54,6 +57,8 @@ class DnsSubsystem:
         self.on_stop: list[Callable[[], None]] = []
         self.records = records = RecordReplicator(context.name, context.node)
         records.restore(take_record_snapshot(store, context.unix_time()), clock())
+        inherited = _list_container_interfaces()
+        records.table.list_inherited_interfaces = lambda: filter(is_link_present, inherited)
         self.services = StoredServices(store, records.table, context.node.is_known, context.unix_time)
         self.resolver = NameResolver(self.registry, names, records.table)
         if context.limit.names:
@@ -105,3 +110,8 @@ class DnsSubsystem:
             await self._follower.stop()
         else:
             await asyncio.to_thread(self.server.stop)
+
+
+def _list_container_interfaces() -> list[str]:
+    prefixes = (host_link(""), HOST_LINK_PREFIX)
+    return [name for _, name in socket.if_nameindex() if name.startswith(prefixes)]

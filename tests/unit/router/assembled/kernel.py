@@ -315,6 +315,7 @@ _CALLS = {
     "datapath.mtu.service": "find_container_mtu read_bridge read_route_mtu read_underlay_mtu",
     "datapath.subsystem": "list_external_addresses",
     "discovery.subsystem": "find_settings_directory is_handover_served is_link_present",
+    "dns.subsystem": "is_link_present",
     "echo.responder": "_open_tap read_bridge",
     "expose.dns_listeners": "take_exposed_sockets",
     "expose.subsystem": "check_connected_subnets check_routes ensure_exposure_link find_link"
@@ -360,6 +361,7 @@ def install_kernel(monkeypatch):
         "dns.subsystem.DnsAddressFollower": partial(
             DnsAddressFollower, find_address=_forward("find_dns_address")
         ),
+        "dns.subsystem.socket": devices,
         "echo.responder._join_bridge": _ignore,
         "ipam.address_recovery._had_peers": lambda: False,
         "networks.internal_dns_sockets.socket": devices,

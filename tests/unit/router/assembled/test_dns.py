@@ -178,6 +178,26 @@ async def test_compose_services_of_an_absent_host_are_kept_until_it_is_removed(m
     assert not list_hosts()
 
 
+async def test_removed_services_stay_hidden_from_a_client_whose_record_is_late(mesh):
+    async def list_services(*names):
+        services = [{"Project": "shop", "Service": name, "Networks": ["name:weave"]} for name in names]
+        await other.call("PUT", "/compose-services", services=json.dumps(services))
+        await settle()
+        return {s.name: links for s, links in host.router._dns.records.table.services.removed.items()}
+
+    host, other = await mesh.launch(2)
+    await host.run_container("app", Project="shop", Service="app")
+    await list_services("db", "cache")
+    await list_services("cache")
+    await host.stop()
+    await asyncio.sleep(61)  # the router discards its saved records
+    await host.start()
+    await eventually(lambda: host.reaches(other) and other.reaches(host))
+    assert await list_services() == {"db": {"vethwlapp"}, "cache": {"vethwlapp"}}
+    await host.remove_container("app")
+    assert await list_services("web") == {}
+
+
 async def test_doctor_names_a_stopped_service_that_hides_a_running_one(mesh):
     async def diagnose(host):
         await settle()

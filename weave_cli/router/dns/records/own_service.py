@@ -53,5 +53,5 @@ def find_own_service(records: RecordTable, name: str, client: ContainerRecord) -
     )
     if is_running or any(listing not in records.services.removed for listing in listings):
         return OwnService(client.project, listings)
-    vacated = {network for listing in listings for network in listing.networks}
-    return OwnService(client.project, listings, vacated) if listings else None
+    # Earlier listings may have networks that the service had left before its removal.
+    return OwnService(client.project, listings, set(listings[-1].networks)) if listings else None

@@ -15,6 +15,9 @@ log = logging.getLogger(__name__)
 
 MAX_SERVICES: Final = 20_000
 
+#: Returns the interfaces of this host's containers that may belong to a project.
+_ListClients = Callable[[str], set[str]]
+
 
 class ServiceTable:
     """One thread changes the table; any thread may read `removed` and call `has_name` and `find`.
@@ -35,7 +38,10 @@ class ServiceTable:
         return name in self._by_name
 
     def find(self, name: str, client: ContainerRecord) -> list[ComposeService]:
-        """The services of the client's project that have this name and share a network with it."""
+        """The services of the client's project that have this name and share a network with it.
+
+        Removed ones are in the order of their removal.
+        """
         networks = {endpoint.network_id for endpoint in client.endpoints}
         interfaces = {endpoint.interface for endpoint in client.endpoints}
         return [
@@ -46,36 +52,37 @@ class ServiceTable:
             and interfaces & self.removed.get(service, interfaces)
         ]
 
-    def put(
-        self, origin: PeerName, services: frozenset[ComposeService], clients: Mapping[str, set[str]]
-    ) -> None:
-        """Replace a host's services. clients: the interfaces of this host's containers, by project."""
+    def put(self, origin: PeerName, services: frozenset[ComposeService], list_clients: _ListClients) -> None:
+        """Replace a host's services."""
         previous = self.by_host.pop(origin, frozenset())
         if sum(map(len, self.by_host.values())) + len(services) > MAX_SERVICES:
             log.warning("ignored the Compose services of %s: size limit", format_peer_name(origin))
         elif services:
             self.by_host[origin] = services
         if services != previous:
-            self._reindex(previous, clients)
+            self._reindex(previous, list_clients)
         for callback in self.on_put:
             callback()
 
-    def _reindex(self, replaced: Iterable[ComposeService], clients: Mapping[str, set[str]]) -> None:
-        current = set[ComposeService]().union(*self.by_host.values())
-        candidates = {
-            **self.removed,
-            **{service: clients.get(service.project, set()) for service in replaced},
-        }
-        removed = [
-            (service, interfaces)
-            for service, interfaces in candidates.items()
-            if service not in current and interfaces.intersection(clients.get(service.project, ()))
-        ]
-        self.put_removed(dict(removed[-MAX_SERVICES:]))
+    def _reindex(self, replaced: Iterable[ComposeService], list_clients: _ListClients) -> None:
+        candidates = {**self.removed, **{service: list_clients(service.project) for service in replaced}}
+        self.put_removed(
+            {
+                service: interfaces
+                for service, interfaces in candidates.items()
+                if not interfaces.isdisjoint(list_clients(service.project))
+            }
+        )
 
-    def put_removed(self, removed: Mapping[ComposeService, set[str]]) -> None:
-        self.removed = removed
+    def put_removed(self, candidates: Mapping[ComposeService, set[str]]) -> None:
+        """Replace the removed services, leaving out those that a host lists.
+
+        Stored ones may have returned while an earlier release was running.
+        """
+        current = set[ComposeService]().union(*self.by_host.values())
+        removed = [entry for entry in candidates.items() if entry[0] not in current]
+        self.removed = dict(removed[-MAX_SERVICES:])
         by_name: dict[str, list[ComposeService]] = {}
-        for service in set(removed).union(*self.by_host.values()):
+        for service in (*current, *self.removed):
             by_name.setdefault(fold_name(service.name), []).append(service)
         self._by_name = by_name

@@ -84,6 +84,8 @@ class RecordTable:
         #: Called after each change while an address is in more than one record.
         self.on_repeated: list[Callable[[], None]] = []
         self.services = ServiceTable()
+        #: Returns the interfaces of the containers that were running when the router started, and still are.
+        self.list_inherited_interfaces: Callable[[], Iterable[str]] = tuple
         self._records: dict[PeerName, dict[str, StoredRecord]] = {}
         self._sizes = Counter[PeerName]()
         self._networks = Counter[str]()
@@ -151,7 +153,9 @@ class RecordTable:
         clients: dict[str, set[str]] = {}
         for interface, members in self._by_interface.members.items():
             clients.setdefault(members[0].stored.record.project, set()).add(interface)
-        self.services.put(origin, services, clients)
+        # After a restart of the router, the records of running containers may arrive later than this.
+        unrecorded = set(self.list_inherited_interfaces()).difference(self._by_interface.members)
+        self.services.put(origin, services, lambda project: unrecorded.union(clients.get(project, ())))
         self.generation += 1
 
     def _reindex(self, old: StoredRecord | None, new: StoredRecord | None) -> None:

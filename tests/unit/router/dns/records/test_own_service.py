@@ -95,6 +95,28 @@ def test_removed_service_is_remembered_until_a_reboot(names, monkeypatch, boot, 
     assert names.ask(start(names, _APP), "redis") == answer
 
 
+def test_removed_service_does_not_free_its_name_on_a_network_that_it_had_left(names):
+    app = start(names, _APP)
+    for services in ({ComposeService("shop", "redis", ("id-proxy", "id-shop"))}, _LISTED, ()):
+        names.table.put_services(OTHER, frozenset(services))
+    assert names.ask(app, "redis") == "NXDOMAIN"
+
+
+def test_service_that_has_returned_during_a_downgrade_is_no_longer_removed(names):
+    texts = {}
+    store = SimpleNamespace(find_text=texts.get, save_text=texts.__setitem__)
+    before = Names()
+    StoredServices(store, before.table, US.__eq__, lambda: 1)
+    start(before, _APP)
+    before.table.put_services(OTHER, _LISTED)
+    listed = dict(texts)
+    before.table.put_services(OTHER, frozenset())
+    texts |= listed
+    StoredServices(store, names.table, US.__eq__, lambda: 1)
+    later = start(names, container("shop", "later", "10.32.0.8", "shop", "proxy"))
+    assert names.ask(later, "redis") == "NXDOMAIN"
+
+
 def test_a_name_that_the_operator_added_still_resolves(names):
     names.table.put_services(OTHER, _LISTED)
     address = parse_cidr("192.0.2.7/32").address
