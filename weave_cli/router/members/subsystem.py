@@ -42,6 +42,8 @@ log = logging.getLogger(__name__)
 
 #: A token has 32 bits for its expiry.
 _LAST_EXPIRY: Final = (1 << 32) - 1
+#: The least time between two checks of this host's addresses, each of which reads all its devices.
+_ADDRESS_CHECK_S: Final = 60.0
 
 
 class MembersSubsystem:
@@ -95,6 +97,7 @@ class MembersSubsystem:
         )
         self._joins = RequestLimit()
         self._addresses = _list_own_addresses(options.host)
+        self._addresses_checked_at = context.clock()
         self._has_left = False
         self.silent: frozenset[PeerName] = frozenset()
         """The neighbours that do not respond."""
@@ -118,6 +121,7 @@ class MembersSubsystem:
         if self._peers.is_listening:
             self._dialler.start()
         roster.set_time(self._context.unix_time())
+        self._follow_addresses()
         changes = (roster.changes, node.uid_changes, node.local_peer.version, self._peers.is_listening)
         if changes == self._seen_changes:
             return
@@ -328,6 +332,16 @@ class MembersSubsystem:
         if forgotten := [target for target in revoked if target in targets.wanted()]:
             log.info("no longer dialling %s, because its host was revoked", ", ".join(forgotten))
             targets.forget(forgotten)
+
+    def _follow_addresses(self) -> None:
+        """Keep the profile's addresses current. A host that has none keeps the last, which may return."""
+        now = self._context.clock()
+        if now >= self._addresses_checked_at + _ADDRESS_CHECK_S:
+            self._addresses_checked_at = now
+            addresses = _list_own_addresses(self._context.options.host)
+            if addresses and addresses != self._addresses:
+                self._addresses = addresses
+                self._describe_self()
 
     def _describe_self(self) -> None:
         context = self._context

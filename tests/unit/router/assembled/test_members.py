@@ -7,6 +7,7 @@ import pytest
 from tests.unit.router.assembled.hosts import ApiError, eventually, settle
 from weave_cli.net.join_messages import Refusal
 from weave_cli.router.assembly import Router
+from weave_cli.router.members import subsystem
 
 
 async def test_slow_start_neither_dials_members_nor_erases_the_target(mesh):
@@ -155,3 +156,11 @@ async def test_revocation_that_would_cut_off_a_host_without_a_key_needs_force(me
     assert (plan["cutOff"], plan["isDone"]) == ([old.nickname], False)
     assert (await server.call("POST", "/revoke", host=revoked.nickname, force=True))["isDone"]
     await eventually(lambda: not server.knows(old))
+
+
+async def test_profile_follows_the_addresses_of_its_host_but_keeps_the_last(mesh, monkeypatch):
+    server, home = await mesh.launch(2, is_encrypted=True)
+    for addresses in (["127.0.0.77"], []):
+        monkeypatch.setattr(subsystem, "_list_own_addresses", lambda _, addresses=addresses: addresses)
+        await asyncio.sleep(100)
+        assert server.router.members._roster.profiles[home.key.public].addresses == ("127.0.0.77",)
