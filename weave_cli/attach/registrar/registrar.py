@@ -17,7 +17,7 @@ import asyncio
 import logging
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Set
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from typing import Final
@@ -30,6 +30,7 @@ from weave_cli.base.errors import DockerError, RouterError
 from weave_cli.daemon.tasks import Tasks
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.attachments import list_running_networks
+from weave_cli.engine.errors import QueryError
 from weave_cli.engine.events import HEALTH_ACTIONS, ContainerEvent, Event
 from weave_cli.engine.facts import RunningContainer
 from weave_cli.engine.lookup import find_listed_running, find_running
@@ -223,7 +224,11 @@ class Registrar(ABC):
 
     async def _refresh_record(self, container_id: str) -> None:
         with self._logging_failure(f"update the record of {container_id[:12]}"):
-            await self._records.refresh(container_id)
+            # Raises if Docker cannot inspect the container, which may still run and then needs its record.
+            if (container := await self._docker.call(find_running, container_id)) is not None:
+                await self._records.update(container)
+            else:
+                await self._records.refresh(container_id)
 
     def _refresh_record_later(self, container_id: str, delay_s: float) -> None:
         async def refresh() -> None:
@@ -286,8 +291,10 @@ class Registrar(ABC):
             else:
                 # Docker cannot inspect it, so it keeps its names. If it has just stopped, an event follows.
                 wanted[container_id] = self._names.get(container_id, frozenset())
+                self._schedule(_RETRY_S, partial(self._update, container_id))  # the error may pass
         for container_id in sorted(set(published).difference(wanted)):
-            await self._refresh_record(container_id)
+            with suppress(QueryError):  # one that Docker cannot inspect keeps its record
+                await self._refresh_record(container_id)
         await self._replace_all(present, wanted, stopped=named.difference(running))
 
     async def _replace_all(

@@ -163,3 +163,23 @@ def test_a_container_that_docker_cannot_inspect_costs_no_container_its_name(host
     host.replace_router()
     for name in ("damaged", "web"):
         assert host.resolve(name) == [host.docker.address(name)]
+
+
+def test_a_running_container_that_docker_cannot_inspect_keeps_its_record_or_gets_it_later(host):
+    def list_records():
+        return [record["Name"] for record in host.report()["DNS"]["Containers"]]
+
+    host.launch()
+    host.docker.run("web")
+    host.wait(15)
+    damage(host, "web")
+    host.docker.call("POST", "/containers/web/rename?name=shop")
+    host.wait(15)
+    assert list_records() == ["web"]
+
+    host.replace_router()
+    host.wait(15)
+    host.server.api.responses.clear()
+    host.server.api.statuses.clear()
+    host.wait(15)
+    assert list_records() == ["shop"]
