@@ -96,7 +96,7 @@ PROJECTS = {
         f"""{_NGINX} serve app; nginx 'proxy_pass http://app;'
         docker rename app old; sleep 3; docker stop old >&2; serve app; docker rm old >&2; {_IS_SERVED}""",
         "served",
-        difference="An update removes the old container after it starts the new one, as Compose 1.29 does",
+        difference="An update renames the running container, and removes it after the new one has started",
         on_weave="unreachable",
         remedy=f"""{_NGINX} serve app; nginx 'proxy_pass http://app;'
         docker rm -f app >&2; serve app; {_IS_SERVED}""",
