@@ -10,11 +10,13 @@ import pytest
 from tests.kernel.firewall_setup import BACKENDS, CONFIG, add_docker_rules
 from tests.kernel.namespaces import Host, Underlay, call_in, udp_socket
 from weave_cli.host.devices.bridge import read_exposed
+from weave_cli.host.firewall.gateway_isolation import ensure_isolation
 from weave_cli.host.firewall.iptables import (
     DEFAULT,
     apply_rules,
     ensure_rules,
     find_backend,
+    find_repairs,
     list_rules,
     remove_rules,
 )
@@ -321,3 +323,29 @@ def test_a_dnat_between_neighbours_is_masqueraded_only_without_bridge_filtering(
             sender = server.recvfrom(100)[1]
             server.sendto(b"response", sender)
             assert (sender[0], client.recvfrom(100)[1]) == (source, ("10.32.0.1", port))
+
+
+def test_doctor_accepts_the_rules_that_a_router_left_before_bridge_filtering_changed(host: Host) -> None:
+    """The rules for a filtering host are also those of 0.8.0, whose router runs until the relaunch."""
+    facts = FirewallFacts(exposures=(Exposure(parse_cidr("10.32.0.1/16"), masquerades=False),))
+    for is_filtered in (1, 0):
+        host.run(f"sysctl -qw net.bridge.bridge-nf-call-iptables={is_filtered}")
+        call_in(host.namespace, lambda: ensure_rules(facts))
+        host.run(f"sysctl -qw net.bridge.bridge-nf-call-iptables={1 - is_filtered}")
+        assert call_in(host.namespace, lambda: find_repairs(facts, DEFAULT)) == []
+
+
+@pytest.mark.parametrize("table", ["main", "100"])
+def test_the_host_may_route_through_a_container_on_the_operators_own_gateway(host: Host, table: str) -> None:
+    def is_guarded() -> bool:
+        ensure(host)
+        return "-i docker_gwbridge -o docker_gwbridge" in host.run("iptables -w -S WEAVE-FORWARD")
+
+    host.run("sysctl -qw net.bridge.bridge-nf-call-iptables=0")
+    host.run("ip link add docker_gwbridge up type bridge")
+    host.run("ip address add 172.30.0.1/24 dev docker_gwbridge")
+    assert is_guarded()
+    host.run(f"ip route add 10.8.0.0/24 via 172.30.0.50 table {table}")
+    assert not is_guarded()
+    call_in(host.namespace, ensure_isolation)
+    assert is_guarded()

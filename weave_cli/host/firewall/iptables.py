@@ -19,7 +19,7 @@ from typing import Final
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_files import on_host
-from weave_cli.base.names import BRIDGE, BRIDGE_VETH_PREFIX, find_network_id
+from weave_cli.base.names import BRIDGE, BRIDGE_VETH_PREFIX, DOCKER_GATEWAY_BRIDGE, find_network_id
 from weave_cli.host.firewall.conntrack import remove_unmasqueraded
 from weave_cli.host.firewall.kernel_modules import MissingModulesError, find_missing_modules
 from weave_cli.host.firewall.nftables import (
@@ -39,11 +39,13 @@ from weave_cli.host.firewall.rules import (
     FirewallFacts,
     has_gateway_guard,
     is_masqueraded,
+    masquerades_dnat,
     removable_chains,
     wanted_chains,
     with_router_facts,
 )
 from weave_cli.host.netlink.links import NEEDS_ROOT, find_link, list_addresses
+from weave_cli.host.netlink.routes import has_next_hop_on
 from weave_cli.host.system.binaries import find_program, run_program
 from weave_cli.host.system.firewall_lock import share_lock
 from weave_cli.host.system.own_addresses import list_ipv6_addresses
@@ -116,8 +118,12 @@ def find_repairs(facts: FirewallFacts, backend: str, *, ipv6: bool = False) -> l
     facts = _with_host_state(facts, backend, ipv6=ipv6)
     program = for_ipv6(backend) if ipv6 else backend
     listings = {table: list_rules(program, table) for table in _REQUIRED_TABLES}
-    # That rule only repeats another, and follows a sysctl that the router may not have polled yet.
-    facts = replace(facts, guards_gateway=has_gateway_guard(listings[FILTER]))
+    # These rules follow a sysctl, which a stopped router or one of an earlier release does not watch.
+    facts = replace(
+        facts,
+        guards_gateway=has_gateway_guard(listings[FILTER]),
+        filters_bridges=not masquerades_dnat(listings[NAT]),
+    )
     chains = wanted_chains(facts, ipv6=ipv6)
     return [line for table, listing in listings.items() for line in plan_repair(listing, chains, table)]
 
@@ -260,14 +266,15 @@ def _with_host_state(facts: FirewallFacts, backend: str, *, ipv6: bool) -> Firew
     """Add the facts that are read from the host."""
     interfaces = [name for _, name in socket.if_nameindex()]
     is_filtered = filters_bridges(ipv6=ipv6)
+    # On an operator's own bridge, the guard would drop bridged packets, or those to a VPN in a container.
+    is_guard_harmless = not is_filtered and not has_next_hop_on(DOCKER_GATEWAY_BRIDGE)
     return replace(
         facts,
         is_joined=any(name.startswith(BRIDGE_VETH_PREFIX) for name in interfaces),
         docker_bridges=find_docker_bridges(list_rules(backend), interfaces, list_docker_bridges()),
         has_br_netfilter=has_br_netfilter(),
         filters_bridges=is_filtered,
-        # Unfiltered, the rule sees only routed packets, and so leaves an operator's own bridge open.
-        guards_gateway=not is_filtered or bool(list_chain_names("inet", GATEWAY_TABLE)),
+        guards_gateway=is_guard_harmless or bool(list_chain_names("inet", GATEWAY_TABLE)),
         # Listing a legacy table creates it, and every packet then passes through it.
         has_mangle=bool(facts.isolated_exposures)
         and _can_list(for_ipv6(backend) if ipv6 else backend, MANGLE),

@@ -464,6 +464,11 @@ def has_gateway_guard(listing: Sequence[str]) -> bool:
     return any(line.startswith(start) for line in listing)
 
 
+def masquerades_dnat(nat_listing: Sequence[str]) -> bool:
+    """Whether the output of `iptables -t nat -S` has the rules for a host that does not filter bridges."""
+    return any(line.startswith("-A WEAVE ") and "--ctstate DNAT" in line for line in nat_listing)
+
+
 def is_masqueraded(subnet: Cidr, nat_listing: Sequence[str]) -> bool:
     """Whether the subnet is masqueraded. `nat_listing` is the output of `iptables -t nat -S`."""
     return f"-A WEAVE -s {subnet} ! -d {subnet} -j MASQUERADE" in nat_listing

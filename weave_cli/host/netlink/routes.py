@@ -18,7 +18,14 @@ from weave_cli.base.names import (
 )
 from weave_cli.host.netlink.iproute import dump_iproute
 from weave_cli.host.netlink.links import kernel_errors, list_links
-from weave_cli.host.netlink.netlink_socket import GETROUTE, GETRULE, ROUTE, encode_attributes, list_objects
+from weave_cli.host.netlink.netlink_socket import (
+    GETROUTE,
+    GETRULE,
+    ROUTE,
+    encode_attributes,
+    list_objects,
+    read_attributes,
+)
 from weave_cli.net.addresses import Cidr, parse_cidr
 from weave_cli.net.networks import BRIDGE_PREFIX, EXPOSURE_PREFIX
 
@@ -48,6 +55,8 @@ _CONTAINER_DEVICES: Final = (
     DOCKER_BRIDGE,
     DOCKER_GATEWAY_BRIDGE,
 )
+_RTA_OIF: Final = 4
+_RTA_GATEWAY: Final = 5
 _RTA_TABLE: Final = 15
 _CONTAINER_PREFIXES: Final = ("br-", "veth", "docker", BRIDGE_PREFIX, EXPOSURE_PREFIX)
 
@@ -97,6 +106,16 @@ def list_table(table: int) -> list[bytes]:
     """Return the undecoded IPv4 routes of one table. Raises OSError if it has never existed."""
     query = ROUTE.pack(socket.AF_INET, 0, 0, 0, 0, 0) + encode_attributes({_RTA_TABLE: table})
     return list_objects(GETROUTE, query, is_strict=True)
+
+
+def has_next_hop_on(device: str) -> bool:
+    """Whether an IPv4 route of any table leads to a router on this device; False if that is unknown."""
+    try:
+        index = encode_attributes({_RTA_OIF: socket.if_nametoindex(device)})
+        routes = list_objects(GETROUTE, ROUTE.pack(socket.AF_INET, 0, 0, 0, 0, 0) + index, is_strict=True)
+    except OSError:
+        return False
+    return any(_RTA_GATEWAY in read_attributes(route[ROUTE.size :]) for route in routes)
 
 
 def uses_custom_tables() -> bool:
