@@ -24,6 +24,11 @@ class Scenario(NamedTuple):
     """A script that starts containers first: on weave, on a second host."""
 
 
+_CONNECT_DURING_A_REQUEST = r"""serve one -p 8081:80; exec 3<>/dev/tcp/$HOST1/8081
+docker network connect zzz one
+printf 'GET / HTTP/1.0\r\n\r\n' >&3; timeout 10 cat <&3 2>/dev/null | grep served || echo lost
+docker rm -f one >/dev/null; docker network rm zzz >/dev/null"""
+
 #: These run in CI.
 BASICS = {
     "names and aliases": Scenario(
@@ -300,6 +305,16 @@ DIFFERENCES = {
         works inside one ping -c1 -W2 $OUTSIDE
         docker rm -f one >/dev/null; docker network rm aaa out >/dev/null""",
         since="28",
+    ),
+    "bridge added to a running container": Scenario(
+        f"docker network create zzz >/dev/null; {_CONNECT_DURING_A_REQUEST}",
+        "served",
+        difference=(
+            "`docker network connect` adds a bridge network to a running container, such as Traefik,"
+            " that is only on weave networks"
+        ),
+        on_weave="lost",
+        remedy=f"docker network create --internal zzz >/dev/null; {_CONNECT_DURING_A_REQUEST}",
     ),
     "interface name": Scenario(
         """NET=name=$NET,driver-opt=com.docker.network.endpoint.ifname=lan idle one
