@@ -9,7 +9,7 @@ from tests.lab.firewalls import firewalls_on, run_nft
 from tests.lab.guests import ADD_GUESTS, guests_connect, list_open_paths
 from tests.lab.operations import address, start
 
-_SERVER = "busybox sh -c 'echo hello >/index.html; exec httpd -f'"
+_SERVER = "busybox sh -c 'echo hello >/index.html; exec httpd -fv'"
 _RULES = """table inet mine {{
     set databases {{ type ipv4_addr; elements = {{ {server} }} }}
     chain forward {{
@@ -31,6 +31,9 @@ def check_dnat(host, server):
             assert host.run(f"docker exec client timeout 20 wget -qO- {exposed}:{port}") == "hello"
         host.run(f"iptables -t nat -D {rule}")
     assert guests_connect(host)
+    host.run(f"curl -fsm 20 {exposed}:8080")
+    last_request = "docker logs --tail 1 server 2>&1"
+    until(lambda: f"{exposed}]" in host.run(last_request), 20, "the host keeps its own source address")
 
 
 @covers("firewall.unfiltered")

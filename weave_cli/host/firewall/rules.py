@@ -181,7 +181,8 @@ RULES: Final = """
 # A container responds to its neighbour over the bridge, where only br_netfilter could undo a DNAT. So the
 # neighbour's connection must appear to come from this host, also if it goes to a published port.
 -A WEAVE -s {exposed} -d {exposed} -o weave -m conntrack --ctstate DNAT -j MASQUERADE  if unfiltered
--A WEAVE -s {unmasqueraded} -o {outer_bridge} -m conntrack --ctstate DNAT -j MASQUERADE  if unfiltered
+-A WEAVE -s {unmasqueraded} -o {outer_bridge} -m conntrack --ctstate DNAT -m addrtype ! --src-type LOCAL \
+-j MASQUERADE  if unfiltered
 -A WEAVE -o weave -j ACCEPT  if joined
 # Containers have no route back to admitted machines, or to the host's other addresses.
 -A WEAVE -o weaveex-+ -m mark --mark {mark} -j MASQUERADE  if own
