@@ -38,6 +38,8 @@ def make_fake_host(engine: FakeEngine) -> Host:
         check_firewall=lambda *_: None,
         remove_network_setup=lambda _: engine.calls.append("tear down"),
         list_network_setup=lambda: [removal("device", "weave")],
+        list_missing_files=lambda _: [],
+        restore_files=lambda *_: None,
         prepare_control_socket=lambda _: None,
         restoring_addresses=lambda *_: nullcontext(),
         serve_handover=nullcontext,

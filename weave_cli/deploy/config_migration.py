@@ -6,6 +6,7 @@ over a stored configuration, which is out of date if the host was downgraded in 
 
 from __future__ import annotations
 
+import json
 import socket
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
@@ -14,7 +15,15 @@ from typing import Any, Final, NamedTuple
 from weave_cli.base.errors import StoreError
 from weave_cli.base.host_files import on_host
 from weave_cli.base.host_port import split_host_port
-from weave_cli.base.names import DOCKER_BRIDGE, HTTP_ADDRESS, LABEL, MESH_PORT, ROUTER_CONTAINER, TUN_CONTROL
+from weave_cli.base.names import (
+    DOCKER_BRIDGE,
+    HTTP_ADDRESS,
+    LABEL,
+    MESH_PORT,
+    OPTIONS_LABEL,
+    ROUTER_CONTAINER,
+    TUN_CONTROL,
+)
 from weave_cli.base.password_file import read_password_file
 from weave_cli.base.secret_files import (
     CONTAINER_KEY,
@@ -147,6 +156,9 @@ def _read_container(client: Docker, component: Component, copy: ContainerCopy) -
     values, peers = parse_command(component, config["Cmd"] or (), variables)
     if is_older(config["Labels"][LABEL], "0.2"):  # weaveDNS always listened on Docker's bridge
         values.pop(flags.DNS_LISTEN_ADDRESS, None)
+    if label := config["Labels"].get(OPTIONS_LABEL):  # the hostname may have changed since the launch
+        values.pop(flags.NICKNAME, None)
+        values |= {name: value for name, value in json.loads(label).items() if name == flags.NICKNAME}
     if (host_config.get("RestartPolicy") or {}).get("Name") in ("no", ""):
         values[flags.NO_RESTART] = True
     sources = {_find_target(bind): bind.partition(":")[0] for bind in host_config.get("Binds") or ()}

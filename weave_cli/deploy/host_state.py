@@ -153,6 +153,8 @@ class HostState:
     """Whether the state's volume, copy or directory exists."""
     has_wait_volume: bool = False
     has_bridge: bool = False
+    missing_files: tuple[str, ...] = ()
+    """The files of the launch that the host has lost while router or plugin kept running."""
 
     @property
     def has_units(self) -> bool:

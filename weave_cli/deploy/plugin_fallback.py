@@ -40,6 +40,12 @@ def install_failfast_spec(reporter: Reporter) -> None:
         )
 
 
+def list_missing_specs() -> list[str]:
+    """Return the files that `install_failfast_spec` would write."""
+    paths = (_SPEC_DIRECTORY / f"{driver}.json" for driver in (MESH_DRIVER, GLOBAL_DRIVER))
+    return [str(path) for path in paths if not on_host(path).exists()]
+
+
 def remove_failfast_spec() -> None:
     for path in list_failfast_specs():
         path.unlink(missing_ok=True)

@@ -35,13 +35,21 @@ _RESTORING: Final = ".restoring"
 
 def find_state_directory(client: Docker, settings: Settings) -> Path | None:
     """Return the directory with the router's state, which is the copy if the volume was pruned."""
-    if services.are_installed():
+    if services.are_installed() or has_lost_units(client, settings):
         return on_host(SERVICE_STATE)
     volume = _find_volume(client, settings)
     copy = _copy_path(settings)
     if (restoring := _copy_path(settings, _RESTORING)).exists():
         return restoring
     return copy if copy.exists() and not has_state(volume) else volume
+
+
+def has_lost_units(client: Docker, settings: Settings) -> bool:
+    """Whether the only state is that of services whose units are gone. Ignoring it would start a new mesh."""
+    if services.are_installed() or not has_state(on_host(SERVICE_STATE)):
+        return False
+    has_copy = any(_copy_path(settings, suffix).exists() for suffix in ("", _RESTORING))
+    return not has_copy and not has_state(_find_volume(client, settings))
 
 
 def has_state(directory: Path | None) -> bool:
@@ -82,10 +90,17 @@ def restore_state(client: Docker, settings: Settings, reporter: Reporter) -> Non
     source = find_state_directory(client, settings)
     restoring = _copy_path(settings, _RESTORING)
     try:
-        if source is not None and source.parent == config_path():
+        is_from_services = has_lost_units(client, settings)
+        if source is not None and (is_from_services or source.parent == config_path()):
+            config_path().mkdir(mode=0o700, exist_ok=True)
             source.rename(restoring)
             copy_state(restoring, on_host(own_containers.ensure_volume(client, settings.state_volume)))
-            reporter.notice(f"Volume {settings.state_volume} was removed; restored it from the last stop.")
+            reporter.notice(
+                "Weave's systemd units are missing, so router and plugin now run in containers, with the same"
+                " data. To go back to services: weave install-service"
+                if is_from_services
+                else f"Volume {settings.state_volume} was removed; restored it from the last stop."
+            )
         _discard_copy(settings)
     except OSError as error:
         raise StoreError(

@@ -13,6 +13,7 @@ from weave_cli.base.interrupts import FINISHED, INCOMPLETE, Interrupted, undoing
 from weave_cli.base.names import DEFAULT_RANGE
 from weave_cli.deploy import flags
 from weave_cli.deploy.config_migration import find_config, use_stored_name
+from weave_cli.deploy.host_changes import list_host_changes
 from weave_cli.deploy.host_config import list_ignored
 from weave_cli.deploy.host_state import HostState
 from weave_cli.deploy.launch_options import COMPONENTS, Component, LaunchOptions
@@ -135,7 +136,22 @@ def _recover_and_plan(
     enrolment = Enrolment(session.client, session.settings, options, session.reporter)
     request = goals.LaunchRequest(options, session.settings, state, enrolment, session.reporter, interrupted)
     goal = _omit_unsupported_proxy(session, options, make_goal(request))
+    if goal.upgrades:
+        request, goal = _follow_host(session, request, goal)
     return Change(session, request, _check_goal(session, state, goal), unrestored)
+
+
+def _follow_host(
+    session: Session, request: goals.LaunchRequest, goal: Goal
+) -> tuple[goals.LaunchRequest, Goal]:
+    """Make a relaunch also repair what has changed on the host since the launch."""
+    state = request.state
+    running = {name: instance.process for name in COMPONENTS if (instance := state.find_running(name))}
+    if running.keys() - {"proxy"}:  # otherwise the daemons' start writes the files
+        state = replace(state, missing_files=tuple(session.host.list_missing_files("plugin" in running)))
+    changes = list_host_changes(session.client, session.settings, goal.config, running)
+    outdated = goal.run.intersection(change.component for change in changes)
+    return replace(request, state=state), replace(goal, recreate=goal.recreate | outdated)
 
 
 def _recover(

@@ -25,6 +25,7 @@ from weave_cli.host.system.run_directory import prepare_run_directory
 from weave_cli.host.system.socket_handover import serve_handover
 from weave_cli.lifecycle.checks.host import check_range, check_tun
 from weave_cli.lifecycle.checks.ports import NeededPort, check_port
+from weave_cli.lifecycle.host_setup import list_missing_files, restore_files
 from weave_cli.net.addresses import Cidr
 from weave_cli.router_api.sync import RouterClient
 
@@ -45,6 +46,9 @@ class Host:
     check_firewall: Callable[[Cidr, Reporter], None]
     remove_network_setup: Callable[[Reporter], None]
     list_network_setup: Callable[[], Iterable[PlannedAction]]
+
+    list_missing_files: Callable[[bool], Iterable[str]]
+    restore_files: Callable[[bool, str, Reporter], None]
 
     prepare_control_socket: Callable[[str], None]
     restoring_addresses: Callable[[Docker, RouterClient, Reporter], AbstractContextManager[None]]
@@ -79,6 +83,8 @@ LOCAL_HOST: Final = Host(
     check_firewall=warn_about_firewall,
     remove_network_setup=tear_down,
     list_network_setup=list_bridge_removals,
+    list_missing_files=list_missing_files,
+    restore_files=restore_files,
     prepare_control_socket=prepare_run_directory,
     restoring_addresses=registering_addresses,
     serve_handover=serve_handover,

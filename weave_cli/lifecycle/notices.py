@@ -24,6 +24,8 @@ from weave_cli.router_api.report.reports import LocalConnection
 from weave_cli.router_api.sync import CHANGE_TIMEOUT_S, RouterClient
 
 _PAST_TENSE: Final = {"replace": "Replaced", "start": "Started", "stop": "Stopped", "remove": "Removed"}
+#: Actions whose steps report their own outcome.
+_SELF_REPORTING: Final = (("replace", "network"), ("write", "file"))
 #: Options that can cut a host off from its peers.
 _CONNECTION_OPTIONS: Final = (PASSWORD, "--port", "--host", "--ipalloc-range", "--min-protocol-version")
 #: Peers that dial this host retry a few times within this period.
@@ -34,7 +36,7 @@ _POLL_S: Final = 0.2
 def report_changes(plan: Plan, reporter: Reporter) -> None:
     actions = [action for action in plan.list_actions() if action.kind != "image"]
     for action in actions:
-        if (action.act, action.kind) != ("replace", "network"):  # that step reports its own outcome
+        if (action.act, action.kind) not in _SELF_REPORTING:
             reporter.notice(f"{action._replace(act=_PAST_TENSE.get(action.act, action.act.capitalize()))}.")
     if len(actions) == len(plan.options):
         reporter.notice("Nothing to restart: all daemons are up to date.", NoticeCode.NOTHING_TO_DO)

@@ -108,6 +108,9 @@ class _Planner:
     def _prepare(self) -> Iterator[Step]:
         """Do everything that may fill the disk while the old daemons still run."""
         state = self._state
+        if state.missing_files:
+            writes = [PlannedAction("write", "file", path) for path in state.missing_files]
+            yield Step(host.restore_files, state).showing(writes)
         if "router" in self._new_containers and state.names["router"] in state.resumers:
             yield Step(host.set_resumer_aside)
         if not state.has_units and self._goal.run - {"proxy"}:

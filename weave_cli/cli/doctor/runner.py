@@ -24,6 +24,7 @@ from weave_cli.cli.doctor.checks.discovery import check_discovery
 from weave_cli.cli.doctor.checks.exposures import check_exposures
 from weave_cli.cli.doctor.checks.firewall import check_firewall
 from weave_cli.cli.doctor.checks.gateway import check_gateway
+from weave_cli.cli.doctor.checks.host_changes import check_host_changes
 from weave_cli.cli.doctor.checks.ipsec_policy import check_ipsec_policy
 from weave_cli.cli.doctor.checks.networks import check_networks, check_versions
 from weave_cli.cli.doctor.checks.plugin import check_plugin
@@ -40,7 +41,7 @@ CATEGORIES: Final[Mapping[str, Callable[[CheckContext], Iterable[Finding]]]] = {
     "kernel": lambda _: host.check_kernel(platform.release(), probe_kernel()),
     "docker": docker.check_docker,
     "image": docker.check_image,
-    "daemons": daemons.check_daemons,
+    "daemons": lambda context: chain(daemons.check_daemons(context), check_host_changes(context)),
     "ports": host.check_ports,
     "firewall": lambda context: chain(
         check_firewall(read_firewall(context)), check_unfiltered_bridges(context), check_ipsec_policy(context)

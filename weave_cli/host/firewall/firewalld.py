@@ -50,7 +50,7 @@ def accept_bridges() -> None:
     if not is_installed():
         return
 
-    zone = _DOCKER_ZONE if on_host(f"{_ZONES}/{_DOCKER_ZONE}.xml").exists() else _TRUSTED_ZONE
+    zone = _choose_zone()
     try:
         zones = read_zones(INTERFACES)
         missing = [name for name in INTERFACES if name not in zones]
@@ -63,6 +63,18 @@ def accept_bridges() -> None:
                         firewalld.call(_ZONE_API, "addInterface", zones.get(name, zone), name)
     except (OSError, SyntaxError, BusError) as error:  # a ParseError is a SyntaxError
         raise _failure(f"add the weave bridges to firewalld's zone {zone}", "add", zone, error) from error
+
+
+def _choose_zone() -> str:
+    return _DOCKER_ZONE if on_host(f"{_ZONES}/{_DOCKER_ZONE}.xml").exists() else _TRUSTED_ZONE
+
+
+def list_incomplete_files() -> list[str]:
+    """Return the zone's file if `accept_bridges` would add interfaces to it."""
+    # A removed package leaves its files in /etc behind.
+    if not (is_installed() and on_host(_SHIPPED_ZONES).is_dir()):
+        return []
+    return [] if len(read_zones(INTERFACES)) == len(INTERFACES) else [f"{_ZONES}/{_choose_zone()}.xml"]
 
 
 def release_bridges() -> None:

@@ -70,10 +70,8 @@ def configure() -> None:
 
     Raises HostError with instructions for doing it manually.
     """
-    for manager in _MANAGERS:
+    for manager in filter(_lacks_file, _MANAGERS):
         path = on_host(manager.file)
-        if path.exists() or not on_host(manager.runtime_directory).exists():
-            continue
         try:
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_text(_make_text(manager))
@@ -83,6 +81,15 @@ def configure() -> None:
                 hint=f"Write {manager.file} manually, then run: {manager.reload}\n{manager.text}",
             ) from error
         _reload(manager)
+
+
+def list_missing_files() -> list[str]:
+    """Return the files that `configure` would write."""
+    return [manager.file for manager in filter(_lacks_file, _MANAGERS)]
+
+
+def _lacks_file(manager: _Manager) -> bool:
+    return on_host(manager.runtime_directory).exists() and not on_host(manager.file).exists()
 
 
 def _make_text(manager: _Manager) -> str:

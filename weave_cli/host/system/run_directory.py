@@ -34,6 +34,11 @@ def prepare_run_directory(http_address: str) -> None:
         link = on_host(control_socket(http_address))
         link.unlink(missing_ok=True)
         link.symlink_to(_target(http_address))
+    write_tmpfiles(http_address)
+
+
+def write_tmpfiles(http_address: str) -> None:
+    """Have systemd-tmpfiles create the files after a boot."""
     with suppress(OSError):  # no systemd, or a read-only /etc
         on_host(_TMPFILES).write_text(
             "# Written by 'weave launch', removed by 'weave reset'.\n"
@@ -51,6 +56,12 @@ async def keep_router_linked(http_address: str, root: Path) -> None:
         with suppress(OSError):  # it exists, or there is no router
             link.symlink_to(_target(http_address))
         await asyncio.sleep(_INTERVAL_S)
+
+
+def list_missing_files() -> list[str]:
+    """Return the file that `write_tmpfiles` would create."""
+    path = on_host(_TMPFILES)
+    return [_TMPFILES] if path.parent.is_dir() and not path.exists() else []
 
 
 def list_files() -> list[str]:

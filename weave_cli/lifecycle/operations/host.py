@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from weave_cli.deploy import recovery_job, resumer, services
+from weave_cli.deploy.host_state import HostState
 from weave_cli.deploy.image.builder import remove_outdated_images
 from weave_cli.lifecycle.session import Session
 from weave_cli.lifecycle.transaction import Snapshot
@@ -46,6 +47,16 @@ def hold_dns_socket(session: Session) -> None:
 
 def allow_bridge_traffic(session: Session) -> None:
     session.host.allow_bridge_traffic(session.reporter)
+
+
+def restore_files(session: Session, state: HostState) -> None:
+    has_plugin = state.find_running("plugin") is not None
+    http_address = state.config.router_settings(session.settings).http_address
+    session.host.restore_files(has_plugin, http_address, session.reporter)
+    failed = set(session.host.list_missing_files(has_plugin))
+    for path in state.missing_files:
+        if path not in failed:
+            session.reporter.notice(f"Wrote file {path}.")
 
 
 def remove_bridge(session: Session, *, keeps_existing: bool = False) -> None:

@@ -1,0 +1,60 @@
+"""The system is installed again, or Docker's data is moved, while that data is kept."""
+
+import pytest
+
+from tests.advice import covers
+from tests.lab.checks import until, wait_for_ping
+from tests.lab.doctor.diagnosis import LIMIT_S, diagnose
+from tests.lab.operations import report, start, wait_for_connections
+from tests.lab.stored_config import CONFIG
+
+pytestmark = pytest.mark.night
+
+
+def list_differences(host):
+    return [row for row in diagnose(host) if row["code"].startswith("daemons.")]
+
+
+def repair(host, *phrases):
+    until(lambda: host.sh("weave status").status == 0, LIMIT_S, "the router runs")
+    rows = list_differences(host)
+    assert all(any(phrase in row["seen"] for row in rows) for phrase in phrases), rows
+    host.run("weave relaunch", timeout=LIMIT_S)
+    assert not list_differences(host)
+    assert "Nothing to restart" in host.run("weave relaunch 2>&1", timeout=LIMIT_S)
+
+
+@covers("daemons.host-files: settings are missing", "daemons.host-changed: changed since the launch")
+def test_a_relaunch_repairs_the_host_and_keeps_its_mesh(spare_pair):
+    one, two = spare_pair
+    two.run("weave launch --encrypt", timeout=LIMIT_S)
+    one.run(f"weave launch --conn-limit 50 --join {two.run('weave invite -q')}", timeout=LIMIT_S)
+    far = start(two, "far")
+    start(one, "near", "--net=weave --restart=always")
+    name = report(one)["Router"]["Name"]
+    stored = one.run(f"cat {CONFIG}/config.json")
+
+    def check_mesh():
+        wait_for_connections(one, 1, timeout=LIMIT_S)
+        wait_for_ping(one, "near", far)
+        assert report(one)["Router"]["Name"] == name
+        assert one.run(f"cat {CONFIG}/config.json") == stored
+
+    one.stop_engine()
+    one.run(
+        f"rm -r /etc/docker/plugins /etc/tmpfiles.d/weave.conf {CONFIG}"
+        " && tr -d - </proc/sys/kernel/random/uuid >/etc/machine-id"
+    )
+    one.power_off()
+    one.boot()
+    one.run("hostname renamed")
+    repair(one, "/etc/docker/plugins/weavemesh.json", "config.json", "is now named renamed")
+    check_mesh()
+
+    # The engine's disk appears at another path, which saves copying it.
+    one.stop_engine()
+    one.run("mkdir /var/lib/moved && mount --bind /var/lib/docker /var/lib/moved")
+    one.run("mount --make-rprivate /var/lib/docker && mount -t tmpfs tmpfs /var/lib/docker")
+    one.start_engine("--data-root=/var/lib/moved")
+    repair(one, "data-root is now /var/lib/moved")
+    check_mesh()
