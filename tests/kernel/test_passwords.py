@@ -25,6 +25,7 @@ from weave_cli.base.errors import HostError
 from weave_cli.base.names import PeerName, pack_peer_name
 from weave_cli.host.firewall.iptables import ensure_rules_without_router
 from weave_cli.host.firewall.rules import FirewallFacts
+from weave_cli.host.firewall.vxlan_guard import has_guard
 from weave_cli.host.network import ensure_network, tear_down
 from weave_cli.router.datapath.settings import DataPathSettings, make_network_config
 from weave_cli.router.wire.gob_encode import encode_stream
@@ -144,6 +145,7 @@ def test_forged_unencrypted_frames_reach_no_container(
 
     assert (reaches(trusted_host), reaches(outsider)) == (is_trusting, False)
     assert not reaches(host) and not reaches(host, "255.255.255.255")
+    assert call_in(host.namespace, has_guard)
     one.kill()
     # As `weave expose` does while the router is stopped.
     rules = host.run("iptables -S"), host.run("iptables -t raw -S")
@@ -156,7 +158,7 @@ def test_forged_unencrypted_frames_reach_no_container(
         assert reaches(outsider)
     else:
         call_in(host.namespace, tear_down)
-    assert host.run("ip xfrm policy") == ""
+    assert host.run("ip xfrm policy") == "" and not call_in(host.namespace, has_guard)
 
 
 @pytest.mark.parametrize("has_password", [False, True])
