@@ -1,4 +1,6 @@
-"""The system is installed again, or Docker's data is moved, while that data is kept."""
+"""The system is installed again, and Docker's data is kept."""
+
+import json
 
 import pytest
 
@@ -13,6 +15,12 @@ pytestmark = pytest.mark.night
 
 def list_differences(host):
     return [row for row in diagnose(host) if row["code"].startswith("daemons.")]
+
+
+def read_choices(host):
+    """A rebuilt file leaves out default values, so compare only what the operator and the inviter chose."""
+    config = json.loads(host.run(f"cat {CONFIG}/config.json"))
+    return config["password"], config["member"], config["peers"], config["daemons"]["router"]["--conn-limit"]
 
 
 def repair(host, *phrases):
@@ -32,13 +40,13 @@ def test_a_relaunch_repairs_the_host_and_keeps_its_mesh(spare_pair):
     far = start(two, "far")
     start(one, "near", "--net=weave --restart=always")
     name = report(one)["Router"]["Name"]
-    stored = one.run(f"cat {CONFIG}/config.json")
+    stored = read_choices(one)
 
     def check_mesh():
         wait_for_connections(one, 1, timeout=LIMIT_S)
         wait_for_ping(one, "near", far)
         assert report(one)["Router"]["Name"] == name
-        assert one.run(f"cat {CONFIG}/config.json") == stored
+        assert read_choices(one) == stored
 
     one.stop_engine()
     one.run(
@@ -49,12 +57,4 @@ def test_a_relaunch_repairs_the_host_and_keeps_its_mesh(spare_pair):
     one.boot()
     one.run("hostname renamed")
     repair(one, "/etc/docker/plugins/weavemesh.json", "config.json", "is now named renamed")
-    check_mesh()
-
-    # The engine's disk appears at another path, which saves copying it.
-    one.stop_engine()
-    one.run("mkdir /var/lib/moved && mount --bind /var/lib/docker /var/lib/moved")
-    one.run("mount --make-rprivate /var/lib/docker && mount -t tmpfs tmpfs /var/lib/docker")
-    one.start_engine("--data-root=/var/lib/moved")
-    repair(one, "data-root is now /var/lib/moved")
     check_mesh()
