@@ -48,7 +48,9 @@ def check_subnets(
     client: Docker | None, networks: Iterable[NetworkEntry], ip_range: Cidr, routes: Sequence[HostRoute]
 ) -> Iterator[Finding]:
     """Check the networks outside the address range, which has a check of its own."""
-    subnets = [(network, parse_cidr(network.definition.subnet)) for network in networks]
+    # No container of this host can join a network that its `--only-networks` leaves out.
+    usable = (network for network in networks if not network.is_excluded)
+    subnets = [(network, parse_cidr(network.definition.subnet)) for network in usable]
     outside = [
         (network, subnet) for network, subnet in subnets if not subnet.network.overlaps(ip_range.network)
     ]

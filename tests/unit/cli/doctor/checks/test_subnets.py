@@ -8,9 +8,14 @@ from weave_cli.cli.doctor.checks import subnets
 from weave_cli.cli.doctor.checks.subnets import HostRoute, check_subnets
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.net.network_definition import Definition
+from weave_cli.router_api.shared_networks import NetworkEntry
 
 _RANGE = parse_cidr("10.32.0.0/12")
 _BRIDGES = [{"Id": "0123456789abcdef", "Name": "blog", "Driver": "bridge"}]
+
+
+def _make_entry(subnet: str, *, is_excluded: bool = False) -> NetworkEntry:
+    return NetworkEntry("proxy", "name:proxy", Definition(version=1, subnet=subnet), is_excluded=is_excluded)
 
 
 @pytest.mark.parametrize(
@@ -27,7 +32,7 @@ def test_the_consequence_depends_on_the_device(
     mocker: MockerFixture, host: str, device: str, seen: str, why: str, fix: str
 ) -> None:
     mocker.patch.multiple(subnets, list_network_rows=lambda _: _BRIDGES, read_info=lambda _: {})
-    network = stub(name="proxy", definition=Definition(version=1, subnet="198.18.1.0/24"))
+    network = _make_entry("198.18.1.0/24")
     (finding,) = check_subnets(
         stub(), [network], _RANGE, [HostRoute(host, parse_cidr("198.18.0.0/16"), device)]
     )
@@ -51,7 +56,11 @@ def test_only_subnets_that_docker_takes_soon_are_noted(
 ) -> None:
     info = {"DefaultAddressPools": [{"Base": pool, "Size": 24}] if pool else None}
     mocker.patch.multiple(subnets, list_network_rows=lambda _: [], read_info=lambda _: info)
-    findings = check_subnets(
-        stub(), [stub(name="proxy", definition=Definition(version=1, subnet=subnet))], _RANGE, []
-    )
+    findings = check_subnets(stub(), [_make_entry(subnet)], _RANGE, [])
     assert list_problems(findings) == ["ranges.pools note"] * is_noted
+
+
+def test_a_network_outside_only_networks_is_no_reason_to_remove_a_bridge(mocker: MockerFixture) -> None:
+    mocker.patch.multiple(subnets, list_network_rows=lambda _: _BRIDGES, read_info=lambda _: {})
+    routes = [HostRoute("this host", parse_cidr("172.18.0.0/16"), "br-0123456789ab")]
+    assert not list(check_subnets(stub(), [_make_entry("172.18.0.0/16", is_excluded=True)], _RANGE, routes))
