@@ -111,7 +111,7 @@ def _check_responds(http_address: str) -> None:
     try:
         RouterClient(http_address, timeout_s=CHANGE_TIMEOUT_S).get_status()
     except RouterHangsError as error:
-        hint = "Nothing was changed. To restart it, run 'weave relaunch --recreate router'."
+        hint = "Nothing was changed. Try again, or restart the router: weave relaunch --recreate router"
         raise RouterHangsError(error.message, hint=hint) from error
     except RouterUnreachableError:
         pass  # it may be starting, which the change waits for
