@@ -146,17 +146,18 @@ def test_idle_connections_make_room_for_new_ones() -> None:
 @pytest.mark.parametrize("protocol", ["tcp", "udp"])
 def test_port_in_use_error_names_the_owner_and_leaves_nothing_open(protocol: str) -> None:
     ourselves = f"{Path('/proc/self/comm').read_text().strip()} (pid {os.getpid()})"
+    address = "127.0.0.78"  # no other test uses it, so the port is free for the other protocol
     with socket.socket(
         socket.AF_INET, socket.SOCK_STREAM if protocol == "tcp" else socket.SOCK_DGRAM
     ) as taken:
-        taken.bind(("127.0.0.1", 0))
+        taken.bind((address, 0))
         if protocol == "tcp":
             taken.listen()
         port = taken.getsockname()[1]
-        server = make_server("127.0.0.1", port, names())
+        server = make_server(address, port, names())
         with pytest.raises(HostError) as caught:
             server.start()
-        expected = f"cannot serve weaveDNS on 127.0.0.1:{port}/{protocol}: the port is in use by {ourselves}"
+        expected = f"cannot serve weaveDNS on {address}:{port}/{protocol}: the port is in use by {ourselves}"
         assert caught.value.message == expected
         assert "--dns-listen-address" in (caught.value.hint or "")
     server.start()
