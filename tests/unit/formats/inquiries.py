@@ -16,6 +16,7 @@ from weave_cli.cli.commands import network_actions
 from weave_cli.cli.doctor import peer_facts
 from weave_cli.cli.doctor.connectivity import runner
 from weave_cli.net.addresses import parse_any_cidr, parse_cidr
+from weave_cli.net.network_limit import NetworkLimit
 from weave_cli.router.echo.echo_host import EchoHost
 from weave_cli.router.echo.responder import Responder
 from weave_cli.router.expose.subsystem import ExposeSubsystem
@@ -98,7 +99,8 @@ def _read_exposed(sample: Any) -> str:
 
 
 def _open_responder() -> Responder:
-    responder = with_mocks(Responder, isolated_networks=MagicMock(), list_keys=lambda: ["name:shop"])
+    networks = MagicMock(limit=NetworkLimit())
+    responder = with_mocks(Responder, isolated_networks=networks, list_keys=lambda: ["name:shop"])
     host = EchoHost(bytes(6), _ADDRESS.address, 1400)
     host._count(_ADDRESS.address + 1, "arp")
     cidrs = [_ADDRESS, parse_any_cidr("fd00::5/64")]
