@@ -33,19 +33,25 @@ _DAEMONS: Final = ("router", "plugin", "proxy")
 def launch() -> None:
     """Start weave on this host, or join a mesh.
 
-    Starts the router, the network plugin and the Docker API proxy; a plugin or proxy that already runs is
-    left as it is. Use --encrypt on the first host, and --join on the others. With --join, the command returns
-    when this host is connected, or fails and changes nothing.
+    Starts the router, the network plugin and the Docker API proxy. A plugin or proxy that is already running
+    is left unchanged.
 
-    Without invitations, name another host as PEER, with :PORT if that is not 6783. Exits with status 4 if
-    --wait times out; the daemons keep running and keep trying.
+    Use --encrypt on the first host, and --join on the others. With --join, the command returns when this host
+    is connected. If the host cannot join, the command fails and changes nothing.
+
+    To connect without an invitation, name another host as PEER. Add :PORT if its port is not 6783.
+
+    If --wait times out, the command exits with status 4. The daemons keep running, and keep trying to
+    connect.
 
     The options are stored until 'weave reset'. After 'weave stop', use 'weave launch --resume' to start with
     them again.
 
-    Without --resume, a launch drops the stored options and warns about each. But a host that was launched
-    with --encrypt or --join keeps them. Such a host drops only --trusted-subnets, and only if you repeat
-    --encrypt or --join without it.
+    A launch without --resume drops the stored options, except --only-networks, and warns about each. But a
+    host that was launched with --encrypt or --join keeps its stored options even without --resume.
+
+    If you repeat --encrypt or --join without --resume, repeat --trusted-subnets too. Otherwise the host
+    drops its trusted subnets, and encrypts all traffic to other hosts.
     """
 
 
