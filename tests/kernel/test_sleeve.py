@@ -191,6 +191,11 @@ def test_lower_bridge_mtu_of_the_receiver_is_reported_to_the_sender(
     sender, receiver = one.host.container(), two.host.container()
     exchange(sender, receiver, "10.32.2.1", (10, 1380, 4000, 60_000))
     assert refused_mtu(sender, "10.32.2.1", 1380) == 1300
+    # A sender remembers the reported MTU for ten minutes, so it must be the current one.
+    other_sender = one.host.container()
+    two.host.run("ip link set weave-tap mtu 1350")
+    two.host.run("ip link set weave mtu 1350")
+    assert refused_mtu(other_sender, "10.32.2.1", 1380) == 1350
 
 
 def test_garbage_packets_do_not_disturb_traffic(underlay: Underlay, mesh: SleeveMesh) -> None:

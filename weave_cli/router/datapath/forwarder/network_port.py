@@ -138,9 +138,12 @@ class NetworkPort:
     def on_wake(self, now: float) -> None:
         if self.plans_expire_at is not None and now >= self.plans_expire_at:
             self.clear_plans()
-            with suppress(OSError):  # the device is gone, which `capture` detects
-                self.bridge_mtu = self.tap.read_mtu()
+            self._update_mtu()
         self.switch.macs.on_wake(now)
+
+    def _update_mtu(self) -> None:
+        with suppress(OSError):  # the device is gone, which `capture` detects
+            self.bridge_mtu = self.tap.read_mtu()
 
     def capture(self, now: float) -> None:
         """Forward frames from the bridge to other hosts. Raises OSError if the TAP device is gone."""
@@ -320,6 +323,10 @@ class NetworkPort:
             frame = complete_checksum(frame)
         is_flooded = plan.verdict.is_flooded
         fitted = fit_frame(frame, mtu=self.bridge_mtu, fragments_pass=False, is_flooded=is_flooded)
+        if fitted.icmp_reply is not None:
+            # The sender remembers the reported MTU for ten minutes, so it must not be an outdated one.
+            self._update_mtu()
+            fitted = fit_frame(frame, mtu=self.bridge_mtu, fragments_pass=False, is_flooded=is_flooded)
         for fragment in fitted.frames:
             self.inject(fragment, now)
         if fitted.icmp_reply is not None:
