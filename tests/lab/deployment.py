@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import subprocess
 from dataclasses import dataclass
 from functools import partial
@@ -12,9 +13,10 @@ from tests.lab.checks import until
 from tests.lab.combinations import Configuration
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.isolation_probes import Namespace
-from tests.lab.operations import at_once, networks, wait_for_connections, write_password
+from tests.lab.operations import at_once, networks, report, wait_for_connections, write_password
 from tests.lab.other_builds import install_release_environment
 from tests.lab.systemd import boot_with_systemd
+from weave_cli.net.ipv6 import MIN_IPV6_MTU
 
 LOW_MTU: Final = 1280
 #: As in some clouds.
@@ -26,6 +28,8 @@ ALIAS: Final = "store"
 _LINK_LOCAL: Final = "--sysctl net.ipv6.conf.all.disable_ipv6=0"
 #: 0.7.0, the last release without `weave invite --dial`.
 _WITHOUT_DIAL: Final = "516f65ce"
+#: In the route to a network on which the host is exposed.
+_EXPOSURE_MTU: Final = re.compile(r" mtu (\d+) hoplimit ")
 
 
 class Address(NamedTuple):
@@ -124,6 +128,15 @@ class Deployment:
         if self.config.discovery:
             for arguments in ("weave", f"--real-names {NETWORK}") if self.isolated else ("weave",):
                 self.members[0].run(f"weave discovery enable {arguments}")
+
+    def has_settled_mtu(self) -> bool:
+        """The MTU changes if the hosts connect by the other IP version after a restart."""
+        reports = [report(host)["Router"]["Mtu"] for host in self.members]
+        allowed = max(min(mtu["Narrowest"] for mtu in reports), MIN_IPV6_MTU)
+        actual = {mtu["Value"] for mtu in reports}
+        actual.update(container.weave_address(4).mtu for container in (*self.shared, *self.isolated))
+        actual.update(map(int, _EXPOSURE_MTU.findall(self.members[0].run("ip route"))))
+        return actual == {LOW_MTU if self.config.mtu == "option" else allowed}
 
     def run_bystander(self) -> Container:
         """Start another container on the first host's automatic network, with link-local addresses."""

@@ -60,6 +60,7 @@ def deployment(lab: Lab, config: Configuration) -> Iterator[Deployment]:
     "is read-only. Changes need root",
     "No container of `weave` runs with `--privileged`",
 )
+@pytest.mark.timeout(1800)  # the rows with systemd services are the longest scenarios
 @pytest.mark.parametrize(
     ("engine", "config"),
     [
@@ -159,6 +160,7 @@ def check_only_networks(deployment: Deployment) -> None:
 
 def check_traffic(deployment: Deployment) -> None:
     """Containers reach each other by name, with the largest packets that their interfaces allow."""
+    until(deployment.has_settled_mtu, 60, "all interfaces have the MTU that the paths allow")
     pairs = [*permutations(deployment.shared, 2), *permutations(deployment.isolated, 2)]
     for family in deployment.container_families:
         at_once(*(partial(check_path, deployment, *pair, family) for pair in pairs))
