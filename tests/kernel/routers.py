@@ -8,7 +8,7 @@ from pathlib import Path
 
 from tests.kernel.forked_router import ForkedRouter
 from tests.kernel.namespaces import Host
-from tests.kernel.programs import Program
+from tests.kernel.programs import Program, eventually
 
 _COMMAND = [sys.executable, "-m", "weave_cli.router"]
 
@@ -50,3 +50,14 @@ class Router(Program):
             *options,
         ]
         self.run([*_COMMAND, *arguments])
+
+
+def overlays(router: Router) -> list[str]:
+    """Names of the overlays of the established connections."""
+    status, text = router.ask("GET", "/status/connections")
+    assert status == 200
+    return [line.split()[3] for line in text.splitlines() if " established " in line]
+
+
+def wait_for_overlays(router: Router, wanted: list[str]) -> None:
+    eventually(lambda: overlays(router) == wanted, router.log)

@@ -14,20 +14,9 @@ import pytest
 from tests.kernel.datapath_traffic import ETHERTYPE, exchange, mac_of, receive_test_frames, stream
 from tests.kernel.namespaces import packet_socket, udp_socket
 from tests.kernel.programs import eventually
-from tests.kernel.routers import Router
+from tests.kernel.routers import Router, wait_for_overlays
 
 Launch = Callable[..., Router]
-
-
-def overlays(router: Router) -> list[str]:
-    """Names of the overlays of the established connections."""
-    status, text = router.ask("GET", "/status/connections")
-    assert status == 200
-    return [line.split()[3] for line in text.splitlines() if " established " in line]
-
-
-def wait_for_overlays(router: Router, wanted: list[str]) -> None:
-    eventually(lambda: overlays(router) == wanted, router.log)
 
 
 class Echo:

@@ -15,7 +15,7 @@ import pytest
 from tests.kernel.datapath_traffic import exchange, stream
 from tests.kernel.namespaces import Host, Underlay, call_in, packet_socket
 from tests.kernel.programs import eventually
-from tests.kernel.routers import Router
+from tests.kernel.routers import Router, wait_for_overlays
 from tests.kernel.shortcuts import count_redirected, pings, read_report, wait_for_shortcut
 from weave_cli.host.changes import receive_pending
 from weave_cli.host.devices.bridge_ports import open_device_events
@@ -125,7 +125,10 @@ def test_frames_take_the_shortcut_only_where_the_bridge_would_send_them(
     # The path changes to sleeve and back.
     host.block_udp(6784)
     eventually(lambda: not has_filters(two.host, "vethwld") and pings(server, "10.32.1.1"), two.log)
+    wait_for_overlays(one, ["sleeve"])
     host.unblock_udp(6784)
+    for here in (one, two):  # each end returns by itself, and sleeve would end with the router below
+        wait_for_overlays(here, ["vxlan"])
     wait_for_shortcut(two, server, "10.32.1.1", "vethwld")
 
     assert two.stop() == 0
