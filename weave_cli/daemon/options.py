@@ -74,7 +74,8 @@ def only_networks_option() -> Any:
     return option(
         "--only-networks",
         "NAME,...",
-        "Let other hosts reach only the containers on these shared networks (default: all networks)",
+        "Let other hosts reach only the containers on these networks from 'weave network create'. The"
+        " network 'weave' cannot be listed, so it is cut off too (default: no limit)",
         default=(),
         parse=parse_only_networks,
         normalize=_normalize_only_networks,

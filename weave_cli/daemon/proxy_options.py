@@ -23,10 +23,16 @@ class RewritingOptions:
         "--hostname-from-label", "KEY", "Take hostnames of containers from this label"
     )
     hostname_match: str = option(
-        "--hostname-match", "REGEXP", "Part of the name or label to use (default (.*))", default="(.*)"
+        "--hostname-match",
+        "REGEXP",
+        "Pattern to match in the container's name or label, to derive its hostname (default (.*))",
+        default="(.*)",
     )
     hostname_replacement: str = option(
-        "--hostname-replacement", "TEXT", "Hostname made from that part (default $1)", default="$1"
+        "--hostname-replacement",
+        "TEXT",
+        "Text that replaces each match of --hostname-match; $1 is the first group (default $1)",
+        default="$1",
     )
     rewrites_inspect: bool = switch("--rewrite-inspect", "Show weave addresses in 'docker inspect'")
 

@@ -105,7 +105,7 @@ class RouterOptions(DaemonOptions):
     lowest_protocol_version: int = option(
         "--min-protocol-version",
         "N",
-        "Lowest mesh protocol version to accept (default 1; with a password 2)",
+        "Lowest mesh protocol version to accept (default: 2 in an encrypted mesh, otherwise 1)",
         limits=(1, 2),
     )
     dns_domain: str = option(
@@ -137,14 +137,18 @@ class RouterOptions(DaemonOptions):
     first_ring: IpamInit = option(
         "--ipalloc-init",
         "HOW",
-        "How hosts first divide the range: consensus[=N], seed=NAME,... or observer (default consensus)",
+        "How a new mesh first divides the address range. 'consensus', the default: the hosts vote."
+        " 'consensus=N': the vote needs more than half of N hosts. 'seed=NAME,...': the hosts with these"
+        " peer names share the range without a vote. 'observer': this host waits for the others to"
+        " divide it",
         normalize=lambda text: str(parse_ipam_init(text)) if text else None,
         prefixes_errors=False,  # they have Weave Net's text
     )
     lease_s: int = option(
         "--ephemeral",
         "[TIME]",
-        "Let the other hosts remove this one after it has been unreachable for TIME (default 10m)",
+        "Let the other hosts remove this one after it has been unreachable for TIME; --ephemeral alone"
+        " means 10m",
         default=0,
         bare="10m",
         parse=parse_lease,
@@ -174,7 +178,8 @@ class RouterOptions(DaemonOptions):
     dns_allow_recursion: tuple[Cidr, ...] = option(
         "--dns-allow-recursion",
         "CIDR,...",
-        "With --dns-listen-address, resolve external names for these clients (default: only this host)",
+        "With --dns-listen-address, also resolve names outside weave's domain for clients in these"
+        " subnets (default: only for this host and its containers)",
         **_SUBNETS,
     )
     host: str | None = option(
@@ -184,7 +189,13 @@ class RouterOptions(DaemonOptions):
         parse=lambda text: text or None,
         normalize=lambda text: normalize_ip(text) if text else None,
     )
-    port: int = option("--port", "N", "TCP port (default $WEAVE_PORT)", default=MESH_PORT, limits=(1, 65534))
+    port: int = option(
+        "--port",
+        "N",
+        "Use TCP port N and UDP ports N and N+1 between hosts (default: $WEAVE_PORT, or 6783)",
+        default=MESH_PORT,
+        limits=(1, 65534),
+    )
     trusted_subnets: tuple[Cidr, ...] = option(
         "--trusted-subnets",
         "CIDR,...",

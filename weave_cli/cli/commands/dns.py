@@ -24,9 +24,13 @@ from weave_cli.cli.framework.suggestions import (
 def dns_args() -> None:
     """Print the 'docker run' options that enable weaveDNS.
 
-    A container needs them to resolve names on other hosts, unless you have run 'weave dns-default enable'. If
-    you also pass the other 'docker run' arguments, the hostname is derived from --name. Prints no final
-    newline, and nothing if weaveDNS is disabled.
+    A container needs these options to resolve names on other hosts, unless you have run 'weave dns-default
+    enable'.
+
+    You can repeat arguments of your 'docker run' after the command. For example, 'weave dns-args --name web'
+    also prints --hostname=web.weave.local. It does not print the arguments that you gave.
+
+    The output has no final newline. It is empty if weaveDNS is disabled.
     """
 
 

@@ -28,10 +28,14 @@ _network_option = click.option(
 @click.option(
     "--dns/--no-dns",
     default=None,
-    help="Let this host resolve the network's names (default with --network, unless --no-dns)",
+    help="Whether this host resolves the network's names (default with --network: --dns)",
 )
 @click.option("-h", "fqdn", metavar="FQDN", help="Add this name for the addresses to weaveDNS")
-@click.option("--without-masquerade", is_flag=True, help="Do not masquerade traffic between subnets")
+@click.option(
+    "--without-masquerade",
+    is_flag=True,
+    help="Keep the source addresses of traffic that this host routes into or out of the exposed subnet",
+)
 @addresses_argument
 def expose() -> None:
     """Let this host reach the containers of a network.
@@ -42,9 +46,10 @@ def expose() -> None:
     With --network, the host reaches that network's containers as NAME.NETWORK.weave.local. Other
     machines get in only if you list them with --allow-from.
 
-    Without --network, it is the network 'weave', and ADDRESS is the same as for 'weave attach'. The host then
-    routes for those subnets: their containers reach the outside through it, and any machine that sends
-    packets for them to this host reaches the containers.
+    Without --network, the host gets an address on the network 'weave', and ADDRESS is the same as for 'weave
+    attach'. The host then acts as a router for the subnet of each address that it got. Containers in that
+    subnet reach the outside through the host. Any machine that routes the subnet to this host reaches those
+    containers.
     """
 
 

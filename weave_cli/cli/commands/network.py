@@ -39,14 +39,16 @@ def network() -> None:
 def create() -> None:
     """Create a network on all hosts.
 
-    Waits up to 10 s for the connected hosts, and names those that are offline or could not follow.
+    Waits up to 10 s for the connected hosts to create the network in Docker. Then it names each host that is
+    offline or has not created the network.
 
-    Containers on an --internal network cannot reach the host, so they query weaveDNS at the first address of
-    the subnet: for 10.48.0.0/24, run them with --dns 10.48.0.0. It answers only with addresses on that
-    network, and forwards nothing. This needs Linux 5.14 or later.
+    Containers on an --internal network cannot reach the host, so they query weaveDNS at the subnet's own
+    address. For example, on 10.48.0.0/24, run them with --dns 10.48.0.0. At that address, weaveDNS answers
+    only with addresses on that network, and resolves no public names. This way of reaching weaveDNS needs
+    Linux 5.14 or later.
 
-    With --isolate-containers, a hub is a container that is connected with the driver option
-    works.weave.hub=true, or an exposed host.
+    With --isolate-containers, containers can talk only with hubs. A container is a hub if you connect it with
+    the driver option works.weave.hub=true. A host is a hub if you run 'weave expose --network NAME' there.
     """
 
 
@@ -80,8 +82,10 @@ def remove() -> None:
 def wait() -> None:
     """Wait until Docker on this host has a network as it is defined.
 
-    It also accepts a network that waits for this host's operator: one whose name a local network had, or a
-    changed one on a host with --only-networks.
+    In two cases, a host applies a shared network only with your approval, and this command gives that
+    approval. The first case is that this host has had a local network of the same name. The second is that
+    this host has --only-networks, and the network was created again with another subnet or other options.
 
-    Fails after 30 s, or at once if running containers or a local network prevent it.
+    The command fails after 30 s. It fails at once if containers are running on an earlier version of the
+    network, or if a local network is in the way.
     """

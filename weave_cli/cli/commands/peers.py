@@ -19,8 +19,9 @@ def connect() -> None:
     PEER is an address or a name, with :PORT if the port is not 6783. Put an IPv6 address in brackets before
     :PORT. The router keeps trying to connect until 'weave forget'.
 
-    If PEER is in another mesh, the command waits until the two have merged. That requires that one of them
-    has no containers; otherwise it prints a warning.
+    If PEER is in another mesh, the command waits for the two meshes to merge. They merge only if one of the
+    two meshes has no address in use on any of its hosts. Otherwise they stay separate, and the command prints
+    a warning but exits with status 0.
     """
 
 
@@ -53,9 +54,13 @@ def rmpeer() -> None:
 def rejoin_command() -> None:
     """Bring a copied or removed host back into the mesh.
 
-    For clones of another host, hosts removed by 'weave rmpeer', and hosts restored from an old backup, whose
-    name or addresses now belong to other hosts. 'weave status' says when to run this. Containers keep running
-    and keep their addresses. If an address is in use elsewhere, the command prints how to replace it.
+    Run this when 'weave status' says so. That happens on a clone of another host, on a host that was removed
+    with 'weave rmpeer', and on a host that was restored from an old backup. The name or the addresses of such
+    a host now belong to other hosts. A removed host that was launched with --ephemeral comes back without
+    this command.
+
+    Containers keep running and keep their addresses. If one of their addresses is also in use on another
+    host, the command prints how to replace that address.
     """
 
 

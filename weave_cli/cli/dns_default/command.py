@@ -26,7 +26,8 @@ def dns_default() -> None:
     "--fallback",
     multiple=True,
     metavar="ADDRESS",
-    help="Name server for when weave is stopped; at most twice (default: Docker's or the host's)",
+    help="Name server that containers use while weave is stopped; give the option twice for two servers"
+    " (default: the servers in daemon.json, or else the host's)",
 )
 @click.option("--no-fallback", is_flag=True, help="List no name server besides weaveDNS")
 @dry_run_option

@@ -23,7 +23,8 @@ _MAX_PORT: Final = 65535
 @click.option(
     "--attach",
     metavar="ADDRESS",
-    help="Connect from this address, as for 'weave attach'; for containers in their own subnet",
+    help="Connect from this address, given as for 'weave attach'. Needed if the container was attached"
+    " to a subnet of its own, such as net:10.32.8.0/24",
 )
 @click.argument("target", metavar="NAME:PORT", shell_complete=complete_from(known_names))
 @click.argument("local_port", metavar="[LOCAL_PORT]", required=False, type=click.IntRange(0, _MAX_PORT))

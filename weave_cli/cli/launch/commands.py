@@ -34,7 +34,7 @@ def launch() -> None:
     """Start weave on this host, or join a mesh.
 
     Starts the router, the network plugin and the Docker API proxy. A plugin or proxy that is already running
-    is left unchanged.
+    is left unchanged. To change the options of running daemons, use 'weave relaunch'.
 
     Use --encrypt on the first host, and --join on the others. With --join, the command returns when this host
     is connected. If the host cannot join, the command fails and changes nothing.
@@ -45,13 +45,14 @@ def launch() -> None:
     connect.
 
     The options are stored until 'weave reset'. After 'weave stop', use 'weave launch --resume' to start with
-    them again.
+    them again. An option that you add overrides the stored value of that option.
 
-    A launch without --resume drops the stored options, except --only-networks, and warns about each. But a
-    host that was launched with --encrypt or --join keeps its stored options even without --resume.
+    A host that was launched with --encrypt or --join uses its stored options even without --resume. There is
+    one exception: if you give --encrypt or --join again without --resume, give --trusted-subnets again too.
+    Otherwise the host drops that one option, and encrypts all traffic to other hosts.
 
-    If you repeat --encrypt or --join without --resume, repeat --trusted-subnets too. Otherwise the host
-    drops its trusted subnets, and encrypts all traffic to other hosts.
+    On any other host, a launch without --resume uses only the options that you give, and warns about each
+    stored option that it drops. It never drops --only-networks.
     """
 
 
@@ -66,9 +67,14 @@ def launch() -> None:
     "--recreate",
     multiple=True,
     type=click.Choice(_DAEMONS),
-    help="Restart it even if it is unchanged; repeatable",
+    help="Restart this daemon even if it is unchanged; repeatable",
 )
-@click.option("--force", is_flag=True, help="Change an option that must be the same on all members")
+@click.option(
+    "--force",
+    is_flag=True,
+    help="On a host launched with --encrypt or --join, allow a change of --ipalloc-range, --port,"
+    " --dns-domain, --ipv6 or --ipv6-subnet. Make the same change on every host",
+)
 @dry_run_option
 @router_options
 @plugin_options
@@ -77,10 +83,15 @@ def launch() -> None:
 def relaunch() -> None:
     """Change options, or upgrade the running daemons.
 
-    Changes only the given options and variables; 'weave status config' shows the stored ones. Builds the
-    image, restarts the daemons that differ from the stored options or the installed build, and removes
-    outdated images. If a daemon does not start, or the command is interrupted, all are rolled back.
-    Containers keep running. After 'weave stop', it starts the daemons.
+    Changes only the options that you give, and the environment variables that you set, such as WEAVE_MTU. All
+    other settings keep their stored values, which 'weave status config' shows. So --resume has no effect
+    here.
+
+    The command builds the image, and restarts each daemon whose options or build have changed. Then it
+    removes weave's outdated images. Your containers keep running. After 'weave stop', the command starts the
+    daemons.
+
+    If a daemon does not start, or if the command is interrupted, all daemons are rolled back.
 
     To change peers, use 'weave connect' and 'weave forget'.
     """
@@ -134,8 +145,11 @@ def launch_proxy() -> None:
 def install_service() -> None:
     """Run the router and plugin as systemd services.
 
-    Weave is then up before Docker starts its containers. Writes units to /etc/systemd/system, starts
-    them, and removes the containers of router and plugin; options, addresses and peer name are kept, and
-    attached containers stay connected. 'launch', 'relaunch', 'stop' and 'reset' then act on the services. If
-    they are installed already, it updates the units and restarts them.
+    With services, weave is up before Docker starts your containers.
+
+    The command writes systemd units to /etc/systemd/system, starts the services, and removes the containers
+    of the router and the plugin. The host keeps its options, addresses and peer name, and attached containers
+    stay connected. From then on, 'launch', 'relaunch', 'stop' and 'reset' act on the services.
+
+    If the services are already installed, the command updates their units and restarts the services.
     """

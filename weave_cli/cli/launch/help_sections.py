@@ -7,7 +7,7 @@ from typing import Final
 import click
 
 #: Options that are not listed here come last.
-_SECTIONS: Final = {
+SECTIONS: Final = {
     "Relaunch options": "--unset --recreate --force",
     "Joining and encryption": "--encrypt --join --join-file --password-file --password --trusted-subnets"
     " --only-networks --resume --wait",
@@ -29,7 +29,7 @@ def write_options(context: click.Context, formatter: click.HelpFormatter) -> Non
         for option in context.command.get_params(context)
         if isinstance(option, click.Option) and (row := option.get_help_record(context))
     }
-    for title, flags in _SECTIONS.items():
+    for title, flags in SECTIONS.items():
         if section := [rows.pop(flag) for flag in flags.split() if flag in rows]:
             with formatter.section(title):
                 formatter.write_dl(section)

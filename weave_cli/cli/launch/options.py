@@ -93,7 +93,8 @@ router_options = stack(
         type=click.Path(allow_dash=True),
         multiple=True,
         metavar="FILE",
-        help="Encrypt with the password in FILE (mode 0600); -: stdin. Repeat to also accept an old password",
+        help="Encrypt with the password in FILE, which must have mode 0600; - reads stdin. To also accept an"
+        " old password, give the option a second time, with the old password's file",
     ),
     click.option(
         "--password",
@@ -105,8 +106,8 @@ router_options = stack(
 plugin_options = stack(*_declared(PluginOptions))
 
 _LISTEN_HELP: Final = (
-    "Proxy address, unix:///PATH or tcp://IP:PORT; repeatable (default unix:///var/run/weave/weave.sock,"
-    " or TCP port 12375 if Docker is used over TCP)"
+    "Where the proxy listens: unix:///PATH or tcp://IP:PORT; repeatable (default: TCP port 12375 if"
+    " DOCKER_HOST points to a TCP port of Docker, otherwise unix:///var/run/weave/weave.sock)"
 )
 
 _tls_options = stack(
@@ -146,13 +147,15 @@ launch_proxy_options = stack(
 
 daemon_options = stack(
     *_declared(DaemonOptions, without=None),
-    click.option("--no-restart", is_flag=True, help="Disable automatic restart"),
+    click.option(
+        "--no-restart", is_flag=True, help="Do not restart weave's daemons after a crash or a reboot"
+    ),
 )
 
 wait_option = duration_option(
     "--wait",
     bare="1m",
-    help="Wait at most TIME for peers to connect and addresses to be available (default 1m)",
+    help="Wait at most TIME for peers to connect and addresses to be available; --wait alone means 1m",
 )
 
 peers_argument = click.argument("peers", nargs=-1, metavar="[PEER]...")

@@ -13,12 +13,17 @@ from weave_cli.cli.framework.output_options import dry_run_option
 def stop() -> None:
     """Stop weave on this host.
 
-    Stops the router, plugin and proxy. Containers keep their interfaces and addresses, and those on this host
-    can still reach each other. The Docker network 'weave' is removed unless a container, running or stopped,
-    is attached to it. It is not an error if nothing is running.
+    Stops the router, plugin and proxy. It is not an error if nothing is running.
 
-    'weave launch --resume' starts them again with the same options, and 'docker start weave' also with the
-    same build. After an upgrade, the image for the next launch is built before anything stops.
+    Containers keep their interfaces and addresses, and those on this host can still reach each other.
+    weaveDNS stops with the router, and so does traffic to other hosts that uses the overlay 'sleeve'. The
+    Docker network 'weave' is removed unless a container, running or stopped, is attached to it.
+
+    'weave launch --resume' starts all three daemons again, with the same options and the installed build of
+    weave. 'docker start weave' also starts all three with the same options, but with the build that ran
+    before.
+
+    If you have installed a new build, 'weave stop' builds its image before it stops anything.
     """
 
 
@@ -58,12 +63,13 @@ def reset() -> None:
     the plugin's networks, the bridge, interfaces and firewall rules. Refuses while a container, running or
     stopped, is attached to one of the plugin's networks, because it would permanently lose that network.
 
-    On a copy of another host, skip the handover: run 'weave stop-router', and then add --force.
+    A copy of another host, such as a cloned virtual machine, must not hand over the original's addresses. On
+    a copy, run 'weave stop-router' and then 'weave reset --force'.
 
-    The image remains. The network docker_gwbridge is removed only if weave created it with its own isolation
-    or IPv6 subnet, and no container uses it.
+    Weave's image remains, and Docker's network docker_gwbridge may remain. With --dry-run, the command lists
+    what it would remove.
 
-    You need --keep-config only to change the address range, or when weave advises it. The host then
-    stays in the mesh: it forgets its addresses and hands none over, but keeps its options and secret for
-    'weave relaunch'.
+    You need --keep-config only to change the address range, or when weave advises it. With that option, the
+    host stays in the mesh, and keeps its options and its secret. It forgets its addresses without handing
+    them over. Afterwards, start weave again with 'weave relaunch'.
     """

@@ -44,7 +44,8 @@ def _parse_lifetime(text: str) -> int:
 @click.option(
     "--dial",
     metavar="HOST[:PORT]",
-    help="Connect to the new host at this address, if it cannot reach this one",
+    help="Make this host connect to the new host at this address. Use it if the new host cannot reach"
+    " this one",
 )
 @click.option("-q", "--quiet", is_flag=True, help="Print only the token")
 def invite() -> None:
@@ -68,7 +69,11 @@ def list_invitations() -> None:
 
 @command("revoke", needs=Needs.SOCKETS, runs="members.actions:revoke")
 @click.option(
-    "-f", "--force", is_flag=True, help="Also cut off hosts that run Weave Net or an earlier version"
+    "-f",
+    "--force",
+    is_flag=True,
+    help="Continue even if that also cuts off hosts that cannot get the new secret, such as hosts with"
+    " Weave Net",
 )
 @dry_run_option
 @click.argument("host", shell_complete=complete_from(other_members))

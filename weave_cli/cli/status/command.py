@@ -62,8 +62,9 @@ def status(*, topics: tuple[str, ...], watch: float | None, svg: str | None, dot
 
     Name a page for details. 'topology' draws the mesh with the overlay and latency of each connection, and
     shows which hosts are missing. 'members' shows when each host of an encrypted mesh joined, and who
-    invited it. 'config' shows the stored options, without secrets, also while weave is stopped. Exit status 1
-    if the router is unreachable or not ready.
+    invited it. 'config' shows the stored options, without secrets, also while weave is stopped.
+
+    Except for 'config', the exit status is 1 if the router is unreachable or not ready.
     """
     settings = read_settings()
     output = get_output()

@@ -37,9 +37,11 @@ def connectivity() -> None:
     """Test connections between containers.
 
     Starts two temporary containers on this host, tests ping, UDP, TCP, full-size packets, multicast and DNS
-    between them, and reports where packets are lost. On other hosts, the router responds in place of a
-    container, also on networks from 'weave network create'. HOST is a nickname, a peer name or an address
-    from 'weave status connections'.
+    between them, and reports where packets are lost.
+
+    With --hosts, it also tests the connections to other hosts, including those on networks from 'weave
+    network create'. No container starts on the other hosts, because their routers respond to the tests. Name
+    a host by its nickname, its peer name, or its address from 'weave status connections'.
 
     Exit status: 0 all tests passed, 10 they passed but traffic takes the slow path, 11 a test failed, 1 the
     tests could not run.
