@@ -9,7 +9,6 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
-from dataclasses import replace
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
@@ -173,10 +172,8 @@ def make_details(container: RunningContainer) -> ContainerDetails | None:
         ports=tuple(ports[:_MAX_PORTS]),
         labels=container.labels,
         network_of=read_network_owner(container),
+        is_hook=container.is_compose_hook,
     )
-    if container.is_compose_hook:
-        # Its ports and labels, which come from its service or image, would make a proxy send it requests.
-        details = replace(details, ports=(), labels={ONEOFF_LABEL: "True"})
     return details if len(json.dumps(format_details(details))) <= MAX_DETAILS_BYTES else None
 
 

@@ -239,12 +239,15 @@ def _is_compose_hook(details: Facts) -> bool:
     if "com.docker.compose.hook" in labels:
         return True
     # Before Compose 5.5.1, a hook has only the labels that `docker run` inherits from a Compose-built image.
+    # But it always has the volumes of a replica, for which Compose gives the full ID.
+    host_config = details["HostConfig"]
+    if not any(map(CONTAINER_ID.fullmatch, host_config.get("VolumesFrom") or ())):
+        return False
     aliases = {alias for endpoint in read_endpoints(details) for alias in endpoint.aliases}
     if aliases & {f"{project}-{service}-0", f"{project}_{service}_0"}:
         return True
     # The service's `container_name` replaces that alias.
-    host_config = details["HostConfig"]
-    return service in aliases and bool(host_config.get("AutoRemove") and host_config.get("VolumesFrom"))
+    return service in aliases and bool(host_config.get("AutoRemove"))
 
 
 def _read_health(state: Facts) -> str:

@@ -39,6 +39,8 @@ class ContainerDetails:
     labels: Mapping[str, str] = field(default_factory=dict, repr=False)
     network_of: str = ""
     """For a sidecar, the ID of the container whose network namespace it uses."""
+    is_hook: bool = False
+    """It runs a Compose hook, and is not listed: it may have its service's labels, but takes no requests."""
 
 
 class LabelConflict(TypedDict):
@@ -78,6 +80,7 @@ def format_details(details: ContainerDetails) -> dict[str, Any]:
         "Ports": list(details.ports),
         "Labels": dict(details.labels),
         **({"NetworkOf": details.network_of} if details.network_of else {}),
+        **({"Hook": True} if details.is_hook else {}),
     }
 
 
@@ -91,6 +94,7 @@ def parse_details(data: object) -> ContainerDetails:
             ports=row["Ports"].texts(),
             labels={name: value.text() for name, value in row["Labels"].table().items()},
             network_of=row.get("NetworkOf", "").text(),
+            is_hook=row.get("Hook", False).boolean(),
         )
         if all(map(is_port, details.ports)):
             return details

@@ -5,7 +5,7 @@ import re
 
 from tests.lab.checks import until
 from tests.lab.compose import compose_plugin
-from tests.lab.discovery.discovery_client import discovering, list_containers
+from tests.lab.discovery.discovery_client import discovering, list_containers, wait_for_containers
 from tests.lab.lookups import look_up, wait_for_answer
 from tests.lab.operations import address, networks, start
 
@@ -38,14 +38,13 @@ def test_hook_resolves_as_its_project_and_is_not_a_replica(joined_pair):
     with discovering(far, "proxy", "--real-names"), near.terminal(f"{_COMPOSE} up -d api") as terminal:
         find_hook = "docker ps --format {{.Names}} --filter label=com.docker.compose.service=api"
         hook = until(lambda: near.run(find_hook), 90, "the hook runs")
-        listed = until(lambda: list_containers(far, "proxy").get(hook), 30, "the other host knows the hook")
-        assert "com.docker.compose.service" not in listed["Labels"]
         until(lambda: look_up(far, "foreign", hook), 30, "the hook's own name resolves")
         assert look_up(far, "foreign", "api") == set()
         wait_for_answer(near, hook, f"db.proxy {server}", foreign)
         wait_for_answer(near, hook, f"db {server}", address(far, "blog-db-1"))
         far.run("docker stop blog-db-1")
         wait_for_answer(near, hook, f"db {server}")
+        wait_for_containers(far, "proxy", "foreign")
         near.sh(f"docker exec {hook} touch /done")  # the hook's exit may kill this command
         terminal.wait_for_end()
         until(lambda: look_up(far, "foreign", "api"), 30, "the replica resolves")

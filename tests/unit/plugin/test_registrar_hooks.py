@@ -7,19 +7,22 @@ from tests.unit.plugin.registrar_host import running_registrar
 from tests.unit.plugin.started_containers import start
 from weave_cli.attach.records import make_details
 from weave_cli.engine.facts import require_running
-from weave_cli.router_api.discovery import ONEOFF_LABEL, PROJECT_LABEL, SERVICE_LABEL
+from weave_cli.router_api.discovery import ONEOFF_LABEL, PROJECT_LABEL, SERVICE_LABEL, format_details
 
 _LABELS = {PROJECT_LABEL: "shop", SERVICE_LABEL: "api", "traefik.enable": "true"}
-_BORROWS_VOLUMES = {"AutoRemove": True, "VolumesFrom": ["replica"]}
+_BORROWS_VOLUMES = {"AutoRemove": True, "VolumesFrom": ["ab" * 32]}
+_NAMES_VOLUMES = {"AutoRemove": True, "VolumesFrom": ["data"]}
 
 
 @pytest.mark.parametrize(
     ("labels", "alias", "host_config", "is_hook"),
     [
         pytest.param({"com.docker.compose.hook": "pre_start"}, "named", {}, True, id="5.5.1"),
-        pytest.param({}, "shop-api-0", {}, True, id="5.3"),
+        pytest.param({}, "shop-api-0", {"VolumesFrom": ["ab" * 32]}, True, id="5.3"),
         pytest.param({}, "named", _BORROWS_VOLUMES, True, id="5.3 with container_name"),
         pytest.param({}, "named", {"AutoRemove": True}, False, id="docker run of a built image"),
+        pytest.param({}, "shop-api-0", {}, False, id="docker run with numbers from 0"),
+        pytest.param({}, "named", _NAMES_VOLUMES, False, id="docker run with a data container"),
         pytest.param({ONEOFF_LABEL: "False"}, "shop-api-0", _BORROWS_VOLUMES, False, id="replica"),
     ],
 )
@@ -37,9 +40,5 @@ async def test_hook_has_its_project_but_not_the_names_of_its_service(labels, ali
         await until(lambda: "web.weave.local.=10.32.0.1" in host.router.fqdns(container.id))
         await host.wait_for_queue()
         assert len(host.router.fqdns(container.id)) == (1 if is_hook else 3)
-        inspection = container.to_details()
-        inspection["Config"]["ExposedPorts"] = {"80/tcp": {}}
-        details = make_details(require_running(inspection, "web"))
-        assert details
-        expected = ((), {ONEOFF_LABEL: "True"}) if is_hook else (("80/tcp",), container.labels)
-        assert (details.ports, details.labels) == expected
+        details = make_details(require_running(container.to_details(), "web"))
+        assert details and format_details(details).get("Hook", False) == is_hook

@@ -167,7 +167,7 @@ class Publisher:
                 for endpoint in owner.endpoints
                 if endpoint.network_id == topic.network_id and endpoint.addresses and not endpoint.is_local
             )
-            if not endpoints or (is_stopping and self._is_closing):
+            if not endpoints or (is_stopping and self._is_closing) or (details and details.is_hook):
                 continue
             if details is not None:
                 container = ListedContainer(

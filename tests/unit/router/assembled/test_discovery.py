@@ -70,6 +70,17 @@ async def test_sidecar_is_listed_for_the_plugin(mesh):
     assert [record["ContainerID"] for record in await host.call("GET", "/container")] == ["c2"]
 
 
+async def test_hook_is_neither_listed_nor_reported_as_omitted(mesh):
+    server, home = await serve_site(mesh)
+    (record,) = await home.call("GET", "/container")
+    details = {"Image": "app", "Created": 0, "Ports": ["80/tcp"], "Labels": _WEB, "Hook": True}
+    path = f"/container/{record['ContainerID']}"
+    await home.call("PUT", path, record=json.dumps(record), details=json.dumps(details))
+    await settle()
+    assert not await server.discover()
+    assert not (await server.read_discovery())["omittedContainers"]
+
+
 async def test_settings_are_changed_and_stored(mesh):
     async def read_labels():
         containers = await request(server.find_discovery_socket(), "GET", "/containers/json")
