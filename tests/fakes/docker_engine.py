@@ -204,7 +204,7 @@ class FakeEngine:
     def _list_containers(self, query: str) -> list[dict[str, Any]]:
         self.queries.append("list containers")
         filters = _read_filters(query)
-        return [
+        rows = [
             container.to_row()
             for container in self.containers.values()
             if container.is_running or parse_qs(query).get("all") == ["1"]
@@ -212,6 +212,8 @@ class FakeEngine:
             if container.status in filters.get("status", [container.status])
             if _has_labels(container.labels, filters)
         ]
+        limit = int(parse_qs(query).get("limit", ["0"])[0])
+        return rows[-limit:] if limit > 0 else rows
 
     def _inspect_network(self, network: FakeNetwork) -> dict[str, Any]:
         row = next(row for row in self.network_rows if row["Id"] == network.id)

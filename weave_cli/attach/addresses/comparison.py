@@ -28,14 +28,17 @@ RESTART_GRACE_S: Final = 30.0
 def compare_containers(table: AddressTable, read: Read, seen: Containers) -> None:
     """Record the containers' addresses, reserve configured ones, and release those of removed containers."""
     table.networks = seen.networks
-    for container_id in {*read.changed, *(table.containers if read.is_full else ())} - seen.by_id.keys():
+    known = (*table.containers, *table.displaced) if read.is_full else ()
+    for container_id in {*read.changed, *known} - seen.by_id.keys():
         table.set_container(container_id, (), "")
+        table.displaced.discard(container_id)
     for container_id, container in seen.by_id.items():
         before = table.containers.get(container_id, frozenset())
         addresses = list(_merge(container_id, container, before))
         table.set_container(container_id, addresses, container.name)
         if container.is_running:
             table.forget_former_names(container_id)
+            table.displaced.discard(container_id)
         for last in addresses:
             entry = table.get(Key(last.address))
             if last.is_configured and not container.is_running and not (entry and entry.is_held):
@@ -78,6 +81,7 @@ def _forget_former_users(table: AddressTable, seen: Containers) -> None:
         if users.get(last.address, last.container) != last.container and not last.is_configured:
             remaining = table.containers[last.container] - {last}
             table.set_container(last.container, remaining, table.names.get(last.container, ""))
+            table.displaced.add(last.container)
 
 
 class UsageComparison:

@@ -114,6 +114,8 @@ class AddressTable:
         self._predecessors = Predecessors()
         self._former_names: dict[str, set[str]] = {}
         """The names that each stopped container has given up since it stopped, by ID. They are not saved."""
+        self.displaced: set[str] = set()
+        """The IDs of stopped containers whose addresses have passed to others. They are not saved."""
         self.removed_leaks = 0
         self.trackers: dict[object, set[Key]] = {}
         """Each set collects the keys that change while it is listed here."""

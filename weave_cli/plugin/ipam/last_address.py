@@ -17,7 +17,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import selectors
-from collections.abc import Collection, Iterator, Mapping, Set
+from collections.abc import Collection, Iterator, Mapping, Sequence, Set
 from contextlib import ExitStack, contextmanager
 from typing import Any, Final
 
@@ -150,9 +150,10 @@ class StartGuesser:
 
     async def _guess_inherited(self, pool: Pool) -> Inheritance | None:
         """Identify a replacement by ruling out all other containers, which needs no probe to time out."""
+        rows = await self._docker.call(_list_possible_heirs, sorted(self._table.displaced))
         inherited = {
             row["Id"]: inheritance
-            for row in await self._docker.call(list_newest_rows, _MAX_REPLACEMENTS)
+            for row in rows
             if not any(last.cidr.subnet == pool.subnet for last in self._table.containers.get(row["Id"], ()))
             if (inheritance := self._find_inherited(pool, read_row_name(row)))
         }
@@ -313,6 +314,12 @@ def _find_container_id(client: Docker, name: str) -> str | None:
     """The ID of the container with this name. Unlike `inspect`, this does not block while it starts."""
     rows = list_container_rows(client, all=True, filters={"name": [name]})  # also matches parts of names
     return next((row["Id"] for row in rows if read_row_name(row) == name), None)
+
+
+def _list_possible_heirs(client: Docker, displaced: Sequence[str]) -> list[dict[str, Any]]:
+    """The newest containers, and the displaced ones: after a rollback, the old container is the heir."""
+    older = list_container_rows(client, all=True, filters={"id": displaced}) if displaced else []
+    return [*list_newest_rows(client, _MAX_REPLACEMENTS), *older]
 
 
 def _list_unconnected(client: Docker, subnet: str, address_drivers: Collection[str]) -> dict[str, str]:

@@ -107,3 +107,21 @@ def test_addresses_and_names_are_corrected_when_the_router_or_docker_returns(hos
         host.complete(host.engine.stop(host.engine.containers["web"]))
         assert host.resolve("web")
     assert host.resolve("web") == []
+
+
+def test_an_old_container_gets_its_address_back_after_a_rollback(host, monkeypatch):
+    monkeypatch.setattr("weave_cli.plugin.ipam.last_address._MAX_REPLACEMENTS", 1)
+    host.launch()
+    host.docker.run("app")
+    first = host.docker.address("app")
+    host.wait(1)
+    host.docker.stop("app")
+    host.docker.call("POST", "/containers/app/rename?name=app-old")
+    host.docker.run("app")
+    assert host.docker.address("app") == first
+    host.wait(1)
+    host.docker.remove("app")
+    host.docker.call("POST", "/containers/app-old/rename?name=app")
+    host.docker.run("newer")
+    host.docker.start("app")
+    assert host.docker.address("app") == first
