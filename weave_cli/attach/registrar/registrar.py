@@ -17,7 +17,7 @@ import asyncio
 import logging
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Set
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
 from typing import Final
@@ -65,6 +65,8 @@ class Registrar(ABC):
         #: Running containers that may be sidecars.
         self._unclassified: set[str] = set()
         self._has_retry = self._has_resync = False
+        #: Running containers that Docker could not inspect, and for which another attempt is scheduled.
+        self._uninspected: set[str] = set()
         #: Containers to inspect once they run.
         self._starting: set[str] = set()
         self._died: set[str] = set()
@@ -182,6 +184,21 @@ class Registrar(ABC):
         self._starting.add(container_id)
         self._schedule(delay_s, update)
 
+    def _retry_update(self, container_id: str) -> None:
+        """Retry one container while it runs. A lasting error must not keep repeating the full comparison."""
+
+        async def update() -> None:
+            self._uninspected.remove(container_id)
+            try:
+                await self._update(container_id)
+            except QueryError:
+                if container_id in await self._docker.call(list_running_networks):
+                    self._retry_update(container_id)
+
+        if container_id not in self._uninspected:
+            self._uninspected.add(container_id)
+            self._schedule(_RETRY_S, update)
+
     async def _update(self, container_id: str, *, old_name: str = "") -> None:
         """Inspect one container and update its names."""
         domain = self._domain
@@ -291,10 +308,13 @@ class Registrar(ABC):
             else:
                 # Docker cannot inspect it, so it keeps its names. If it has just stopped, an event follows.
                 wanted[container_id] = self._names.get(container_id, frozenset())
-                self._schedule(_RETRY_S, partial(self._update, container_id))  # the error may pass
+                self._retry_update(container_id)  # the error may pass
         for container_id in sorted(set(published).difference(wanted)):
-            with suppress(QueryError):  # one that Docker cannot inspect keeps its record
+            try:
                 await self._refresh_record(container_id)
+            except QueryError:  # one that Docker cannot inspect keeps its record only while it runs
+                if container_id not in running:
+                    await self._remove_all(container_id)
         await self._replace_all(present, wanted, stopped=named.difference(running))
 
     async def _replace_all(

@@ -7,6 +7,7 @@ import pytest
 from tests.fakes.docker_commands import RefusedError, send_request
 from tests.fakes.docker_daemon import MAX_EVENTS
 from weave_cli.base.names import LEAKS_CALL, host_link
+from weave_cli.router_api import endpoints
 
 
 @pytest.fixture
@@ -183,3 +184,31 @@ def test_a_running_container_that_docker_cannot_inspect_keeps_its_record_or_gets
     host.server.api.statuses.clear()
     host.wait(15)
     assert list_records() == ["shop"]
+
+
+def test_a_container_that_docker_cannot_inspect_does_not_repeat_the_work_on_all_others(host):
+    host.launch()
+    for name in ("damaged", "web"):
+        host.docker.run(name)
+    damage(host, "damaged")
+    host.replace_router()
+    host.wait(30)
+    host.server.api.requests.clear()
+    host.wait(25)
+    web = host.engine.containers["web"].id
+    assert sum(f"/containers/{web}/json" in request for request in host.server.api.requests) < 2
+
+
+def test_a_stopped_container_that_docker_cannot_inspect_loses_its_record(host):
+    host.launch()
+    host.docker.run("web")
+    host.wait(15)
+    host.plugin.stop()
+    host.docker.stop("web")
+    # Without names, as for a sidecar, only the record shows that it ran.
+    host.ask_router(endpoints.remove_names(host.engine.containers["web"].id))
+    damage(host, "web")
+    assert host.report()["DNS"]["Containers"]
+    host.start_plugin()
+    host.wait(15)
+    assert not host.report()["DNS"]["Containers"]
