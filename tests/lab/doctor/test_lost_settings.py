@@ -29,8 +29,8 @@ def test_hub_that_was_recreated_without_its_option(joined_pair):
     create_edge(joined_pair)
     far.run(f"{_RUN} --name site {AS_SPOKE} busybox sh -c 'echo hello >/index.html; exec httpd -f'")
     (site,) = find_member(far, "site").addresses
-    relay = f"-p 8083:80 busybox nc -llp 80 -e nc {site} 80"
-    request = "curl -sS -m 3 127.0.0.1:8083"
+    relay = f"-p 80:80 busybox nc -llp 80 -e nc {site} 80"
+    request = "curl -sS -m 3 127.0.0.1"
     near.run(f"{_RUN} --name front {AS_HUB} {relay}")
     # The steps of Portainer's editor.
     near.run(

@@ -15,9 +15,16 @@ _TIMEOUT_S: Final = 1.0
 def resolves(server: str, name: str) -> bool:
     """Whether the server returns an address for the name."""
     try:
-        return any(resolve_addresses(name, server, timeout_s=_TIMEOUT_S, ipv6=ipv6) for ipv6 in (False, True))
+        return any(_query(server, name, ipv6=ipv6) for ipv6 in (False, True))
     except (OSError, InvalidNameError, InvalidResponseError):
         return False
+
+
+def _query(server: str, name: str, *, ipv6: bool) -> list[str]:
+    try:
+        return resolve_addresses(name, server, timeout_s=_TIMEOUT_S, ipv6=ipv6)
+    except TimeoutError:  # one lost packet must not cause a warning
+        return resolve_addresses(name, server, timeout_s=_TIMEOUT_S, ipv6=ipv6)
 
 
 def find_route_problem(server: str, domain: str) -> str | None:

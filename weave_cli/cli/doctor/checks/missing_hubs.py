@@ -19,7 +19,7 @@ from weave_cli.cli.doctor.checks.docker_dns import format_names
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, note, warning
 from weave_cli.engine.facts import Facts, NetworkEndpoint, RunningContainer
-from weave_cli.engine.lookup import list_container_rows
+from weave_cli.engine.lookup import list_container_rows, list_network_rows
 from weave_cli.net.roles import HUB_OPTION, Role
 from weave_cli.router_api.network_calls import list_host_copies
 from weave_cli.router_api.network_copies import CopyState
@@ -27,6 +27,7 @@ from weave_cli.router_api.report.networks import HostCopy
 from weave_cli.router_api.sync import RouterClient
 
 _WHY: Final = f"the hub is not running, or was recreated without {HUB_OPTION}, as by Portainer's editor"
+_WEB_PORTS: Final = (80, 443)
 
 #: A container's name, its endpoint, and its row in `docker ps`.
 Spoke = tuple[str, NetworkEndpoint, Facts]
@@ -44,22 +45,29 @@ def check_hubs(context: CheckContext, containers: Sequence[RunningContainer]) ->
             if scope and scope.read_role(endpoint) is Role.SPOKE:
                 spoke = container.name, endpoint, rows.get(container.id, {})
                 spokes.setdefault(endpoint.network_name, []).append(spoke)
+    internal = {row["Name"] for row in list_network_rows(context.docker) if row.get("Internal")}
     api = RouterClient(context.settings.http_address)
     for network in sorted(spokes):
         with suppress(RouterError):  # other checks report a failing router, or a network that it lacks
             hosts = api.send(list_host_copies(network))
-            yield from find_missing_hub(network, spokes[network], hosts or ())
+            yield from find_missing_hub(
+                network, spokes[network], hosts or (), is_internal=network in internal
+            )
 
 
-def find_missing_hub(network: str, spokes: Sequence[Spoke], hosts: Sequence[HostCopy]) -> Iterator[Finding]:
+def find_missing_hub(
+    network: str, spokes: Sequence[Spoke], hosts: Sequence[HostCopy], *, is_internal: bool
+) -> Iterator[Finding]:
     """Name the `spokes` of this host that look like a reverse proxy. `hosts` has the state of all hosts."""
     code = "containers.no-hub"
     has_no_hub = not any(map(_may_have_hub, hosts)) and sum(len(host["containers"]) for host in hosts) > 1
+    hub_may_be_offline = any(host["state"] == CopyState.OFFLINE for host in hosts)
     is_reported = False
     for name, endpoint, row in spokes:
         reads_discovery = _reads_discovery(row, network)
         fix = f"# If {name} is meant to be a hub, run: {_format_reconnect(name, endpoint)}"
-        if has_no_hub and (reads_discovery or any(port.get("PublicPort") for port in row.get("Ports") or ())):
+        is_proxy = reads_discovery or (_serves_web(row, is_internal=is_internal) and not hub_may_be_offline)
+        if has_no_hub and is_proxy:
             is_reported = True
             yield warning(
                 code,
@@ -89,6 +97,18 @@ def _may_have_hub(host: HostCopy) -> bool:
         return False
     is_complete = host["containerCount"] == len(host["containers"])
     return not is_complete or bool(host["exposure"]) or any(entry["hub"] for entry in host["containers"])
+
+
+def _serves_web(row: Facts, *, is_internal: bool) -> bool:
+    """Whether a container publishes the ports of a reverse proxy.
+
+    Sites that each publish a port of their own need no hub. But an internal network has no use without one.
+    """
+    published = (port for port in row.get("Ports") or () if port.get("PublicPort"))
+    return any(
+        port["PublicPort"] in _WEB_PORTS or (is_internal and port["PrivatePort"] in _WEB_PORTS)
+        for port in published
+    )
 
 
 def _reads_discovery(row: Facts, network: str) -> bool:

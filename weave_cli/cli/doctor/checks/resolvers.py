@@ -12,7 +12,7 @@ from ipaddress import IPv4Interface
 from typing import Final, NamedTuple
 
 from weave_cli.base.docker_service import find_docker_service
-from weave_cli.base.errors import HostError
+from weave_cli.base.errors import DockerError, HostError
 from weave_cli.base.host_port import WILDCARDS, host_of, parse_host_port
 from weave_cli.base.names import EXTERN_OWNER, SHARED_KEY_OPTION
 from weave_cli.base.plurals import format_count
@@ -24,7 +24,12 @@ from weave_cli.cli.doctor.dns_probes import find_route_problem, resolves
 from weave_cli.cli.doctor.findings import Finding, as_comment, failure, note, ok, warning
 from weave_cli.deploy import flags
 from weave_cli.engine.facts import Facts, read_networks, read_running
-from weave_cli.engine.lookup import inspect_listed, list_container_rows, list_network_rows
+from weave_cli.engine.lookup import (
+    inspect_listed,
+    list_container_rows,
+    list_network_rows,
+    read_image_environment,
+)
 from weave_cli.host.netlink.interfaces import find_dns_address
 from weave_cli.host.netlink.netns import call_in_namespace, read_interfaces
 from weave_cli.host.system.host_resolver import list_name_servers, list_resolver_options, list_search_domains
@@ -326,9 +331,11 @@ def _list_clients(
                     return client._replace(route_problem=call_in_namespace(container.pid, probe))
                 if client.is_internal or not set(servers).isdisjoint(client.network_servers):
                     return client
+                remote = short_names.list_remote_names(container.id, known, local, dns.get("Services", ()))
+                read_defaults = partial(_read_image_defaults, context, details)
                 name = short_names.find_unresolved(
                     details,
-                    short_names.list_remote_names(container.id, known, local),
+                    short_names.list_needed(details["Config"], remote, read_defaults),
                     docker_dns.read_resolv_conf(details),
                     lambda server, name: call_in_namespace(container.pid, partial(resolves, server, name)),
                 )
@@ -338,6 +345,12 @@ def _list_clients(
     # Concurrently, because each probe may time out.
     with ThreadPoolExecutor() as executor:
         return list(filter(None, executor.map(examine, containers)))
+
+
+def _read_image_defaults(context: CheckContext, details: Facts) -> Sequence[str]:
+    with suppress(DockerError):  # the image may have been removed
+        return read_image_environment(context.settings, details["Image"])
+    return ()
 
 
 def _format_enable() -> str:

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Final
 
 from weave_cli.cli.doctor.checks.docker_dns import list_values
 from weave_cli.engine.facts import Facts
+from weave_cli.router_api.compose_services import is_in_project
 from weave_cli.router_api.container_records import ContainerRecord
+from weave_cli.router_api.report.reports import DnsService
 
 _NAME: Final = r"([a-z0-9_-]+(?:\.[a-z0-9_-]+)*)(?![\w.@-])"
 #: A short name is also an ordinary word, as in DB_USER=shop. So it counts only where a host is expected.
@@ -18,44 +20,79 @@ _HOST_PATTERNS: Final = (
     re.compile(rf"://(?:[^\s/]*@)?+{_NAME}"),
     re.compile(rf"[\s=,]{_NAME}:(?:80|\d{{3,5}})(?![\w.@-])"),
 )
+#: Variables that name a container's clients, the container itself or a program, rather than a host to call.
+_OTHER_VARIABLE: Final = re.compile(
+    r"(?:\w*(?:allow|trust|virtual)\w*|hostname|no_proxy|(?:\w+_)?web_?server)=", re.IGNORECASE
+)
 _MAX_WORD_LENGTH: Final = 2000
 
 
 def list_remote_names(
-    container_id: str, known: Sequence[ContainerRecord], local: Collection[str]
-) -> set[str]:
+    container_id: str,
+    known: Sequence[ContainerRecord],
+    local: Collection[str],
+    services: Iterable[DnsService],
+) -> dict[str, bool]:
     """Return the names that only containers of other hosts have on this one's networks.
+
+    Each value says whether a container of the client's Compose project has the name.
 
     local: the IDs of this host's containers, for which Docker answers itself.
     """
-    own = [endpoint for record in known if record.id == container_id for endpoint in record.endpoints]
-    networks = {endpoint.network_id: endpoint.network_name for endpoint in own}
+    client = next((record for record in known if record.id == container_id), None)
+    if client is None:
+        return {}
+    networks = {endpoint.network_id: endpoint.network_name for endpoint in client.endpoints}
     here: set[str] = set()
-    elsewhere: set[str] = set()
+    own: set[str] = set()
+    foreign: set[str] = set()
     for record in known:
+        is_own = bool(client.project) and is_in_project(record, client.project)
+        group = here if record.id in local else own if is_own else foreign
         for endpoint in record.endpoints:
-            if endpoint.network_id in networks and not endpoint.is_blocked_for(own):
+            if endpoint.network_id in networks and not endpoint.is_blocked_for(client.endpoints):
                 names = (*endpoint.names, *(f"{n}.{networks[endpoint.network_id]}" for n in endpoint.names))
-                (here if record.id in local else elsewhere).update(name.lower() for name in names)
-    return elsewhere - here
+                group.update(name.lower() for name in names)
+    # While the project's own service is stopped, weaveDNS does not answer with another project's either.
+    foreign -= {service["Service"].lower() for service in services if service["Project"] == client.project}
+    return {name: name in own for name in (own | foreign) - here}
+
+
+def list_needed(
+    config: Facts, remote: Mapping[str, bool], read_defaults: Callable[[], Collection[str]]
+) -> set[str]:
+    """Return the `remote` names that a container's command or environment uses as hosts.
+
+    read_defaults: returns the environment of its image. A default such as REDIS_HOST=redis is often unused,
+    so it counts only if the name belongs to the container's own project.
+    """
+    words = [word for key in ("Entrypoint", "Cmd", "Env") for word in config.get(key) or ()]
+    used = _find_hosts(words) & remote.keys()
+    if all(remote[name] for name in used):
+        return used
+    defaults = read_defaults()
+    given = _find_hosts(word for word in words if word not in defaults)
+    return {name for name in used if remote[name] or name in given}
+
+
+def _find_hosts(words: Iterable[str]) -> set[str]:
+    short = (word[:_MAX_WORD_LENGTH] for word in words)
+    text = "".join(f" {word}" for word in short if not _OTHER_VARIABLE.match(word)).lower()
+    return {name for pattern in _HOST_PATTERNS for name in pattern.findall(text)}
 
 
 def find_unresolved(
-    details: Facts, remote: Collection[str], resolv_conf: str, resolves: Callable[[str, str], bool]
+    details: Facts, needed: Collection[str], resolv_conf: str, resolves: Callable[[str, str], bool]
 ) -> str | None:
-    """Return a `remote` name that the container uses as a host, and cannot resolve in any other way.
+    """Return a `needed` name that the container cannot resolve without weaveDNS.
 
     resolves: whether a server knows a name, if the container asks it.
     """
-    config = details["Config"]
-    words = (word for key in ("Entrypoint", "Cmd", "Env") for word in config.get(key) or ())
-    text = "".join(f" {word[:_MAX_WORD_LENGTH]}" for word in words).lower()
-    used: set[str] = {name for pattern in _HOST_PATTERNS for name in pattern.findall(text) if name in remote}
     extra_hosts = (re.split("[:=]", entry)[0] for entry in details["HostConfig"].get("ExtraHosts") or ())
-    in_hosts_file = {name.lower() for name in (*extra_hosts, config.get("Hostname") or "")}
+    in_hosts_file = {name.lower() for name in (*extra_hosts, details["Config"].get("Hostname") or "")}
     suffixes = ["", *(f".{domain}" for domain in list_values(resolv_conf, "search") if domain != ".")]
     for server in list_values(resolv_conf, "nameserver")[:1]:
-        for name in sorted(used - in_hosts_file):
+        for name in sorted(set(needed) - in_hosts_file):
             if not any(resolves(server, name + suffix) for suffix in suffixes):
                 return name
     return None

@@ -7,7 +7,8 @@ from weave_cli.engine.facts import NetworkEndpoint
 
 _ENDPOINT = NetworkEndpoint("e", "n", "10.48.0.2", ("proxy",), is_fixed=True, network_name="edge")
 _READER = {"Mounts": [{"Source": "/var/lib/weave-discovery/edge"}]}
-_PUBLISHER = {"Ports": [{"PublicPort": 443}]}
+_PUBLISHER = {"Ports": [{"PublicPort": 443, "PrivatePort": 8443}]}
+_SITE = {"Ports": [{"PublicPort": 8081, "PrivatePort": 80}]}
 _SPOKE = {"name": "site", "address": "", "hub": False}
 _HOST = {"state": "ready", "containers": [_SPOKE], "containerCount": 1, "exposure": None}
 
@@ -18,6 +19,9 @@ _HOST = {"state": "ready", "containers": [_SPOKE], "containerCount": 1, "exposur
         (_READER, {}, "warning"),
         (_PUBLISHER, {}, "warning"),
         ({"Ports": [{"PrivatePort": 80}]}, {}, "note"),
+        (_SITE, {}, "note"),
+        (_PUBLISHER, {"state": "offline"}, "note"),
+        (_READER, {"state": "offline"}, "warning"),
         (_READER, {"containers": [_SPOKE | {"hub": True}]}, "note"),
         (_PUBLISHER, {"containers": [_SPOKE | {"hub": True}]}, ""),
         (_PUBLISHER, {"exposure": {"addresses": ["10.48.0.9"]}}, ""),
@@ -26,8 +30,16 @@ _HOST = {"state": "ready", "containers": [_SPOKE], "containerCount": 1, "exposur
     ],
 )
 def test_verdict(row, other_host, verdict):
-    findings = list(find_missing_hub("edge", [("traefik", _ENDPOINT, row)], [_HOST, _HOST | other_host]))
+    spokes = [("traefik", _ENDPOINT, row)]
+    findings = list(find_missing_hub("edge", spokes, [_HOST, _HOST | other_host], is_internal=False))
     assert [finding.verdict.label for finding in findings] == verdict.split()
     if verdict == "warning":
         assert findings[0].fix.startswith("# If traefik is meant to be a hub")
         assert findings[0].fix.endswith("works.weave.hub=true --alias=proxy --ip=10.48.0.2 edge traefik")
+
+
+@pytest.mark.parametrize(("port", "verdict"), [(80, "warning"), (22, "note")])
+def test_any_published_web_server_counts_on_an_internal_network(port, verdict):
+    spokes = [("nginx", _ENDPOINT, {"Ports": [{"PublicPort": 8080, "PrivatePort": port}]})]
+    (finding,) = find_missing_hub("edge", spokes, [_HOST, _HOST], is_internal=True)
+    assert finding.verdict.label == verdict

@@ -1,8 +1,11 @@
 """A short name counts only where it means a host, and if nothing else resolves it."""
 
+from unittest.mock import Mock
+
 import pytest
 
-from weave_cli.cli.doctor.checks.short_names import find_unresolved, list_remote_names
+from weave_cli.cli.doctor.checks.short_names import find_unresolved, list_needed, list_remote_names
+from weave_cli.cli.doctor.dns_probes import resolves
 from weave_cli.router_api.container_records import ContainerRecord, EndpointRecord
 
 _RESOLV_CONF = "nameserver 127.0.0.11\nsearch lan\n"
@@ -17,6 +20,9 @@ _RESOLV_CONF = "nameserver 127.0.0.11\nsearch lan\n"
         ("psql -h store", True),
         ("DB_USER=store", False),
         ("store=1", False),
+        ("DJANGO_ALLOWED_HOSTS=store", False),
+        ("VIRTUAL_HOST=store", False),
+        ("WEB_SERVER=store", False),
         ("IMAGE=store:16", False),
         ("DB_HOST=store.example.com", False),
         ("URL=postgres://store:1234@other/store", False),
@@ -24,9 +30,22 @@ _RESOLV_CONF = "nameserver 127.0.0.11\nsearch lan\n"
 )
 def test_name_counts_only_as_a_host(word, is_used):
     details = {"Config": {"Env": [word]}, "HostConfig": {}}
-    assert find_unresolved(details, {"store"}, _RESOLV_CONF, lambda *_: False) == (
-        "store" if is_used else None
-    )
+    needed = list_needed(details["Config"], {"store": False}, tuple)
+    assert find_unresolved(details, needed, _RESOLV_CONF, lambda *_: False) == ("store" if is_used else None)
+
+
+def test_default_of_the_image_counts_only_within_the_project():
+    defaults = ["DB_HOST=db", "REDIS_HOST=redis"]
+    config = {"Env": [*defaults, "SMTP_HOST=mail"]}
+    remote = {"db": True, "redis": False, "mail": False}
+    assert list_needed(config, remote, lambda: defaults) == {"db", "mail"}
+
+
+@pytest.mark.parametrize(("losses", "expected"), [(1, True), (9, False)])
+def test_query_is_repeated_after_a_lost_packet(monkeypatch, losses, expected):
+    responses = Mock(side_effect=[*losses * [TimeoutError], ["192.0.2.7"]])
+    monkeypatch.setattr("weave_cli.cli.doctor.dns_probes.resolve_addresses", responses)
+    assert resolves("192.0.2.53", "store") == expected
 
 
 @pytest.mark.parametrize(
@@ -39,14 +58,17 @@ def test_name_that_resolves_anyway(hostname, extra_hosts, resolved):
     assert find_unresolved(details, {"store"}, _RESOLV_CONF, lambda _, name: name == resolved) is None
 
 
-def test_remote_names_are_on_a_shared_network_and_have_no_local_replica():
+def test_remote_names_are_on_a_shared_network_and_have_no_local_replica_or_stopped_service():
     known = [
-        ContainerRecord(key, key, endpoints=(EndpointRecord(network, network, (1,), (name,)),))
-        for key, network, name in (
-            ("client", "shop", "api"),
-            ("replica", "shop", "api"),
-            ("far", "shop", "store"),
-            ("foreign", "blog", "db"),
+        ContainerRecord(key, key, endpoints=(EndpointRecord(net, net, (1,), (name,)),), project=project)
+        for key, net, name, project in (
+            ("client", "shop", "api", "ours"),
+            ("replica", "shop", "api", "ours"),
+            ("far", "shop", "store", "ours"),
+            ("foreign", "shop", "redis", "theirs"),
+            ("unreachable", "blog", "db", "theirs"),
         )
     ]
-    assert list_remote_names("client", known, {"client"}) == {"store", "store.shop"}
+    services = [{"Project": "ours", "Service": name} for name in ("store", "redis")]
+    names = list_remote_names("client", known, {"client"}, services)
+    assert names == {"store": True, "store.shop": True, "redis.shop": False}
