@@ -1,4 +1,4 @@
-"""One Compose replica behind one Traefik, through a redeployment, an outage, a relaunch and reboots."""
+"""One Compose replica behind one Traefik, through a pause, an update, an outage, a relaunch and reboots."""
 
 import json
 
@@ -9,8 +9,11 @@ from tests.lab.discovery.load import REQUEST, repeating
 from tests.lab.discovery.traefik import RETRY, start_traefik
 from tests.lab.operations import report
 
+#: Only the first check ends, so Docker never calls the site healthy again after a pause.
+_ONE_CHECK = {"test": "mkdir /checked || sleep 1d", "interval": "1s", "timeout": "1h"}
 
-def deploy(host, version):
+
+def deploy(host, version, **settings):
     """Create the site, or replace its only replica."""
     site = {
         "image": "busybox",
@@ -24,6 +27,7 @@ def deploy(host, version):
             "traefik.http.routers.site.middlewares=retry",
             f"traefik.{RETRY}",
         ],
+        **settings,
     }
     project = {"services": {"site": site}, "networks": {"default": {"external": True, "name": "shop"}}}
     host.run("docker compose -p blog -f - up -d", stdin=json.dumps(project), timeout=120)
@@ -38,8 +42,9 @@ def test_site_follows_its_only_replica(lab, joined_pair):
     compose_plugin.install(home)
     with discovering(server, "shop", "--real-names"):
         start_traefik(server, "traefik", directory("shop"), "--net=shop -p 8080:80")
-        deploy(home, "first")
+        deploy(home, "first", healthcheck=_ONE_CHECK)
         wait_for_site(server, "first")
+        check_route_returns_after_a_pause(server, home)
         deploy(home, "second")
         wait_for_site(server, "second")
 
@@ -53,6 +58,16 @@ def test_site_follows_its_only_replica(lab, joined_pair):
             wait_for_site(server, "second")
         assert not list_codes(server)
     server.run("docker rm -f traefik && docker rmi busybox:1.37")
+
+
+def check_route_returns_after_a_pause(server, home):
+    # A pause can fail while Docker starts a check.
+    until(lambda: "sleep 1d" in home.run("docker top blog-site-1"), 60, "the second check has started")
+    home.run("docker pause blog-site-1")
+    until(lambda: "404 page" in server.sh(f"{REQUEST} -m 2").stdout, 60, "Traefik drops the paused site")
+    home.run("docker unpause blog-site-1")
+    wait_for_site(server, "first")
+    assert home.run("docker inspect -f {{.State.Health.Status}} blog-site-1") == "unhealthy"
 
 
 def check_route_stays_while_the_link_is_down(lab, server, home):
