@@ -101,9 +101,11 @@ def open_docker(settings: Settings) -> Docker:
 
 def _is_version_refused(client: Docker) -> bool:
     """Whether the engine refuses the client's API version. Raises DockerError."""
-    with docker_errors("read Docker's version"), suppress(UnexpectedResponseError):
+    # With settings, an engine that has just stopped is reported as unreachable, so that callers wait for it.
+    with docker_api(client.settings, "read Docker's version", timeout_s=_RESPONSE_TIMEOUT_S) as api:
         try:
-            send_request(client.api, "GET", "/_ping")
+            with suppress(UnexpectedResponseError):
+                send_request(api, "GET", "/_ping")
         except APIError as error:
             return error.status_code == HTTPStatus.BAD_REQUEST
     return False

@@ -14,11 +14,13 @@ import pytest
 
 from tests.fakes.docker_api import FakeDockerApi, running_docker
 from tests.fakes.until import until
+from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import DockerError
 from weave_cli.base.settings import Settings
 from weave_cli.cli.framework.completion_queries import query_docker
 from weave_cli.daemon.tasks import cancel
 from weave_cli.engine import async_client
+from weave_cli.engine import client as client_module
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.client import open_docker, read_engine_facts, read_info
 from weave_cli.engine.lookup import find_running
@@ -72,6 +74,17 @@ def test_a_refusal_that_names_no_version_leads_to_the_engines_newest(api: FakeDo
     _set_version(api, _NEWEST, "29.0.0")
     api.responses["/v1.51/_ping"], api.statuses["/v1.51/_ping"] = {"message": "unsupported"}, 400
     assert open_docker(api.settings()).api_version == "1.52"
+
+
+def test_an_engine_that_stops_during_the_negotiation_is_unreachable(
+    api: FakeDockerApi, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Commands wait for Docker's restart only after that error."""
+    _set_version(api, _NEWEST, "29.0.0")
+    monkeypatch.setattr(client_module, "check_engine_version", lambda _: api.path.unlink())
+    with pytest.raises(DockerError) as raised:
+        open_docker(api.settings())
+    assert raised.value.code == Code.DOCKER_UNREACHABLE
 
 
 @pytest.mark.parametrize("query", [read_info, partial(query_docker, path="/info")], ids=["sdk", "completion"])
