@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 import socket
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from typing import Any, Final, NamedTuple
 
@@ -42,7 +43,7 @@ from weave_cli.deploy.host_state import STAGED_SUFFIX
 from weave_cli.deploy.launch_options import COMPONENTS, Component, container_name
 from weave_cli.deploy.managed_plugin import find_ours
 from weave_cli.deploy.resumer import list_stored_copies
-from weave_cli.deploy.service_units import SERVICE_PASSWORD, UNIT_HEADER, UNITS, read_command
+from weave_cli.deploy.service_units import SERVICE_PASSWORD, UNIT_HEADER, UNITS, read_command, read_given
 from weave_cli.deploy.specs import CAPABILITIES, LOG_LIMITS, MAPPED_CAPABILITIES
 from weave_cli.deploy.state_files import find_state_directory
 from weave_cli.engine import lookup
@@ -156,9 +157,8 @@ def _read_container(client: Docker, component: Component, copy: ContainerCopy) -
     values, peers = parse_command(component, config["Cmd"] or (), variables)
     if is_older(config["Labels"][LABEL], "0.2"):  # weaveDNS always listened on Docker's bridge
         values.pop(flags.DNS_LISTEN_ADDRESS, None)
-    if label := config["Labels"].get(OPTIONS_LABEL):  # the hostname may have changed since the launch
-        values.pop(flags.NICKNAME, None)
-        values |= {name: value for name, value in json.loads(label).items() if name == flags.NICKNAME}
+    given = json.loads(config["Labels"].get(OPTIONS_LABEL) or "null")  # releases before 0.5.0 set no label
+    _use_given_nickname(values, given)
     if (host_config.get("RestartPolicy") or {}).get("Name") in ("no", ""):
         values[flags.NO_RESTART] = True
     sources = {_find_target(bind): bind.partition(":")[0] for bind in host_config.get("Binds") or ()}
@@ -167,7 +167,9 @@ def _read_container(client: Docker, component: Component, copy: ContainerCopy) -
         address.startswith("tcp:") for address in flags.LISTEN.read(values, ())
     ):
         values[flags.NO_DETECT_TLS] = True
-    if extra := _find_extra_options(client, component, copy):
+    # Docker adds settings of its own to a container, such as its default ulimits.
+    may_have_extra = given is None or DOCKER_ARGS[component] in given
+    if may_have_extra and (extra := _find_extra_options(client, component, copy)):
         values[DOCKER_ARGS[component]] = extra
     password = read_copied_password(copy)
     if password is None and has_password(config["Cmd"] or ()):
@@ -176,6 +178,13 @@ def _read_container(client: Docker, component: Component, copy: ContainerCopy) -
             hint=f"Run 'docker rm -f {copy['name']}', then launch with the password or a token.",
         )
     return _Launched(component, values, peers, password)
+
+
+def _use_given_nickname(values: dict[str, Any], given: Values | None) -> None:
+    """A command does not show whether its nickname was given, because the hostname may have changed since."""
+    if given is not None:
+        values.pop(flags.NICKNAME, None)
+        values |= {name: value for name, value in given.items() if name == flags.NICKNAME}
 
 
 def _find_target(bind: str) -> str:
@@ -220,6 +229,8 @@ def _read_units(stored: HostConfig) -> Iterator[_Launched]:
         if text is None or (component in stored.daemons and text.startswith(UNIT_HEADER)):
             continue
         values, peers = parse_command(component, command := read_command(text))
+        with suppress(ValueError):  # the unit was edited
+            _use_given_nickname(values, read_given(text))
         if "Restart=no" in text.splitlines():
             values[flags.NO_RESTART] = True
         password = read_password_file(str(on_host(SERVICE_PASSWORD))) if has_password(command) else None

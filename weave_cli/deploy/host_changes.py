@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 import socket
 from collections.abc import Iterator, Mapping
+from pathlib import Path
 from typing import NamedTuple
 
 from weave_cli.base.host_files import HOST_FILES, on_host, real_host_path
@@ -90,7 +91,7 @@ def _compare_router_mounts(sources: Mapping[str, str]) -> Iterator[str]:
             yield "was launched before Avahi, and cannot look up peers with names in .local"
     for path in (f"/{name}" for name in MACHINE_ID_PATHS):
         # At each start of the container, Docker would create a directory in its place.
-        if f"{HOST_FILES}{path}" in sources and not on_host(path).is_file():
+        if f"{HOST_FILES}{path}" in sources and not _resolve(path).is_file():
             yield f"mounts {path}, which is no longer a file"
 
 
@@ -111,12 +112,13 @@ def _compare_hosts_files(client: Docker, directory: str) -> Iterator[str]:
 
 def _compare_socket(path: str, settings: Settings) -> Iterator[str]:
     """An engine may have several sockets, so the one of the launch stays for as long as it exists."""
-    if path and not _is_socket(path) and _is_socket(settings.docker_socket):
+    if path and not _resolve(path).is_socket() and _resolve(settings.docker_socket).is_socket():
         yield f"uses {path}, but Docker's socket is now {settings.docker_socket}"
 
 
-def _is_socket(path: str) -> bool:
-    return on_host(real_host_path(path)).is_socket()
+def _resolve(path: str) -> Path:
+    """Follow links on the host. A helper container would follow an absolute one into its own files."""
+    return on_host(real_host_path(path))
 
 
 def _read_sources(details: Facts) -> dict[str, str]:

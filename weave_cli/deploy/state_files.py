@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import shutil
 from collections.abc import Collection, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
@@ -17,10 +17,11 @@ from weave_cli.base.errors import StoreError
 from weave_cli.base.host_files import on_host, real_host_path
 from weave_cli.base.interrupts import undone_by
 from weave_cli.base.names import PLUGIN_CONTAINER, PLUGIN_STATE
+from weave_cli.base.password_file import split_passwords
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.deploy import own_containers, services
-from weave_cli.deploy.host_config import config_path
+from weave_cli.deploy.host_config import config_path, read_config
 from weave_cli.deploy.managed_plugin import find_ours
 from weave_cli.deploy.service_units import SERVICE_PASSWORD, SERVICE_SENTINEL, SERVICE_STATE
 from weave_cli.engine import lookup
@@ -49,7 +50,15 @@ def has_lost_units(client: Docker, settings: Settings) -> bool:
     if services.are_installed() or not has_state(on_host(SERVICE_STATE)):
         return False
     has_copy = any(_copy_path(settings, suffix).exists() for suffix in ("", _RESTORING))
-    return not has_copy and not has_state(_find_volume(client, settings))
+    return not (has_copy or has_state(_find_volume(client, settings)) or _is_from_another_mesh())
+
+
+def _is_from_another_mesh() -> bool:
+    """Whether the services had another password than the last launch, which then did not use their state."""
+    with suppress(StoreError):  # a damaged configuration must not prevent a stop
+        if (config := read_config()) and config.password and (password := services.read_password()):
+            return set(split_passwords(password)).isdisjoint(filter(None, split_passwords(config.password)))
+    return False
 
 
 def has_state(directory: Path | None) -> bool:
@@ -63,14 +72,9 @@ def save_state(client: Docker, settings: Settings, reporter: Reporter) -> None:
         return
     if any(lookup.find_our_container(client, name) for name in (settings.router_container, PLUGIN_CONTAINER)):
         return
-    partial = _copy_path(settings, _PARTIAL)
     try:
-        _discard_copy(settings)
-        config_path().mkdir(mode=0o700, exist_ok=True)
-        copy_state(volume, partial)
-        partial.rename(_copy_path(settings))
+        _write_copy(volume, settings)
     except OSError as error:
-        shutil.rmtree(partial, ignore_errors=True)
         reporter.notice(
             f"WARNING: cannot copy volume {settings.state_volume}: {error.strerror or error}."
             " Do not prune volumes while weave is stopped."
@@ -87,12 +91,12 @@ def using_state(client: Docker, settings: Settings, reporter: Reporter) -> Itera
 
 def restore_state(client: Docker, settings: Settings, reporter: Reporter) -> None:
     """Restore a pruned volume, and delete the copy, which the daemons would make outdated."""
-    source = find_state_directory(client, settings)
     restoring = _copy_path(settings, _RESTORING)
     try:
-        is_from_services = has_lost_units(client, settings)
-        if source is not None and (is_from_services or source.parent == config_path()):
-            config_path().mkdir(mode=0o700, exist_ok=True)
+        if is_from_services := has_lost_units(client, settings):
+            _take_service_state(settings)
+        source = find_state_directory(client, settings)
+        if source is not None and source.parent == config_path():
             source.rename(restoring)
             copy_state(restoring, on_host(own_containers.ensure_volume(client, settings.state_volume)))
             reporter.notice(
@@ -125,6 +129,25 @@ def remove_state_volume(client: Docker, settings: Settings) -> None:
         own_containers.remove_volume(client, settings.state_volume)
     elif volume := _find_volume(client, settings):  # the managed plugin has its journal there
         clear_state(volume)
+
+
+def _take_service_state(settings: Settings) -> None:
+    """Make the services' state the copy. Their directory may be a mount point, which cannot be renamed."""
+    directory = on_host(SERVICE_STATE)
+    _write_copy(directory, settings)
+    sync_path(config_path())
+    clear_state(directory)
+    services.save_password(None)
+    shutil.rmtree(directory, ignore_errors=True)
+
+
+def _write_copy(source: Path, settings: Settings) -> None:
+    partial = _copy_path(settings, _PARTIAL)
+    with undone_by(lambda: shutil.rmtree(partial, ignore_errors=True)):
+        _discard_copy(settings)
+        config_path().mkdir(mode=0o700, exist_ok=True)
+        copy_state(source, partial)
+        partial.rename(_copy_path(settings))
 
 
 def _discard_copy(settings: Settings) -> None:

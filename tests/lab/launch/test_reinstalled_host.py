@@ -27,9 +27,10 @@ def repair(host, *phrases):
     until(lambda: host.sh("weave status").status == 0, LIMIT_S, "the router runs")
     rows = list_differences(host)
     assert all(any(phrase in row["seen"] for row in rows) for phrase in phrases), rows
-    host.run("weave relaunch", timeout=LIMIT_S)
+    output = host.run("weave relaunch 2>&1", timeout=LIMIT_S)
     assert not list_differences(host)
     assert "Nothing to restart" in host.run("weave relaunch 2>&1", timeout=LIMIT_S)
+    return [line for line in output.splitlines() if line.startswith("Replaced")]
 
 
 @covers("daemons.host-files: settings are missing", "daemons.host-changed: changed since the launch")
@@ -56,5 +57,6 @@ def test_a_relaunch_repairs_the_host_and_keeps_its_mesh(spare_pair):
     one.power_off()
     one.boot()
     one.run("hostname renamed")
-    repair(one, "/etc/docker/plugins/weavemesh.json", "config.json", "is now named renamed")
+    restarts = repair(one, "/etc/docker/plugins/weavemesh.json", "config.json", "is now named renamed")
+    assert restarts == ["Replaced container weave."]
     check_mesh()

@@ -1,5 +1,6 @@
 """A host changes after the launch: doctor names the difference, and a plain relaunch repairs it."""
 
+import errno
 import json
 import os
 import shutil
@@ -22,6 +23,7 @@ from weave_cli.deploy.config_migration import find_config
 from weave_cli.deploy.host_config import CONFIG_FILE, config_path, read_config
 from weave_cli.deploy.observation import find_component
 from weave_cli.deploy.service_units import DROP_IN, SERVICE_STATE
+from weave_cli.deploy.state_files import has_state
 from weave_cli.host.system.systemd import UNITS
 from weave_cli.lifecycle import host_setup
 
@@ -129,16 +131,47 @@ def test_files_that_the_operator_has_changed_or_cannot_have_are_no_difference(ma
     check_unchanged(machine)
 
 
+def test_an_absolute_link_to_the_machine_id_is_no_difference_in_a_helper_container(machine):
+    machine.launch()
+    write("/etc/id-that-only-the-host-has")
+    on_host("/var/lib/dbus/machine-id").unlink()
+    on_host("/var/lib/dbus/machine-id").symlink_to("/etc/id-that-only-the-host-has")
+    check_unchanged(machine)
+
+
+def test_an_unreadable_firewalld_zone_stops_neither_doctor_nor_relaunch(machine):
+    machine.launch()
+    write("/usr/lib/firewalld/zones/trusted.xml", "<zone/>")
+    write("/etc/firewalld/zones/README")
+    on_host("/etc/firewalld/zones/office.xml").symlink_to("removed.xml")
+    check_unchanged(machine)
+
+
+def test_a_rebuilt_configuration_has_only_the_docker_arguments_that_were_given(machine):
+    machine.variables["WEAVEPROXY_DOCKER_ARGS"] = "--ulimit=nofile=1:2"
+    machine.launch()
+    machine.variables.pop("WEAVEPROXY_DOCKER_ARGS")
+    stored = read_config()
+    machine.engine.containers["weave"].host_config["Ulimits"] = [{"Name": "nofile", "Soft": 8, "Hard": 9}]
+    shutil.rmtree(config_path())
+    check_repair(machine, CONFIG_FILE)
+    assert read_config() == stored
+
+
 @pytest.mark.parametrize("nickname", [None, "old"])
-@pytest.mark.parametrize("loses_config", [False, True])
-def test_the_nickname_follows_the_hostname_unless_it_was_given(machine, monkeypatch, nickname, loses_config):
+@pytest.mark.parametrize(("loses_config", "as_services"), [(False, False), (True, False), (True, True)])
+def test_the_nickname_follows_the_hostname_unless_it_was_given(
+    machine, monkeypatch, nickname, loses_config, as_services
+):
     machine.launch(encrypt=True, nickname=nickname, conn_limit=7)
+    if as_services:
+        machine.install()
     stored = read_config()
     monkeypatch.setattr(socket, "gethostname", lambda: "new")
     if loses_config:
         shutil.rmtree(config_path())
     if nickname is None:
-        check_repair(machine, "is now named new", "weave")
+        check_repair(machine, "is now named new", "weave-router.service" if as_services else "weave")
     elif loses_config:
         check_repair(machine, CONFIG_FILE)
     check_unchanged(machine)
@@ -202,6 +235,35 @@ def test_a_member_that_has_lost_its_units_stays_in_its_mesh(machine, loses_confi
     assert machine.running["router"][1] == secret and not on_host(SERVICE_STATE).exists()
     machine.install()
     check_unchanged(machine)
+
+
+def test_the_data_of_lost_units_can_be_on_another_file_system(machine, monkeypatch):
+    lose_units(machine, encrypt=True)
+    rename = os.rename
+
+    def refuse_service_state(source, target):
+        if source == on_host(SERVICE_STATE):
+            raise OSError(errno.EXDEV, os.strerror(errno.EXDEV))
+        rename(source, target)
+
+    monkeypatch.setattr(os, "rename", refuse_service_state)
+    machine.launch(resume=True)  # the machine checks that the router has its latest database
+
+
+def test_services_of_an_earlier_mesh_do_not_replace_a_lost_volume(machine):
+    lose_units(machine, encrypt=True)
+    on_host(SERVICE_STATE).rename(machine.root / "aside")  # releases up to 0.8.0 ignored the directory
+    shutil.rmtree(config_path())
+    machine.starts = 0
+    machine.launch(password="later")
+    (machine.root / "aside").rename(on_host(SERVICE_STATE))
+    for name in ("weave", "weaveplugin"):
+        machine.engine.client.api.remove_container(name, force=True)
+    machine.engine.client.api.remove_volume("weavedb")
+    machine.starts = 0
+    assert diagnose(machine) == ""
+    machine.launch(resume=True)
+    assert machine.running["router"][1] == b"later" and has_state(on_host(SERVICE_STATE))
 
 
 def test_a_lost_password_does_not_turn_encryption_off(machine):

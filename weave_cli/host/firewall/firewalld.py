@@ -74,7 +74,10 @@ def list_incomplete_files() -> list[str]:
     # A removed package leaves its files in /etc behind.
     if not (is_installed() and on_host(_SHIPPED_ZONES).is_dir()):
         return []
-    return [] if len(read_zones(INTERFACES)) == len(INTERFACES) else [f"{_ZONES}/{_choose_zone()}.xml"]
+    with suppress(OSError):  # `accept_bridges` adds nothing if it cannot read a zone
+        if len(read_zones(INTERFACES)) < len(INTERFACES):
+            return [f"{_ZONES}/{_choose_zone()}.xml"]
+    return []
 
 
 def release_bridges() -> None:
