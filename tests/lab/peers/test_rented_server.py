@@ -238,8 +238,6 @@ def test_server_is_restored_from_an_old_copy_at_another_address(
 
     extract, launch = (command for _, command in read_guide("backup.md", "Restoring a host from a backup", 1))
     server.run(f"cd /tmp && {extract}")
-    if as_services:
-        server.run("mv /var/lib/weave-service /var/lib/weave-config/weavedb")
     server.run(launch, timeout=180)
     steps = read_guide("nat.md", "If the server's address changes")
     until(lambda: steps[0][1] in home.sh("weave doctor").stdout, 90, "doctor suggests the guide's command")
