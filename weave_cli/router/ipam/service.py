@@ -75,6 +75,8 @@ class AllocatorService:
     async def allocate(self, ident: str, subnet: Cidr, *, is_container: bool) -> Cidr | None:
         """Allocate an address in the subnet; None if the router cancelled the operation."""
         offset = self._find_offset(ident, subnet.network)
+        if _is_anonymous(ident) and not offset:
+            self._check_overlap(subnet)
         outcome = await self._submit(
             lambda request: self._allocator.allocate(
                 request,
@@ -289,6 +291,14 @@ class AllocatorService:
         self._cancel_late_claims(owner)
         for cidr in self._allocator.cidrs_of(owner):
             self._allocator.drop_claim(owner, cidr.address)
+
+    def _check_overlap(self, subnet: Cidr) -> None:
+        """Name the cause if a subnet outside the range has lost its counterpart to an older network."""
+        is_outside = not subnet.network.overlaps(self._allocator.pool.whole)
+        if is_outside and self._find_hazard(subnet.address, 0):
+            raise RouterError(
+                f"subnet {subnet} has no addresses, because it overlaps another network: see 'weave status'"
+            )
 
     def _check_safe(self, allocated: Cidr, offset: int) -> None:
         """Refuse an address that another host may use although its counterpart is free."""

@@ -41,6 +41,22 @@ async def test_chosen_subnet_avoids_the_addresses_of_an_absent_host(mesh):
         assert await host.call("GET", "/ipinfo/unreachable", subnet=subnet) == []
 
 
+async def test_larger_subnet_that_was_defined_apart_is_refused_with_the_reason(mesh):
+    host, other = await mesh.launch(2)
+    await other.stop()
+    await host.create_network("wiki", "10.48.0.0/28")
+    await host.stop()
+    await asyncio.sleep(5)
+    await other.start()
+    await other.create_network("blog", "10.48.0.0/27")
+    await host.start()
+    (overlap,) = await eventually(lambda: other.report().get("OverlappingNetworks"))
+    assert overlap["Network"] == "blog"
+    with pytest.raises(ApiError, match="because it overlaps another network"):
+        await other.allocate("_", "10.48.0.0/27")
+    assert await other.allocate("_", "10.48.0.0/28")
+
+
 async def test_host_of_an_early_release_keeps_a_new_subnet_inside_the_range(mesh):
     host, old = await mesh.launch(2)
     del old.router._inquiries._handlers[FREE_BLOCKS]
