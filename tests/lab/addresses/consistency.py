@@ -106,6 +106,8 @@ class Host:
     """Docker's copies of the shared networks."""
     troubled_networks: frozenset[str] = frozenset()
     """The shared networks for which the router reports a problem."""
+    overlapping_networks: frozenset[str] = frozenset()
+    """The shared networks for which it reports an overlap with an older one. They may get no addresses."""
 
     @property
     def used(self) -> frozenset[str]:

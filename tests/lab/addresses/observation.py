@@ -168,6 +168,7 @@ class Observer:
                 if SHARED_LABEL in (row["Labels"] or ())
             },
             troubled_networks=frozenset(row["Network"] for row in report.get("NetworkProblems", ())),
+            overlapping_networks=frozenset(row["Network"] for row in report.get("OverlappingNetworks", ())),
         )
 
     def _remember(self, containers: Sequence[Container]) -> None:

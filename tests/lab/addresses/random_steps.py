@@ -519,6 +519,9 @@ def is_network_failure_expected(step: Step, steps: Round, before: Sequence[Host]
         return True
     if any(host.troubled_networks for host in before):
         return True
+    is_start = not step.removes_network and not step.created_network
+    if is_start and step.network in before[step.host - 1].overlapping_networks:
+        return True
     if step.removes_network:
         containers = [container for host in before for container in host.containers]
         if any(map(_is_on(step.network), containers)) or step.network in {other.network for other in others}:
