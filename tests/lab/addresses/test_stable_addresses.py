@@ -177,7 +177,7 @@ def test_requests_that_name_the_container_get_its_last_addresses(host):
 
     host.run("docker rename web old && docker create --name web --net=weave busybox")
     assert request("old") == first["web"]
-    assert request("web")[0] not in last.values()
+    assert request("web")[0] == last["web"], "the new holder of the name inherits the address"
 
     # Docker does not answer while it starts containers after a reboot.
     host.kill_engine()
