@@ -51,4 +51,5 @@ def losing_no_request(host: LabHost, event: str) -> Iterator[None]:
     degraded = [sample.output.strip() for sample in samples if "unreachable" in sample.output]
     slowest = max(sample.seconds for sample in samples)
     show(f"{event}: {len(samples)} requests, slowest {slowest:.1f} s, without a backend: {degraded}")
-    assert [sample for sample in samples if not (sample.is_ok and "replica=" in sample.output)] == []
+    lost = [sample for sample in samples if not (sample.is_ok and "replica=" in sample.output)]
+    assert not lost, lost
