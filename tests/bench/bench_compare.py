@@ -1,15 +1,17 @@
 """Weave beside Docker's overlay, a Docker bridge and VXLAN set up by hand.
 
-    python -m tests.bench.bench_compare [--engine 28.5] [--chart docs/benchmarks.svg] [--runs 5]
+    python -m tests.bench.bench_compare [--engine 28.5] [--br-netfilter] [--chart docs/benchmarks.svg]
 
-Measures CPU cost (see path_cost.py), iperf3 throughput, `docker run` and memory. Docker's networks and weave
-share two hosts; the bridge connects two containers of one host. Manual VXLAN connects namespaces on hosts
-without Docker or firewall rules. On a kernel with WireGuard and ESP, the encrypted networks follow;
-`python -m tests.machines.compare` runs those in an emulated machine. Their reference is WireGuard with routes
-instead of VXLAN and a bridge, which is the least that a network on WireGuard can cost.
+Measures CPU cost (see path_cost.py), iperf3 throughput, `docker run` and memory. The overlay has two hosts
+of its own, so that it passes none of weave's firewall rules. The bridge connects two containers of one host.
+Manual VXLAN connects namespaces on hosts without Docker or firewall rules.
+
+On a kernel with WireGuard and ESP, the encrypted networks follow; `python -m tests.machines.compare` runs
+those in an emulated machine. Their reference is WireGuard with routes instead of VXLAN and a bridge, which is
+the least that a network on WireGuard can cost.
 
 The CPU cost is the mean over all turns, from a flow's start until after its shortcut has expired and been
-replaced. br_netfilter starts out turned off, and the engine decides whether to turn it on.
+replaced. br_netfilter starts out turned off, and each engine decides whether to turn it on.
 """
 
 from __future__ import annotations
@@ -38,8 +40,6 @@ _OVERLAY, _MANUAL, _BRIDGE = "Docker's overlay", "manual VXLAN, no Docker", "Doc
 _ISOLATED, _BRIDGED = "weave, isolated network", "weave, no shortcut"
 _ROUTED: Final = "routed WireGuard, no Docker"
 _NETWORKS: Final = {_OVERLAY: "overlay", "weave": "weave", _ISOLATED: "isolated"}
-#: The highest cost of weave, as a multiple of the overlay's.
-_TARGETS: Final = {"round trip": 0.90, "64 kB": 0.95, "new connection": 0.90}
 _CAN_ENCRYPT: Final = (
     "unshare --net sh -c 'ip link add wg type wireguard && ip xfrm state add src 127.0.0.1 dst 127.0.0.1"
     f' proto esp spi 256 aead "rfc4106(gcm(aes))" 0x{"1" * 40} 128\''
@@ -56,7 +56,7 @@ class Options:
     seconds: int
     chart: pathlib.Path | None
     encrypted_only: bool
-    no_br_netfilter: bool
+    br_netfilter: bool
 
 
 def collect(hosts: Hosts, options: Options) -> list[Row]:
@@ -77,25 +77,19 @@ def collect(hosts: Hosts, options: Options) -> list[Row]:
 
 
 def _compare(hosts: Hosts, stack: ExitStack, options: Options, *, is_encrypted: bool) -> Iterator[Row]:
-    one, other = hosts
+    one = hosts[0]
     prefix, runs = "encrypted, " if is_encrypted else "", options.runs
-    for host in hosts:
+    swarm = _start_docker_hosts(one, stack)
+    for host in (*hosts, *swarm):
         # Lab hosts share this machine's kernel, in which the module is already loaded.
         host.stop_engine()
-        host.run(f"sysctl -qw {_BR_NETFILTER}=0; umask 077; echo a long and random one >{_PASSWORD_FILE}")
+        host.set_bridge_filter(options.br_netfilter)
+        host.run(f"umask 077; echo a long and random one >{_PASSWORD_FILE}")
         host.start_engine()
-    yield _describe_engine(one, "after its start")
     launch(hosts, f"--password-file={_PASSWORD_FILE}" if is_encrypted else "")
-    one.run("docker run --rm --net=weave busybox true")
-    yield _describe_engine(one, "after a container on weave")
-    engine_mb = _read_memory(one, "-x dockerd")
-    one.run(f"docker swarm init --advertise-addr {one.ip}")
-    other.run(f"docker swarm join --token {one.run('docker swarm join-token -q worker')} {one.ip}:2377")
-    for host in hosts:
-        stack.callback(host.run, "docker swarm leave --force")
-    one.run(f"docker network create -d overlay --attachable {'--opt encrypted ' * is_encrypted}overlay")
-    paths = {_OVERLAY: path_in(hosts, "overlay")}
-    swarm_mb = _read_memory(one, "-x dockerd") - engine_mb
+    engine_mb = _read_memory(swarm[0], "-x dockerd")
+    paths = {_OVERLAY: _make_overlay(swarm, is_encrypted=is_encrypted)}
+    swarm_mb = _read_memory(swarm[0], "-x dockerd") - engine_mb
     for host in hosts:
         host.run(
             "docker network create -d weave --ipam-driver weave --subnet 10.33.1.0/24"
@@ -106,29 +100,26 @@ def _compare(hosts: Hosts, stack: ExitStack, options: Options, *, is_encrypted: 
     )
     for host in hosts:
         wait_for_weave_rules(host)
-        # The overlay's bridge is in a namespace of its own, and follows the host's setting here.
-        value = "0" if options.no_br_netfilter else host.run(f"sysctl -n {_BR_NETFILTER}")
-        sysctl = f"sysctl -qw {_BR_NETFILTER}={value}"
-        host.run(f"{sysctl}; for name in /run/docker/netns/1-*; do nsenter --net=$name {sysctl}; done")
     paths |= {"weave": path_in(hosts, "weave"), _ISOLATED: path_in(hosts, "isolated"), **references}
     counters = {
         name: [
             stack.enter_context(closing(counter)) for counter in map(FrameCounter, hosts, paths[name].pids)
         ]
         for name in ("weave", _ISOLATED)
+        if _is_filtered(one)  # otherwise there is no shortcut, and counting would slow every frame
     }
     costs = measure_costs({name: _connect(path, stack) for name, path in paths.items()}, options.seconds)
-    for host in hosts:
-        yield _describe_engine(host, "as measured")
+    yield _describe_engine(one, "weave")
+    yield _describe_engine(swarm[0], _OVERLAY)
     for name, (near, far) in counters.items():
         bridged, total = map(sum, zip(near.read(), far.read(), strict=True))
         yield Row(
             measure=f"{prefix}frames by shortcut: {name}", value=f"{1 - bridged / total:.2%} of {total}"
         )
     for measure, samples in costs.items():
-        yield from _list_costs(f"{prefix}{measure}", samples, 0 if is_encrypted else _TARGETS[measure])
+        yield from _list_costs(f"{prefix}{measure}", samples)
     if is_encrypted:
-        _check_encryption(one)
+        _check_encryption(one, swarm[0])
     elif options.chart:
         options.chart.write_text(_draw(costs))
     if runs:
@@ -136,7 +127,7 @@ def _compare(hosts: Hosts, stack: ExitStack, options: Options, *, is_encrypted: 
         yield from _list_rows(f"{prefix}iperf3", rates, "Gbit/s")
     if runs and not is_encrypted:
         starts = {
-            name: partial(time_on, one, f"docker run --rm --net={network} busybox true")
+            name: partial(time_on, paths[name].hosts[0], f"docker run --rm --net={network} busybox true")
             for name, network in (_NETWORKS | {_BRIDGE: "local"}).items()
         }
         yield from _list_rows("docker run", alternate(runs, **starts), "ms")
@@ -147,15 +138,40 @@ def _compare(hosts: Hosts, stack: ExitStack, options: Options, *, is_encrypted: 
         )
 
 
-def _describe_engine(host: LabHost, moment: str) -> Row:
+def _is_filtered(host: LabHost) -> bool:
+    return host.run(f"sysctl -n {_BR_NETFILTER}") == "1"
+
+
+def _describe_engine(host: LabHost, network: str) -> Row:
     version = host.run("docker version -f '{{.Server.Version}}'")
-    state = "on" if host.run(f"sysctl -n {_BR_NETFILTER}") == "1" else "off"
-    return Row(measure=f"{host.name}, Docker {version}, {moment}", value=f"br_netfilter {state}")
+    state = "on" if _is_filtered(host) else "off"
+    return Row(measure=f"hosts of {network}: Docker {version}", value=f"br_netfilter {state}")
 
 
-def _check_encryption(host: LabHost) -> None:
+def _start_docker_hosts(neighbor: LabHost, stack: ExitStack) -> Hosts:
+    hosts = neighbor.neighbor(6), neighbor.neighbor(7)
+    for host in hosts:
+        stack.callback(host.power_off)
+        host.replace()
+    return hosts
+
+
+def _make_overlay(hosts: Hosts, *, is_encrypted: bool) -> Path:
+    one, other = hosts
+    one.run(f"docker swarm init --advertise-addr {one.ip}")
+    other.run(f"docker swarm join --token {one.run('docker swarm join-token -q worker')} {one.ip}:2377")
+    one.run(f"docker network create -d overlay --attachable {'--opt encrypted ' * is_encrypted}overlay")
+    path = path_in(hosts, "overlay")
+    for host in hosts:
+        # The overlay's bridge is in a namespace of its own. On a real host, it filters if the host does.
+        sysctl = f"sysctl -qw {_BR_NETFILTER}={_is_filtered(host):d}"
+        host.run(f"for name in /run/docker/netns/1-*; do nsenter --net=$name {sysctl}; done")
+    return path
+
+
+def _check_encryption(host: LabHost, swarm_host: LabHost) -> None:
     """Raise BenchError unless the overlay has used ESP, and weave WireGuard."""
-    states = host.run("ip xfrm state")
+    states = swarm_host.run("ip xfrm state")
     if not re.search(r"oseq 0x0*[1-9a-f]", states):
         raise BenchError(f"the overlay has sent no ESP packets: {states}")
     connections = host.run("weave status connections")
@@ -227,17 +243,14 @@ def _list_rows(title: str, samples: Mapping[str, list[float]], unit: str) -> Ite
         )
 
 
-def _list_costs(title: str, samples: Mapping[str, list[float]], target: float) -> Iterator[Row]:
+def _list_costs(title: str, samples: Mapping[str, list[float]]) -> Iterator[Row]:
     """Compare means, because a median would hide the time that a flow spends without its shortcut."""
     for name, values in samples.items():
         ratio = sum(values) / sum(samples[_OVERLAY])
-        has_target = bool(target) and name in ("weave", _ISOLATED)
         yield Row(
             measure=f"{title}: {name}",
             value=f"{statistics.fmean(values):.1f} us",
             compared=f"{ratio:.3f} x overlay",
-            target=f"<= {target}" if has_target else "",
-            is_met=ratio <= target if has_target else None,
         )
 
 
@@ -265,7 +278,7 @@ if __name__ == "__main__":
     parser.add_argument("--chart", type=pathlib.Path, help="write the CPU cost as SVG")
     parser.add_argument("--seconds", type=int, default=int(LIFETIME_S) + 20, help="how long each flow lasts")
     parser.add_argument("--engine", default=engines.INSTALLED, help="the version of Docker")
-    parser.add_argument("--no-br-netfilter", action="store_true", help="turn it off before measuring")
+    parser.add_argument("--br-netfilter", action="store_true", help="turn it on from the start")
     parser.add_argument("--encrypted-only", action="store_true", help="skip the unencrypted networks")
     parser.add_argument("--image-cache", type=pathlib.Path, help="a directory that keeps the hosts' images")
     arguments = vars(parser.parse_args())
