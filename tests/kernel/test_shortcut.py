@@ -136,6 +136,33 @@ def test_frames_take_the_shortcut_only_where_the_bridge_would_send_them(
     assert "ERRO" not in one.log() + two.log()
 
 
+def test_the_shortcut_runs_only_while_the_host_filters_bridges(router: Callable[..., Router]) -> None:
+    one, two = router(), router()
+    host = one.host
+    unneeded = {"Enabled": True, "Flows": 0, "Obstacles": [], "IsUnneeded": True}
+
+    def set_filtering(value: int) -> None:
+        for program in ("iptables", "ip6tables"):
+            host.run(f"sysctl -qw net.bridge.bridge-nf-call-{program}={value}")
+
+    set_filtering(0)
+    one.start()
+    two.start(host.address)
+    client, _ = host.container(), two.host.container()
+    # The other host filters bridges, and has seen the same frames.
+    wait_for_shortcut(two, client, "10.32.2.1")
+    assert not has_filters(host, "vethwl1", "weave-vxlan")
+    assert read_report(one)["Shortcut"] == unneeded
+
+    # A sysctl causes no event, so the router polls it.
+    set_filtering(1)
+    eventually(lambda: pings(client, "10.32.2.1") and has_filters(host, "vethwl1"), one.log, 90)
+    set_filtering(0)
+    eventually(lambda: read_report(one)["Shortcut"] == unneeded, one.log, 90)
+    assert not has_filters(host, "vethwl1", "weave-vxlan") and pings(client, "10.32.2.1")
+    assert "ERRO" not in one.log()
+
+
 def test_packets_that_stay_on_the_bridge_and_expiry(
     underlay: Underlay, monkeypatch: pytest.MonkeyPatch
 ) -> None:

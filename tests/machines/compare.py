@@ -50,7 +50,7 @@ def main() -> int:
         machine.copy_in((file for pattern in _FILES for file in _TESTS.glob(pattern)), "/opt/checkout")
         machine.run(_PREPARE)
         result = machine.sh(
-            "cd /opt/checkout && python -m tests.bench.bench_compare --encrypted-only --runs=0"
+            "cd /opt/checkout && python -m tests.bench.bench_compare --encrypted-only --br-netfilter --runs=0"
             f" --seconds={options.seconds} --image-cache=/var/cache/images",
             timeout=3600,
         )

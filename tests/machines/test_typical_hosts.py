@@ -13,7 +13,7 @@ from contextlib import contextmanager
 import pytest
 
 from tests.lab.checks import until
-from tests.lab.datapath.traffic import Endpoint, check_exposure, check_traffic, find_endpoint
+from tests.lab.datapath.traffic import Endpoint, check_exposure, check_shortcut, check_traffic, find_endpoint
 from tests.lab.examples.tutorial import read_steps
 from tests.machines.checks import (
     SETTLE_S,
@@ -98,6 +98,8 @@ def test_a_created_network_carries_all_traffic(machines, shop):
     with _br_netfilter_off(machines):
         renew_wireguard_session(machines)
         check_traffic(*_find_webs(machines), with_sizes=True)
+    renew_wireguard_session(machines)
+    check_shortcut(*_find_webs(machines), with_sizes=True)
     # With more, WireGuard would pad full-size packets beyond the narrower uplink.
     assert run_on_all(machines, "cat /sys/class/net/{weave,weave-wg}/mtu") == 2 * ["1382\n1432"]
 

@@ -204,7 +204,9 @@ class RouterOptions(DaemonOptions):
     )
     only_networks: tuple[str, ...] = only_networks_option()
     wants_shortcut: bool = switch(
-        "--no-shortcut", "Send all traffic between hosts through the bridge (slower)", default=True
+        "--no-shortcut",
+        "Send all traffic between hosts through the bridge, which is slower on a host that filters bridges",
+        default=True,
     )
 
     # Options of Weave Net 2. Variables are preferred, because other commands need these settings as well.

@@ -1,7 +1,7 @@
 """One traffic check for all paths, on lab hosts and on whole machines.
 
 It sends each kind of traffic in traffic_probe.py in both directions, as root and as another user, through
-the bridge and through the shortcut. No packet may be lost.
+the bridge and, on hosts that filter bridges, through the shortcut. No packet may be lost.
 """
 
 from __future__ import annotations
@@ -20,6 +20,7 @@ from tests.lab.operations import at_once
 _PROGRAM = Path(traffic_probe.__file__).read_text()
 #: Sleeve's MTU can be lower than the containers', and path MTU discovery then costs a datagram.
 _USUAL = tuple(kind for kind in traffic_probe.KINDS if kind != "sizes")
+_REPORT = "curl -fsS -H 'Accept: application/json' 127.0.0.1:6784/report"
 _TIMEOUT_S = 240
 #: Each round of pings takes two seconds.
 _MAX_ROUNDS = 30
@@ -40,6 +41,9 @@ class Endpoint:
         enter = f"nsenter -t {self.pid} -n " if self.pid else ""
         return self.host.run(enter + command, stdin=stdin, timeout=_TIMEOUT_S)
 
+    def is_filtered(self):
+        return "1" in self.host.sh("cat /proc/sys/net/bridge/bridge-nf-call-ip*tables").stdout
+
     def has_shortcut(self):
         return "mirred" in self.host.run(f"tc filter show dev {self.port} ingress pref 65530")
 
@@ -58,20 +62,30 @@ def find_endpoint(host, container, *, ipv6=False):
 
 def check_traffic(one, two, *, has_shortcut=True, with_sizes=False):
     """Check the path between two containers. Only VXLAN and WireGuard have a shortcut."""
-    kinds = (*_USUAL, "sizes") if with_sizes else _USUAL
+    with _serving(one, two), ExitStack() as stack:
+        for end in (one, two) if has_shortcut else ():
+            stack.enter_context(_without_shortcut(end) if end.is_filtered() else _needing_no_shortcut(end))
+        _wait_for_path(one, two)
+        _exchange(one, two, _list_kinds(with_sizes), "through the bridge")
+    if has_shortcut and one.is_filtered() and two.is_filtered():
+        check_shortcut(one, two, with_sizes=with_sizes)
+
+
+def check_shortcut(one, two, *, with_sizes=False):
+    """Check the path between two containers on hosts that filter bridges."""
     with _serving(one, two):
-        with _without_shortcut(one), _without_shortcut(two):
-            _wait_for_path(one, two)
-            _exchange(one, two, kinds, "through the bridge")
-        if not has_shortcut:
-            return
+        _wait_for_path(one, two)
         for _ in range(_MAX_ROUNDS):
             _exchange(one, two, ["ping"], "while the shortcut starts")
             if one.has_shortcut() and two.has_shortcut():
                 break
         else:
             raise AssertionError("the shortcut does not start")
-        _exchange(one, two, kinds, "through the shortcut")
+        _exchange(one, two, _list_kinds(with_sizes), "through the shortcut")
+
+
+def _list_kinds(with_sizes):
+    return (*_USUAL, "sizes") if with_sizes else _USUAL
 
 
 def check_sizes(one, two):
@@ -118,6 +132,14 @@ def _serving(*endpoints):
             pid = endpoint.run(f"python3 -IS - serve {endpoint.address}", _PROGRAM)
             stack.callback(endpoint.host.run, f"kill {pid}")
         yield
+
+
+@contextmanager
+def _needing_no_shortcut(endpoint):
+    """The router takes some seconds to notice that bridge filtering has been turned off."""
+    until(lambda: "IsUnneeded" in endpoint.host.run(_REPORT), _TIMEOUT_S, "the shortcut ends", every=1)
+    yield
+    assert not endpoint.has_shortcut()
 
 
 @contextmanager

@@ -59,7 +59,7 @@ class BridgeHooks:
 
     def is_tracked(self, network: Network) -> bool:
         """Whether the host tracks connections in the bridge, to translate addresses. See rules.py."""
-        if not _calls_iptables():
+        if not filters_any_family():
             return False
         bridge = network.bridge if network.is_automatic else f"{BRIDGE_PREFIX}+"
         rules = (rule for listing in self._listings.values() for rule in listing)
@@ -73,11 +73,11 @@ class BridgeHooks:
         yield from (
             f"kernel module {name}" for name in _EBTABLES_MODULES if Path("/sys/module", name).exists()
         )
-        calls_iptables = _calls_iptables()
+        is_filtered = filters_any_family()
         for chain in self._chains:
-            if sees_frames(chain, calls_iptables=calls_iptables):
+            if sees_frames(chain, calls_iptables=is_filtered):
                 yield f"nftables chain {chain.family} {chain.table} {chain.name}"
-        if calls_iptables:
+        if is_filtered:
             for (program, table), listing in self._listings.items():
                 if rule := find_foreign_rule(listing, bridge, self._docker_bridges):
                     yield f"{program} -t {table} {rule}"
@@ -145,5 +145,6 @@ def _belongs_to_iptables(chain: BaseChain) -> bool:
     return is_iptables_table(chain.family, chain.table) and chain.name == _HOOKS.get(chain.hook)
 
 
-def _calls_iptables() -> bool:
+def filters_any_family() -> bool:
+    """Whether all bridges send the frames of either IP version through the firewall."""
     return filters_bridges(ipv6=False) or filters_bridges(ipv6=True)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from enum import StrEnum
-from typing import TypedDict
+from typing import NotRequired, TypedDict
 
 
 class ObstacleCode(StrEnum):
@@ -31,3 +31,5 @@ class ShortcutReport(TypedDict):
     Flows: int
     """How many pairs of source and destination MAC address bypass a bridge."""
     Obstacles: list[ShortcutObstacle]
+    IsUnneeded: NotRequired[bool]
+    """Present while the shortcut does not run because the host does not filter bridges. Since 0.9.0."""

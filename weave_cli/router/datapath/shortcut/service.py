@@ -21,7 +21,7 @@ from weave_cli.host.devices.bridge_ports import open_device_events, read_changed
 from weave_cli.host.devices.container_links import is_index_present
 from weave_cli.host.devices.fdb import open_fdb_events
 from weave_cli.host.devices.shortcut import clear_all_ports
-from weave_cli.host.firewall.bridge_hooks import BridgeHooks
+from weave_cli.host.firewall.bridge_hooks import BridgeHooks, filters_any_family
 from weave_cli.host.firewall.iptables import has_legacy_tables
 from weave_cli.host.netlink.links import Link, find_link, list_links
 from weave_cli.net.networks import VXLAN6_PREFIX, VXLAN_PREFIX, Network, find_network
@@ -48,10 +48,12 @@ class Shortcut:
     """Lets busy flows bypass the bridge by means of `tc` filters.
 
     Filters exist only between `start` and `stop`: without the router, the bridge carries all frames.
+    It also carries them while the host does not filter bridges, because it is then as fast as the filters.
     """
 
     def __init__(self, *, is_enabled: bool) -> None:
         self._is_enabled = is_enabled
+        self._is_filtered = False
         self._cache = FlowCache()
         # A single thread, so that an event is applied after the look-up that it outdates.
         self._thread = ThreadPoolExecutor(1, thread_name_prefix="shortcut")
@@ -67,6 +69,7 @@ class Shortcut:
     def start(self) -> None:
         self._thread.submit(clear_all_ports)
         if self._is_enabled:
+            self._is_filtered = filters_any_family()
             self._tasks = [
                 supervise("shortcut entries", lambda: self._follow(open_fdb_events(), finds_devices=False)),
                 supervise("shortcut devices", lambda: self._follow(open_device_events(), finds_devices=True)),
@@ -80,7 +83,12 @@ class Shortcut:
 
     def report(self) -> ShortcutReport:
         obstacles = {obstacle["Bridge"]: obstacle for obstacle in self._obstacles.values()}
-        return {"Enabled": self._is_enabled, "Flows": len(self._cache), "Obstacles": [*obstacles.values()]}
+        report = ShortcutReport(
+            Enabled=self._is_enabled, Flows=len(self._cache), Obstacles=[*obstacles.values()]
+        )
+        if self._is_enabled and not self._is_filtered:
+            report["IsUnneeded"] = True
+        return report
 
     async def _follow(self, source: AbstractContextManager[socket.socket], *, finds_devices: bool) -> None:
         with source as events:
@@ -105,6 +113,7 @@ class Shortcut:
             while True:
                 has_changed = await _wait_for_change(events)
                 is_due |= has_changed
+                await self._follow_filtering()
                 if has_changed or has_legacy_tables():
                     self._hooks = BridgeHooks()
                 async with self._checking:
@@ -117,7 +126,24 @@ class Shortcut:
                 if has_changed:
                     await asyncio.sleep(_FIREWALL_PAUSE_S)
 
+    async def _follow_filtering(self) -> None:
+        """Start or end the sampling if bridge filtering has been turned on or off."""
+        is_filtered = filters_any_family()
+        if is_filtered and not self._is_filtered:
+            links = await self._call(list_links)  # first, so that a failure is retried
+            self._is_filtered = True
+            self._start_samplers(links)
+        elif not is_filtered and (self._is_filtered or len(self._cache)):
+            self._is_filtered = False
+            await cancel(*self._samplers.values())
+            self._samplers.clear()
+            self._networks.clear()
+            self._obstacles.clear()
+            await self._call(self._cache.clear)
+
     def _start_samplers(self, links: list[Link]) -> None:
+        if not self._is_filtered:
+            return
         for link in links:
             is_ours = link.name.startswith((VXLAN_DEVICE, VXLAN_PREFIX, VXLAN6_PREFIX))
             if is_ours and link.master and link.index not in self._samplers:

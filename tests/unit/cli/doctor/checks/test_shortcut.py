@@ -21,3 +21,8 @@ def test_each_path_is_named() -> None:
     assert check(rule) == [blocked]
     assert check(rule, flows=2) == ["ok: bypasses the bridge (active flows: 2)", blocked]
     assert check({**rule, "Code": "newer"}) == ["note: passes the bridge weave: rule {0}"]
+
+
+def test_an_unfiltered_bridge_is_in_order() -> None:
+    (finding,) = check_shortcut({"Enabled": True, "Flows": 0, "Obstacles": [], "IsUnneeded": True})
+    assert finding.verdict.name == "OK" and finding.message.endswith("needs no shortcut")
