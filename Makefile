@@ -83,17 +83,18 @@ test-all: bytecode needs ## run test with FULL=1, two emulated machines with Wir
 	$(MAKE) $(STEP_FLAGS) --jobs 2 --output-sync emulated-pair test FULL=1
 	$(MAKE) $(STEP_FLAGS) lab
 
-# The random steps mostly wait, so the other tests run next to them.
+# The random steps mostly wait, so the other tests on real hosts run next to them.
+# The simulations come last: next to them, the hosts would be overloaded and waste time on polling.
 .PHONY: night
 night: bytecode needs ## run the long tests: more engines, 1000 simulations, the full matrix, MINUTES=60 of random steps; root
-	$(MAKE) $(STEP_FLAGS) --jobs 2 random-steps night-tests night-simulations
+	$(MAKE) $(STEP_FLAGS) night-hosts night-simulations
 
 .PHONY: mutants
 mutants: bytecode ## count the faults in the daemons' wiring that the fast tests catch, out of 100; SEED=1 selects the sample
 	$(RUN) -m tests.mutants --seed $(SEED)
 
 # Steps of the targets above. Each is one command, to which make passes on a SIGTERM.
-.PHONY: runnable bytecode unprivileged smoke emulated-pair random-steps night-tests night-simulations
+.PHONY: runnable bytecode unprivileged smoke emulated-pair night-hosts random-steps night-tests night-simulations
 runnable: $(RUNNABLE)
 bytecode: $(INSTALLED)
 	$(RUN) -m compileall -q weave_cli
@@ -105,6 +106,8 @@ smoke:
 	    echo "Left out the real-host tests: $$reason"; [ -n "$$reason" ] && [ -z "$${CI:-}" ]
 emulated-pair:
 	$(PYTEST) -m 'not night' tests/machines/test_typical_hosts.py
+night-hosts:
+	$(MAKE) $(STEP_FLAGS) --jobs 2 random-steps night-tests
 random-steps:
 	$(PYTEST) -s -m 'not night' tests/lab/addresses/test_random_steps.py --no-fork \
 	    --minutes $(MINUTES) --seed $(SEED) $(ON_ENGINE)
