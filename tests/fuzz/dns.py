@@ -34,7 +34,9 @@ def check(data: bytes) -> None:
     if isinstance(response, PreparedResponses):
         body = next(response.bodies)
         reply = parse_query(packet[:2] + body)
-        if len(body) + 2 > HEADER_LENGTH:
+        # FORMERR and NOTIMP have no question, but may have an OPT record.
+        is_rejected = body[1] & 0x0F in (1, 4) and not reply.question_count
+        if len(body) + 2 > HEADER_LENGTH and not is_rejected:
             query = parse_query(packet)
             assert reply.question == query.question
             limit = query.udp_limit if over_udp else 65535
