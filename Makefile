@@ -147,10 +147,9 @@ packaging: $(INSTALLED) deb ## test the Debian package, the Ansible play, pipx a
 	$(PYTEST) tests/packaging $(ON_INSTALLED)
 
 .PHONY: bench
-bench: $(INSTALLED) ## run the benchmarks; they print ratios to a baseline from the same run; root
+bench: $(INSTALLED) ## run the standard benchmarks; they print ratios to a baseline from the same run; root
 	@$(PYTHON) tests/lab/needs.py all
-	@for file in tests/bench/bench_*.py; do \
-	    $(RUN) -m "tests.bench.$$(basename "$$file" .py)"; done
+	$(RUN) -m tests.bench
 
 .PHONY: audit
 audit: $(INSTALLED) ## check the dependencies for known vulnerabilities; queries PyPI
