@@ -29,6 +29,7 @@ ON_ENGINE := $(if $(ENGINE),--engine $(ENGINE))
 ON_INSTALLED := --engine $(or $(ENGINE),installed)
 IN_PARALLEL := -n $(WORKERS) --dist loadgroup
 SHORT := $(if $(FULL),,--short)
+QUARTER := $(if $(FULL),,--quarter $(SEED))
 STEP_FLAGS := --no-print-directory --keep-going
 # With this variable set, every `weave` command in the tests would recompile its modules.
 unexport PYTHONDONTWRITEBYTECODE
@@ -86,7 +87,7 @@ test-all: bytecode needs ## run test with FULL=1, two emulated machines with Wir
 # The random steps mostly wait, so the other tests on real hosts run next to them.
 # The simulations come last: next to them, the hosts would be overloaded and waste time on polling.
 .PHONY: night
-night: bytecode needs ## run the long tests: more engines, 1000 simulations, the full matrix, MINUTES=60 of random steps; root
+night: bytecode needs ## run the long tests: more engines and seeds, the full matrix, MINUTES=60 of random steps; root; FULL=1 for all seeds
 	$(MAKE) $(STEP_FLAGS) night-hosts night-simulations
 
 .PHONY: mutants
@@ -114,8 +115,9 @@ random-steps:
 night-tests:
 	$(PYTEST) $(IN_PARALLEL) -m night tests/lab tests/kernel $(ON_ENGINE)
 night-simulations:
-	$(PYTEST) -q -n auto --dist worksteal -m night tests/sim tests/unit
-	$(PYTEST) -q -n auto --dist worksteal -m 'not night' tests/sim/test_{router_cores,whole_router}.py --sim-seeds 1000
+	$(PYTEST) -q -n auto --dist worksteal -m night $(QUARTER) tests/sim tests/unit
+	$(PYTEST) -q -n auto --dist worksteal -m 'not night' $(QUARTER) --sim-seeds 1000 \
+	    tests/sim/test_{router_cores,whole_router}.py
 
 .PHONY: pythons
 pythons: $(INSTALLED) ## run unit and surface tests on Python 3.11 to 3.14; root; select with ROWS='3.12-newest 3.11-oldest'

@@ -24,7 +24,7 @@ from hypothesis import HealthCheck, settings
 from tests.isolation import isolate_run
 from tests.lab import needs
 from tests.lab.engines import DEFAULT, INSTALLED, VERSIONS
-from tests.short_run import THINNING, shorten
+from tests.short_run import THINNING, shorten, take_quarter
 from tests.sweeper import sweeping
 
 _HERE: Final = Path(__file__).parent
@@ -42,6 +42,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
         "--short", action="store_true", help="fewer seeds, examples and scenarios, as in make test"
     )
+    parser.addoption("--quarter", type=int, metavar="NIGHT", help="a quarter of the seeds, as in make night")
     parser.addoption(
         "--engine",
         metavar="VERSION|DIRECTORY",
@@ -96,12 +97,16 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
             # Each command has its own limit. A whole scenario takes minutes on a slow, busy machine.
             item.add_marker(pytest.mark.timeout(900))
     if _is_default_run(config):
-        config.hook.pytest_deselected(items=[item for item in items if not _runs_by_default(item)])
-        items[:] = filter(_runs_by_default, items)
+        _keep(config, items, [item for item in items if _runs_by_default(item)])
     if _is_short_run(config):
-        kept = shorten(items)
-        config.hook.pytest_deselected(items=[*{*items}.difference(kept)])
-        items[:] = kept
+        _keep(config, items, shorten(items))
+    if config.option.quarter is not None:
+        _keep(config, items, take_quarter(items, config.option.quarter))
+
+
+def _keep(config: pytest.Config, items: list[pytest.Item], kept: list[pytest.Item]) -> None:
+    config.hook.pytest_deselected(items=[*{*items}.difference(kept)])
+    items[:] = kept
 
 
 def pytest_collection_finish() -> None:

@@ -1,12 +1,14 @@
-"""What `make test` leaves out to answer in minutes. `make test FULL=1`, which CI runs, leaves out nothing.
+"""What `make test` and `make night` leave out to finish sooner. With `FULL=1`, they run everything.
 
 A short run has fewer seeds, examples, interruption points and real-host scenarios, but every subject.
+A night has a quarter of the simulations' seeds.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from typing import Any, Final
+from zlib import crc32
 
 import pytest
 from hypothesis import settings
@@ -28,6 +30,16 @@ def shorten(items: Sequence[pytest.Function]) -> list[pytest.Function]:
             kept.append(item)
             _limit_examples(item.function)
     return kept
+
+
+def take_quarter(items: Sequence[pytest.Function], night: int) -> list[pytest.Function]:
+    """Return the tests without a seed, and a quarter of the others. Four nights in a row run every test."""
+    # Some simulations choose their kind of scenario by the seed's remainder, so a checksum selects.
+    return [item for item in items if not _has_seed(item) or crc32(item.name.encode()) % 4 == night % 4]
+
+
+def _has_seed(item: pytest.Function) -> bool:
+    return any(name in item.fixturenames for name in _SEED_ARGUMENTS)
 
 
 def _is_left_out(item: pytest.Function) -> bool:
