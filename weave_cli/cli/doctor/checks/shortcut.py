@@ -25,9 +25,8 @@ def check_shortcut(report: ShortcutReport) -> Iterator[Finding]:
     if not report["Enabled"]:
         yield ok(_CODE, "traffic between hosts passes the bridge: the shortcut is off")
     elif report.get("IsUnneeded"):
-        yield ok(
-            _CODE, "traffic between hosts passes the bridge: it is not filtered, so it needs no shortcut"
-        )
+        reason = "this host does not filter bridges, so it needs no shortcut"
+        yield ok(_CODE, f"traffic between hosts passes the bridge: {reason}")
     elif report["Flows"] or not report["Obstacles"]:
         yield ok(_CODE, f"traffic between hosts bypasses the bridge (active flows: {report['Flows']})")
     for obstacle in report["Obstacles"]:

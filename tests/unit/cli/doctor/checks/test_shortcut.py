@@ -25,4 +25,6 @@ def test_each_path_is_named() -> None:
 
 def test_an_unfiltered_bridge_is_in_order() -> None:
     (finding,) = check_shortcut({"Enabled": True, "Flows": 0, "Obstacles": [], "IsUnneeded": True})
-    assert finding.verdict.name == "OK" and finding.message.endswith("needs no shortcut")
+    assert finding.verdict.name == "OK"
+    # The bridge itself may still be filtered, by its own options or by nftables' family `bridge`.
+    assert finding.message.endswith("this host does not filter bridges, so it needs no shortcut")
