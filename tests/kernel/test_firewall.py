@@ -9,6 +9,9 @@ import pytest
 
 from tests.kernel.firewall_setup import BACKENDS, CONFIG, add_docker_rules
 from tests.kernel.namespaces import Host, Underlay, call_in, udp_socket
+from weave_cli.base.settings import read_settings
+from weave_cli.cli.commands.dry_run import plan_hide
+from weave_cli.cli.framework.options import split_addresses_only
 from weave_cli.host.devices.bridge import read_exposed
 from weave_cli.host.firewall.gateway_isolation import ensure_isolation
 from weave_cli.host.firewall.iptables import (
@@ -333,6 +336,22 @@ def test_doctor_accepts_the_rules_that_a_router_left_before_bridge_filtering_cha
         call_in(host.namespace, lambda: ensure_rules(facts))
         host.run(f"sysctl -qw net.bridge.bridge-nf-call-iptables={1 - is_filtered}")
         assert call_in(host.namespace, lambda: find_repairs(facts, DEFAULT)) == []
+
+
+@pytest.mark.parametrize("is_filtered", [0, 1])
+def test_a_dry_run_of_hide_lists_the_rules_that_this_host_has(host: Host, is_filtered: int) -> None:
+    def apply(*exposures: Exposure) -> set[str]:
+        call_in(host.namespace, lambda: ensure_rules(FirewallFacts(exposures=exposures)))
+        return {line for line in host.run("iptables -w -t nat -S WEAVE").splitlines() if " -j " in line}
+
+    host.run(f"sysctl -qw net.bridge.bridge-nf-call-iptables={is_filtered}")
+    host.run("ip link add weave up type bridge")
+    host.run("ip address add 10.9.1.254/24 dev weave")
+    specs = split_addresses_only(["10.9.1.254/24"])
+    before = apply(Exposure(parse_cidr("10.9.1.254/24"), masquerades=True))
+    plan = call_in(host.namespace, lambda: list(plan_hide(read_settings({}), specs)))
+    listed = {f"-A WEAVE {action.name}" for action in plan if action.of == "from chain WEAVE"}
+    assert listed == before - apply() != set()
 
 
 @pytest.mark.parametrize("table", ["main", "100"])

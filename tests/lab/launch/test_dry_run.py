@@ -39,8 +39,8 @@ def _snapshot(host: LabHost) -> _State:
         container=_lines(host, "docker ps -a --format '{{.Names}}'"),
         network=_lines(host, "docker network ls --format '{{.Name}}'"),
         volume=_lines(host, "docker volume ls -q"),
-        # Without the veth devices that Docker manages for the containers' outbound traffic.
-        device=_lines(host, "ls /sys/class/net | grep -vE '^veth[0-9a-f]{7}$'"),
+        # Without the devices that Docker manages for the containers' outbound traffic.
+        device=_lines(host, "ls /sys/class/net | grep -vE '^(veth[0-9a-f]{7}|docker_gwbridge)$'"),
         chain=frozenset(rule.replace(" -N ", "/") for rule in rules if " -N WEAVE" in rule),
         socket=_lines(host, "ls -d /run/docker/plugins/*"),
         rule=frozenset(rule for rule in rules if " -A WEAVE" in rule),

@@ -112,6 +112,11 @@ def ensure_rules_without_router(facts: FirewallFacts) -> None:
         ensure_rules(_with_ipv6_exposures(facts), ipv6=True)
 
 
+def plan_chains(facts: FirewallFacts) -> tuple[Chain, ...]:
+    """Return the IPv4 chains that `ensure_rules` would create on this host."""
+    return wanted_chains(_with_host_state(facts, find_backend(), ipv6=False))
+
+
 def find_repairs(facts: FirewallFacts, backend: str, *, ipv6: bool = False) -> list[str]:
     """Return what `ensure_rules` would change, as input for `iptables-restore`."""
     facts = replace(_with_ipv6_exposures(facts), mesh_address=read_mesh_address(backend))
