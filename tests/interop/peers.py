@@ -6,6 +6,7 @@ import itertools
 import json
 import os
 import shutil
+import signal
 import sys
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
@@ -14,7 +15,7 @@ from typing import Any, ClassVar, Final
 
 from tests.interop.go_version import ENVIRONMENT, WEAVER, go_version
 from tests.kernel.namespaces import Host
-from tests.kernel.programs import Program, Response, eventually
+from tests.kernel.programs import Program, Response, eventually, open_children
 
 RANGE: Final = "10.32.0.0/12"
 
@@ -195,7 +196,15 @@ class GoPeer(Peer):
         return [], {"WEAVE_PASSWORD": password}
 
     def run(self, command: Sequence[str], environment: Mapping[str, str] | None = None) -> None:
-        super().run(command, {**ENVIRONMENT, **(environment or {})})
+        # The router searches the network namespaces of all processes that it sees for addresses to claim.
+        alone = ("unshare", "--pid", "--fork", "--kill-child", "--mount-proc")
+        super().run([*alone, *command], {**ENVIRONMENT, **(environment or {})})
+
+    def _terminate(self) -> None:
+        """`unshare` ignores the signal, so send it to the router."""
+        (router,) = open_children(self.pid)
+        signal.pidfd_send_signal(router, signal.SIGTERM)
+        os.close(router)
 
     def claim(self, ident: str, cidr: str) -> int:
         path = cidr if self.version.keeps_addresses else cidr.partition("/")[0]

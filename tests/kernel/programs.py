@@ -64,7 +64,7 @@ class Program:
         """Kill the process and its children, as in a power failure."""
         assert self._process
         self._shall_run = False
-        children = _open_children(self.pid) if self.is_running else []
+        children = open_children(self.pid) if self.is_running else []
         self._process.kill()
         self._process.wait()
         for child in children:  # the forwarder would keep the UDP port from the next router
@@ -79,8 +79,12 @@ class Program:
         """Stop the process gracefully and return its exit status."""
         assert self._process
         self._shall_run = False
-        self._process.terminate()
+        self._terminate()
         return self._process.wait(20)
+
+    def _terminate(self) -> None:
+        assert self._process
+        self._process.terminate()
 
     def log(self) -> str:
         return self._log_path.read_text(errors="replace")
@@ -107,7 +111,7 @@ class Program:
         return 0, ""
 
 
-def _open_children(pid: int) -> list[int]:
+def open_children(pid: int) -> list[int]:
     """Return a file descriptor for each child of the main thread."""
     descriptors = []
     with contextlib.suppress(FileNotFoundError):
