@@ -130,9 +130,6 @@ class Reserves:
         self._empty_windows.clear()
         self.wake(now)
 
-    def is_awaiting(self, donor: PeerName) -> bool:
-        return donor in self._requests
-
     def expect_share(self, donor: PeerName) -> None:
         self._share_donor = donor
 

@@ -82,7 +82,6 @@ class ReserveKeeper(Protocol):
     """The allocator's view of reserves.py, which shares its channel and its timer."""
 
     def networks_changed(self, now: float) -> None: ...
-    def is_awaiting(self, donor: PeerName) -> bool: ...
     def expect_share(self, donor: PeerName) -> None: ...
     def on_request(self, requester: PeerName, demands: Mapping[Cidr, Demand], now: float) -> None: ...
     def on_denied(self, donor: PeerName, part: Range) -> None: ...
@@ -131,6 +130,7 @@ class RingPeer(Gossiper):
         self._requests_for_fixed = RepeatedRequests()
         self._rng = rng
         self._has_left = False
+        self._has_handed_over = False
         self.has_lost_data = False
         # These three need the allocator, so the subsystem assigns them after constructing it.
         self.lease: LeaseGuard | None = None
@@ -314,15 +314,16 @@ class RingPeer(Gossiper):
 
     def _on_ring_update(self, source: PeerName, now: float) -> None:
         self._operations.on_ring_update(source, now)
+        if self._has_handed_over and self.ring.owned_by(self._us):
+            self._hand_over()  # a grant has crossed our handover
         if self.reserves:
-            if self._has_left and self.reserves.is_awaiting(source):
-                self._hand_over()  # the grant has crossed our handover
             self.reserves.on_ring_update(source)
 
     def _hand_over(self) -> None:
         if self._pool.has_ring and self.blocked_reason() is None and not self.is_merging:
             heir = self._nicknames.choose_heir(self._pool.ring.owners(), self._directory.is_known)
             self._pool.hand_over(heir)
+            self._has_handed_over = True
             if heir is not None:
                 self._broadcast()
 

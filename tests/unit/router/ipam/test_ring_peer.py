@@ -259,6 +259,16 @@ def test_peer_that_left_gives_nothing_away_and_takes_nothing() -> None:
     check_free_counts(host2)
 
 
+def test_a_grant_that_crosses_the_handover_is_handed_over_too() -> None:
+    mesh, host1, host2 = seeded(ONE, TWO)
+    host1.leave()
+    host2.do(lambda allocator: allocator.on_unicast(ONE, b"\0" + encode_range(WHOLE.network), mesh.now))
+    assert ring_of(host2).owned_by(ONE) != ring_of(seeded(ONE, TWO)[2]).owned_by(ONE)
+    mesh.deliver()
+    assert {entry.peer for entry in ring_of(host2).entries} == {TWO}
+    check_free_counts(host2)
+
+
 def test_range_of_a_dead_peer_is_taken_over_with_versions_that_win() -> None:
     mesh, host1, host2 = seeded(ONE, TWO)
     host2.allocate("c1")
