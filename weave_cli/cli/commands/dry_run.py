@@ -17,6 +17,7 @@ from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker
 from weave_cli.host.devices.guest import read_guest
 from weave_cli.host.firewall.iptables import plan_chains, read_exposures
+from weave_cli.host.firewall.rules import FirewallFacts
 from weave_cli.host.netlink.netns import is_in_our_namespace
 from weave_cli.net.addresses import AddressSpec, Cidr, format_address
 from weave_cli.router_api.report.report_states import list_live_names, list_owners
@@ -62,12 +63,17 @@ def plan_hide(settings: Settings, specs: Sequence[AddressSpec]) -> Iterator[Plan
     for exposure in before:
         if exposure not in after:
             yield removal("address", str(exposure.cidr), f"from {BRIDGE}")
-    kept = {chain.name: chain.rules for chain in plan_chains(firewall_facts(settings, after))}
-    for chain in plan_chains(firewall_facts(settings, before)):
+    if after != before:  # otherwise the command does not need iptables
+        yield from _plan_rule_removal(firewall_facts(settings, before), firewall_facts(settings, after))
+    yield from _plan_address_release(api, settings, EXPOSE_OWNER, cidrs, allocated)
+
+
+def _plan_rule_removal(before: FirewallFacts, after: FirewallFacts) -> Iterator[PlannedAction]:
+    kept = {chain.name: chain.rules for chain in plan_chains(after)}
+    for chain in plan_chains(before):
         for rule in chain.rules:
             if rule not in kept.get(chain.name, ()):
                 yield removal("rule", rule, f"from chain {chain.name}")
-    yield from _plan_address_release(api, settings, EXPOSE_OWNER, cidrs, allocated)
 
 
 def _find_owned(report: Report, peer: str) -> tuple[int, str]:

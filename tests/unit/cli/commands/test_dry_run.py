@@ -10,7 +10,8 @@ from tests.fakes.router_http import CannedRouterApi
 from weave_cli.base.errors import RouterError
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli import root
-from weave_cli.cli.commands.dry_run import plan_takeover
+from weave_cli.cli.commands.dry_run import plan_hide, plan_takeover
+from weave_cli.cli.framework.options import split_addresses_only
 from weave_cli.router_api.report.reports import Report
 
 
@@ -81,3 +82,8 @@ def test_plan_goes_to_stdout_and_notices_to_stderr(capsys: pytest.CaptureFixture
         {"deeds": [{"act": "forget", "kind": "target", "name": "10.0.0.7", "of": None}]},
     )
     assert [notice.split()[0] for notice in document["notices"]] == ["host3", "Nothing"]
+
+
+def test_hide_needs_no_iptables_if_nothing_is_exposed(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("weave_cli.host.firewall.iptables.find_backend", pytest.fail)
+    assert list(plan_hide(read_settings({}), split_addresses_only(["10.9.1.254/24"]))) == []
