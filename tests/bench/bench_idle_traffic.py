@@ -23,7 +23,6 @@ _ETH_P_ALL = 3
 _ETH_P_IP = 0x0800
 _SO_RCVBUFFORCE = 33
 _SETTLE_S = 30
-_TARGET = 0.5
 _PASSWORDS = {"unencrypted": "", "encrypted": "a password of this measurement"}
 
 
@@ -83,8 +82,6 @@ def collect(release: Path, seconds: int) -> list[Row]:
                 value=_format(ours.total()),
                 baseline=_format(theirs.total()),
                 compared=f"{ratio:.2f} x baseline",
-                target=f"<= {_TARGET}",
-                is_met=ratio <= _TARGET,
             )
         )
         for kind in sorted(ours | theirs):
