@@ -26,8 +26,6 @@ NETWORK: Final = "shop"
 ALIAS: Final = "store"
 #: Docker 20.10 turns IPv6 off in containers, and any container can be started without that.
 _LINK_LOCAL: Final = "--sysctl net.ipv6.conf.all.disable_ipv6=0"
-#: 0.7.0, the last release without `weave invite --dial`.
-_WITHOUT_DIAL: Final = "516f65ce"
 #: In the route to a network on which the host is exposed.
 _EXPOSURE_MTU: Final = re.compile(r" mtu (\d+) hoplimit ")
 
@@ -160,8 +158,7 @@ class Deployment:
         first = self.members[0]
         arguments = f"--wait {self.address(first)}"
         if self.config.has_invitations:
-            is_dialled = self.config.encryption == "dialled" and self.config.release != _WITHOUT_DIAL
-            option = f"--dial {self.address(host)}" if is_dialled else ""
+            option = f"--dial {self.address(host)}" if self.config.encryption == "dialled" else ""
             arguments = f"--join {first.run(f'weave invite -q {option}')}"
         self._launch(weave, host, arguments)
 

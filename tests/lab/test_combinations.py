@@ -33,8 +33,6 @@ from tests.sealed_overlay import sealed_overlay
 
 #: Docker changes these for the first bridge with IPv6, and does not change them back.
 _OF_DOCKER: Final = re.compile(r"sysctl: ipv6/conf/\w+/(force_)?forwarding:|ip6tables: :FORWARD DROP")
-#: This release makes Docker filter bridges. A reset leaves that on, because other bridges may rely on it.
-_FILTERING_RELEASE: Final = "516f65ce"
 _PAGES: Final = ("", "targets", "connections", "peers", "dns", "ipam", "topology", "config")
 _COMMANDS: Final = (
     *(f"status {page}" for page in _PAGES),
@@ -98,8 +96,6 @@ def test_features_work_together_and_survive_restarts(deployment: Deployment) -> 
     run_checks(deployment, check_traffic, check_discovery, check_exposure, check_doctor)
     if deployment.config.only_networks:
         check_only_networks(deployment)
-    if deployment.config.release == _FILTERING_RELEASE:
-        before = list(map(with_bridge_filter, before))
     at_once(*(partial(check_reset, *pair) for pair in zip(members, before, strict=True)))
 
 
@@ -363,10 +359,6 @@ def check_status(deployment: Deployment) -> None:
     (connections,) = (metric for metric in metrics if metric.name == "weave_connections")
     established = [sample.value for sample in connections.samples if sample.labels["state"] == "established"]
     assert sum(established) == len(deployment.members) - 1
-
-
-def with_bridge_filter(snapshot: set[str]) -> set[str]:
-    return {line.replace("bridge-nf-call-iptables:0", "bridge-nf-call-iptables:1") for line in snapshot}
 
 
 def check_reset(host: LabHost, before: set[str]) -> None:
