@@ -421,7 +421,9 @@ class DockerDaemon(FakeEngine):
             subscriber.put_nowait(event)
 
     def _report_container(self, action, container, **attributes):
-        self.report("container", action, container.id, name=container.name, **attributes)
+        self.report(
+            "container", action, container.id, **{**container.labels, **attributes}, name=container.name
+        )
 
     def _report_network(self, action, row, **attributes):
         self.report("network", action, row["Id"], name=row["Name"], type=row["Driver"], **attributes)

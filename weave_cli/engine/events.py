@@ -31,6 +31,8 @@ class ContainerEvent(NamedTuple):
     """The container's previous name, in a `rename` event."""
     signal: int = 0
     """The number of the signal that Docker sent, in a `kill` event."""
+    is_replica: bool = False
+    """The container belongs to a Compose service, and is not from `docker compose run`."""
 
 
 class NetworkEvent(NamedTuple):
@@ -93,6 +95,7 @@ def read_event(message: Mapping[str, Any]) -> Event | None:
             exit_status=int(status) if status.isdecimal() else None,
             old_name=(attributes.get("oldName") or "").removeprefix("/"),
             signal=signal,
+            is_replica=attributes.get("com.docker.compose.oneoff") == "False",
         )
     if message.get("Type") == "network":
         return NetworkEvent(

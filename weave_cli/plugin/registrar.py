@@ -114,6 +114,9 @@ class PluginRegistrar(Registrar):
             self._are_services_due = True
             self._schedule(_SERVICES_DELAY_S, self._publish_services)
         if not isinstance(event, NetworkEvent):
+            if event.action == "destroy" and event.is_replica:
+                # Another project's service succeeds this one only if the routers learn of the removal first.
+                self._schedule(0, self._publish_services)
             if event.action == "start" and asyncio.get_running_loop().time() < self._gap_ends_at:
                 self._starting.add(event.container_id)
             await super()._handle(event)

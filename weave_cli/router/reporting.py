@@ -18,6 +18,7 @@ from weave_cli.net.addresses import format_address
 from weave_cli.router.context import RouterContext
 from weave_cli.router.datapath.overlay_connections import OverlayConnections
 from weave_cli.router.datapath.subsystem import DataPathSubsystem
+from weave_cli.router.dns.records.own_service import list_hidden_containers
 from weave_cli.router.dns.records.table import RecordTable
 from weave_cli.router.dns.registry.registry import NameRegistry
 from weave_cli.router.dns.server.server import DnsServer
@@ -333,6 +334,15 @@ def report_names(registry: NameRegistry, server: DnsServer, records: RecordTable
             }
             for origin, services in sorted(records.services.by_host.items())
             for service in sorted(services)
+        ],
+        "HiddenContainers": [
+            {
+                "Client": escape_line(client.name),
+                "Service": escape_line(name),
+                "Container": escape_line(container.name),
+                "Project": escape_line(container.project),
+            }
+            for client, name, container in list_hidden_containers(records, registry.domain)
         ],
     }
 

@@ -6,7 +6,7 @@ from tests.lab.checks import until
 from tests.lab.compose import compose_plugin
 from tests.lab.dns.probes import list_findings
 from tests.lab.lookups import look_up, wait_for_answer
-from tests.lab.operations import networks
+from tests.lab.operations import address, networks, start
 
 _APP = "shop-app-1"
 _COMMON = """
@@ -38,6 +38,36 @@ def deploy(one, two):
     wait_for_answer(one, _APP, "redis.proxy", foreign)
     wait_for_answer(one, _APP, "redis", own)
     return own, foreign
+
+
+def test_a_running_client_never_gets_a_project_that_had_the_name_beside_its_own(joined_pair):
+    def run_redis(project, command):
+        text = _COMMON.replace(", proxy: {external: true}", "") + "  redis: {<<: *base, networks: [shop]}"
+        two.run(f"docker compose -p {project} -f - {command}", stdin=text, timeout=120)
+        return command == "up -d" and address(two, f"{project}-redis-1")
+
+    one, two = joined_pair
+    compose_plugin.install(two)
+    own, foreign = (run_redis(project, "up -d") for project in ("shop", "prod"))
+    labels = " ".join(
+        f"-l com.docker.compose.{label}" for label in ("project=shop", "service=app", "oneoff=False")
+    )
+    start(one, _APP, f"--net=shop --dns=172.17.0.1 {labels}")
+    wait_for_answer(one, _APP, "prod-redis-1", foreign)
+    wait_for_answer(one, _APP, "redis", own)
+
+    for project, command in (("shop", "down"), ("prod", "down"), ("prod", "up -d")):
+        foreign = run_redis(project, command)
+    wait_for_answer(one, _APP, "prod-redis-1", foreign)
+    assert not look_up(one, _APP, "redis")
+    (finding,) = list_findings(one, "containers.removed-service")
+    assert f"{_APP} does not resolve redis to prod-redis-1 of project prod" in finding["seen"]
+
+    wait_for_answer(one, _APP, "redis", run_redis("store", "up -d"))
+    run_redis("store", "down")
+    one.run(finding["mend"].rpartition(": ")[2])
+    wait_for_answer(one, _APP, "redis", foreign)
+    two.run("rm $DOCKER_CONFIG/cli-plugins/docker-compose")
 
 
 @pytest.mark.night

@@ -366,6 +366,15 @@ class DnsService(TypedDict):
     Networks: list[str]
 
 
+class HiddenContainer(TypedDict):
+    """A container of `Project` that this host's `Client` does not get for its removed `Service`."""
+
+    Client: str
+    Service: str
+    Container: str
+    Project: str
+
+
 class Dns(TypedDict):
     """weaveDNS's part of a report."""
 
@@ -378,6 +387,8 @@ class Dns(TypedDict):
     """The container records; absent in reports of 0.2.0 and earlier."""
     Services: NotRequired[list[DnsService]]
     """Absent in reports of 0.8.0 and earlier."""
+    HiddenContainers: NotRequired[list[HiddenContainer]]
+    """Absent in reports of 0.9.0 and earlier."""
 
 
 class Proxy(TypedDict):

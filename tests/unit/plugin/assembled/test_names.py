@@ -89,3 +89,12 @@ def test_compose_service_ends_with_its_last_container(host, absent):
     host.wait(3)
     start()
     assert list_services() == []
+
+
+def test_a_service_ends_before_a_successor_can_start(host):
+    host.launch()
+    host.docker.run("db", Labels={PROJECT_LABEL: "shop", SERVICE_LABEL: "db", ONEOFF_LABEL: "False"})
+    host.wait(3)
+    host.docker.remove("db")
+    host.wait(0.1)
+    assert host.report()["DNS"]["Services"] == []

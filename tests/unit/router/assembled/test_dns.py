@@ -11,7 +11,7 @@ import pytest
 from tests.fakes.dns_upstream import fake_upstream
 from tests.unit.router.assembled.hosts import eventually, settle
 from weave_cli.base.errors import HostError
-from weave_cli.cli.doctor.checks.leftover_services import find_leftover_services
+from weave_cli.cli.doctor.checks.leftover_services import find_leftover_services, find_removed_services
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.router.dns import subsystem
 from weave_cli.router.dns.registry.registry import TOMBSTONE_LIFE_S
@@ -183,7 +183,8 @@ async def test_removed_services_stay_hidden_from_a_client_whose_record_is_late(m
         services = [{"Project": "shop", "Service": name, "Networks": ["name:weave"]} for name in names]
         await other.call("PUT", "/compose-services", services=json.dumps(services))
         await settle()
-        return {s.name: links for s, links in host.router._dns.records.table.services.removed.items()}
+        removed = host.router._dns.records.table.services.removed
+        return {service.name: removal.interfaces for service, removal in removed.items()}
 
     host, other = await mesh.launch(2)
     await host.run_container("app", Project="shop", Service="app")
@@ -196,6 +197,25 @@ async def test_removed_services_stay_hidden_from_a_client_whose_record_is_late(m
     assert await list_services() == {"db": {"vethwlapp"}, "cache": {"vethwlapp"}}
     await host.remove_container("app")
     assert await list_services("web") == {}
+
+
+async def test_doctor_names_the_container_that_a_removed_service_hides(mesh):
+    async def diagnose_after_listing(*projects):
+        services = [{"Project": name, "Service": "db", "Networks": ["name:weave"]} for name in projects]
+        await home.call("PUT", "/compose-services", services=json.dumps(services))
+        await settle()
+        return "".join(f"{each.message} {each.fix}" for each in find_removed_services(server.report()))
+
+    server, home = await mesh.launch(2)
+    await server.run_container("app", Project="staging", Service="app")
+    await home.run_container("db", Project="prod", Service="db")
+    assert not await diagnose_after_listing("prod", "staging")
+    diagnosis = await diagnose_after_listing("prod")
+    assert "app does not resolve db to db of project prod" in diagnosis and "docker restart app" in diagnosis
+    assert not await diagnose_after_listing("prod", "staging")
+    assert await diagnose_after_listing("prod")
+    await server.remove_container("app")
+    assert not await diagnose_after_listing("prod")
 
 
 async def test_doctor_names_a_stopped_service_that_hides_a_running_one(mesh):

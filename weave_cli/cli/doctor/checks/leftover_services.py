@@ -1,4 +1,4 @@
-"""Finds stopped Compose services that keep clients from a running container with the same name."""
+"""Finds stopped or removed Compose services that keep clients from a running container with the same name."""
 
 from __future__ import annotations
 
@@ -23,6 +23,27 @@ def check_leftover_services(context: CheckContext) -> Iterator[Finding]:
     if context.report is not None:
         yield from find_leftover_services(
             context.report, lambda service: _list_stopped(context.docker, service)
+        )
+        yield from find_removed_services(context.report)
+
+
+def find_removed_services(report: Report) -> Iterator[Finding]:
+    """Note each container that weaveDNS hides from a client whose own service of that name was removed."""
+    dns = report.get("DNS")
+    # With `--only-networks`, a restart would not help: other hosts' short names never resolve.
+    if dns is None or "OnlyNetworks" in report:
+        return
+    for hidden in dns.get("HiddenContainers", ()):
+        client, service, container = hidden["Client"], hidden["Service"], hidden["Container"]
+        project = f" of project {hidden['Project']}" if hidden["Project"] else ""
+        yield note(
+            "containers.removed-service",
+            f"container {client} does not resolve {service} to {container}{project}",
+            why=f"its own service {service} was removed while it ran, and {container} may be unrelated",
+            fix=(
+                f"# Start its own {service} again."
+                f" Only if it is meant to use {container}: docker restart {shlex.quote(client)}"
+            ),
         )
 
 
@@ -58,12 +79,12 @@ def find_leftover_services(
             "containers.stopped-service",
             f"{subject} {place} hides the running container {hidden.name} from {client.name}",
             why=f"while the project has this service, {service['Service']} resolves to no other container",
-            fix=fix,
+            fix=f"{fix}\n# After a removal, restart {client.name} if it is meant to use {hidden.name}.",
         )
 
 
 def _find_hidden(service: DnsService, records: _Records) -> tuple[ContainerRecord, ContainerRecord] | None:
-    """Return a client, and a container that it would get for the service's name after a removal."""
+    """Return a client, and a container that it would get for the service's name without that service."""
     name = service["Service"]
     own = [(origin, record) for origin, record in records if is_in_project(record, service["Project"])]
     if any(record.service == name for _, record in own):

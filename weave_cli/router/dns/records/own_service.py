@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence, Set
+from collections.abc import Iterable, Iterator, Sequence, Set
 from typing import NamedTuple
 
-from weave_cli.router.dns.records.table import RecordTable, fold_relative
+from weave_cli.router.dns.records.table import Member, RecordTable, fold_relative
 from weave_cli.router_api.compose_services import ComposeService, is_in_project
 from weave_cli.router_api.container_records import ContainerRecord
 
@@ -15,8 +15,20 @@ class OwnService(NamedTuple):
 
     project: str
     listings: Sequence[ComposeService]
+    is_removed: bool = False
     vacated_networks: Set[str] = frozenset()
-    """If the service was removed: the IDs of its networks, on which any container may take over its name."""
+    """If the service was removed: the IDs of its networks, on which a newcomer may take over its name."""
+    rivals: Set[str] = frozenset()
+    """If the service was removed: the projects that are no newcomers. See `Removal.rivals`."""
+
+    def is_succeeded_by(self, record: ContainerRecord | None, networks: Iterable[str]) -> bool:
+        """Whether a container that has the name on these networks has taken the removed service's place."""
+        project = record.project if record else ""
+        return project not in self.rivals and not self.vacated_networks.isdisjoint(networks)
+
+    def admits_member(self, member: Member) -> bool:
+        record = member.stored.record
+        return self.admits(record) or self.is_succeeded_by(record, (member.endpoint.network_id,))
 
     def admits(self, record: ContainerRecord | None) -> bool:
         """Whether the client may get this container for the service's name."""
@@ -51,7 +63,52 @@ def find_own_service(records: RecordTable, name: str, client: ContainerRecord) -
         and is_in_project(stored.record, client.project)
         for stored, endpoint in records.find_name(name)
     )
-    if is_running or any(listing not in records.services.removed for listing in listings):
+    removed = records.services.removed
+    if is_running or any(listing not in removed for listing in listings):
         return OwnService(client.project, listings)
+    if not listings:
+        return None
     # Earlier listings may have networks that the service had left before its removal.
-    return OwnService(client.project, listings, set(listings[-1].networks)) if listings else None
+    last = listings[-1]
+    return OwnService(
+        client.project,
+        listings,
+        is_removed=True,
+        vacated_networks=set(last.networks),
+        rivals=removed[last].rivals,
+    )
+
+
+class HiddenContainer(NamedTuple):
+    """A container that a client does not get for a name, because its own service had that name."""
+
+    client: ContainerRecord
+    name: str
+    container: ContainerRecord
+
+
+def list_hidden_containers(records: RecordTable, domain: str) -> Iterator[HiddenContainer]:
+    """Yield one for each client of this host that gets no container for a removed service's name."""
+    clients = {
+        (member.stored.record, fold_relative(service.name))
+        for service, removal in records.services.removed.items()
+        for interface in removal.interfaces
+        for member in records.find_interface(interface)
+    }
+    for client, name in sorted(clients, key=lambda pair: (pair[0].name, pair[1])):
+        own = find_own_service(records, name, client)
+        if own is None or not own.is_removed or _has_link(client, name):
+            continue
+        networks = {endpoint.network_id for endpoint in client.endpoints}
+        members = [
+            member
+            for member in (*records.find_name(name), *records.find_name(f"{name}.{fold_relative(domain)}"))
+            if member.endpoint.network_id in networks and not member.endpoint.is_blocked_for(client.endpoints)
+        ]
+        # Docker answers for the containers of this host, which have an interface.
+        if members and not any(own.admits_member(member) or member.endpoint.interface for member in members):
+            yield HiddenContainer(client, name, members[0].stored.record)
+
+
+def _has_link(client: ContainerRecord, name: str) -> bool:
+    return any(fold_relative(alias) == name for endpoint in client.endpoints for alias, _ in endpoint.links)

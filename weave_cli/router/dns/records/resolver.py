@@ -92,6 +92,7 @@ class NameResolver:
         self._records = records
         self._is_recovered = False
         self._suffix = "." + fold_relative(registry.domain)
+        records.list_named_projects = self._list_named_projects
 
     @property
     def generation(self) -> int:
@@ -158,6 +159,12 @@ class NameResolver:
             return None
         return find_own_service(self._records, name, record)
 
+    def _list_named_projects(self, name: str) -> Iterator[str]:
+        for entry in self._names.find(f"{name}{self._suffix}."):
+            if entry.container_id != EXTERN_OWNER:
+                record = self._records.find_record(entry.origin, entry.container_id)
+                yield record.project if record else ""
+
     # Explicit names
 
     def _find_entries(self, name: str, own: OwnService | None) -> Sequence[NameEntry]:
@@ -172,7 +179,7 @@ class NameResolver:
         record = self._records.find_record(entry.origin, entry.container_id)
         # Containers of Go routers have no record, and are on the automatic network.
         networks = [e.network_id for e in self._find_endpoints(entry)] if record else [f"name:{MESH_NETWORK}"]
-        return own.admits(record) or not own.vacated_networks.isdisjoint(networks)
+        return own.admits(record) or own.is_succeeded_by(record, networks)
 
     def _find_wildcard(self, name: str) -> Sequence[NameEntry]:
         """The wildcard of the closest ancestor that has one, unless a closer ancestor exists (RFC 4592)."""
@@ -234,11 +241,7 @@ class NameResolver:
             return ()
         members = self._find_members(name, client, allows_host=question.is_in_domain)
         if own:
-            members = [
-                member
-                for member in members
-                if own.admits(member.stored.record) or member.endpoint.network_id in own.vacated_networks
-            ]
+            members = list(filter(own.admits_member, members))
         if not members and question.is_in_domain:
             members = self._find_by_id(name)
         if members:

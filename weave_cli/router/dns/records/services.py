@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Iterable, Mapping
-from typing import Final
+from typing import Final, NamedTuple
 
 from weave_cli.base.names import PeerName, format_peer_name
 from weave_cli.router.dns.registry.entries import fold_name
@@ -14,9 +14,22 @@ from weave_cli.router_api.container_records import ContainerRecord
 log = logging.getLogger(__name__)
 
 MAX_SERVICES: Final = 20_000
+#: Beyond this, the oldest project that has had a name is forgotten.
+MAX_PROJECTS_PER_NAME: Final = 1024
 
 #: Returns the interfaces of this host's containers that may belong to a project.
 _ListClients = Callable[[str], set[str]]
+#: Returns the projects of the running containers that have a name.
+_ListProjects = Callable[[str], set[str]]
+
+
+class Removal(NamedTuple):
+    """What was known when a service was removed."""
+
+    interfaces: set[str]
+    """Those of the project's clients that were running on this host."""
+    rivals: frozenset[str] = frozenset()
+    """The other projects that had used the name. An empty one stands for containers without a project."""
 
 
 class ServiceTable:
@@ -27,12 +40,14 @@ class ServiceTable:
 
     def __init__(self) -> None:
         self.by_host: dict[PeerName, frozenset[ComposeService]] = {}
-        #: Called when a host has stated its services, even unchanged ones.
+        #: Called when a host has stated its services, even unchanged ones, or `projects` has grown.
         self.on_put: list[Callable[[], None]] = []
         self._by_name: Mapping[str, list[ComposeService]] = {}
-        #: Removed services, with the interfaces of the clients that were running then. Otherwise
-        #: `docker compose down` on one host would send them to a project on another of their networks.
-        self.removed: Mapping[ComposeService, set[str]] = {}
+        #: Removed services whose clients still run. Otherwise `docker compose down` on one host would send
+        #: those to another project.
+        self.removed: Mapping[ComposeService, Removal] = {}
+        #: For each name of a listed or removed service, the projects that have had it, oldest first.
+        self.projects: dict[str, tuple[str, ...]] = {}
 
     def has_name(self, name: str) -> bool:
         return name in self._by_name
@@ -49,10 +64,16 @@ class ServiceTable:
             for service in self._by_name.get(name, ())
             if service.project == client.project
             and (networks.intersection(service.networks) or client.service in service.neighbours)
-            and interfaces & self.removed.get(service, interfaces)
+            and interfaces & self.removed.get(service, Removal(interfaces)).interfaces
         ]
 
-    def put(self, origin: PeerName, services: frozenset[ComposeService], list_clients: _ListClients) -> None:
+    def put(
+        self,
+        origin: PeerName,
+        services: frozenset[ComposeService],
+        list_clients: _ListClients,
+        list_projects: _ListProjects,
+    ) -> None:
         """Replace a host's services."""
         previous = self.by_host.pop(origin, frozenset())
         if sum(map(len, self.by_host.values())) + len(services) > MAX_SERVICES:
@@ -60,21 +81,46 @@ class ServiceTable:
         elif services:
             self.by_host[origin] = services
         if services != previous:
-            self._reindex(previous, list_clients)
+            self._remove(previous - services, list_clients, list_projects)
+            for service in self.by_host.get(origin, frozenset()) - previous:
+                name = fold_name(service.name)
+                self.add_projects(name, (service.project, *list_projects(name)))
+        self._notify()
+
+    def note_container(self, names: Iterable[str], project: str) -> None:
+        """Note that a container of this project has these names."""
+        for name in names:
+            if self.has_name(name) and project not in self.projects.get(name, ()):
+                self.add_projects(name, (project,))
+                self._notify()
+
+    def add_projects(self, name: str, projects: Iterable[str]) -> None:
+        """Note that these projects have had a name, if a service has it."""
+        if self.has_name(name):
+            known = dict.fromkeys((*self.projects.get(name, ()), *projects))
+            self.projects[name] = tuple(known)[-MAX_PROJECTS_PER_NAME:]
+
+    def _notify(self) -> None:
         for callback in self.on_put:
             callback()
 
-    def _reindex(self, replaced: Iterable[ComposeService], list_clients: _ListClients) -> None:
-        candidates = {**self.removed, **{service: list_clients(service.project) for service in replaced}}
+    def _remove(
+        self, services: Iterable[ComposeService], list_clients: _ListClients, list_projects: _ListProjects
+    ) -> None:
+        candidates = dict(self.removed)
+        for service in services:
+            name = fold_name(service.name)
+            rivals = list_projects(name).union(self.projects.get(name, ())) - {service.project}
+            candidates[service] = Removal(list_clients(service.project), frozenset(rivals))
         self.put_removed(
             {
-                service: interfaces
-                for service, interfaces in candidates.items()
-                if not interfaces.isdisjoint(list_clients(service.project))
+                service: removal
+                for service, removal in candidates.items()
+                if not removal.interfaces.isdisjoint(list_clients(service.project))
             }
         )
 
-    def put_removed(self, candidates: Mapping[ComposeService, set[str]]) -> None:
+    def put_removed(self, candidates: Mapping[ComposeService, Removal]) -> None:
         """Replace the removed services, leaving out those that a host lists.
 
         Stored ones may have returned while an earlier release was running.
@@ -86,3 +132,4 @@ class ServiceTable:
         for service in (*current, *self.removed):
             by_name.setdefault(fold_name(service.name), []).append(service)
         self._by_name = by_name
+        self.projects = {name: projects for name, projects in self.projects.items() if name in by_name}

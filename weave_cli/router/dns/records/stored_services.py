@@ -11,6 +11,7 @@ from weave_cli.base.errors import UsageError
 from weave_cli.base.json_values import Json
 from weave_cli.base.names import PeerName, format_peer_name, parse_peer_name
 from weave_cli.host.system.identity import read_boot_id
+from weave_cli.router.dns.records.services import Removal
 from weave_cli.router.dns.records.table import RecordTable
 from weave_cli.router.store.database import Store
 from weave_cli.router_api.compose_services import ComposeService, format_services, parse_services
@@ -19,6 +20,7 @@ log = logging.getLogger(__name__)
 
 _KEY: Final = "compose services"
 _REMOVED_KEY: Final = "removed compose services"
+_PROJECTS_KEY: Final = "projects of compose service names"
 MAX_ABSENCE_S: Final = 30 * 86400
 
 
@@ -50,6 +52,9 @@ class StoredServices:
                 table.put_services(name, host.services)
         self._saved_removed = _parse_removed(store.find_text(_REMOVED_KEY) or "")
         table.services.put_removed(self._saved_removed)
+        self._saved_projects = _parse_projects(store.find_text(_PROJECTS_KEY) or "{}")
+        for service_name, projects in self._saved_projects.items():
+            table.services.add_projects(service_name, projects)
         table.services.on_put.append(self.save)
 
     def save(self) -> None:
@@ -71,6 +76,11 @@ class StoredServices:
         if (removed := self._table.services.removed) != self._saved_removed:
             self._saved_removed = removed
             self._store.save_text(_REMOVED_KEY, _format_removed(removed))
+        # A name's only project follows from its service.
+        shared = {name: projects for name, projects in self._table.services.projects.items() if projects[1:]}
+        if shared != self._saved_projects:
+            self._saved_projects = shared
+            self._store.save_text(_PROJECTS_KEY, json.dumps(shared))
 
     def drop_removed_hosts(self, list_owners: Callable[[], Collection[PeerName]]) -> None:
         """Drop the services of hosts that have been absent for too long, or are absent and own no addresses.
@@ -108,23 +118,31 @@ def _parse(text: str) -> dict[PeerName, _Host]:
         return {}
 
 
-def _format_removed(removed: Mapping[ComposeService, set[str]]) -> str:
+def _format_removed(removed: Mapping[ComposeService, Removal]) -> str:
     rows = [
-        {"services": format_services([service]), "interfaces": sorted(interfaces)}
-        for service, interfaces in removed.items()
+        {"services": format_services([service]), "interfaces": sorted(interfaces), "rivals": sorted(rivals)}
+        for service, (interfaces, rivals) in removed.items()
     ]
     return json.dumps({"boot": read_boot_id(), "removed": rows})
 
 
-def _parse_removed(text: str) -> Mapping[ComposeService, set[str]]:
+def _parse_removed(text: str) -> Mapping[ComposeService, Removal]:
     """Return nothing after a reboot, when the names of the interfaces may belong to other containers."""
     try:
         if text and (saved := Json.parse(text))["boot"].raw == read_boot_id():
             return {
-                service: set(row["interfaces"].texts())
+                service: Removal(set(row["interfaces"].texts()), frozenset(row.get("rivals", []).texts()))
                 for row in saved["removed"].elements()
                 for service in parse_services(row["services"].raw)
             }
     except (ValueError, UsageError) as error:
         log.warning("discarding the unreadable list of removed Compose services: %s", error)
     return {}
+
+
+def _parse_projects(text: str) -> Mapping[str, tuple[str, ...]]:
+    try:
+        return {name: tuple(projects.texts()) for name, projects in Json.parse(text).table().items()}
+    except ValueError as error:
+        log.warning("discarding the unreadable list of projects that share a service name: %s", error)
+        return {}

@@ -86,6 +86,8 @@ class RecordTable:
         self.services = ServiceTable()
         #: Returns the interfaces of the containers that were running when the router started, and still are.
         self.list_inherited_interfaces: Callable[[], Iterable[str]] = tuple
+        #: Returns the projects of the containers that have a name in the domain. It is given without that.
+        self.list_named_projects: Callable[[str], Iterable[str]] = lambda _: ()
         self._records: dict[PeerName, dict[str, StoredRecord]] = {}
         self._sizes = Counter[PeerName]()
         self._networks = Counter[str]()
@@ -141,6 +143,9 @@ class RecordTable:
         if old != stored:
             records[stored.record.id] = stored
             self._reindex(old, stored)
+            # A hostname such as db.weave.local competes with a service `db` too.
+            names = {name.partition(".")[0] for e in stored.record.endpoints for name in e.names}
+            self.services.note_container(map(fold_name, names), stored.record.project)
 
     def remove(self, origin: PeerName, container: str) -> None:
         records = self._records.get(origin, {})
@@ -155,8 +160,15 @@ class RecordTable:
             clients.setdefault(members[0].stored.record.project, set()).add(interface)
         # After a restart of the router, the records of running containers may arrive later than this.
         unrecorded = set(self.list_inherited_interfaces()).difference(self._by_interface.members)
-        self.services.put(origin, services, lambda project: unrecorded.union(clients.get(project, ())))
+        self.services.put(
+            origin, services, lambda project: unrecorded.union(clients.get(project, ())), self._list_projects
+        )
         self.generation += 1
+
+    def _list_projects(self, name: str) -> set[str]:
+        return {member.stored.record.project for member in self.find_name(name)}.union(
+            self.list_named_projects(name)
+        )
 
     def _reindex(self, old: StoredRecord | None, new: StoredRecord | None) -> None:
         if old is not None:

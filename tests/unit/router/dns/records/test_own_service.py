@@ -1,5 +1,6 @@
 """A client gets the service of its own Compose project."""
 
+import json
 from types import SimpleNamespace
 
 import pytest
@@ -14,6 +15,7 @@ from weave_cli.net.addresses import parse_cidr
 from weave_cli.plugin.compose_services import derive_services
 from weave_cli.router.dns.records import stored_services
 from weave_cli.router.dns.records.messages import shared_services
+from weave_cli.router.dns.records.own_service import list_hidden_containers
 from weave_cli.router.dns.records.stored_services import MAX_ABSENCE_S, StoredServices
 from weave_cli.router.dns.records.table import RecordTable
 from weave_cli.router.dns.registry.entries import NameEntry
@@ -67,17 +69,88 @@ def test_own_service_or_nothing(names, name):
 
 
 @pytest.mark.parametrize("name", ["redis", "redis.weave.local"])
-def test_removed_service_leaves_its_name_to_others_on_its_networks(names, name):
+def test_removed_service_leaves_its_name_to_a_newcomer_on_its_networks(names, name):
     app = start(names, _APP)
-    names.put(container("store", "redis", "10.32.0.3", "shop"), "redis")
     for origin in (OTHER, THIRD):
         names.table.put_services(origin, _LISTED)
     for origin in (OTHER, THIRD):
         assert names.ask(app, name) == "NXDOMAIN"
         names.table.put_services(origin, frozenset())
+    names.put(container("store", "redis", "10.32.0.3", "shop"), "redis")
+    names.table.put_services(OTHER, frozenset({ComposeService("store", "redis", ("id-shop",))}))
     assert names.ask(app, name) == "10.32.0.3"
+    assert not list(list_hidden_containers(names.table, "weave.local."))
     names.put(_REDIS)
     assert names.ask(app, name) == _OWN
+
+
+def restart(names, texts):
+    store = SimpleNamespace(find_text=texts.get, save_text=texts.__setitem__)
+    StoredServices(store, names.table, US.__eq__, lambda: 1)
+    return start(names, _APP)
+
+
+@pytest.mark.parametrize("name", ["redis", "redis.weave.local"])
+@pytest.mark.parametrize("project", ["prod", ""])
+@pytest.mark.parametrize(
+    "steps",
+    [
+        "list rival remove",
+        "rival list remove",
+        "list rival remove drop rival",
+        "list rival drop remove rival",
+        "list rival drop restart remove rival",
+        "list rival remove drop restart rival",
+    ],
+)
+def test_a_project_that_had_the_name_beside_a_removed_service_stays_hidden(steps, project, name):
+    names, texts = Names(), {}
+    app = restart(names, texts)
+    for number, step in enumerate(steps.split()):
+        if step == "rival":
+            rival = container(project, "cache", _FOREIGN, "shop", name=f"rival{number}")
+            rival = rival._replace(endpoints=(rival.endpoints[0]._replace(names=("Redis",)),))
+            names.put(rival, "redis", origin=THIRD)
+        elif step == "drop":
+            names.table.remove(THIRD, rival.id)
+            names.harness.registry.peers_forgotten([THIRD], 0)
+        elif step == "restart":
+            app = restart(names := Names(), texts)
+        else:
+            names.table.put_services(OTHER, _LISTED if step == "list" else frozenset())
+    assert names.ask(app, name) == "NXDOMAIN"
+    (hidden,) = list_hidden_containers(names.table, "weave.local.")
+    assert (hidden.client, hidden.name, hidden.container.id) == (_APP, "redis", rival.id)
+    assert names.ask(start(names, container("shop", "later", "10.32.0.8", "shop")), name) == _FOREIGN
+
+
+def test_a_container_that_had_the_name_only_in_the_domain_stays_hidden():
+    names = Names()
+    app = start(names, _APP)
+    names.table.put_services(OTHER, _LISTED)
+    names.put(container("prod", "cache", _FOREIGN, "shop"), "redis", origin=THIRD)
+    names.table.put_services(OTHER, frozenset())
+    assert names.ask(app, "redis.weave.local") == "NXDOMAIN"
+
+
+def test_the_projects_that_had_a_name_are_forgotten_with_its_last_service():
+    names, texts = Names(), {}
+    restart(names, texts)
+    names.table.put_services(OTHER, _LISTED | {ComposeService("prod", "redis", ("id-shop",))})
+    assert "prod" in "".join(texts.values())
+    names.table.remove(US, _APP.id)
+    names.table.put_services(OTHER, frozenset())
+    assert "prod" not in "".join(texts.values())
+
+
+def test_a_removal_that_release_0_9_0_has_stored_keeps_its_answers(names):
+    service = {"Project": "shop", "Service": "redis", "Networks": ["id-shop"], "Neighbours": []}
+    removed = [{"services": [service], "interfaces": [_APP.name]}]
+    text = json.dumps({"boot": stored_services.read_boot_id(), "removed": removed})
+    app = restart(names, {"removed compose services": text})
+    assert names.ask(app, "redis") == "NXDOMAIN"
+    names.put(container("store", "redis", "10.32.0.3", "shop"))
+    assert names.ask(app, "redis") == "10.32.0.3"
 
 
 @pytest.mark.parametrize(("boot", "answer"), [("first", "NXDOMAIN"), ("second", _FOREIGN)])
