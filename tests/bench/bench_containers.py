@@ -1,19 +1,25 @@
 """How a host's costs grow with the number of containers, compared with a Docker bridge network.
 
     python -m tests.bench.bench_containers [--engine VERSION] [CONTAINERS ...]
+    python -m tests.bench.bench_containers [--engine VERSION] --exited 1000
 
 All containers have `--restart=always`. Command times are medians of five runs. Restarts are timed once, until
 no more containers start: Docker loses some if it cannot stop them all within its timeout. 500 containers take
 half an hour.
+
+`--exited` instead runs that many jobs without `--rm` on a /24, so that its addresses wrap around. It prints
+the CPU time of dockerd and the plugin for each kind of start, before and after the jobs, and the ratio. Each is
+a mean over 20 starts, and includes the work that follows a start.
 """
 
 from __future__ import annotations
 
 import argparse
+import os
 import statistics
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Final
 
 from tests.bench.docker_hosts import time_on
@@ -27,6 +33,7 @@ from tests.lab.shell import CommandError
 _SIZES: Final = (10, 100)
 _STALLED_S: Final = 45.0
 _RUNS: Final = 5
+_CPU_RUNS: Final = 20
 _DEADLINE_S: Final = 1800.0
 _LABEL_FILTER: Final = "--filter label=bench"
 
@@ -56,6 +63,54 @@ def measure(host: LabHost, count: int, network: str) -> Figures:
         print(network, count, {key: round(value, 1) for key, value in figures.items()}, file=sys.stderr)
     host.run(f"docker ps -aq {_LABEL_FILTER} | xargs docker rm -f", timeout=_DEADLINE_S)
     return figures
+
+
+def measure_exited(host: LabHost, count: int) -> dict[str, Figures]:
+    """Measure starts on a bridge and on a created network, without and with `count` exited containers."""
+    host.run("weave launch && weave network create --subnet 10.48.0.0/24 jobs", timeout=300)
+    networks = {"weave": "jobs", "bridge": "plain"}
+    before = {label: _measure_starts(host, network) for label, network in networks.items()}
+    job = "docker run --net=jobs busybox sleep 0.3"  # long enough for the plugin to see its address
+    host.run(f"seq {count} | xargs -P4 -I@ {job}", timeout=2 * _DEADLINE_S)
+    columns = {}
+    for label, network in networks.items():
+        after = _measure_starts(host, network)
+        ratios = {name: after[name] / value for name, value in before[label].items() if value}
+        columns |= {f"{label} 0": before[label], f"{label} {count}": after, f"{label} x": ratios}
+    return columns
+
+
+def _measure_starts(host: LabHost, network: str) -> Figures:
+    run = f"docker run -d --init --net={network} --name app busybox sleep 1d"
+    host.run(run)
+    commands = {
+        "docker run": f"docker run --rm --net={network} busybox true",
+        "docker restart": "docker restart app",
+        "replacement": f"docker rm -f app && {run}",
+    }
+    figures = {}
+    for name, command in commands.items():
+        before = _read_cpu_ms(host)
+        host.run(f"for run in $(seq {_CPU_RUNS}); do {command} || exit; done; sleep 3", timeout=_DEADLINE_S)
+        for program, used_ms in _read_cpu_ms(host).items():
+            figures[f"{name}, {program}, CPU ms"] = (used_ms - before[program]) / _CPU_RUNS
+    host.run("docker rm -f app")
+    return figures
+
+
+def _read_cpu_ms(host: LabHost) -> dict[str, float]:
+    pids = {"dockerd": "pgrep -o -x dockerd", "plugin": "pgrep -n -f 'm weave_cli[.]plugin'"}
+    times = {}
+    for program, command in pids.items():
+        user, system = host.run(f"cut -d' ' -f14,15 /proc/$({command})/stat").split()
+        times[program] = (int(user) + int(system)) * 1000 / os.sysconf("SC_CLK_TCK")
+    return times
+
+
+def _measure_running(host: LabHost, counts: Sequence[int]) -> dict[str, Figures]:
+    bridge = {f"bridge {count}": measure(host, count, "plain") for count in counts}
+    host.run("weave launch", timeout=300)
+    return {f"weave {count}": measure(host, count, "weave") for count in counts} | bridge
 
 
 def _time_restart(
@@ -92,6 +147,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("containers", type=int, nargs="*", default=_SIZES, help="container counts")
     parser.add_argument("--engine", default=engines.INSTALLED)
+    parser.add_argument("--exited", type=int, metavar="N", help="measure starts beside N exited containers")
     arguments = parser.parse_args()
     prepare_process()
     if reason := needs.unmet():
@@ -100,12 +156,13 @@ def main() -> None:
         with Lab(engines.prepare(arguments.engine)) as lab:
             host = lab.host(1)
             host.run("docker network create plain")
-            bridge = {f"bridge {count}": measure(host, count, "plain") for count in arguments.containers}
-            host.run("weave launch", timeout=300)
-            ours = {f"weave {count}": measure(host, count, "weave") for count in arguments.containers}
+            if arguments.exited:
+                columns = measure_exited(host, arguments.exited)
+            else:
+                columns = _measure_running(host, arguments.containers)
     except (BenchError, CommandError, EngineStartError, engines.EngineUnavailableError, BoxError) as error:
         raise SystemExit(f"not measured: {error}") from error
-    print(render_growth("containers", ours | bridge))
+    print(render_growth("containers", columns))
 
 
 if __name__ == "__main__":

@@ -28,10 +28,11 @@ def map_multicast_lan_members(docker: Docker) -> dict[str, set[str]]:
         return {}
     # Until its first start, a container lists a network as the user wrote it.
     ids = {key: row["Id"] for row in networks for key in (row["Id"], row["Id"][:12], row["Name"])}
-    joined = {
-        read_row_name(row): {ids[key] for key in read_networks(row) if key in ids}
-        for row in list_container_rows(docker, all=True)
-    }
+    # This runs for each start, so it must not list all containers.
+    rows = list_container_rows(
+        docker, all=True, filters={"network": [key for key in ids if ids[key] in lans]}
+    )
+    joined = {read_row_name(row): {ids[key] for key in read_networks(row) if key in ids} for row in rows}
     return {name: network_ids for name, network_ids in joined.items() if network_ids & lans}
 
 

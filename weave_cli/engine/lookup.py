@@ -93,9 +93,10 @@ def list_container_rows(
     return _list(docker, "containers", lambda api: api.containers(all=all, filters=lists))
 
 
-def list_newest_rows(docker: Docker | Settings, count: int) -> list[dict[str, Any]]:
+def list_newest_rows(docker: Docker | Settings, /, count: int, **filters: str) -> list[dict[str, Any]]:
     """Return the rows of `docker ps --last COUNT`, which include stopped containers."""
-    return _list(docker, "containers", lambda api: api.containers(all=True, limit=count))
+    lists: dict[str, Any] = {key: [value] for key, value in filters.items()}
+    return _list(docker, "containers", lambda api: api.containers(all=True, limit=count, filters=lists))
 
 
 def find_our_container(docker: Docker | Settings, name: str) -> OurContainer | None:

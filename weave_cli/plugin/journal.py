@@ -46,6 +46,9 @@ CREATE TABLE IF NOT EXISTS container_addresses (
 CREATE TABLE IF NOT EXISTS container_macs (
     container TEXT NOT NULL, network TEXT NOT NULL, mac TEXT NOT NULL,
     PRIMARY KEY (container, network)) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS yielded_addresses (
+    container TEXT NOT NULL, network TEXT NOT NULL, address INTEGER NOT NULL, yielded_to TEXT NOT NULL,
+    PRIMARY KEY (container, network)) WITHOUT ROWID;
 CREATE TABLE IF NOT EXISTS container_names (name TEXT PRIMARY KEY, container TEXT NOT NULL) WITHOUT ROWID;
 CREATE TABLE IF NOT EXISTS predecessors (
     name TEXT NOT NULL, address INTEGER NOT NULL, prefix_len INTEGER NOT NULL);
@@ -195,13 +198,16 @@ class Journal:
     def save_container(self, container: str, entries: Collection[ContainerAddress], name: str = "") -> None:
         """Replace the addresses and the Docker name of a container; without addresses, it is forgotten."""
         with self._transaction(is_durable=bool(entries)):
-            for table in ("container_addresses", "container_macs", "container_names"):
+            for table in ("container_addresses", "container_macs", "yielded_addresses", "container_names"):
                 self._database.execute(f"DELETE FROM {table} WHERE container = ?", (container,))
             for entry in entries:
-                # Two tables, because 0.4.0 cannot write the first one if it has more columns.
+                # Several tables, because 0.4.0 cannot write the first one if it has more columns.
                 self._database.execute("INSERT INTO container_addresses VALUES (?, ?, ?, ?, ?)", entry[:5])
                 row = (container, entry.network, entry.mac)
                 self._database.execute("INSERT INTO container_macs VALUES (?, ?, ?)", row)
+                if entry.yielded_to:
+                    yielded = (container, entry.network, entry.address, entry.yielded_to)
+                    self._database.execute("INSERT INTO yielded_addresses VALUES (?, ?, ?, ?)", yielded)
             if entries and name:
                 query = "INSERT OR REPLACE INTO container_names VALUES (?, ?)"
                 self._database.execute(query, (name, container))
@@ -212,10 +218,15 @@ class Journal:
 
     def list_container_addresses(self) -> list[ContainerAddress]:
         query = (
-            "SELECT container, network, address, prefix_len, is_configured, coalesce(mac, '')"
-            " FROM container_addresses LEFT JOIN container_macs USING (container, network)"
+            "SELECT container, network, address, prefix_len, is_configured,"
+            " coalesce(mac, ''), coalesce(yielded_to, '') FROM container_addresses"
+            " LEFT JOIN container_macs USING (container, network)"
+            " LEFT JOIN yielded_addresses USING (container, network, address)"
         )
-        return [ContainerAddress._make((*row, bool(flag), mac)) for *row, flag, mac in self._rows(query)]
+        return [
+            ContainerAddress._make((*row, bool(is_configured), mac, yielded_to))
+            for *row, is_configured, mac, yielded_to in self._rows(query)
+        ]
 
     def save_predecessor(self, name: str, cidrs: Iterable[Cidr]) -> None:
         """Replace the addresses that the next container of this name inherits."""

@@ -40,6 +40,17 @@ _ROLLED_BACK_EDIT: Final = (
     _BEGIN_EDIT + " && ! docker run -d --rm --name {name} --user missing {rest}"
     " && docker rename {name}-old {name} && docker start {name}"
 )
+#: These rollbacks keep the new container until the old one runs again.
+_KEPT_EDIT: Final = _BEGIN_EDIT + " && docker run -d --name {name} {rest}"
+_ROLLBACK_BY_NAME: Final = (
+    f"docker rm -f {{name}}-bad 2>/dev/null; {_KEPT_EDIT}"
+    " && docker rename {name} {name}-bad && docker stop -t 1 {name}-bad"
+    " && docker rename {name}-old {name} && docker start {name} && docker rm {name}-bad"
+)
+_ROLLBACK_BY_START: Final = (
+    _KEPT_EDIT + " && docker stop -t 1 {name} && docker start {name}-old"
+    " && docker rm {name} && docker rename {name}-old {name}"
+)
 #: Spread over the ring segments of all hosts.
 _FIXED: Final = tuple(f"10.32.0.{last}" for last in (5, 17, 27, 36, 47, 58))
 _SLOTS: Final = "abcde"
@@ -373,7 +384,12 @@ EVERYDAY: Final[Sequence[Kind]] = (
 )
 
 #: Only runs with disruptions add these. In CI, test_stable_addresses.py covers them.
-EDITS: Final[Sequence[Kind]] = (Kind(5, _replace(_EDIT)), Kind(4, _replace(_ROLLED_BACK_EDIT)))
+EDITS: Final[Sequence[Kind]] = (
+    Kind(5, _replace(_EDIT)),
+    Kind(4, _replace(_ROLLED_BACK_EDIT)),
+    Kind(6, _replace(_ROLLBACK_BY_NAME)),
+    Kind(6, _replace(_ROLLBACK_BY_START)),
+)
 
 NETWORK_CHANGES: Final[Sequence[Kind]] = (
     Kind(2, _create_network),

@@ -26,6 +26,11 @@ _REPLACEMENTS = {
     "Portainer's Edit": f"{_BEGIN_EDIT} && {_RUN} && docker rm app-old",
     "rollback without a start": f"{_BEGIN_EDIT} && ! {_RUN.replace('--init', '-u missing')} && {_ROLL_BACK}",
     "rollback after a start": f"{_BEGIN_EDIT} && {_RUN} && {_ROLL_BACK}",
+    "rollback by name": (
+        f"{_BEGIN_EDIT} && {_RUN} && docker rename app bad && docker stop bad"
+        " && docker rename app-old app && docker start app"
+    ),
+    "rollback by a start": "docker stop app && docker start bad && docker rm app && docker rename bad app",
     "disconnected first": (
         f"docker stop app && docker rename app old && docker network disconnect shop old && {_RUN}"
     ),

@@ -43,6 +43,11 @@ class Container:
     operation: object = None
     """The start or stop in progress, which locks the container."""
 
+    def shares_address_with(self, other):
+        """Whether the two have had the same name, and neither has a fixed address."""
+        names = ({each.name, *each.former_names} for each in (self, other))
+        return self is not other and not (self.fixed or other.fixed) and bool(set.intersection(*names))
+
 
 class Docker:
     def __init__(self, clock, router, on_started):
@@ -159,15 +164,16 @@ class Docker:
 
     def _start(self, container, guess):
         clock, plugin, subnet = self._clock, self.plugin, container.subnet
-        preferred = None if container.fixed else self._find_last_address(guess, subnet)
-        inherited = None if container.fixed or preferred else plugin.table.find_inherited(guess, subnet)
+        last = None if container.fixed else self._find_last_address(guess, subnet)
+        inherited = None if container.fixed or last else plugin.table.find_inherited(guess, subnet)
         cidr = yield from plugin.ask(
             GrantRequest(
                 deadline=clock.now + 8.5,
                 subnet=subnet,
                 ip_range=subnet,
                 required=container.fixed,
-                preferred=preferred,
+                preferred=last and last.cidr,
+                has_yielded=bool(last and last.yielded_to),
                 inherited=inherited and Inheritance(guess, inherited),
             )
         )
@@ -195,7 +201,7 @@ class Docker:
         table, container = self.plugin.table, self.containers.get(name)
         for last in table.containers.get(container.id, ()) if container else ():
             if last.cidr.subnet == subnet and last.address not in table.list_configured():
-                return last.cidr
+                return last
         return None
 
     def _attach(self, container):

@@ -113,6 +113,12 @@ class Host:
         if f"{name}-old" in self.docker.containers:
             self.do(f"stop {name}; wait 0.1; remove {name}; rename {name}-old {name}; start {name}")
 
+    def swap_back(self, name):
+        """Roll an edit back, and keep the new container under another name."""
+        if f"{name}-old" in self.docker.containers:
+            self.do(f"rename {name} {name}-bad; wait 0.1; stop {name}-bad; wait 0.1")
+            self.do(f"rename {name}-old {name}; start {name}")
+
     def wait(self, seconds):
         self.clock.run(float(seconds))
         if self._disturbed_at < self.clock.now - _SETTLE_S and self._is_healthy():
@@ -274,6 +280,12 @@ class Host:
         assert len(macs) == len(set(macs)), "two containers have the same MAC address"
 
     def _check_start(self, container):
+        # Of a container and its replacement, the one that starts while the other is stopped gets the address.
+        self._promised = {
+            other: cidr
+            for other, cidr in self._promised.items()
+            if cidr != container.interface or not other.shares_address_with(container)
+        }
         promised = self._find_promise(container)
         assert promised in (None, container.interface), f"{container.name} lost {promised}"
         if promised is None:

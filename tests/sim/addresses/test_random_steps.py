@@ -54,8 +54,15 @@ _LOSABLE = (
 )
 #: The shortest ones end between two messages of one operation.
 _WAITS_S = (0.001, 0.002, 0.003, 0.005, 0.1, 0.1, 1, 1, 4, 12, 25, 70)
-#: The last two keep the old container as a backup.
-_ENDS_OF_EDIT = ("remove {0}-old", "roll-back {0}", "start {0}-old", "stop {0}-old")
+#: The last four keep both containers.
+_ENDS_OF_EDIT = (
+    "remove {0}-old",
+    "roll-back {0}",
+    "swap-back {0}",
+    "stop {0}; wait 0.1; start {0}-old",
+    "start {0}-old",
+    "stop {0}-old",
+)
 _SCENARIOS_PER_SEED = 25
 
 

@@ -319,16 +319,49 @@ def test_old_container_has_its_address_after_a_rollback(stopped, fault):
     ("steps", "heir"),
     [
         ("run web; run backup", True),
-        ("run web; stop web; wait 1; run backup; run web", True),
+        ("run web; stop web; wait 1; run backup; run web", False),
+        ("run web; stop web; wait 1; run backup; stop backup; wait 1; run web; run backup", True),
+        ("run web; restart plugin; wait 100; stop web; wait 1; run backup; run web", False),
+        ("run web; stop web; wait 1; run web; run backup", True),
         ("run backup; run web", False),
         ("run backup; stop backup; wait 1; run web; run backup", False),
         ("restart plugin; wait 1; run web; run backup", False),
     ],
 )
-def test_of_a_backup_and_its_replacement_the_first_to_run_keeps_the_address(stopped, steps, heir):
+def test_of_a_backup_and_its_replacement_the_first_to_start_gets_the_address(stopped, steps, heir):
     stopped.do(f"rename web backup; wait 1; {steps}")
     addresses = (stopped.address("web"), stopped.address("backup"))
     assert addresses == ((SECOND, FIRST) if heir else (FIRST, SECOND))
+
+
+@pytest.mark.parametrize("between", ["", "restart plugin; wait 100"])
+def test_old_container_has_its_address_after_a_rollback_that_keeps_the_new_one(stopped, between):
+    old = stopped.docker.containers["web"]
+    assert stopped.do(f"edit web; wait 2; {between}; swap-back web; wait 5").address("web") == SECOND
+    assert stopped.docker.containers["web"] is old
+
+
+def test_backup_shares_the_address_with_later_replacements_too(stopped):
+    stopped.do("edit web; wait 2; stop web; wait 1; remove web; wait 1; restart plugin; wait 5; run web")
+    assert stopped.address("web") == SECOND
+    assert stopped.do("stop web; wait 1; run web-old").address("web-old") == SECOND
+
+
+def test_backup_does_not_take_the_address_from_an_unrelated_container(stopped):
+    stopped.do(f"edit web; wait 2; stop web; wait 1; remove web; wait 1; run db {SECOND}/27; stop db; wait 1")
+    assert stopped.do("run web-old").address("web-old") == FIRST
+
+
+def test_address_is_released_with_the_last_of_a_backup_and_its_replacement(stopped):
+    assert SECOND in stopped.do("edit web; wait 2; stop web; wait 1; remove web; wait 5").recorded
+    assert SECOND not in stopped.do("remove web-old; wait 5").recorded
+
+
+def test_replacement_keeps_its_mac_address_and_a_backup_does_not_take_it(stopped):
+    web = stopped.do("edit web; wait 2").docker.containers["web"]
+    mac = web.mac
+    assert stopped.do("stop web; wait 1; run web").docker.containers["web"].mac == mac
+    assert stopped.do("stop web; wait 1; run web-old").docker.containers["web-old"].mac != mac
 
 
 def test_backup_that_ran_too_briefly_to_be_observed_keeps_its_address(stopped):

@@ -16,6 +16,7 @@ from tests.fakes.veth_pairs import FakeVethPairs
 from weave_cli.attach.addresses.controller import Timing
 from weave_cli.attach.addresses.runner import AddressRunner, Ipam
 from weave_cli.attach.addresses.states import State
+from weave_cli.attach.addresses.table import ContainerAddress
 from weave_cli.net.addresses import Cidr, format_address
 from weave_cli.plugin.hosts_files import HostsFiles
 from weave_cli.plugin.ipam import local_endpoints
@@ -81,8 +82,8 @@ class FakeStarts(StartGuesser):
     def __init__(self) -> None:
         self.last: Cidr | None = None
 
-    async def find_last_address(self, pool: Pool, name: str = "") -> Cidr | None:
-        return self.last
+    async def find_last_address(self, pool: Pool, name: str = "") -> ContainerAddress | None:
+        return self.last and ContainerAddress("id", "net", self.last.address, self.last.prefix_len, False)
 
     async def find_inherited_address(self, pool: Pool, name: str = "") -> None:
         return None

@@ -28,17 +28,17 @@ RESTART_GRACE_S: Final = 30.0
 def compare_containers(table: AddressTable, read: Read, seen: Containers) -> None:
     """Record the containers' addresses, reserve configured ones, and release those of removed containers."""
     table.networks = seen.networks
-    known = (*table.containers, *table.displaced) if read.is_full else ()
+    known = table.containers if read.is_full else ()
     for container_id in {*read.changed, *known} - seen.by_id.keys():
         table.set_container(container_id, (), "")
-        table.displaced.discard(container_id)
+    recorded = set()
     for container_id, container in seen.by_id.items():
         before = table.containers.get(container_id, frozenset())
+        recorded |= {(container_id, last.address) for last in before if not last.is_configured}
         addresses = list(_merge(container_id, container, before))
         table.set_container(container_id, addresses, container.name)
         if container.is_running:
             table.forget_former_names(container_id)
-            table.displaced.discard(container_id)
         for last in addresses:
             entry = table.get(Key(last.address))
             if last.is_configured and not container.is_running and not (entry and entry.is_held):
@@ -47,7 +47,7 @@ def compare_containers(table: AddressTable, read: Read, seen: Containers) -> Non
                 may_retry = read.is_resync or container_id in read.changed
                 if last not in before or (may_retry and not (entry and entry.state is State.KEPT)):
                     table.apply(Trigger.RESERVED, last.cidr)
-    _forget_former_users(table, seen)
+    _update_former_users(table, seen, recorded)
     wanted = {last.address for last in table.list_container_addresses()}
     for entry in table:
         if entry.state is State.KEPT and not entry.container:
@@ -69,19 +69,27 @@ def _merge(
             yield from (last._replace(is_configured=False) for last in before if last.network == network)
 
 
-def _forget_former_users(table: AddressTable, seen: Containers) -> None:
-    """Keep containers that once had an address from taking it back when its current user stops."""
+def _update_former_users(table: AddressTable, seen: Containers, recorded: Set[tuple[str, int]]) -> None:
+    """Let only a container's replacement or backup take its address back when it stops.
+
+    recorded: the container IDs and dynamic addresses that the table had before this observation.
+    """
     users = {
-        assignment.cidr.address: container_id
+        assignment.cidr.address: (container_id, container.name, assignment.is_configured)
         for container_id, container in seen.by_id.items()
         for assignment in container.assignments
         if container.is_running and assignment.cidr
     }
     for last in table.list_container_addresses():
-        if users.get(last.address, last.container) != last.container and not last.is_configured:
-            remaining = table.containers[last.container] - {last}
-            table.set_container(last.container, remaining, table.names.get(last.container, ""))
-            table.displaced.add(last.container)
+        if last.address not in users or last.is_configured:
+            continue
+        user, name, is_fixed = users[last.address]
+        if user == last.container:
+            continue
+        remaining = table.containers[last.container] - {last}
+        if not is_fixed and ((user, last.address) in recorded or table.is_replaced_by(last, name)):
+            remaining |= {last._replace(mac="", yielded_to=last.yielded_to or name)}
+        table.set_container(last.container, remaining, table.names.get(last.container, ""))
 
 
 class UsageComparison:

@@ -97,7 +97,8 @@ class Grants:
             pending.not_before = now + _NEW_CONTAINERS_S
             pending.unread = frozenset(self.unread)
         # A container that has not been read yet may have the same `--ip`.
-        if pending.cidr and not request.endpoint and not (request.required and self.unread):
+        is_last_user = not request.has_yielded and not (request.required and self.unread)
+        if pending.cidr and not request.endpoint and is_last_user:
             is_configured = request.required is not None
             pending.last_mac = self._table.find_last_mac(pending.cidr.address, is_configured=is_configured)
         self._pending.append(pending)

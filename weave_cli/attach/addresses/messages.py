@@ -24,6 +24,8 @@ class GrantRequest:
     required: Cidr | None = None
     preferred: Cidr | None = None
     """A guess of the container's last address. It is checked like a required one, so it may be wrong."""
+    has_yielded: bool = False
+    """The container's replacement or backup used `preferred` last, with a MAC address of its own."""
     inherited: Inheritance | None = None
     """The address of the container that this one replaces. See `AddressTable.may_inherit`."""
     is_gateway: bool = False

@@ -84,6 +84,11 @@ class ContainerAddress(NamedTuple):
     is_configured: bool
     """Docker requests it at each start, as after `docker run --ip`."""
     mac: str = ""
+    yielded_to: str = ""
+    """The name of this container's replacement or backup, if that one has used the address since.
+
+    The two share the address: whichever starts while the other is stopped gets it.
+    """
 
     @property
     def cidr(self) -> Cidr:
@@ -114,8 +119,6 @@ class AddressTable:
         self._predecessors = Predecessors()
         self._former_names: dict[str, set[str]] = {}
         """The names that each stopped container has given up since it stopped, by ID. They are not saved."""
-        self.displaced: set[str] = set()
-        """The IDs of stopped containers whose addresses have passed to others. They are not saved."""
         self.removed_leaks = 0
         self.trackers: dict[object, set[Key]] = {}
         """Each set collects the keys that change while it is listed here."""
@@ -168,7 +171,7 @@ class AddressTable:
         A container that was created from the settings of another one has the same MAC address.
         """
         known = self.list_container_addresses()
-        match [last for last in known if last.address == address]:
+        match self.list_users(address):
             case [last] if last.is_configured == is_configured:
                 return last.mac if sum(other.mac == last.mac for other in known) == 1 else ""
         return ""
@@ -192,23 +195,26 @@ class AddressTable:
         return None
 
     def list_users(self, address: int) -> list[ContainerAddress]:
-        """Return the records of the containers that have this address, or get it at their next start."""
-        return [last for last in self.list_container_addresses() if last.address == address]
+        """Return the records of the containers that have this address, had it last, or have it as `--ip`."""
+        known = self.list_container_addresses()
+        return [last for last in known if last.address == address and not last.yielded_to]
+
+    def is_replaced_by(self, last: ContainerAddress, name: str) -> bool:
+        """Whether the container of this name has taken the place of the stopped one that had the address."""
+        return name == last.yielded_to or name in self._former_names.get(last.container, ())
 
     def may_inherit(self, inheritance: Inheritance) -> bool:
         """Whether the address is free, or is kept only for a stopped container that has given up the name.
 
-        That container loses its claim only when the new one is seen running, so a failed start moves nothing.
+        That container yields only when the new one is seen running, so a failed start moves nothing.
         """
         name, cidr = inheritance
         entry = self.get(Key(cidr.address))
         if entry and entry.is_held:
             return False
-        if users := self.list_users(cidr.address):
-            return all(
-                not last.is_configured and name in self._former_names.get(last.container, ())
-                for last in users
-            )
+        if any(last.address == cidr.address for last in self.list_container_addresses()):
+            users = self.list_users(cidr.address)
+            return all(not last.is_configured and self.is_replaced_by(last, name) for last in users)
         return entry is None or entry.state is State.RELEASING
 
     def list_container_addresses(self) -> list[ContainerAddress]:

@@ -152,10 +152,10 @@ class IpamDriver:
 
     async def _choose_ipv4(self, request: AddressRequest, pool: Pool) -> int:
         deadline = read_steady() + self._limit_s
-        required = preferred = inherited = None
+        required = last = inherited = None
         if request.address is None:
-            preferred = await self._starts.find_last_address(pool, request.container_name)
-            if preferred is None:
+            last = await self._starts.find_last_address(pool, request.container_name)
+            if last is None:
                 inherited = await self._starts.find_inherited_address(pool, request.container_name)
         elif request.is_gateway or request.address in pool.subnet.usable:
             required = Cidr(request.address, pool.subnet.prefix_len)
@@ -170,7 +170,8 @@ class IpamDriver:
                 subnet=pool.subnet,
                 ip_range=pool.ip_range,
                 required=required,
-                preferred=preferred,
+                preferred=last.cidr if last else None,
+                has_yielded=bool(last and last.yielded_to),
                 inherited=inherited,
                 is_gateway=request.is_gateway,
                 container_name=request.container_name,

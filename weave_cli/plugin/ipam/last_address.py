@@ -17,9 +17,9 @@ from __future__ import annotations
 import asyncio
 import logging
 import selectors
-from collections.abc import Collection, Iterator, Mapping, Sequence, Set
+from collections.abc import Collection, Iterator, Set
 from contextlib import ExitStack, contextmanager
-from typing import Any, Final
+from typing import Final
 
 from weave_cli.attach.addresses.observation import is_connected, read_containers
 from weave_cli.attach.addresses.predecessors import Inheritance
@@ -29,14 +29,13 @@ from weave_cli.base.errors import DockerError, UsageError, describe_error
 from weave_cli.base.settings import Settings
 from weave_cli.daemon.tasks import in_thread
 from weave_cli.engine.async_client import AsyncDockerClient
-from weave_cli.engine.attachments import list_driver_networks
 from weave_cli.engine.client import Docker
-from weave_cli.engine.facts import read_networks, read_row_name, uses_other_namespace
+from weave_cli.engine.facts import read_row_name
 from weave_cli.engine.lookup import list_container_rows, list_newest_rows
-from weave_cli.engine.networks import inspect_network
 from weave_cli.engine.recovery import STARTS_LATER
 from weave_cli.engine.streams import start_request
-from weave_cli.net.addresses import Cidr, format_address
+from weave_cli.net.addresses import format_address
+from weave_cli.plugin.ipam.requesters import list_new, list_unconnected
 from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.protocol import Pool
 from weave_cli.plugin.shutdown import is_docker_reachable
@@ -113,8 +112,11 @@ class StartGuesser:
                 log.info("another client is also starting containers: probing Docker for each request")
                 self._may_assume = False
 
-    async def find_last_address(self, pool: Pool, name: str = "") -> Cidr | None:
+    async def find_last_address(self, pool: Pool, name: str = "") -> ContainerAddress | None:
         """The last address in the pool of the container that is being started; None if that is uncertain.
+
+        After a boot, a backup and its replacement may both start by themselves. The address then stays with
+        the one that used it last.
 
         name: of the container, if Docker sent it. Raises UsageError to defer the start: the plugin then
         starts the container itself.
@@ -126,7 +128,9 @@ class StartGuesser:
             candidates = self._list_recent_candidates(pool)
             container = await self._guess(pool, candidates) if candidates else None
         entries = [entry for entry in candidates if entry.container == container]
-        return entries[0].cidr if len(entries) == 1 else None
+        if len(entries) != 1 or (entries[0].yielded_to and await self._is_docker_starting(_RESPONSE_S)):
+            return None
+        return entries[0]
 
     async def find_inherited_address(self, pool: Pool, name: str = "") -> Inheritance | None:
         """The address in the pool of the container that the starting one replaces; None if that is uncertain.
@@ -150,7 +154,7 @@ class StartGuesser:
 
     async def _guess_inherited(self, pool: Pool) -> Inheritance | None:
         """Identify a replacement by ruling out all other containers, which needs no probe to time out."""
-        rows = await self._docker.call(_list_possible_heirs, sorted(self._table.displaced))
+        rows = await self._docker.call(list_newest_rows, _MAX_REPLACEMENTS)
         inherited = {
             row["Id"]: inheritance
             for row in rows
@@ -159,7 +163,8 @@ class StartGuesser:
         }
         if not inherited:
             return None
-        unconnected = await self._docker.call(_list_unconnected, str(pool.subnet), self._drivers)
+        stopped = {entry.container for entry in self._list_recent_candidates(pool)}
+        unconnected = await self._docker.call(list_unconnected, str(pool.subnet), self._drivers, stopped)
         starting: Set[str] = unconnected.keys() & inherited.keys()
         if len(starting) > 1:
             starting = await self._confirm_locked(starting, _RESPONSE_S, allowed=1)
@@ -231,26 +236,35 @@ class StartGuesser:
             and entry.address in pool.ip_range.network
             and entry.prefix_len == pool.subnet.prefix_len
             and format_address(entry.address) not in used
+            and not (entry.yielded_to and entry.container == self._expected)
         ]
 
     def _list_recent_candidates(self, pool: Pool) -> list[ContainerAddress]:
         """The candidates of the container that the plugin starts, and of the most recently stopped ones."""
         kept = {entry.cidr.address: position for position, entry in enumerate(self._table.list_spare(), 1)}
         candidates = self._list_candidates(pool)
-        candidates.sort(key=lambda entry: (entry.container == self._expected, kept.get(entry.address, 0)))
+        candidates.sort(
+            key=lambda last: (
+                last.container == self._expected,
+                kept.get(last.address, 0),
+                not last.yielded_to,
+            )
+        )
         return candidates[-_MAX_CANDIDATES:]
 
     async def _find_starting(
         self, pool: Pool, stopped: Set[str], attempts: int = _MAX_ATTEMPTS
     ) -> str | None:
-        unconnected = await self._docker.call(_list_unconnected, str(pool.subnet), self._drivers)
+        subnet = str(pool.subnet)
+        # New containers first: `docker run` must not wait until stopped ones are listed and probed.
+        if self._expected not in stopped:
+            new = await self._docker.call(list_new, subnet, self._drivers)
+            if await self._find_locked(new, _RESPONSE_S):
+                return None
+        unconnected = await self._docker.call(list_unconnected, subnet, self._drivers, stopped)
         starting: Set[str] = unconnected.keys() & {self._expected} & stopped
         limit_s = _RESPONSE_AT_BOOT_S if starting else _RESPONSE_S
         if not starting:
-            # New containers first: `docker run` must not wait until all stopped ones are probed.
-            new = {container for container, state in unconnected.items() if state == "created"}
-            if await self._find_locked(new, limit_s):
-                return None
             starting = await self._confirm_locked(unconnected.keys() & stopped, limit_s, allowed=1)
         if not starting:
             return None
@@ -314,52 +328,3 @@ def _find_container_id(client: Docker, name: str) -> str | None:
     """The ID of the container with this name. Unlike `inspect`, this does not block while it starts."""
     rows = list_container_rows(client, all=True, filters={"name": [name]})  # also matches parts of names
     return next((row["Id"] for row in rows if read_row_name(row) == name), None)
-
-
-def _list_possible_heirs(client: Docker, displaced: Sequence[str]) -> list[dict[str, Any]]:
-    """The newest containers, and the displaced ones: after a rollback, the old container is the heir."""
-    older = list_container_rows(client, all=True, filters={"id": displaced}) if displaced else []
-    return [*list_newest_rows(client, _MAX_REPLACEMENTS), *older]
-
-
-def _list_unconnected(client: Docker, subnet: str, address_drivers: Collection[str]) -> dict[str, str]:
-    """Containers that Docker may be connecting to a network with this subnet with a dynamic address.
-
-    Returns states by container ID; one that has never run is `created`. Excluded are containers with an
-    endpoint on each such network, those without their own network namespace, and stopped ones that join no
-    such network or have a configured address.
-    """
-    members = []
-    networks = list_driver_networks(client)
-    others = {key for network in networks for key in (network.id, network.name)}
-    for network in networks:
-        if network.address_driver in address_drivers and network.subnet == subnet:
-            others -= {network.id, network.name}
-            endpoints = ((inspect_network(client, network.id) or {}).get("Containers") or {}).items()
-            # While a container starts, its endpoint has its name, but not its ID.
-            members.append(
-                {key for key, _ in endpoints} | {f"/{entry.get('Name')}" for _, entry in endpoints}
-            )
-    return {
-        row["Id"]: row["State"]
-        for row in list_container_rows(client, all=True)
-        if not all(names.intersection((row["Id"], *(row.get("Names") or ()))) for names in members)
-        and not uses_other_namespace((row.get("HostConfig") or {}).get("NetworkMode") or "")
-        and not _joins_only(row, others)
-    }
-
-
-def _joins_only(row: Mapping[str, Any], networks: Collection[str]) -> bool:
-    """Whether a stopped container joins only these networks at its start, or others with a fixed address.
-
-    A running one may be joining any. Without networks, Docker chooses one at the start.
-    """
-    entries = read_networks(row)
-    return (
-        row.get("State") in ("created", "exited")
-        and bool(entries)
-        and all(
-            (entry.get("NetworkID") or name) in networks or (entry.get("IPAMConfig") or {}).get("IPv4Address")
-            for name, entry in entries.items()
-        )
-    )

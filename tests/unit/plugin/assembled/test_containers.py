@@ -125,3 +125,42 @@ def test_an_old_container_gets_its_address_back_after_a_rollback(host, monkeypat
     host.docker.run("newer")
     host.docker.start("app")
     assert host.docker.address("app") == first
+
+
+@pytest.mark.parametrize("renames", [False, True])
+def test_a_backup_that_starts_while_its_replacement_is_stopped_gets_the_address(host, renames):
+    host.launch()
+    host.docker.run("web")
+    first = host.docker.address("web")
+    host.wait(1)
+    host.docker.stop("web")
+    host.docker.call("POST", "/containers/web/rename?name=web-old")
+    new = host.docker.run("web")
+    host.wait(1)
+    host.plugin.stop()
+    host.start_plugin()
+    host.wait(1)
+    if renames:
+        host.docker.call("POST", "/containers/web/rename?name=web-bad")
+        host.wait(1)
+        host.docker.call("POST", "/containers/web-old/rename?name=web")
+    old = "web" if renames else "web-old"
+    host.docker.stop(new)
+    host.docker.start(old)
+    assert host.docker.address(old) == first
+    host.docker.start(new)
+    assert host.docker.address(new) not in ("", first)
+
+
+def test_a_new_container_probes_no_exited_ones_after_addresses_have_wrapped_around(host, monkeypatch):
+    monkeypatch.setattr("weave_cli.plugin.ipam.last_address._MAX_REPLACEMENTS", 2)
+    host.launch()
+    host.docker.create_network("jobs", "weavemesh", "10.32.0.0/29")
+    requests = host.server.api.requests
+    for number in range(16):
+        requests.clear()
+        job = host.docker.run(f"job{number}", "jobs")
+        host.wait(1)
+        host.docker.stop(job)
+        host.wait(2)
+    assert {request for request in requests if request.startswith("probe ")} <= {f"probe {job}"}

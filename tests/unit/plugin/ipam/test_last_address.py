@@ -77,13 +77,15 @@ def find(
     name: str = "",
     renamed: Mapping[str, str] | None = None,
     replacements: Collection[str] = (),
+    yielded: str = "",
     loop_factory=None,
 ) -> Cidr | None:
     """Find the last address on a host with stopped containers web and db, and others without an address.
 
     db_address: the plugin started db before, which runs with this address. name: in Docker's request.
     renamed: new names that the journal does not have yet. replacements: containers whose predecessors had
-    10.32.1.1, 10.32.1.2 and so on; the inherited address is returned instead.
+    10.32.1.1, 10.32.1.2 and so on; the inherited address is returned instead. yielded: a container whose
+    replacement has used its address since.
     """
 
     async def run() -> Cidr | None:
@@ -118,6 +120,7 @@ def find(
                         address=parse_address(f"10.32.0.{number}"),
                         prefix_len=12,
                         is_configured=False,
+                        yielded_to="replacement" if key == yielded else "",
                     )
                 ],
                 key,
@@ -153,7 +156,8 @@ def find(
                 containers["db"].is_running, containers["db"].addresses = True, {"net": db_address}
                 await guesser.verify(containers["db"].id)
             with guesser.expect(containers[expected].id if expected else "", waiting):
-                return await guesser.find_last_address(POOL, name)
+                last = await guesser.find_last_address(POOL, name)
+                return last and last.cidr
         finally:
             journal.close()
 
@@ -195,6 +199,23 @@ def test_a_new_container_does_not_wait_for_probes_of_stopped_ones(tmp_path: Path
     probed: set[str] = set()
     assert find(tmp_path, "new", stopped_before=100, probed=probed) is None
     assert probed == {"new"}
+
+
+def test_the_probes_for_a_restart_do_not_grow_with_exited_containers(tmp_path: Path) -> None:
+    probed: set[str] = set()
+    assert find(tmp_path, "web", stopped_before=250, probed=probed) == WEB
+    assert len(probed) < 140
+
+
+@pytest.mark.parametrize("other", ["old10", "old249"], ids=["recently stopped", "recently created"])
+def test_another_start_is_noticed_among_many_exited_containers(tmp_path: Path, other: str) -> None:
+    assert find(tmp_path, "web", other, stopped_before=250) is None
+
+
+@pytest.mark.parametrize("boot", [{"expected": "web"}, {"name": "web", "is_docker_starting": True}])
+def test_a_backup_that_starts_at_a_boot_leaves_the_address_to_its_replacement(tmp_path: Path, boot) -> None:
+    assert find(tmp_path, "web", yielded="web", name="web") == WEB
+    assert find(tmp_path, "web", yielded="web", **boot) is None
 
 
 def test_docker_is_not_probed_while_it_starts(tmp_path: Path) -> None:
