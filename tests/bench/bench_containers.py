@@ -8,8 +8,8 @@ no more containers start: Docker loses some if it cannot stop them all within it
 half an hour.
 
 `--exited` instead runs that many jobs without `--rm` on a /24, so that its addresses wrap around. It prints
-the CPU time of dockerd and the plugin for each kind of start, before and after the jobs, and the ratio. Each is
-a mean over 20 starts, and includes the work that follows a start.
+the CPU time of dockerd and the plugin for each kind of start, before and after the jobs, and the ratio.
+Each is a mean over 20 starts, and includes the work that follows a start.
 """
 
 from __future__ import annotations
