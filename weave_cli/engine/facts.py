@@ -236,18 +236,27 @@ def _is_compose_hook(details: Facts) -> bool:
     project, service = (labels.get(f"com.docker.compose.{key}") for key in ("project", "service"))
     if not project or not service or "com.docker.compose.oneoff" in labels:
         return False
-    if "com.docker.compose.hook" in labels:
-        return True
-    # Before Compose 5.5.1, a hook has only the labels that `docker run` inherits from a Compose-built image.
-    # But it always has the volumes of a replica, for which Compose gives the full ID.
+    return "com.docker.compose.hook" in labels or _resembles_unlabelled_hook(details, service)
+
+
+def _resembles_unlabelled_hook(details: Facts, service: str) -> bool:
+    """Whether a container has the settings that Compose 5.3 to 5.5.0 give to every hook.
+
+    Their hooks have only the labels that any container inherits from an image that Compose has built.
+    A full match counts as a hook, because a hook without its project could migrate another one's database.
+    """
     host_config = details["HostConfig"]
-    if not any(map(CONTAINER_ID.fullmatch, host_config.get("VolumesFrom") or ())):
+    # Compose omits this list. The docker command always sends it, even if it is empty.
+    if host_config.get("Devices") is not None or not host_config.get("AutoRemove"):
         return False
-    aliases = {alias for endpoint in read_endpoints(details) for alias in endpoint.aliases}
-    if aliases & {f"{project}-{service}-0", f"{project}_{service}_0"}:
-        return True
-    # The service's `container_name` replaces that alias.
-    return service in aliases and bool(host_config.get("AutoRemove"))
+    sources = host_config.get("VolumesFrom") or ()
+    if len(sources) != 1 or not CONTAINER_ID.fullmatch(sources[0]):
+        return False
+    # The first alias is PROJECT-SERVICE-0 or the `container_name`, and the second is the service.
+    # If they are equal, API 1.44 lists only one of them, but adds the container's short ID.
+    return any(
+        len(endpoint.aliases) > 1 and service in endpoint.aliases[:2] for endpoint in read_endpoints(details)
+    )
 
 
 def _read_health(state: Facts) -> str:

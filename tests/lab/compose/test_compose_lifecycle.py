@@ -49,6 +49,13 @@ def test_hook_resolves_as_its_project_and_is_not_a_replica(joined_pair):
         terminal.wait_for_end()
         until(lambda: look_up(far, "foreign", "api"), 30, "the replica resolves")
 
+    # An image that Compose has built passes these labels on.
+    labels = "-l com.docker.compose.project=blog -l com.docker.compose.service=api"
+    volumes = "--volumes-from $(docker inspect -f {{.Id}} blog-api-1)"
+    aliases = "--network-alias debug --network-alias api"
+    manual = start(near, "manual", f"--rm --net=proxy {labels} {volumes} {aliases}")
+    until(lambda: manual in look_up(far, "foreign", "api"), 30, "'docker run' is not taken for a hook")
+
 
 def test_paused_container_returns_before_its_next_check(joined_pair):
     near, far = joined_pair

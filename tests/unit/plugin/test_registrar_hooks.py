@@ -18,7 +18,7 @@ _NAMES_VOLUMES = {"AutoRemove": True, "VolumesFrom": ["data"]}
     ("labels", "alias", "host_config", "is_hook"),
     [
         pytest.param({"com.docker.compose.hook": "pre_start"}, "named", {}, True, id="5.5.1"),
-        pytest.param({}, "shop-api-0", {"VolumesFrom": ["ab" * 32]}, True, id="5.3"),
+        pytest.param({}, "shop-api-0", _BORROWS_VOLUMES, True, id="5.3"),
         pytest.param({}, "named", _BORROWS_VOLUMES, True, id="5.3 with container_name"),
         pytest.param({}, "named", {"AutoRemove": True}, False, id="docker run of a built image"),
         pytest.param({}, "shop-api-0", {}, False, id="docker run with numbers from 0"),
