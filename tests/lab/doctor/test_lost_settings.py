@@ -18,10 +18,18 @@ def test_own_name_server_and_short_name(joined_pair):
     near.run("docker network create private")
     start(near, "local", "--net=private --network-alias store")
     start(near, "content", f"{options} --net=private")
+    near.run("echo 192.0.2.7 store store.weave.local >/tmp/own-hosts && touch /tmp/empty-hosts")
+    start(near, "mounted", f"{options} -e URL=http://store.weave.local -v /tmp/own-hosts:/etc/hosts")
+    start(near, "covered", f"{options} --add-host store:192.0.2.7 -v /tmp/empty-hosts:/etc/hosts")
+    start(near, "edited", options)
+    near.run("docker exec edited sh -c 'echo 192.0.2.7 store >>/etc/hosts'")
+    start(near, "linked", f"{options} --link fixed:store")
     wait_for_answer(near, "fixed", "store", store)
-    assert list_problems(near, "dns") == [
-        "dns.containers: container app refers to store, but does not use weaveDNS"
+    assert sorted(list_problems(near, "dns")) == [
+        f"dns.containers: container {name} refers to store, but does not use weaveDNS"
+        for name in ("app", "covered")
     ]
+    near.run("rm /tmp/own-hosts /tmp/empty-hosts")
 
 
 def test_hub_that_was_recreated_without_its_option(joined_pair):

@@ -8,14 +8,11 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from weave_cli.base.docker_service import find_docker_service
-from weave_cli.base.host_files import on_host, real_host_path
 from weave_cli.base.host_port import WILDCARDS
 from weave_cli.base.settings import is_older
 from weave_cli.cli.doctor.findings import Finding, failure, note, warning
 from weave_cli.engine.facts import Facts
 
-#: A container can write to its resolv.conf.
-_MAX_FILE_BYTES: Final = 8192
 _MAX_LISTED: Final = 5
 _EMBEDDED_SERVER: Final = "127.0.0.11"
 #: Docker lists the servers behind its own in a comment.
@@ -114,16 +111,6 @@ def check_container_ndots(resolv_confs: Mapping[str, str], domain: str) -> Itera
             why=_NDOTS_EFFECT,
             fix=f"# Recreate the container with --dns-search={domain} ('dns_search:' in a Compose file).",
         )
-
-
-def read_resolv_conf(details: Facts) -> str:
-    """Return the text of a container's resolv.conf; empty if it cannot be read."""
-    path = on_host(real_host_path(details.get("ResolvConfPath") or "/"))
-    try:
-        with path.open("rb") as file:
-            return file.read(_MAX_FILE_BYTES).decode(errors="replace")
-    except OSError:
-        return ""
 
 
 def format_names(names: Sequence[str]) -> str:

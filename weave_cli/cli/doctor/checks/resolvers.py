@@ -19,6 +19,7 @@ from weave_cli.base.plurals import format_count
 from weave_cli.cli.dns_default import files, side_effects
 from weave_cli.cli.dns_default.state import DockerDns, read_docker_dns
 from weave_cli.cli.doctor.checks import default_dns_effects, docker_dns, short_names
+from weave_cli.cli.doctor.container_files import read_resolv_conf, select_in_hosts_file
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.dns_probes import find_route_problem, resolves
 from weave_cli.cli.doctor.findings import Finding, as_comment, failure, note, ok, warning
@@ -47,7 +48,7 @@ class Client(NamedTuple):
     servers: Sequence[str]
     """The container's own name servers; empty if it has Docker's default."""
     mentioned: Collection[str]
-    """The possible DNS names in its command and environment, except those in its /etc/hosts."""
+    """The full names of other hosts' containers in its command and environment, but not in its /etc/hosts."""
     queries_in_parallel: bool
     """The container uses musl, and Docker's own DNS server is not between it and the name servers."""
     network_servers: Sequence[str]
@@ -94,7 +95,7 @@ def check_resolvers(context: CheckContext) -> Iterator[Finding]:
     if listener := _find_listener(context, dns, address):
         yield from docker_dns.check_published_port(containers, *listener)
     resolv_confs = {
-        details["Name"].removeprefix("/"): docker_dns.read_resolv_conf(details)
+        details["Name"].removeprefix("/"): read_resolv_conf(details)
         for details in containers
         if details["State"]["Running"]
     }
@@ -107,8 +108,8 @@ def check_resolvers(context: CheckContext) -> Iterator[Finding]:
         return
     remote = _list_remote_names(dns, report["Router"]["Name"])
     servers = defaults or list_name_servers()
-    clients = _list_clients(context, containers, address, dns, servers)
-    yield from check_clients(clients, address, servers, remote, cache(resolves))
+    clients = _list_clients(context, containers, address, dns, servers, remote)
+    yield from check_clients(clients, address, servers, cache(resolves))
     on_weave = {client.name: resolv_confs[client.name] for client in clients if not client.is_internal}
     on_shared = {client.name for client in clients if client.network_servers}
     yield from docker_dns.check_inherited_server(on_weave, on_shared, address, is_default=address in defaults)
@@ -194,7 +195,6 @@ def check_clients(
     clients: Sequence[Client],
     address: str,
     defaults: Sequence[str],
-    remote_names: Collection[str],
     resolves: Callable[[str, str], bool],
 ) -> Iterator[Finding]:
     """Find containers whose name servers cannot resolve the names that they need.
@@ -223,7 +223,7 @@ def check_clients(
         if uses_network_server:
             continue
         if client.route_problem:
-            yield _describe_route_problem(client, address, remote_names)
+            yield _describe_route_problem(client, address)
             continue
         if address in servers:
             if client.queries_in_parallel and len(servers) > 1:
@@ -234,7 +234,7 @@ def check_clients(
                     fix=f"# Recreate the container with --net=weave, or with only --dns={address}.",
                 )
             continue
-        needed = min((name for name in client.mentioned if name in remote_names), default=None)
+        needed = min(client.mentioned, default=None)
         # Its server may forward to weaveDNS.
         is_resolved = needed is not None and any(resolves(server, needed) for server in servers[:1])
         if unresolved := client.unresolved_name or (None if is_resolved else needed):
@@ -256,13 +256,13 @@ def check_clients(
         )
 
 
-def _describe_route_problem(client: Client, address: str, remote_names: Collection[str]) -> Finding:
+def _describe_route_problem(client: Client, address: str) -> Finding:
     if client.network_servers:
         server = client.network_servers[0]
         fix = f"# Recreate the container with --dns={server}, or with 'dns: {server}' in its Compose file"
     else:
         fix = "# Use a network from 'weave network create', with the first address of its subnet as --dns"
-    needs_names = client.network_servers or any(name in remote_names for name in client.mentioned)
+    needs_names = client.network_servers or client.mentioned
     report = warning if needs_names else note
     return report(
         "dns.route",
@@ -272,8 +272,10 @@ def _describe_route_problem(client: Client, address: str, remote_names: Collecti
     )
 
 
-def read_client(details: Facts, networks: Mapping[str, Facts], *, has_musl: bool) -> Client:
-    """Describe a container. `networks` are Docker's, by name."""
+def read_client(
+    details: Facts, networks: Mapping[str, Facts], remote_names: Collection[str], root: str
+) -> Client:
+    """Describe a container. `networks` are Docker's, by name. `root` is its process's root directory."""
     endpoints = read_networks(details)
     internal = {name for name in endpoints if networks.get(name, {}).get("Internal")}
     shared = [
@@ -283,11 +285,12 @@ def read_client(details: Facts, networks: Mapping[str, Facts], *, has_musl: bool
     config = details["Config"]
     host_config = details["HostConfig"]
     words = [word for key in ("Entrypoint", "Cmd", "Env") for word in config.get(key) or ()]
-    in_hosts_file = _NAME.findall(" ".join(host_config.get("ExtraHosts") or ()).lower())
+    mentioned = set(_NAME.findall(" ".join(words).lower())).intersection(remote_names)
+    has_musl = bool(glob("lib/ld-musl-*", root_dir=root))
     return Client(
         name=details["Name"].removeprefix("/"),
         servers=host_config.get("Dns") or (),
-        mentioned=set(_NAME.findall(" ".join(words).lower())).difference(in_hosts_file),
+        mentioned=mentioned - select_in_hosts_file(details, mentioned, root),
         queries_in_parallel=has_musl and set(endpoints) == {"bridge"},
         is_internal=bool(internal) and internal == set(endpoints),
         network_servers=[
@@ -311,7 +314,12 @@ def _list_remote_names(dns: Dns, own_peer: str) -> set[str]:
 
 
 def _list_clients(
-    context: CheckContext, containers: Sequence[Facts], address: str, dns: Dns, defaults: Sequence[str]
+    context: CheckContext,
+    containers: Sequence[Facts],
+    address: str,
+    dns: Dns,
+    defaults: Sequence[str],
+    remote_names: Collection[str],
 ) -> list[Client]:
     networks = {row["Name"]: row for row in list_network_rows(context.docker)}
     probe = partial(find_route_problem, address, dns["Domain"])
@@ -324,8 +332,8 @@ def _list_clients(
             return None
         with suppress(ProcessLookupError):
             if any(link.is_guest for link in read_interfaces(container.pid)):
-                has_musl = bool(glob(f"/proc/{container.pid}/root/lib/ld-musl-*"))
-                client = read_client(details, networks, has_musl=has_musl)
+                root = f"/proc/{container.pid}/root"
+                client = read_client(details, networks, remote_names, root)
                 servers = client.servers or defaults
                 if address in servers and not client.is_internal:
                     return client._replace(route_problem=call_in_namespace(container.pid, probe))
@@ -333,10 +341,10 @@ def _list_clients(
                     return client
                 remote = short_names.list_remote_names(container.id, known, local, dns.get("Services", ()))
                 read_defaults = partial(_read_image_defaults, context, details)
+                needed = short_names.list_needed(details["Config"], remote, read_defaults)
                 name = short_names.find_unresolved(
-                    details,
-                    short_names.list_needed(details["Config"], remote, read_defaults),
-                    docker_dns.read_resolv_conf(details),
+                    needed - select_in_hosts_file(details, needed, root),
+                    read_resolv_conf(details),
                     lambda server, name: call_in_namespace(container.pid, partial(resolves, server, name)),
                 )
                 return client._replace(unresolved_name=name)

@@ -82,17 +82,15 @@ def _find_hosts(words: Iterable[str]) -> set[str]:
 
 
 def find_unresolved(
-    details: Facts, needed: Collection[str], resolv_conf: str, resolves: Callable[[str, str], bool]
+    needed: Collection[str], resolv_conf: str, resolves: Callable[[str, str], bool]
 ) -> str | None:
-    """Return a `needed` name that the container cannot resolve without weaveDNS.
+    """Return a `needed` name that the container's own name server does not know.
 
     resolves: whether a server knows a name, if the container asks it.
     """
-    extra_hosts = (re.split("[:=]", entry)[0] for entry in details["HostConfig"].get("ExtraHosts") or ())
-    in_hosts_file = {name.lower() for name in (*extra_hosts, details["Config"].get("Hostname") or "")}
     suffixes = ["", *(f".{domain}" for domain in list_values(resolv_conf, "search") if domain != ".")]
     for server in list_values(resolv_conf, "nameserver")[:1]:
-        for name in sorted(set(needed) - in_hosts_file):
+        for name in sorted(needed):
             if not any(resolves(server, name + suffix) for suffix in suffixes):
                 return name
     return None

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
 
 from weave_cli.cli.doctor.checks.resolvers import check_clients, read_client
@@ -24,20 +26,20 @@ _URL = "URL=postgres://me@DB.weave.local:5432/x"
     ],
 )
 def test_verdict_depends_on_evidence(
-    variable: str, host_config: dict[str, list[str]], default: str, verdict: str
+    variable: str, host_config: dict[str, list[str]], default: str, verdict: str, tmp_path: Path
 ) -> None:
     details = {"Name": "/app", "Config": {"Env": [variable]}, "HostConfig": host_config}
-    client = read_client(details, {}, has_musl=False)
-    findings = list(
-        check_clients([client], _WEAVE, [default], {"db.weave.local"}, lambda server, _: server == _FORWARDER)
-    )
+    client = read_client(details, {}, {"db.weave.local"}, str(tmp_path))
+    findings = list(check_clients([client], _WEAVE, [default], lambda server, _: server == _FORWARDER))
     assert [finding.verdict.label for finding in findings] == verdict.split()
     for finding in findings:
         assert f"dns: {_WEAVE}" in finding.fix and ("dns-default" in finding.fix) == (default != _WEAVE)
 
 
 @pytest.mark.parametrize(("servers", "count"), [([], 1), ([_WEAVE], 1), (["10.48.0.0"], 0)])
-def test_internal_network_has_its_own_address_for_weavedns(servers: list[str], count: int) -> None:
+def test_internal_network_has_its_own_address_for_weavedns(
+    servers: list[str], count: int, tmp_path: Path
+) -> None:
     details = {
         "Name": "/app",
         "Config": {"Env": [_URL]},
@@ -45,8 +47,8 @@ def test_internal_network_has_its_own_address_for_weavedns(servers: list[str], c
         "NetworkSettings": {"Networks": {"db": {"IPAddress": "10.48.0.7", "IPPrefixLen": 24}}},
     }
     networks = {"db": {"Internal": True, "Options": {"works.weave.network": "key"}}}
-    client = read_client(details, networks, has_musl=False)
-    findings = check_clients([client], _WEAVE, [_WEAVE], {"db.weave.local"}, lambda *_: False)
+    client = read_client(details, networks, {"db.weave.local"}, str(tmp_path))
+    findings = check_clients([client], _WEAVE, [_WEAVE], lambda *_: False)
     assert [(finding.verdict.label, finding.fix.split()[-1]) for finding in findings] == count * [
         ("note", "--dns=10.48.0.0.")
     ]

@@ -29,9 +29,8 @@ _RESOLV_CONF = "nameserver 127.0.0.11\nsearch lan\n"
     ],
 )
 def test_name_counts_only_as_a_host(word, is_used):
-    details = {"Config": {"Env": [word]}, "HostConfig": {}}
-    needed = list_needed(details["Config"], {"store": False}, tuple)
-    assert find_unresolved(details, needed, _RESOLV_CONF, lambda *_: False) == ("store" if is_used else None)
+    needed = list_needed({"Env": [word]}, {"store": False}, tuple)
+    assert find_unresolved(needed, _RESOLV_CONF, lambda *_: False) == ("store" if is_used else None)
 
 
 def test_default_of_the_image_counts_only_within_the_project():
@@ -48,14 +47,9 @@ def test_query_is_repeated_after_a_lost_packet(monkeypatch, losses, expected):
     assert resolves("192.0.2.53", "store") == expected
 
 
-@pytest.mark.parametrize(
-    ("hostname", "extra_hosts", "resolved"),
-    [("store", [], ""), ("", ["store:192.0.2.1"], ""), ("", [], "store"), ("", [], "store.lan")],
-)
-def test_name_that_resolves_anyway(hostname, extra_hosts, resolved):
-    config = {"Env": ["DB_HOST=store"], "Hostname": hostname}
-    details = {"Config": config, "HostConfig": {"ExtraHosts": extra_hosts}}
-    assert find_unresolved(details, {"store"}, _RESOLV_CONF, lambda _, name: name == resolved) is None
+@pytest.mark.parametrize("resolved", ["store", "store.lan"])
+def test_name_that_resolves_anyway(resolved):
+    assert find_unresolved({"store"}, _RESOLV_CONF, lambda _, name: name == resolved) is None
 
 
 def test_remote_names_are_on_a_shared_network_and_have_no_local_replica_or_stopped_service():
