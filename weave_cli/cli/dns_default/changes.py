@@ -15,7 +15,7 @@ from weave_cli.base.plan import PlannedAction, removal
 from weave_cli.base.reporter import Reporter
 from weave_cli.cli.dns_default import daemon_json, files, resolver_options
 from weave_cli.cli.dns_default.state import DockerDns
-from weave_cli.host.system.replaced_servers import is_usable, select_usable
+from weave_cli.host.system.replaced_servers import find_replacement, is_usable, select_usable
 
 #: Resolvers read three `nameserver` lines, and weaveDNS takes one.
 MAX_FALLBACKS: Final = 2
@@ -55,8 +55,13 @@ def _was_listed(state: DockerDns, address: str) -> bool:
     servers = daemon_json.read_servers(state.text or "")
     if state.record is None:
         return servers[:1] == [address]
-    has_replaced = not state.record.was_listed and bool(json.loads(state.record.former or "null"))
-    return not has_replaced and servers[:1] == state.record.servers[:1]
+    return not _list_recorded(state.record) and servers[:1] == state.record.servers[:1]
+
+
+def _list_recorded(record: files.Record) -> tuple[str, ...]:
+    """Return the servers that `enable` replaced. A record of 0.7.0 has them only in `former`."""
+    former = [] if record.was_listed else json.loads(record.former or "null") or []
+    return select_usable(former, record.servers[0])
 
 
 def plan_enable(
@@ -87,7 +92,7 @@ def plan_enable(
     former = _find_former(state.text or "", record, address)
     former_servers = state.flags or json.loads(former or "null") or []
     if chosen is None and record is not None:
-        chosen = record.chosen
+        chosen = _find_chosen(state.configured, record, former_servers)
     ours = {address, *(record.servers[:1] if record else ())}
     fallbacks = _choose_fallbacks((former_servers or host_servers) if chosen is None else chosen, ours)
     servers = [address, *fallbacks]
@@ -105,11 +110,11 @@ def plan_enable(
     if daemon_json.parse(text) == daemon_json.parse(state.text or ""):
         if record is None:  # the user has listed weaveDNS, so it replaces nothing
             return EnablePlan([], servers)
-        if record.upstream == upstream:
+        # The daemons compare the next edit with the recorded servers.
+        if record.upstream == upstream and (not upstream or record.servers == servers):
             return EnablePlan([], servers, upstream)
-        update = partial(
-            files.write_record, record._replace(servers=servers, former=former, upstream=upstream)
-        )
+        updated = record._replace(servers=servers, former=former, chosen=chosen, upstream=upstream)
+        update = partial(files.write_record, updated)
         return EnablePlan([Edit(update, [PlannedAction("write", "file", files.RECORD)])], servers, upstream)
     _report_ndots(state, options, reporter)
     if not fallbacks and chosen is None:
@@ -225,14 +230,28 @@ def _plan_undo(record: files.Record, address: str | None) -> list[Edit]:
 
 
 def _find_former(text: str, record: files.Record | None, address: str | None) -> str | None:
-    """Return the JSON text of the user's own value. One that was edited since only loses weaveDNS."""
+    """Return the JSON text of the user's own value, which lists the servers that weaveDNS stands in for."""
     servers = daemon_json.read_servers(text)
     if record is not None and servers == record.servers:
         return record.former
+    if record is not None and record.servers[0] in servers and (replaced := _list_recorded(record)):
+        replacement = find_replacement(servers, record.servers, replaced)
+        if replacement is None:
+            return record.former
+        servers = [record.servers[0], *replacement]
     others = [server for server in servers if server not in (address, record and record.servers[0])]
     if others == servers:
         return daemon_json.get_value(text, "dns")
     return json.dumps(others) if others else None
+
+
+def _find_chosen(listed: list[str], record: files.Record, former: list[str]) -> list[str] | None:
+    """Return the fallback servers that the user chose earlier, with an option or by editing `dns`."""
+    weave_dns = record.servers[0]
+    if listed == record.servers or weave_dns not in listed or not _list_recorded(record):
+        return record.chosen
+    edited = [server for server in listed if server != weave_dns]
+    return None if record.chosen is None and edited == former else edited
 
 
 def _choose_fallbacks(servers: Iterable[str], ours: set[str]) -> list[str]:

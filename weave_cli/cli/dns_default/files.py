@@ -32,7 +32,7 @@ class Record(NamedTuple):
     """The JSON text of the user's value; None if there was none."""
     was_missing: bool
     chosen: list[str] | None
-    """The fallback servers from the command line; None if they were detected."""
+    """The fallback servers that the user chose; None if they were detected."""
     boot_id: str
     uptime_s: float
     """When the value was written. Unlike the time of day, it is comparable with dockerd's start."""

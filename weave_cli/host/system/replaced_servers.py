@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import ipaddress
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -46,9 +46,8 @@ class ReplacedServers:
             self._servers = record.upstream
         # If weaveDNS has replaced no server, those after it are only fallbacks.
         if record.upstream and (listed := self._read_listed(record.file, root)) is not None:
-            # Unlike the file, the record also has the servers that did not become fallbacks.
-            is_unchanged = listed == record.servers or _lists_chosen_fallbacks(listed, record)
-            self._servers = record.upstream if is_unchanged else select_usable(listed, record.servers[0])
+            replacement = find_replacement(listed, record.servers, record.upstream)
+            self._servers = record.upstream if replacement is None else replacement
         return self._servers
 
     def _read_listed(self, path: str, root: Path) -> tuple[str, ...] | None:
@@ -68,13 +67,26 @@ class ReplacedServers:
             return None
 
 
-def _lists_chosen_fallbacks(listed: tuple[str, ...], record: _Record) -> bool:
-    """Whether the servers after weaveDNS stand where `--fallback` has put others than the replaced ones.
+def find_replacement(
+    listed: Sequence[str], written: Sequence[str], replaced: Collection[str]
+) -> tuple[str, ...] | None:
+    """Return the servers that an edit of `dns` has put in the place of `replaced`; None if those stay.
 
-    An edit there may only mean another fallback server, which must not take the place of a filter.
+    They stay unless the edit swaps one of them for a new address, or removes weaveDNS. Any other edit
+    may only concern the fallback servers, and a public one must not take the place of a company's.
+
+    listed: the value of `dns` now. written: the value that `enable` wrote, which begins with weaveDNS.
     """
-    weave_dns, *fallbacks = record.servers
-    return listed[:1] == (weave_dns,) and not {*select_usable(fallbacks, weave_dns)} <= {*record.upstream}
+    weave_dns = written[0]
+    before = select_usable(written, weave_dns)
+    after = select_usable(listed, weave_dns)
+    if weave_dns not in listed:
+        return after
+    removed = set(before) - set(after)
+    added = set(after) - set(before)
+    if not added or removed.isdisjoint(replaced):
+        return None
+    return tuple(server for server in after if server in added or server in replaced)
 
 
 def is_usable(server: str) -> bool:

@@ -21,6 +21,9 @@ from weave_cli.host.system.replaced_servers import ReplacedServers
 
 _WEAVE = "172.17.0.1"
 _SERVERS = [_WEAVE, "192.0.2.53"]
+_OLD = "192.0.2.1"
+_NEW = "192.0.2.2"
+_PUBLIC = "192.0.2.8"
 
 
 def _diagnose(address: str | None = _WEAVE, *, sees_host: bool = True) -> str:
@@ -288,27 +291,81 @@ def test_doctor_follows_a_change_of_the_resolver(host: DockerHost) -> None:
     assert json.loads(host.config.read_text()) == {"dns": ["192.0.2.2"]}
 
 
-def test_daemons_and_disable_follow_an_edit_without_another_enable(host: DockerHost) -> None:
-    host.config.write_text('{"dns": ["192.0.2.1"]}')
-    host.run("enable", "--no-fallback")
+@pytest.mark.parametrize("enables_again", [False, True])
+@pytest.mark.parametrize(
+    ("former", "options", "edited", "upstream"),
+    [
+        pytest.param([_OLD], [], [], [_OLD], id="fallback deleted"),
+        pytest.param([_OLD, _PUBLIC], [], [_PUBLIC], [_OLD, _PUBLIC], id="one of two deleted"),
+        pytest.param([_OLD], [], [_OLD, _PUBLIC], [_OLD], id="fallback added"),
+        pytest.param([_OLD], ["--no-fallback"], [_PUBLIC], [_OLD], id="first fallback added"),
+        pytest.param([_OLD], [f"--fallback={_PUBLIC}"], [], [_OLD], id="chosen fallback deleted"),
+        pytest.param([_OLD], [f"--fallback={_PUBLIC}"], ["192.0.2.9"], [_OLD], id="chosen fallback swapped"),
+        pytest.param([_OLD], [], [_NEW], [_NEW], id="server swapped"),
+        pytest.param(
+            [_OLD, "192.0.2.3"], [], [_NEW, "192.0.2.3"], [_NEW, "192.0.2.3"], id="one of two swapped"
+        ),
+        pytest.param(
+            [_OLD],
+            [f"--fallback={_OLD}", f"--fallback={_PUBLIC}"],
+            [_NEW, _PUBLIC],
+            [_NEW],
+            id="server swapped next to a chosen fallback",
+        ),
+    ],
+)
+def test_daemons_doctor_and_commands_agree_on_an_edit(
+    host: DockerHost,
+    former: list[str],
+    options: list[str],
+    edited: list[str],
+    upstream: list[str],
+    *,
+    enables_again: bool,
+) -> None:
+    host.config.write_text(json.dumps({"dns": former}))
+    host.run("enable", *options)
     host.restart_docker()
-    assert ReplacedServers().read(host.root) == ("192.0.2.1",)
-    host.config.write_text(json.dumps({"dns": [_WEAVE, "192.0.2.2"]}))
-    assert ReplacedServers().read(host.root) == ("192.0.2.2",)
-    assert "bypass 192.0.2.2" in host.run("disable")["notices"][0]
+    host.config.write_text(json.dumps({"dns": [_WEAVE, *edited]}))
+    if enables_again:
+        assert host.run("enable")["data"]["servers"] == [_WEAVE, *edited]
+        assert "nothing-to-do" in host.run("enable")["noticeCodes"]
+    assert list(ReplacedServers().read(host.root)) == upstream
+    assert host.run()["data"]["servers"] == [_WEAVE, *edited]
+    assert not list(check_upstream(read_docker_dns(read_settings({})), _WEAVE, upstream, lambda _: True))
+    assert f"bypass {', '.join(upstream)}." in host.run("disable")["notices"][0]
+    assert json.loads(host.config.read_text()) == {"dns": upstream}
     assert ReplacedServers().read(host.root) == ()
 
 
-def test_an_edit_of_chosen_fallbacks_does_not_bypass_the_resolver(host: DockerHost) -> None:
-    host.config.write_text('{"dns": ["192.0.2.1"]}')
-    host.run("enable", "--fallback=192.0.2.8")
-    for fallbacks in ([], ["192.0.2.8", "192.0.2.9"], ["192.0.2.9"]):
+def test_enable_between_a_deletion_and_an_addition_keeps_the_server(host: DockerHost) -> None:
+    host.config.write_text(json.dumps({"dns": [_OLD]}))
+    for fallbacks in ([], [_PUBLIC]):
+        host.run("enable")
         host.config.write_text(json.dumps({"dns": [_WEAVE, *fallbacks]}))
-        assert ReplacedServers().read(host.root) == ("192.0.2.1",)
+    assert ReplacedServers().read(host.root) == (_OLD,)
+
+
+def test_swap_that_meant_only_the_fallback_can_be_taken_back(host: DockerHost) -> None:
+    host.config.write_text(json.dumps({"dns": [_OLD]}))
     host.run("enable")
-    assert ReplacedServers().read(host.root) == ("192.0.2.9",)
-    host.config.write_text('{"dns": ["192.0.2.2"]}')
-    assert ReplacedServers().read(host.root) == ("192.0.2.2",)
+    host.config.write_text(json.dumps({"dns": [_WEAVE, _PUBLIC]}))
+    assert ReplacedServers().read(host.root) == (_PUBLIC,)
+    host.config.write_text(json.dumps({"dns": [_OLD]}))
+    assert host.run("enable", f"--fallback={_PUBLIC}")["data"]["servers"] == [_WEAVE, _PUBLIC]
+    assert ReplacedServers().read(host.root) == (_OLD,)
+
+
+@pytest.mark.parametrize("servers", [[_NEW], []])
+def test_doctor_says_how_to_drop_a_server_that_was_kept(host: DockerHost, servers: list[str]) -> None:
+    host.config.write_text(json.dumps({"dns": [_OLD]}))
+    host.run("enable", "--no-fallback")
+    host.config.write_text(json.dumps({"dns": [_WEAVE, *servers]}))
+    (finding,) = check_upstream(read_docker_dns(read_settings({})), _WEAVE, [_OLD], lambda _: False)
+    assert _OLD in finding.message and f"without {_WEAVE}, and run: weave dns-default enable" in finding.fix
+    host.config.write_text(json.dumps({"dns": servers}))
+    host.run("enable")
+    assert list(ReplacedServers().read(host.root)) == servers
 
 
 def test_doctor_names_a_server_that_a_router_without_the_plugin_has_kept() -> None:

@@ -5,6 +5,7 @@ import json
 import pytest
 
 from weave_cli.host.system.host_names import read_published_servers
+from weave_cli.router_api.container_records import parse_record
 from weave_cli.router_api.discovery import ONEOFF_LABEL, PROJECT_LABEL, SERVICE_LABEL
 
 _WEAVE = "172.17.0.1"
@@ -43,7 +44,7 @@ def test_replaced_servers_follow_daemon_json(host):
     for unfinished, duration_s in (("", 5), (text[:-9], 30), ('{"dns": "x"}', 3), ("", 5)):
         config.write_text(unfinished)
         assert read_upstream(host, duration_s) == [_NEW]
-    for settings, servers in (({"dns": [_WEAVE]}, []), ({"dns": [_THIRD]}, [_THIRD]), ({}, [])):
+    for settings, servers in (({"dns": [_THIRD]}, [_THIRD]), ({}, [])):
         config.write_text(json.dumps(settings))
         assert read_upstream(host) == servers
 
@@ -54,6 +55,14 @@ def test_replaced_servers_follow_daemon_json(host):
     config.unlink()
     assert read_upstream(host) == [_NEW]
     assert read_upstream(host, 15) == []
+
+
+def test_replaced_servers_stay_unless_an_edit_swaps_one(host):
+    config = enable(host)
+    host.launch()
+    for fallbacks in ([], [_OLD, _NEW], [_NEW, _OLD], ["192.0.2.x"]):
+        config.write_text(json.dumps({"dns": [_WEAVE, *fallbacks]}))
+        assert read_upstream(host) == [_OLD, _THIRD]
 
 
 def test_replaced_servers_come_only_from_a_record_that_has_some(host):
@@ -67,6 +76,35 @@ def test_replaced_servers_come_only_from_a_record_that_has_some(host):
     config.with_name("weave-dns-default.json").unlink()
     host.start_plugin()
     assert read_upstream(host) == []
+
+
+@pytest.mark.parametrize(
+    ("aliases", "changes", "is_hook"),
+    [
+        pytest.param(["shop-api-0", "api"], {}, True, id="hook"),
+        pytest.param(["named", "api"], {}, True, id="hook with container_name"),
+        pytest.param(["api", "api"], {}, True, id="hook whose container_name is the service"),
+        pytest.param(["api", "0123456789ab"], {}, True, id="the same in API 1.44"),
+        pytest.param(["api"], {"Devices": []}, False, id="docker run"),
+        pytest.param(["shop-api-0", "api"], {"Devices": []}, False, id="docker run with a hook's aliases"),
+        pytest.param(["api"], {}, False, id="SDK"),
+        pytest.param(["named", "api"], {"AutoRemove": False}, False, id="SDK without removal"),
+        pytest.param(["named", "api"], {"VolumesFrom": 2 * ["ab" * 32]}, False, id="SDK with two sources"),
+    ],
+)
+def test_only_what_compose_sends_is_taken_for_an_unlabelled_hook(host, aliases, changes, is_hook):
+    host.launch()
+    host.docker.run(
+        "job",
+        host_config={"AutoRemove": True, "VolumesFrom": ["ab" * 32], "Devices": None, **changes},
+        Labels={PROJECT_LABEL: "shop", SERVICE_LABEL: "api"},
+        NetworkingConfig={"EndpointsConfig": {"weave": {"Aliases": aliases}}},
+    )
+    host.wait(3)
+    (record,) = map(parse_record, host.report()["DNS"]["Containers"])
+    assert record.project == ("shop" if is_hook else "")
+    assert ("api" in record.endpoints[0].names) != is_hook
+    assert host.resolve("job")
 
 
 @pytest.mark.parametrize("absent", ["", "plugin", "router"])

@@ -67,6 +67,9 @@ async def test_servers_that_weavedns_has_replaced_in_docker_take_precedence(mesh
     assert host.report()["DNS"]["Upstream"] == [_UPSTREAM]
     assert await host.resolve("example.test") == _FORWARDED
     config.write_text(json.dumps({"dns": ["172.17.0.1", "192.0.2.2"]}))
+    assert host.report()["DNS"]["Upstream"] == [_UPSTREAM]
+    written = {"servers": ["172.17.0.1", "192.0.2.1"], "upstream": ["192.0.2.1"]}
+    record.write_text(json.dumps({"file": str(config), **written}))
     assert host.report()["DNS"]["Upstream"] == ["192.0.2.2"]
 
 

@@ -24,7 +24,8 @@ def check_upstream(
                 "dns.upstream",
                 f"weaveDNS forwards other names to {listed}, but this host gets no response from there",
                 why="lookups in containers are slow or fail; a host cannot reach its own macvlan containers",
-                fix=f'# Start it, or correct "dns" in {state.file} and run: weave dns-default enable',
+                fix=f'# Start it. Or set "dns" in {state.file} to the right servers, without {address},'
+                " and run: weave dns-default enable",
             )
     elif list(state.record.upstream) != replaced:
         yield note(
