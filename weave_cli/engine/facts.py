@@ -249,7 +249,7 @@ def _resembles_unlabelled_hook(details: Facts, service: str) -> bool:
     # Compose omits this list. The docker command always sends it, even if it is empty.
     if host_config.get("Devices") is not None or not host_config.get("AutoRemove"):
         return False
-    sources = host_config.get("VolumesFrom") or ()
+    sources = host_config.get("VolumesFrom") or []
     if len(sources) != 1 or not CONTAINER_ID.fullmatch(sources[0]):
         return False
     # The first alias is PROJECT-SERVICE-0 or the `container_name`, and the second is the service.
