@@ -15,6 +15,7 @@ from weave_cli.base.errors import StoreError
 from weave_cli.base.names import SHARED_LABEL
 from weave_cli.engine.docker_network import DockerNetwork
 from weave_cli.plugin.journal import Journal
+from weave_cli.router_api.discovery import PROJECT_LABEL
 
 log = logging.getLogger(__name__)
 
@@ -29,27 +30,54 @@ class NameClashes:
         self._saved = json.loads(journal.find_fact(_KEY) or '{"local": [], "clashes": []}')
         self._local: set[str] = set(self._saved["local"])
         self._clashes: set[str] = set(self._saved["clashes"])
+        # 0.9.0 saved neither of these, so each of its local networks may have been a project's.
+        self._standalone: set[str] = set(self._saved.get("standalone", ()))
+        """The local networks that belong to no Compose project."""
+        self._router_instance: str = self._saved.get("router", "")
 
     def __contains__(self, name: str) -> bool:
         return name in self._clashes
 
-    def update(self, networks: Collection[DockerNetwork], defined: Set[str], requested: Set[str]) -> None:
+    def update(
+        self,
+        networks: Collection[DockerNetwork],
+        defined: Set[str],
+        requested: Set[str],
+        router_instance: str,
+    ) -> None:
         """Compare all of Docker's networks with the names that the mesh defines.
 
         requested: the shared networks that the operator has asked for since the last call.
+        router_instance: identifies the router process that has listed the names.
         """
         shared = {net.name for net in networks if net.labels.get(SHARED_LABEL) == net.name}
         local = {net.name for net in networks if net.labels.get(SHARED_LABEL) != net.name}
-        # A local network that has gone since the last call may have outlived the definition's arrival.
-        self._clashes |= defined & self._local
+        self._clashes |= defined & self._list_possible_clashes(router_instance)
         self._clashes -= requested | shared
         # A request does not count while the local network exists, or it would apply to its next removal.
         self._clashes |= defined & local
         self._local = local
+        self._standalone = local - {net.name for net in networks if PROJECT_LABEL in net.labels}
+        self._router_instance = router_instance
         self._save()
 
+    def _list_possible_clashes(self, router_instance: str) -> set[str]:
+        """The local networks of the last call that count as if they had outlived a definition's arrival.
+
+        No definition arrives while the router is stopped, so a network that was removed then has not clashed.
+        A project's network counts even so, because its next `up` would adopt the shared one.
+        """
+        if router_instance == self._router_instance:
+            return self._local
+        return self._local - self._standalone
+
     def _save(self) -> None:
-        row = {"local": sorted(self._local), "clashes": sorted(self._clashes)}
+        row = {
+            "local": sorted(self._local),
+            "clashes": sorted(self._clashes),
+            "standalone": sorted(self._standalone),
+            "router": self._router_instance,
+        }
         if row != self._saved:
             try:
                 self._journal.save_fact(_KEY, json.dumps(row))

@@ -62,6 +62,7 @@ class SharedNetworks(NetworkKeeper):
         """Names by network ID."""
         self._clashes = NameClashes(journal)
         self._requested: set[str] = set()
+        self._router_instance = ""
         self._revision = ""
         self._entries: Sequence[NetworkEntry] | None = None
         self._watched_ids: set[str] = set()
@@ -101,6 +102,7 @@ class SharedNetworks(NetworkKeeper):
             try:
                 while update := await self._router.send(watch_networks(self._revision)):
                     self._requested |= update.requested
+                    self._router_instance = update.router_instance
                     self._set_entries(update.revision, update.entries)
                 # During an upgrade, the router may still be a release that has to be polled.
                 self._set_entries("", await self._router.list_network_entries())
@@ -149,9 +151,10 @@ class SharedNetworks(NetworkKeeper):
         # A request applies to what Docker has after it, so a later one is left for the next comparison.
         requested = self._requested
         self._requested = set()
+        router_instance = self._router_instance
         all_networks = await self._docker.call(list_driver_networks)
         defined = {entry.name for entry in entries if not entry.definition.is_removed}
-        self._clashes.update(all_networks, defined, requested)
+        self._clashes.update(all_networks, defined, requested, router_instance)
         networks = [
             network
             for network in all_networks

@@ -42,7 +42,9 @@ def _find_list(response: responses.Response) -> NetworkList | None:
     if not (document := _find_json(response)):
         return None
     requested = frozenset(document.get("requested", ()))
-    return NetworkList(document["revision"], decode_entries(document["networks"]), requested)
+    return NetworkList(
+        document["revision"], decode_entries(document["networks"]), requested, response.instance
+    )
 
 
 def _find_json(response: responses.Response) -> Any:

@@ -85,6 +85,8 @@ class NetworkList(NamedTuple):
     entries: list[NetworkEntry]
     requested: frozenset[str] = frozenset()
     """The networks that this host's operator has asked for since the last list."""
+    router_instance: str = ""
+    """Changes when the router restarts."""
 
 
 def encode_entries(entries: list[NetworkEntry]) -> list[dict[str, Any]]:

@@ -1,6 +1,8 @@
 """Networks that wait for the operator: after a clash of names, and after a change with --only-networks."""
 
+import json
 import time
+from contextlib import closing
 from dataclasses import replace
 
 import pytest
@@ -9,12 +11,14 @@ from tests.fakes.docker_commands import RefusedError
 from weave_cli.base.errors import RouterError
 from weave_cli.base.names import IP_RANGE_OPTION, IPV6_OPTION, ISOLATED_OPTION, MTU_OPTION, MULTICAST_OPTION
 from weave_cli.net.network_definition import Definition
+from weave_cli.plugin.journal import Journal
 from weave_cli.router.networks.acceptance import list_unaccepted_changes
 from weave_cli.router.networks.messages import NetworkUpdate
 from weave_cli.router_api.network_calls import accept_network, list_host_copies
 
 _FIRST = Definition(version=1, subnet="10.40.1.0/24", is_internal=True)
 _ONLY_EDGE = "--only-networks=edge"
+_PROJECT = {"com.docker.compose.project": "photos"}
 
 
 def define_on_peer(host, name, **changes):
@@ -27,8 +31,8 @@ def define_on_peer(host, name, **changes):
     host.complete(receive())
 
 
-def create_local(host, name):
-    host.docker.create_network(name, "bridge", "192.0.2.0/24", address_driver="default")
+def create_local(host, name, **fields):
+    host.docker.create_network(name, "bridge", "192.0.2.0/24", address_driver="default", **fields)
 
 
 def read_copy(host, name):
@@ -85,6 +89,63 @@ def test_a_clash_that_ended_before_the_plugin_looked_counts(host):
     host.docker.remove_network("photos")
     host.start_plugin()
     assert (list_drivers(host, "photos"), list_drivers(host, "earlier")) == ([], ["weave"])
+
+
+def remove_while_stopped(host, name):
+    """Returns with a running router that has received the definition, and without a plugin."""
+    host.plugin.stop()
+    host.stop_router()
+    host.docker.remove_network(name)
+    host.start_router()
+    define_on_peer(host, name)
+
+
+def test_a_network_that_was_removed_while_weave_was_stopped_is_no_clash(host):
+    host.launch()
+    create_local(host, "proxy")
+    remove_while_stopped(host, "proxy")
+    host.start_plugin()
+    assert list_drivers(host, "proxy") == ["weave"]
+
+
+def test_a_project_that_went_down_while_weave_was_stopped_stays_private(host):
+    host.launch()
+    create_local(host, "photos", Labels=_PROJECT)
+    remove_while_stopped(host, "photos")
+    host.start_plugin()
+    assert (list_drivers(host, "photos"), read_copy(host, "photos")["state"]) == ([], "waiting")
+
+
+def test_a_known_clash_outlasts_a_removal_while_weave_was_stopped(host):
+    host.launch()
+    create_local(host, "proxy")
+    define_on_peer(host, "proxy")
+    define_on_peer(host, "proxy", is_removed=True)
+    remove_while_stopped(host, "proxy")
+    host.start_plugin()
+    assert (list_drivers(host, "proxy"), read_copy(host, "proxy")["state"]) == ([], "waiting")
+
+
+@pytest.mark.parametrize(("fields", "drivers"), [({}, ["weave"]), ({"Labels": _PROJECT}, [])])
+def test_a_stop_of_only_the_router_counts_as_a_stop_of_weave(host, fields, drivers):
+    host.launch()
+    create_local(host, "photos", **fields)
+    host.stop_router()
+    host.docker.remove_network("photos")
+    host.start_router()
+    define_on_peer(host, "photos")
+    host.wait(5)
+    assert list_drivers(host, "photos") == drivers
+
+
+def test_each_local_network_in_a_journal_of_0_9_may_have_been_a_projects(host):
+    with closing(Journal(host.root / "state/plugin.db")) as journal:
+        journal.save_fact("network names", json.dumps({"local": ["photos"], "clashes": ["proxy"]}))
+    host.start_router()
+    for number, name in enumerate(("photos", "proxy", "other")):
+        define_on_peer(host, name, subnet=f"10.40.{number}.0/24")
+    host.start_plugin()
+    assert [list_drivers(host, name) for name in ("photos", "proxy", "other")] == [[], [], ["weave"]]
 
 
 def test_creating_the_network_on_this_host_ends_a_clash(host):
