@@ -27,6 +27,8 @@ _JSON: Final = "application/json"
 
 #: Changes when the router restarts, which tells clients to register their DNS names again.
 INSTANCE_HEADER: Final = "X-Weave-Instance"
+#: The User-Agent of weave's commands.
+COMMAND_AGENT: Final = "weave"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -129,7 +129,8 @@ class RouterClient:
 
     def send(self, call: Call[T]) -> T:
         """Send a call and return its result. Raises RouterUnreachableError, or another RouterError."""
-        headers = {"Host": join_host_port(*parse_host_port(self._address)), **call.headers}
+        host = join_host_port(*parse_host_port(self._address))
+        headers = {"Host": host, "User-Agent": endpoints.COMMAND_AGENT, **call.headers}
         request = requests.Request(call.method, _BASE_URL, headers, data=call.body).prepare()
         request.url = _BASE_URL + call.target  # `prepare` would resolve a name such as ".." to another route
         timeout_s = None if call.is_blocking else self._timeout_s

@@ -14,7 +14,7 @@ from tests.lab.browser import open_page
 from tests.lab.checks import assert_refused, until, wait_for_ping
 from tests.lab.compose import compose_plugin
 from tests.lab.doctor.diagnosis import find_fix
-from tests.lab.hosts import Lab, LabHost
+from tests.lab.hosts import AS_DOCKER_USER, Lab, LabHost
 from tests.lab.networks.shared import problems, run_on
 from tests.lab.operations import address, at_once, networks, report, start, wait_for_connections
 from tests.lab.other_builds import OTHER, install_release
@@ -24,6 +24,7 @@ Pair = tuple[LabHost, LabHost]
 
 _GUIDE = Path(__file__).parents[3] / "docs/guides/moving.md"
 _RELEASE_0_5 = "cd061dc1"
+_AS_NOBODY = "setpriv --reuid=65534 --regid=65534 --clear-groups"
 _PHOTOS = "services: {db: {image: busybox, command: sleep 1d, init: true}}"
 
 
@@ -61,7 +62,10 @@ def test_a_private_project_keeps_its_network_until_the_operator_shares_it(launch
     assert home.run(read_driver) == "bridge"
 
     compose("down")
-    home.run(advice.partition("run on host2: ")[2])
+    fix = advice.partition("run on host2: ")[2]
+    assert_refused(home.sh(f"{_AS_NOBODY} {fix}"), "only root and users with access to Docker")
+    assert not report(home).get("RefusedPrograms")
+    home.run(f"{AS_DOCKER_USER} {fix}")
     assert home.run(read_driver) == "weave"
     until(lambda: not problems(server), 30, "no host waits")
 

@@ -16,6 +16,7 @@ from weave_cli.base.control_socket import TcpChanges
 from weave_cli.base.errors import HostError
 from weave_cli.host.system.tcp_owner import find_tcp_owner
 from weave_cli.host.system.unix_sockets import bind_unix_socket
+from weave_cli.router_api.endpoints import COMMAND_AGENT
 
 #: The `facts` inquiry changes nothing; other inquiries make each peer open a port temporarily.
 _READ_ONLY_PATHS: Final = re.compile(r"/inquiry/facts|(?!/inquiry/).*", re.DOTALL)
@@ -43,6 +44,13 @@ def detect_browser_request(headers: Mapping[str, str], *, is_local: bool) -> str
     if is_local and host and not _LOCAL_HOST.fullmatch(host):
         return f"it is for another host: {host!r:.80}"
     return None
+
+
+def is_unprivileged_command(headers: Mapping[str, str], transport: asyncio.BaseTransport | None) -> bool:
+    """Whether the client is a `weave` command on this host that does not run as root."""
+    if headers.get("User-Agent") != COMMAND_AGENT or transport is None:
+        return False
+    return find_user(transport) not in (0, None)
 
 
 def explain_refusal(socket: str | None) -> str:

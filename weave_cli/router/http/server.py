@@ -34,6 +34,7 @@ from weave_cli.router.http.access import (
     detect_browser_request,
     explain_refusal,
     is_change,
+    is_unprivileged_command,
     open_root_socket,
 )
 from weave_cli.router.http.address_routes import AddressRoutes
@@ -127,6 +128,10 @@ def _guard(policy: AccessPolicy, refusals: RefusalLog) -> Middleware:
         if reason is not None:
             return text_response(f"the router refuses this request: {reason}\n", status=403)
         if is_change(request.method, request.path) and not policy.may_change(request.transport):
+            if is_unprivileged_command(request.headers, request.transport):
+                # The command shows the error, so doctor has no lost change to report.
+                text = "only root and users with access to Docker may run this command\n"
+                return error_response(text, 403, Reason.OTHER, hint="Try again with sudo.")
             refusals.add(request, root_socket=policy.root_socket)
             return text_response(f"{explain_refusal(policy.root_socket)}\n", status=403)
         return await handler(request)

@@ -1,14 +1,17 @@
 """The listeners of the HTTP API, and the inquiries that it sends to other hosts."""
 
+import asyncio
 import socket
 
 import pytest
 
 from tests.unit.router.assembled.hosts import ApiError, find_devices, request, settle
-from weave_cli.base.errors import HostError
+from weave_cli.base.errors import HostError, RouterError
 from weave_cli.base.names import TEST_DEVICE
 from weave_cli.net.addresses import parse_cidr
-from weave_cli.router.http import subsystem
+from weave_cli.router.http import access, subsystem
+from weave_cli.router_api.network_calls import accept_network
+from weave_cli.router_api.sync import RouterClient
 
 
 async def test_only_the_control_socket_accepts_changes_and_all_listeners_share_their_clients(
@@ -32,6 +35,28 @@ async def test_only_the_control_socket_accepts_changes_and_all_listeners_share_t
         await request(metrics, "GET", "/report")
     await host.stop()
     assert not path.exists()
+
+
+@pytest.mark.parametrize(
+    ("user", "error", "reported"),
+    [
+        (1000, "only root and users with access to Docker", []),
+        (0, "curl --unix-socket", ["POST /network/shop/accept"]),
+    ],
+)
+async def test_a_refused_command_is_reported_to_doctor_only_if_it_ran_as_root(
+    mesh, monkeypatch, user, error, reported
+):
+    (host,) = mesh.add_hosts(1)
+    monkeypatch.setattr(subsystem, "RUN_DIRECTORY", str(host.directory))
+    monkeypatch.setattr(access, "find_tcp_owner", lambda *_: user)
+    await host.start(f"--control-socket={host.directory}/router.sock")
+    with pytest.raises(RouterError, match=error):
+        await asyncio.to_thread(RouterClient(host.api).send, accept_network("shop"))
+    with pytest.raises(ApiError, match="curl --unix-socket"):  # another program of that user
+        await host.allocate("db")
+    report = await host.call("GET", "/report")
+    assert [program["Request"] for program in report["RefusedPrograms"]] == [*reported, "POST /ip/db"]
 
 
 async def test_used_port_is_reported_with_its_setting(mesh):
