@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from contextlib import closing
 
 from tests.kernel.namespaces import Host, Underlay, call_in, packet_socket
@@ -18,6 +19,7 @@ from weave_cli.host.devices.bridge import ensure_bridge
 from weave_cli.host.netlink.links import pack_mac
 from weave_cli.net.addresses import format_address, parse_any_address
 from weave_cli.net.networks import AUTOMATIC
+from weave_cli.router.datapath.announcer import Announcer
 
 BRIDGE_MAC = "7a:00:00:00:00:01"
 MAC = "02:00:00:00:00:07"
@@ -77,3 +79,39 @@ def test_announcements_of_both_families_leave_through_the_uplinks_that_exist(und
             announcer.send(MAC, parse_any_address(text), ("absent", "uplink"))
             frame = next(frame for frame in iter(lambda: far.recv(200), b"") if frame[6:12] == pack_mac(MAC))
             assert frame[12:14] == ethertype
+
+
+def test_the_router_takes_over_a_moved_exposed_address_but_not_a_shared_one(underlay: Underlay) -> None:
+    shared = ("192.168.99.1", "fd00::ea7e:c0a8:6301")
+    moved = ("192.168.99.2", "fd00::ea7e:c0a8:6302")
+    other_mac = "7a:00:00:00:00:02"
+    host = underlay.host()
+    other = underlay.host()
+    call_in(host.namespace, lambda: ensure_bridge(BRIDGE_MAC, 1450))
+    call_in(other.namespace, lambda: ensure_bridge(other_mac, 1450))
+    for near, far, exposed in ((host, other, (shared, moved)), (other, host, (shared,))):
+        vxlan = f"type vxlan id 7 remote {far.address} dstport 6784"
+        near.run(f"ip link add {AUTOMATIC.uplinks[0]} master weave up {vxlan}")
+        for ipv4, ipv6 in exposed:
+            near.run(f"ip addr add {ipv4}/24 dev weave")
+            near.run(f"ip addr add {ipv6}/64 dev weave nodad")
+    client = other.container()
+    for address in (*shared, *moved):
+        underlay.run_in(client, f"ip neigh replace {address} lladdr {other_mac} dev eth0 nud stale")
+
+    def list_taken_over() -> set[str]:
+        rows = underlay.run_in(client, "ip neigh").splitlines()
+        return {row.split()[0] for row in rows if BRIDGE_MAC in row}
+
+    async def announce() -> None:
+        announcer = Announcer(asyncio.get_running_loop().time)
+        announcer.set_routed(frozenset({2}))
+        announcer.start()
+        async with asyncio.timeout(30):
+            while not list_taken_over() >= set(moved):  # noqa: ASYNC110
+                await asyncio.sleep(0.1)
+        await asyncio.sleep(1)  # one more round
+        announcer.stop()
+
+    call_in(host.namespace, lambda: asyncio.run(announce()))
+    assert list_taken_over() == set(moved)

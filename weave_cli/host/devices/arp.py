@@ -25,6 +25,11 @@ _BROADCAST: Final = b"\xff" * 6
 _ALL_NODES: Final = bytes.fromhex("333300000001")
 #: Hardware type Ethernet, protocol IPv4, address lengths, and operation "request" (RFC 826).
 _ARP_REQUEST: Final = struct.pack(">HHBBH", 1, 0x0800, 6, 4, 1)
+#: The sender's addresses in an ARP frame.
+_SENDER_MAC: Final = slice(22, 28)
+_SENDER_ADDRESS: Final = slice(28, 32)
+#: More than a socket's buffer holds. A flood of ARP frames must not keep the reader busy.
+_MAX_FRAMES: Final = 1024
 _ARP_CACHE: Final = "/proc/thread-self/net/arp"
 
 
@@ -48,13 +53,50 @@ class UplinkAnnouncer:
 
     def send(self, mac: str, address: int, uplinks: Iterable[str]) -> None:
         """Send through those of the uplinks that exist and are up, as if the bridge had flooded the frame."""
-        frame = _make_announcement(pack_mac(mac), address)
-        for name in uplinks:
-            with suppress(OSError):
-                self._socket.sendto(frame, (name, int.from_bytes(frame[12:14], "big")))
+        _flood(self._socket, _make_announcement(pack_mac(mac), address), uplinks)
 
     def close(self) -> None:
         self._socket.close()
+
+
+class AddressProbe:
+    """Asks whether another host also has an IPv4 address of our bridge, with an ARP probe (RFC 5227).
+
+    The other host's kernel responds, whichever release runs there, and no ARP cache changes.
+    """
+
+    def __init__(self, bridge: str, mac: str, address: int, uplinks: Iterable[str]) -> None:
+        """Send the probe. Raises OSError."""
+        self._mac = pack_mac(mac)
+        self._address = address.to_bytes(4, "big")
+        self._socket = socket.socket(socket.AF_PACKET, socket.SOCK_RAW)
+        try:
+            self._socket.setblocking(False)
+            self._socket.bind((bridge, _ETHERTYPE_ARP))
+        except OSError:
+            self._socket.close()
+            raise
+        header = _BROADCAST + self._mac + struct.pack(">H", _ETHERTYPE_ARP)
+        unknown = bytes(4 + 6)  # the sender's IP address and the target's MAC address
+        _flood(self._socket, header + _ARP_REQUEST + self._mac + unknown + self._address, uplinks)
+
+    def is_answered(self) -> bool:
+        """Whether another interface has used the address since the probe was sent. Raises OSError."""
+        with suppress(BlockingIOError):
+            for _ in range(_MAX_FRAMES):
+                frame = self._socket.recv(_SENDER_ADDRESS.stop)
+                if frame[_SENDER_ADDRESS] == self._address and frame[_SENDER_MAC] != self._mac:
+                    return True
+        return False
+
+    def close(self) -> None:
+        self._socket.close()
+
+
+def _flood(sock: socket.socket, frame: bytes, uplinks: Iterable[str]) -> None:
+    for name in uplinks:
+        with suppress(OSError):
+            sock.sendto(frame, (name, int.from_bytes(frame[12:14], "big")))
 
 
 def _make_announcement(mac: bytes, address: int) -> bytes:

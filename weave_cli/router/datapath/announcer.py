@@ -1,19 +1,26 @@
 """Repeats the announcements of this host's addresses, so that none depends on a single packet.
 
 They are ordinary gratuitous ARP and neighbour advertisements, so the other hosts may run any release.
+
+Several hosts may expose the same address, each as the gateway of its own containers. An announcement would
+take over the other hosts' containers, so an address of the bridge is announced only if no host answers a
+probe for it. The addresses of `weave expose --network` need no probe, because the allocator chooses them.
 """
 
 from __future__ import annotations
 
 import asyncio
+import logging
+import math
 from collections.abc import Callable
 from contextlib import closing, suppress
 from typing import Final
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.names import BRIDGE, PeerName
 from weave_cli.daemon.supervision import supervise
+from weave_cli.daemon.tasks import Tasks
 from weave_cli.host.changes import receive_event, receive_pending
-from weave_cli.host.devices.arp import UplinkAnnouncer
+from weave_cli.host.devices.arp import AddressProbe, UplinkAnnouncer
 from weave_cli.host.devices.bindings import (
     Binding,
     is_current,
@@ -21,10 +28,18 @@ from weave_cli.host.devices.bindings import (
     may_change_bindings,
     open_binding_events,
 )
+from weave_cli.net.addresses import format_address, is_address6
+from weave_cli.net.ipv6 import find_ipv4
 from weave_cli.router.datapath.announcements import AnnouncementSchedule
+
+log = logging.getLogger(__name__)
 
 #: A container's start causes several events, and each reading lists all devices.
 _COLLECT_S: Final = 0.5
+#: Longer than a round trip between continents.
+_PROBE_S: Final = 0.5
+#: The first probes after a peer has become reachable may be lost, while its side of the path is set up.
+_SETTLE_S: Final = 2.0
 
 
 class Announcer:
@@ -35,6 +50,12 @@ class Announcer:
         self._schedule: AnnouncementSchedule[Binding] = AnnouncementSchedule()
         self._routed: frozenset[PeerName] = frozenset()
         self._silent: frozenset[PeerName] = frozenset()
+        self._reachable: frozenset[PeerName] = frozenset()
+        self._peer_arrived_at = -math.inf
+        #: The addresses of the bridge that another host has too. A later probe without an answer may have
+        #: been lost, so they stay here for as long as this host has them.
+        self._shared: set[int] = set()
+        self._probes = Tasks("cannot probe for an exposed address")
         self._changed = asyncio.Event()
         self._tasks: tuple[asyncio.Task[None], ...] = ()
 
@@ -47,6 +68,7 @@ class Announcer:
     def stop(self) -> None:
         for task in self._tasks:
             task.cancel()
+        self._probes.cancel()
 
     def set_routed(self, peers: frozenset[PeerName]) -> None:
         """Set the other peers to which frames have a route."""
@@ -59,13 +81,19 @@ class Announcer:
         self._update_reachable()
 
     def _update_reachable(self) -> None:
-        self._schedule.set_reachable(self._routed - self._silent, self._clock())
+        reachable = self._routed - self._silent
+        if reachable - self._reachable:
+            self._peer_arrived_at = self._clock()
+        self._reachable = reachable
+        self._schedule.set_reachable(reachable, self._clock())
         self._changed.set()
 
     async def _follow_bindings(self) -> None:
         with open_binding_events() as events:
             while True:
-                self._schedule.set_bindings(await asyncio.to_thread(list_bindings), self._clock())
+                bindings = await asyncio.to_thread(list_bindings)
+                self._shared &= {binding.address for binding in bindings}
+                self._schedule.set_bindings(bindings, self._clock())
                 self._changed.set()
                 while not may_change_bindings(await receive_event(events)):
                     pass
@@ -76,13 +104,40 @@ class Announcer:
         with closing(UplinkAnnouncer()) as announcer:
             while True:
                 if binding := self._schedule.take(self._clock()):
-                    await asyncio.to_thread(_send_if_current, announcer, binding)
+                    if binding.device == BRIDGE:
+                        self._probes.start(self._send_unless_shared(announcer, binding))
+                    else:
+                        await asyncio.to_thread(_send_if_current, announcer, binding)
                     continue
                 self._changed.clear()
                 wake = self._schedule.next_wake()
                 with suppress(TimeoutError):
                     async with asyncio.timeout(None if wake is None else wake - self._clock()):
                         await self._changed.wait()
+
+    async def _send_unless_shared(self, announcer: UplinkAnnouncer, binding: Binding) -> None:
+        # The answer to an IPv6 probe is an announcement itself, so the IPv4 address stands for both.
+        address = find_ipv4(binding.address) if is_address6(binding.address) else binding.address
+        if address is None or address in self._shared:
+            return
+        probe = AddressProbe(binding.device, binding.mac, address, binding.network.uplinks)
+        try:
+            await self._wait_for_answer(probe, address)
+            if address not in self._shared and self._do_probes_arrive():
+                await asyncio.to_thread(_send_if_current, announcer, binding)
+            await self._wait_for_answer(probe, address)  # a late one counts for the next announcement
+        finally:
+            await asyncio.to_thread(probe.close)  # closing a packet socket is slow
+
+    async def _wait_for_answer(self, probe: AddressProbe, address: int) -> None:
+        await asyncio.sleep(_PROBE_S)
+        if address not in self._shared and probe.is_answered():
+            log.info("another host also has the exposed address %s", format_address(address))
+            self._shared.add(address)
+
+    def _do_probes_arrive(self) -> bool:
+        """Without a peer, an announcement could wait in the TAP device until the first one is connected."""
+        return bool(self._reachable) and self._clock() >= self._peer_arrived_at + _SETTLE_S
 
 
 def _send_if_current(announcer: UplinkAnnouncer, binding: Binding) -> None:

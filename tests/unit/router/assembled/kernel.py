@@ -59,6 +59,8 @@ class Kernel:
         self.fdb_events = None
         self.bindings = set()
         self.announced = []
+        #: The addresses for which another host answers a probe.
+        self.answered = set()
 
     @property
     def config(self):
@@ -281,6 +283,17 @@ class _UplinkAnnouncer:
         pass
 
 
+class _AddressProbe:
+    def __init__(self, bridge, mac, address, uplinks):
+        self._is_answered = address in current_kernel.get().answered
+
+    def is_answered(self):
+        return self._is_answered
+
+    def close(self):
+        pass
+
+
 class _Sentinel:
     def exists(self):
         return current_kernel.get().has_sentinel
@@ -345,6 +358,7 @@ def install_kernel(monkeypatch):
     replacements |= {
         "assembly.DiscoveryServer": lambda name: DiscoveryServer(name, current_kernel.get().directory / "d"),
         "assembly.SENTINEL": _Sentinel(),
+        "datapath.announcer.AddressProbe": _AddressProbe,
         "datapath.announcer.UplinkAnnouncer": _UplinkAnnouncer,
         "datapath.datapath.release_ports": _ignore,
         "datapath.exposures.remove_exposed": _ignore,
