@@ -7,6 +7,7 @@ appeared, and whenever a peer that may have missed it becomes reachable.
 from __future__ import annotations
 
 import math
+from bisect import bisect
 from collections.abc import Hashable, Set
 from dataclasses import dataclass
 from typing import Final, Generic, TypeVar
@@ -23,6 +24,11 @@ _RETURN_S: Final = (0, 1, 2, 3, 4)
 #: The pause between announcements, for each host of the mesh. Every container receives them, so all hosts
 #: together send at most 100 per second.
 _PAUSE_PER_HOST_S: Final = 0.01
+#: If more announcements are due than the pauses allow, new addresses go first, because clients may be waiting
+#: for them. These ages in seconds separate the groups, within which the addresses take turns.
+_AGE_GROUPS_S: Final = (10, 70)
+#: Of this many announcements, one is for the address that has waited longest, so that none starves.
+_FAIR_TURN: Final = 4
 _MAX_LOST_PEERS: Final = 1024
 
 
@@ -31,14 +37,27 @@ class _Entry:
     appeared_at: float
     due: list[float]
     """The times of the remaining announcements, in ascending order."""
+    is_age_known: bool
+    """False for the addresses that the router finds at its start, most of which are old."""
+    sent_at: float = -math.inf
+
+    @property
+    def waiting_since(self) -> float:
+        return max(self.appeared_at, self.sent_at)
+
+    def rank(self, now: float) -> tuple[float, ...]:
+        """The sort key of due announcements; the lowest goes first."""
+        age_s = now - self.appeared_at if self.is_age_known else math.inf
+        return bisect(_AGE_GROUPS_S, age_s), self.sent_at, age_s
 
 
 class AnnouncementSchedule(Generic[B]):
     """The bindings of IP addresses to MAC addresses, and when each is announced."""
 
     def __init__(self) -> None:
-        #: The newest one is last.
         self._entries: dict[B, _Entry] = {}
+        self._has_read_bindings = False
+        self._sent_count = 0
         self._reachable: Set[PeerName] = frozenset()
         self._lost_at: dict[PeerName, float] = {}
         self._paused_until = -math.inf
@@ -46,7 +65,9 @@ class AnnouncementSchedule(Generic[B]):
     def set_bindings(self, bindings: Set[B], now: float) -> None:
         self._entries = {binding: entry for binding, entry in self._entries.items() if binding in bindings}
         for binding in bindings - self._entries.keys():
-            self._entries[binding] = _Entry(now, [now + delay_s for delay_s in _NEW_S])
+            due = [now + delay_s for delay_s in _NEW_S]
+            self._entries[binding] = _Entry(now, due, is_age_known=self._has_read_bindings)
+        self._has_read_bindings = True
 
     def set_reachable(self, peers: Set[PeerName], now: float) -> None:
         """Set the other hosts that frames reach."""
@@ -68,12 +89,21 @@ class AnnouncementSchedule(Generic[B]):
         return None if due is None else max(due, self._paused_until)
 
     def take(self, now: float) -> B | None:
-        """Return a binding to announce now. New ones go first, because clients are waiting for them."""
+        """Return a binding to announce now."""
         if now < self._paused_until:
             return None
-        for binding, entry in reversed(self._entries.items()):
-            if entry.due and entry.due[0] <= now:
-                entry.due = [due for due in entry.due if due > now]
-                self._paused_until = now + _PAUSE_PER_HOST_S * (1 + len(self._reachable))
-                return binding
-        return None
+        due = {
+            binding: entry for binding, entry in self._entries.items() if entry.due and entry.due[0] <= now
+        }
+        if not due:
+            return None
+        self._sent_count += 1
+        if self._sent_count % _FAIR_TURN:
+            binding = min(due, key=lambda binding: due[binding].rank(now))
+        else:
+            binding = min(due, key=lambda binding: due[binding].waiting_since)
+        entry = due[binding]
+        entry.due = [time for time in entry.due if time > now]
+        entry.sent_at = now
+        self._paused_until = now + _PAUSE_PER_HOST_S * (1 + len(self._reachable))
+        return binding

@@ -1,5 +1,7 @@
 """Announcements are paced, and repeated only for peers that may have missed them."""
 
+from collections import defaultdict
+
 from weave_cli.router.datapath.announcements import AnnouncementSchedule
 
 
@@ -36,3 +38,39 @@ def test_many_addresses_are_paced_and_do_not_delay_a_new_one():
     assert {binding for _, binding in sent} == {*range(200), "new"}
     assert sum(time < 10.95 for time, _ in sent) == 100
     assert sum(time < 6.5 and binding == "new" for time, binding in sent) == 6
+
+
+def run_on_50_hosts(starts, until):
+    """Start a router that finds 100 addresses, and add one at each time in `starts`.
+
+    Returns the times of the announcements, by address. A new address is named after its time, as text.
+    """
+    schedule = AnnouncementSchedule()
+    bindings = set(range(100))
+    schedule.set_bindings(bindings, 0)
+    schedule.set_reachable(set(range(49)), 0)
+    sent = defaultdict(list)
+    for now in (tick / 2 for tick in range(2 * until)):
+        if now in starts:
+            bindings = bindings | {str(now)}
+            schedule.set_bindings(bindings, now)
+        if (binding := schedule.take(now)) is not None:
+            sent[binding].append(now)
+    return sent
+
+
+def test_each_address_is_announced_in_the_first_round():
+    assert run_on_50_hosts((), until=51).keys() == set(range(100))
+
+
+def test_new_addresses_take_turns_ahead_of_the_old_ones():
+    starts = (5.0, 5.5, 6.0)
+    sent = run_on_50_hosts(starts, until=15)
+    assert min(len(sent[str(start)]) for start in starts) >= 4
+
+
+def test_constant_starts_starve_neither_old_nor_new_addresses():
+    starts = range(1, 200, 2)
+    sent = run_on_50_hosts(starts, until=210)
+    assert sent.keys() >= set(range(100))
+    assert all(sent[str(float(start))][1] <= start + 5 for start in starts)
