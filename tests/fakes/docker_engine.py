@@ -212,6 +212,8 @@ class FakeEngine:
             if container.status in filters.get("status", [container.status])
             if _has_labels(container.labels, filters)
         ]
+        if networks := set(filters.get("network", ())):
+            rows = [row for row in rows if networks.intersection(row["NetworkSettings"]["Networks"])]
         limit = int(parse_qs(query).get("limit", ["0"])[0])
         return rows[-limit:] if limit > 0 else rows
 

@@ -7,12 +7,14 @@ from typing import Any, Final, NamedTuple
 
 from weave_cli.engine.client import Docker
 from weave_cli.engine.docker_network import DockerNetwork, decode_network
-from weave_cli.engine.facts import read_endpoints, read_networks
-from weave_cli.engine.lookup import list_container_rows, list_network_rows
+from weave_cli.engine.facts import STOPPED_STATUSES, read_endpoints, read_networks
+from weave_cli.engine.lookup import list_container_rows, list_network_rows, list_newest_rows
 from weave_cli.engine.networks import inspect_network
 
 #: States of a container that runs, or that Docker is about to restart.
 RUNNING_STATES: Final = frozenset({"running", "paused", "restarting"})
+#: Listing this many containers costs less than asking for each network separately.
+_FEW_CONTAINERS: Final = 64
 
 
 class Attachment(NamedTuple):
@@ -54,8 +56,18 @@ def list_running_networks(client: Docker) -> dict[str, set[str]]:
     }
 
 
-def list_attachments(client: Docker) -> list[Attachment]:
-    """The networks of all containers, including stopped ones."""
+def list_attachments(client: Docker, networks: Collection[str] = ()) -> list[Attachment]:
+    """The networks of all running containers, and a stopped one of each of these `networks` that has any.
+
+    This runs after each start, so its cost must not grow with the number of exited containers.
+    """
+    rows = list_newest_rows(client, _FEW_CONTAINERS)
+    if len(rows) == _FEW_CONTAINERS:
+        stopped = [row for row in rows if row.get("State") in STOPPED_STATUSES]
+        for network in set(networks).difference(*map(read_networks, stopped)):
+            stopped += list_newest_rows(client, 1, status=STOPPED_STATUSES, network=network)
+        running = list_container_rows(client, all=True, filters={"status": sorted(RUNNING_STATES)})
+        rows = list({row["Id"]: row for row in (*stopped, *running)}.values())
     return [
         Attachment(
             network=network,
@@ -65,7 +77,7 @@ def list_attachments(client: Docker) -> list[Attachment]:
             address=entry.get("IPAddress") or "",
             mac=entry.get("MacAddress") or "",
         )
-        for row in list_container_rows(client, all=True)
+        for row in rows
         for network, entry in read_networks(row).items()
     ]
 

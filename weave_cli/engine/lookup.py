@@ -87,16 +87,20 @@ def list_container_rows(
     filters: Mapping[str, str | Sequence[str]] | None = None,
 ) -> list[dict[str, Any]]:
     """Return the rows of `docker ps`, newest first. `all` includes stopped containers."""
-    lists: dict[str, Any] = {
-        key: [value] if isinstance(value, str) else list(value) for key, value in (filters or {}).items()
-    }
+    lists = _to_lists(filters or {})
     return _list(docker, "containers", lambda api: api.containers(all=all, filters=lists))
 
 
-def list_newest_rows(docker: Docker | Settings, /, count: int, **filters: str) -> list[dict[str, Any]]:
+def list_newest_rows(
+    docker: Docker | Settings, /, count: int, **filters: str | Sequence[str]
+) -> list[dict[str, Any]]:
     """Return the rows of `docker ps --last COUNT`, which include stopped containers."""
-    lists: dict[str, Any] = {key: [value] for key, value in filters.items()}
+    lists = _to_lists(filters)
     return _list(docker, "containers", lambda api: api.containers(all=True, limit=count, filters=lists))
+
+
+def _to_lists(filters: Mapping[str, str | Sequence[str]]) -> dict[str, Any]:
+    return {key: [value] if isinstance(value, str) else list(value) for key, value in filters.items()}
 
 
 def find_our_container(docker: Docker | Settings, name: str) -> OurContainer | None:

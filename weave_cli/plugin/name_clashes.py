@@ -44,15 +44,18 @@ class NameClashes:
         defined: Set[str],
         requested: Set[str],
         router_instance: str,
+        *,
+        with_containers: Set[str],
     ) -> None:
         """Compare all of Docker's networks with the names that the mesh defines.
 
         requested: the shared networks that the operator has asked for since the last call.
         router_instance: identifies the router process that has listed the names.
+        with_containers: the names that containers still list among their networks, even after a removal.
         """
         shared = {net.name for net in networks if net.labels.get(SHARED_LABEL) == net.name}
         local = {net.name for net in networks if net.labels.get(SHARED_LABEL) != net.name}
-        self._clashes |= defined & self._list_possible_clashes(router_instance)
+        self._clashes |= defined & self._list_possible_clashes(router_instance, with_containers)
         self._clashes -= requested | shared
         # A request does not count while the local network exists, or it would apply to its next removal.
         self._clashes |= defined & local
@@ -61,15 +64,16 @@ class NameClashes:
         self._router_instance = router_instance
         self._save()
 
-    def _list_possible_clashes(self, router_instance: str) -> set[str]:
+    def _list_possible_clashes(self, router_instance: str, with_containers: Set[str]) -> set[str]:
         """The local networks of the last call that count as if they had outlived a definition's arrival.
 
         No definition arrives while the router is stopped, so a network that was removed then has not clashed.
-        A project's network counts even so, because its next `up` would adopt the shared one.
+        A project's network counts even so, because its next `up` would adopt the shared one. So does one
+        with stopped containers, which would be connected to the shared one.
         """
         if router_instance == self._router_instance:
             return self._local
-        return self._local - self._standalone
+        return self._local - (self._standalone - with_containers)
 
     def _save(self) -> None:
         row = {

@@ -154,7 +154,6 @@ class SharedNetworks(NetworkKeeper):
         router_instance = self._router_instance
         all_networks = await self._docker.call(list_driver_networks)
         defined = {entry.name for entry in entries if not entry.definition.is_removed}
-        self._clashes.update(all_networks, defined, requested, router_instance)
         networks = [
             network
             for network in all_networks
@@ -162,8 +161,10 @@ class SharedNetworks(NetworkKeeper):
         ]
         self._watched_ids.update(network.id for network in networks)
         members = defaultdict(list)
-        for attachment in await self._docker.call(list_attachments) if networks else ():
+        names = defined.union(network.name for network in networks)
+        for attachment in await self._docker.call(list_attachments, names) if names else ():
             members[attachment.network].append(attachment)
+        self._clashes.update(all_networks, defined, requested, router_instance, with_containers=set(members))
         self._watched_ids = {network.id for network in networks}
         self._watched_ids.update(
             entry.container_id for network in networks for entry in members[network.name]

@@ -116,6 +116,19 @@ def test_a_project_that_went_down_while_weave_was_stopped_stays_private(host):
     assert (list_drivers(host, "photos"), read_copy(host, "photos")["state"]) == ([], "waiting")
 
 
+@pytest.mark.parametrize("newer", [0, 3])
+def test_stopped_containers_of_a_network_that_was_removed_meanwhile_stay_private(host, monkeypatch, newer):
+    monkeypatch.setattr("weave_cli.engine.attachments._FEW_CONTAINERS", 2)
+    host.launch()
+    create_local(host, "photos")
+    host.docker.create("db", "photos")
+    for number in range(newer):
+        host.docker.create(f"job{number}")
+    remove_while_stopped(host, "photos")
+    host.start_plugin()
+    assert (list_drivers(host, "photos"), read_copy(host, "photos")["state"]) == ([], "waiting")
+
+
 def test_a_known_clash_outlasts_a_removal_while_weave_was_stopped(host):
     host.launch()
     create_local(host, "proxy")
