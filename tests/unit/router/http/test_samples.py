@@ -133,6 +133,7 @@ REPORT_DIFFERENCES = {
 REPORT_ADDITIONS = {
     *("UnreachablePeers", "SilentPeers", "RefusedHosts", "Seconds", "RetrySeconds"),
     *("Peer", "Encrypted", "Fallback", "Error", "ErrorCode", "ClockSkew", "Containers", "Services"),
+    "HiddenContainers",
 }
 
 
