@@ -16,10 +16,13 @@ from weave_cli.host.devices.bindings import (
     record_bindings,
 )
 from weave_cli.host.devices.bridge import ensure_bridge
+from weave_cli.host.firewall.rules import Exposure, FirewallFacts
 from weave_cli.host.netlink.links import pack_mac
-from weave_cli.net.addresses import format_address, parse_any_address
+from weave_cli.host.network import HostNetworkConfig
+from weave_cli.net.addresses import format_address, parse_any_address, parse_cidr
 from weave_cli.net.networks import AUTOMATIC
 from weave_cli.router.datapath.announcer import Announcer
+from weave_cli.router.datapath.host_upkeep import HostUpkeep
 
 BRIDGE_MAC = "7a:00:00:00:00:01"
 MAC = "02:00:00:00:00:07"
@@ -115,3 +118,26 @@ def test_the_router_takes_over_a_moved_exposed_address_but_not_a_shared_one(unde
 
     call_in(host.namespace, lambda: asyncio.run(announce()))
     assert list_taken_over() == set(moved)
+
+
+def test_an_address_is_announced_when_it_is_exposed_but_not_when_it_is_restored(underlay: Underlay) -> None:
+    restored, new = (Exposure(parse_cidr(f"192.168.99.{last}/24")) for last in (1, 2))
+    host = underlay.host()
+    call_in(host.namespace, lambda: ensure_bridge(BRIDGE_MAC, 1450))
+    client = host.container()
+    for address in ("192.168.99.1", "192.168.99.2"):
+        underlay.run_in(client, f"ip neigh replace {address} lladdr 7a:00:00:00:00:02 dev eth0 nud stale")
+
+    async def boot_and_expose() -> None:
+        upkeep = HostUpkeep(
+            HostNetworkConfig(
+                bridge_mac=BRIDGE_MAC, vxlan_mac=MAC, udp_port=6784, mtu=1450, firewall=FirewallFacts()
+            )
+        )
+        await upkeep.set_exposures((restored,))
+        await upkeep.prepare()
+        await upkeep.set_exposures((restored, new))
+
+    call_in(host.namespace, lambda: asyncio.run(boot_and_expose()))
+    rows = underlay.run_in(client, "ip neigh").splitlines()
+    assert [row.split()[0] for row in rows if BRIDGE_MAC in row] == ["192.168.99.2"]

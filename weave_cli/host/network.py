@@ -149,6 +149,8 @@ class HostNetwork:
     vxlan6_index: int | None = None
     ipv6_error: str = ""
     """Why this host must not use IPv6; empty if it may."""
+    added_addresses: tuple[int, ...] = ()
+    """The exposed addresses that the bridge lacked. They have not been announced."""
 
 
 def ensure_network(config: HostNetworkConfig) -> HostNetwork:
@@ -185,7 +187,7 @@ def ensure_network(config: HostNetworkConfig) -> HostNetwork:
         config.firewall, with_ipv6=not ipv6_error and read_sysctl(_BRIDGE_DISABLE_IPV6) == "0"
     )
     remove_other_ipv6(exposed)
-    ensure_exposed(exposed)
+    added_addresses = ensure_exposed(exposed)
     return HostNetwork(
         mtu=mtu,
         underlay_mtu=underlay_mtu,
@@ -197,6 +199,7 @@ def ensure_network(config: HostNetworkConfig) -> HostNetwork:
         vxlan6_index=get_link(VXLAN6_DEVICE).index if has_vxlan6 else None,
         ipv6_error=ipv6_error,
         guard_error=guard_error,
+        added_addresses=added_addresses,
         tunnel=tunnel,
         tunnel_error="" if tunnel_failure is None else tunnel_failure.message,
         lacks_wireguard=isinstance(tunnel_failure, WireGuardUnsupportedError),

@@ -27,7 +27,7 @@ from weave_cli.cli.framework.output_options import emit_addresses, print_dry_run
 from weave_cli.cli.framework.session import root_session
 from weave_cli.deploy.router_call import call_router, explain_unreachable, is_router_down
 from weave_cli.deploy.stored_limit import refuse_if_limited
-from weave_cli.host.devices.bridge import ensure_exposed, read_exposed, remove_exposed
+from weave_cli.host.devices.bridge import announce_exposed, ensure_exposed, read_exposed, remove_exposed
 from weave_cli.host.firewall.iptables import ensure_rules_without_router, read_exposures
 from weave_cli.host.firewall.rules import Exposure
 from weave_cli.net.addresses import AddressSpec, Cidr, FromSubnet
@@ -196,7 +196,7 @@ class HostBridge:
 
     def add(self, cidr: Cidr, reporter: Reporter) -> None:
         ensure_bridge(self._settings, reporter)
-        ensure_exposed([cidr])
+        announce_exposed(ensure_exposed([cidr]))
 
     def remove(self, cidr: Cidr) -> bool:
         """Return whether the bridge had the address."""

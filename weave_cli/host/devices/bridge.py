@@ -111,11 +111,14 @@ def read_exposed() -> tuple[Cidr, ...] | None:
     return None if link is None else tuple(list_addresses(link))
 
 
-def ensure_exposed(cidrs: Iterable[Cidr]) -> None:
-    """Add missing addresses to the bridge and announce them."""
-    if wanted := tuple(cidrs):
-        link = get_link(BRIDGE)
-        announce(BRIDGE, link.mac, [cidr.address for cidr in wanted if add_address(link, cidr)])
+def ensure_exposed(cidrs: Iterable[Cidr]) -> tuple[int, ...]:
+    """Add missing addresses to the bridge, and return them."""
+    return tuple(cidr.address for cidr in cidrs if add_address(get_link(BRIDGE), cidr))
+
+
+def announce_exposed(addresses: Iterable[int]) -> None:
+    """Announce newly exposed addresses. Not for restored ones, which other hosts may have as well."""
+    announce(BRIDGE, get_link(BRIDGE).mac, addresses)
 
 
 def remove_exposed(cidr: Cidr) -> bool:

@@ -20,6 +20,7 @@ from weave_cli.host.changes import (
     take_snapshot,
     wait_for_change,
 )
+from weave_cli.host.devices.bridge import announce_exposed
 from weave_cli.host.devices.bridge_ports import adjust_mtus, open_device_events, read_changed
 from weave_cli.host.firewall.iptables import has_legacy_tables
 from weave_cli.host.firewall.rules import Exposure, FirewallFacts, IsolatedExposure
@@ -123,7 +124,9 @@ class HostUpkeep:
         async with self._changing:
             config = replace(self._config, firewall=change(self._config.firewall))
             if self._network is not None:
-                await asyncio.to_thread(ensure_network, config)
+                network = await asyncio.to_thread(ensure_network, config)
+                if network.added_addresses:
+                    await asyncio.to_thread(announce_exposed, network.added_addresses)
             self._config = config
 
     async def prepare(self, mtu: int | None = None) -> HostNetwork:
