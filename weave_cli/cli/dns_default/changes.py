@@ -215,7 +215,7 @@ def _plan_undo(record: files.Record, address: str | None) -> list[Edit]:
     before = text = files.read_config(record.file)
     if before is not None:
         text = resolver_options.remove_options(before, record)
-        text = daemon_json.set_value(text, "dns", _find_former(before, record, address))
+        text = daemon_json.set_value(text, "dns", _find_restored(before, record, address))
         # dockerd does not start if a file that --config-file names is missing.
         if record.was_missing and record.file == files.DAEMON_JSON and not daemon_json.parse(text):
             text = None
@@ -227,6 +227,21 @@ def _plan_undo(record: files.Record, address: str | None) -> list[Edit]:
 
     actions = [] if text == before else [_describe(record.file, text)]
     return [Edit(undo, [*actions, removal("file", files.RECORD)])]
+
+
+def _find_restored(text: str, record: files.Record, address: str | None) -> str | None:
+    """Return the JSON text of `dns` without weaveDNS.
+
+    An edited list stays. If it has none of the servers that weaveDNS stands in for, those are put first.
+    """
+    former = _find_former(text, record, address)
+    listed = daemon_json.read_servers(text)
+    if listed == record.servers or record.servers[0] not in listed:
+        return former
+    edited = [server for server in listed if server not in (address, record.servers[0])]
+    replaced = json.loads(former or "null") or []
+    servers = [*replaced, *edited] if set(replaced).isdisjoint(edited) else edited
+    return former if servers == replaced else json.dumps(servers)
 
 
 def _find_former(text: str, record: files.Record | None, address: str | None) -> str | None:

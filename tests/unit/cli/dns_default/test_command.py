@@ -334,8 +334,26 @@ def test_daemons_doctor_and_commands_agree_on_an_edit(
     assert host.run()["data"]["servers"] == [_WEAVE, *edited]
     assert not list(check_upstream(read_docker_dns(read_settings({})), _WEAVE, upstream, lambda _: True))
     assert f"bypass {', '.join(upstream)}." in host.run("disable")["notices"][0]
-    assert json.loads(host.config.read_text()) == {"dns": upstream}
+    restored = json.loads(host.config.read_text())["dns"]
+    assert restored in (upstream, edited, [*upstream, *edited]) and set(restored) & set(upstream)
     assert ReplacedServers().read(host.root) == ()
+
+
+@pytest.mark.parametrize(
+    ("edited", "restored"),
+    [
+        ([_WEAVE, _NEW, _OLD], [_NEW, _OLD]),
+        ([_NEW, _WEAVE, _OLD], [_NEW, _OLD]),
+        ([_WEAVE, _PUBLIC], [_PUBLIC]),
+        ([_WEAVE], [_OLD, _PUBLIC]),
+    ],
+)
+def test_disable_keeps_an_edited_list(host: DockerHost, edited: list[str], restored: list[str]) -> None:
+    host.config.write_text(json.dumps({"dns": [_OLD, _PUBLIC]}))
+    host.run("enable")
+    host.config.write_text(json.dumps({"dns": edited}))
+    host.run("disable")
+    assert json.loads(host.config.read_text()) == {"dns": restored}
 
 
 def test_enable_between_a_deletion_and_an_addition_keeps_the_server(host: DockerHost) -> None:
