@@ -21,19 +21,16 @@ class OwnService(NamedTuple):
     rivals: Set[str] = frozenset()
     """If the service was removed: the projects that are no newcomers. See `Removal.rivals`."""
 
-    def is_succeeded_by(self, record: ContainerRecord | None, networks: Iterable[str]) -> bool:
+    def is_succeeded_by(self, record: ContainerRecord, networks: Iterable[str]) -> bool:
         """Whether a container that has the name on these networks has taken the removed service's place."""
-        project = record.project if record else ""
-        return project not in self.rivals and not self.vacated_networks.isdisjoint(networks)
+        return record.project not in self.rivals and not self.vacated_networks.isdisjoint(networks)
 
     def admits_member(self, member: Member) -> bool:
         record = member.stored.record
         return self.admits(record) or self.is_succeeded_by(record, (member.endpoint.network_id,))
 
-    def admits(self, record: ContainerRecord | None) -> bool:
+    def admits(self, record: ContainerRecord) -> bool:
         """Whether the client may get this container for the service's name."""
-        if record is None:
-            return False
         if is_in_project(record, self.project):
             return True
         # A container of an earlier release may be a replica if it has the same service name and networks.

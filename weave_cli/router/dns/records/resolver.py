@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator, Sequence
 from typing import Final, NamedTuple, TypeVar
 
-from weave_cli.base.names import EXTERN_OWNER, MESH_NETWORK, PeerName
+from weave_cli.base.names import EXTERN_OWNER, PeerName
 from weave_cli.net.roles import Role
 from weave_cli.router.dns.records.own_service import OwnService, find_own_service, is_service_name
 from weave_cli.router.dns.records.table import Member, RecordTable, fold_relative
@@ -161,9 +161,8 @@ class NameResolver:
 
     def _list_named_projects(self, name: str) -> Iterator[str]:
         for entry in self._names.find(f"{name}{self._suffix}."):
-            if entry.container_id != EXTERN_OWNER:
-                record = self._records.find_record(entry.origin, entry.container_id)
-                yield record.project if record else ""
+            if record := self._records.find_record(entry.origin, entry.container_id):
+                yield record.project
 
     # Explicit names
 
@@ -177,8 +176,9 @@ class NameResolver:
         if entry.container_id == EXTERN_OWNER:  # the operator's, not another project's
             return True
         record = self._records.find_record(entry.origin, entry.container_id)
-        # Containers of Go routers have no record, and are on the automatic network.
-        networks = [e.network_id for e in self._find_endpoints(entry)] if record else [f"name:{MESH_NETWORK}"]
+        if record is None:  # it may arrive later than the name, and show an unrelated project
+            return False
+        networks = (endpoint.network_id for endpoint in self._find_endpoints(entry))
         return own.admits(record) or own.is_succeeded_by(record, networks)
 
     def _find_wildcard(self, name: str) -> Sequence[NameEntry]:

@@ -133,6 +133,18 @@ def test_a_container_that_had_the_name_only_in_the_domain_stays_hidden():
     assert names.ask(app, "redis.weave.local") == "NXDOMAIN"
 
 
+def test_a_name_without_a_record_is_neither_a_rival_nor_a_successor():
+    names = Names()
+    app = start(names, _APP)
+    names.table.put_services(OTHER, _LISTED)
+    names.put(_REDIS, "redis")
+    names.table.remove(OTHER, _REDIS.id)
+    names.table.put_services(OTHER, frozenset())
+    assert names.ask(app, "redis.weave.local") == "NXDOMAIN"
+    names.put(container("", "redis", _FOREIGN, "shop", name="redis"), origin=THIRD)
+    assert names.ask(app, "redis") == _FOREIGN
+
+
 def test_the_projects_that_had_a_name_are_forgotten_with_its_last_service():
     names, texts = Names(), {}
     restart(names, texts)
