@@ -65,7 +65,7 @@ def list_attachments(client: Docker, networks: Collection[str] = ()) -> list[Att
     if len(rows) == _FEW_CONTAINERS:
         stopped = [row for row in rows if row.get("State") in STOPPED_STATUSES]
         for network in set(networks).difference(*map(read_networks, stopped)):
-            stopped += list_newest_rows(client, 1, status=STOPPED_STATUSES, network=network)
+            stopped += _find_stopped(client, network)
         running = list_container_rows(client, all=True, filters={"status": sorted(RUNNING_STATES)})
         rows = list({row["Id"]: row for row in (*stopped, *running)}.values())
     return [
@@ -80,6 +80,14 @@ def list_attachments(client: Docker, networks: Collection[str] = ()) -> list[Att
         for row in rows
         for network, entry in read_networks(row).items()
     ]
+
+
+def _find_stopped(client: Docker, network: str) -> list[dict[str, Any]]:
+    """Return rows that include a stopped container of the network, if it has any."""
+    rows = list_newest_rows(client, 1, status=STOPPED_STATUSES, network=network)
+    if rows and network not in read_networks(rows[0]):  # the filter also matches the start of a network's ID
+        return list_container_rows(client, all=True, filters={"status": STOPPED_STATUSES, "network": network})
+    return rows
 
 
 def _read_name(row: Mapping[str, Any]) -> str:

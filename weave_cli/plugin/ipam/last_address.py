@@ -86,14 +86,14 @@ class StartGuesser:
         self._table = table
         self._drivers = frozenset(drivers)
         self._expected = ""
-        self._waiting = 0
+        self._waiting: Collection[str] = ()
         #: Addresses that were chosen without probing, by the container that they were meant for.
         self._assumed: dict[str, set[int]] = {}
         self._may_assume = True
 
     @contextmanager
-    def expect(self, container_id: str, waiting: int = 0) -> Iterator[None]:
-        """Declare that the plugin is starting this container, with `waiting` more to follow."""
+    def expect(self, container_id: str, waiting: Collection[str] = ()) -> Iterator[None]:
+        """Declare that the plugin is starting this container, and then those with the `waiting` IDs."""
         self._expected = container_id
         self._waiting = waiting
         try:
@@ -164,10 +164,13 @@ class StartGuesser:
         if not inherited:
             return None
         stopped = {entry.container for entry in self._list_recent_candidates(pool)}
-        unconnected = await self._docker.call(list_unconnected, str(pool.subnet), self._drivers, stopped)
+        subnet = str(pool.subnet)
+        unconnected, is_complete = await self._docker.call(list_unconnected, subnet, self._drivers, stopped)
         starting: Set[str] = unconnected.keys() & inherited.keys()
         if len(starting) > 1:
             starting = await self._confirm_locked(starting, _RESPONSE_S, allowed=1)
+        elif not is_complete:  # the request may be for a container that cannot be ruled out
+            starting = await self._confirm_locked(starting, _RESPONSE_S, allowed=0)
         if len(starting) != 1:
             return None
         others = await self._confirm_locked(unconnected.keys() - starting, _RESPONSE_S, allowed=0)
@@ -198,7 +201,7 @@ class StartGuesser:
                 raise UsageError(STARTS_LATER)
             return None
         may_assume = len(expected) == 1 and self._may_assume
-        if not may_assume or self._waiting <= _BULK_START_THRESHOLD:
+        if not may_assume or len(self._waiting) <= _BULK_START_THRESHOLD:
             try:
                 async with asyncio.timeout(_LIMIT_S):
                     return await self._find_starting(pool, {entry.container for entry in candidates})
@@ -236,8 +239,14 @@ class StartGuesser:
             and entry.address in pool.ip_range.network
             and entry.prefix_len == pool.subnet.prefix_len
             and format_address(entry.address) not in used
-            and not (entry.yielded_to and entry.container == self._expected)
+            and not self._is_left_to_partner(entry)
         ]
+
+    def _is_left_to_partner(self, last: ContainerAddress) -> bool:
+        """Whether the plugin is starting this container, and next the one that it has yielded to."""
+        if not last.yielded_to or last.container != self._expected:
+            return False
+        return any(user.container in self._waiting for user in self._table.list_users(last.address))
 
     def _list_recent_candidates(self, pool: Pool) -> list[ContainerAddress]:
         """The candidates of the container that the plugin starts, and of the most recently stopped ones."""
@@ -261,7 +270,7 @@ class StartGuesser:
             new = await self._docker.call(list_new, subnet, self._drivers)
             if await self._find_locked(new, _RESPONSE_S):
                 return None
-        unconnected = await self._docker.call(list_unconnected, subnet, self._drivers, stopped)
+        unconnected, _ = await self._docker.call(list_unconnected, subnet, self._drivers, stopped)
         starting: Set[str] = unconnected.keys() & {self._expected} & stopped
         limit_s = _RESPONSE_AT_BOOT_S if starting else _RESPONSE_S
         if not starting:

@@ -7,7 +7,7 @@ containers, so only those are listed that are likely to be started.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from weave_cli.engine.attachments import list_driver_networks
 from weave_cli.engine.client import Docker
@@ -21,30 +21,36 @@ _MAX_EXITED: Final = 64
 _NOT_EXITED: Final = ("created", "restarting", "running", "paused")
 
 
-def list_new(client: Docker, subnet: str, address_drivers: Collection[str]) -> dict[str, str]:
-    """Like `list_unconnected`, but only the containers that have never run."""
+class Unconnected(NamedTuple):
+    states: dict[str, str]
+    """By container ID. A container that has never run is `created`."""
+    is_complete: bool
+    """False if some exited containers may be missing."""
+
+
+def list_new(client: Docker, subnet: str, address_drivers: Collection[str]) -> Collection[str]:
+    """The IDs of those containers of `list_unconnected` that have never run."""
     networks = _Networks(client, subnet, address_drivers)
     return networks.select_unconnected(list_container_rows(client, all=True, filters={"status": "created"}))
 
 
 def list_unconnected(
     client: Docker, subnet: str, address_drivers: Collection[str], stopped: Collection[str]
-) -> dict[str, str]:
+) -> Unconnected:
     """Containers that Docker may be connecting to a network with this subnet with a dynamic address.
-
-    Returns states by container ID; one that has never run is `created`.
 
     stopped: the IDs of containers to consider, however many newer ones have exited.
     """
     networks = _Networks(client, subnet, address_drivers)
     rows = list_container_rows(client, all=True, filters={"status": _NOT_EXITED})
     exited = list_newest_rows(client, _MAX_EXITED, status="exited")
-    if len(exited) == _MAX_EXITED:
+    is_complete = len(exited) < _MAX_EXITED
+    if not is_complete:
         # Compose starts several containers at the same moment, unlike `docker start`.
         exited += list_newest_rows(client, _MAX_EXITED, status="exited", label=f"{ONEOFF_LABEL}=False")
         if missing := set(stopped).difference(row["Id"] for row in (*rows, *exited)):
             exited += list_container_rows(client, all=True, filters={"id": sorted(missing)})
-    return networks.select_unconnected((*rows, *exited))
+    return Unconnected(networks.select_unconnected((*rows, *exited)), is_complete)
 
 
 class _Networks:

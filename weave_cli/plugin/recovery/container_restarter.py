@@ -42,14 +42,14 @@ class ContainerRestarter:
         monitor: RouterMonitor,
         *,
         drivers: Collection[str],
-        wait_until_connected: Callable[[str, int], Coroutine[Any, Any, None]],
+        wait_until_connected: Callable[[str, Collection[str]], Coroutine[Any, Any, None]],
         on_started: Callable[[str], Awaitable[None]],
         fingerprints: Collection[str] = (),
         pauses_s: Sequence[float] = _PAUSES_S,
     ) -> None:
         """Create a restarter, which is idle until it is woken.
 
-        wait_until_connected: takes a container ID and the number of containers queued after it, and
+        wait_until_connected: takes a container ID and the IDs of the containers queued after it, and
         returns when that container is on its networks.
         """
         self._docker = docker
@@ -88,12 +88,15 @@ class ContainerRestarter:
         started: set[str] = set()
         for stage in list_stages((*failed, *dependents)):
             due = [entry for entry in stage if entry not in dependents or not entry.needs.isdisjoint(started)]
+            ids = [entry.id for entry in due]
             results = await asyncio.gather(
-                *(self._start(entry, len(due) - position, limit) for position, entry in enumerate(due, 1))
+                *(self._start(entry, ids[position:], limit) for position, entry in enumerate(due, 1))
             )
             started |= list_keys(compress(due, results))
 
-    async def _start(self, failed: FailedContainer, waiting: int, limit: asyncio.Semaphore) -> bool:
+    async def _start(
+        self, failed: FailedContainer, waiting: Collection[str], limit: asyncio.Semaphore
+    ) -> bool:
         """Returns whether the container was started."""
         is_started = False
         async with limit:

@@ -78,6 +78,7 @@ def find(
     renamed: Mapping[str, str] | None = None,
     replacements: Collection[str] = (),
     yielded: str = "",
+    then: Collection[str] = (),
     loop_factory=None,
 ) -> Cidr | None:
     """Find the last address on a host with stopped containers web and db, and others without an address.
@@ -85,7 +86,7 @@ def find(
     db_address: the plugin started db before, which runs with this address. name: in Docker's request.
     renamed: new names that the journal does not have yet. replacements: containers whose predecessors had
     10.32.1.1, 10.32.1.2 and so on; the inherited address is returned instead. yielded: a container whose
-    replacement has used its address since.
+    address db has used since. then: containers that the plugin starts after the expected one.
     """
 
     async def run() -> Cidr | None:
@@ -117,10 +118,10 @@ def find(
                     ContainerAddress(
                         container=containers[key].id,
                         network="net",
-                        address=parse_address(f"10.32.0.{number}"),
+                        address=parse_address(f"10.32.0.{1 if yielded and key == 'db' else number}"),
                         prefix_len=12,
                         is_configured=False,
-                        yielded_to="replacement" if key == yielded else "",
+                        yielded_to="db" if key == yielded else "",
                     )
                 ],
                 key,
@@ -142,6 +143,7 @@ def find(
             drivers=("weavemesh",),
             defers_starts=True,
         )
+        queued = [*map(str, range(waiting)), *(containers[key].id for key in then)]
         guesser.names = {container.id: key for key, container in containers.items()}
         guesser.stopping = containers["restarting"]
         guesser.locked, guesser.slow, guesser.is_busy = frozenset(locked), frozenset(slow), is_busy
@@ -151,11 +153,11 @@ def find(
                 inheritance = await guesser.find_inherited_address(POOL, name)
                 return inheritance and inheritance.cidr
             if db_address:
-                with guesser.expect(containers["db"].id, waiting):
+                with guesser.expect(containers["db"].id, queued):
                     await guesser.find_last_address(POOL)
                 containers["db"].is_running, containers["db"].addresses = True, {"net": db_address}
                 await guesser.verify(containers["db"].id)
-            with guesser.expect(containers[expected].id if expected else "", waiting):
+            with guesser.expect(containers[expected].id if expected else "", queued):
                 last = await guesser.find_last_address(POOL, name)
                 return last and last.cidr
         finally:
@@ -212,10 +214,24 @@ def test_another_start_is_noticed_among_many_exited_containers(tmp_path: Path, o
     assert find(tmp_path, "web", other, stopped_before=250) is None
 
 
-@pytest.mark.parametrize("boot", [{"expected": "web"}, {"name": "web", "is_docker_starting": True}])
+@pytest.mark.parametrize(
+    "boot", [{"expected": "web", "then": ["db"]}, {"name": "web", "is_docker_starting": True}]
+)
 def test_a_backup_that_starts_at_a_boot_leaves_the_address_to_its_replacement(tmp_path: Path, boot) -> None:
     assert find(tmp_path, "web", yielded="web", name="web") == WEB
     assert find(tmp_path, "web", yielded="web", **boot) is None
+
+
+def test_a_container_that_starts_at_a_boot_without_its_partner_takes_the_address(tmp_path: Path) -> None:
+    assert find(tmp_path, "web", yielded="web", expected="web", then=["new"]) == WEB
+
+
+@pytest.mark.parametrize(("starting", "inherits"), [("new", True), ("old100", False)])
+def test_an_unlisted_exited_container_is_not_taken_for_a_replacement(
+    tmp_path, monkeypatch, starting, inherits
+):
+    monkeypatch.setattr("weave_cli.plugin.ipam.last_address._MAX_REPLACEMENTS", 1000)
+    assert bool(find(tmp_path, starting, replacements=["new"], stopped_before=250)) == inherits
 
 
 def test_docker_is_not_probed_while_it_starts(tmp_path: Path) -> None:
