@@ -220,6 +220,29 @@ def test_dns_add_and_remove_work_for_external_addresses_without_docker(
     assert capsys.readouterr() == ("", "")
 
 
+@pytest.mark.parametrize("is_terminal", [False, True])
+def test_dns_remove_reports_each_error_and_still_succeeds(
+    api: CannedRouterApi, monkeypatch: pytest.MonkeyPatch, capsys: Output, is_terminal: bool
+) -> None:
+    monkeypatch.setattr("sys.stdout.isatty", lambda: is_terminal)
+    api.answers |= {
+        "GET /domain": (200, "weave.local."),
+        "DELETE /name/weave:extern/10.2.1.1?fqdn=box.weave.local": (500, "disk is full"),
+        "DELETE /name/weave:extern/10.2.1.2?fqdn=box.weave.local": (204, ""),
+        "DELETE /name/weave:extern/10.2.1.3?fqdn=box.weave.local": (403, "read-only"),
+    }
+    assert root.run(["dns-remove", "10.2.1.1", "10.2.1.2", "10.2.1.3", "-h", "box.weave.local"]) == 0
+    assert capsys.readouterr().err.splitlines() == [
+        "cannot remove box.weave.local for 10.2.1.1: disk is full",
+        "cannot remove box.weave.local for 10.2.1.3: read-only",
+    ]
+
+
+def test_dns_remove_reports_a_disabled_weavedns_once(api: CannedRouterApi, capsys: Output) -> None:
+    assert root.run(["dns-remove", "10.2.1.1", "-h", "box.weave.local"]) == 0
+    assert capsys.readouterr().err == "WARNING: weaveDNS is disabled, so the name has no effect.\n"
+
+
 def test_dns_add_warns_if_weavedns_is_disabled(api: CannedRouterApi, capsys: Output) -> None:
     assert root.run(["dns-add", "10.2.1.1", "-h", "box.weave.local"]) == 0
     output = capsys.readouterr()

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from contextlib import suppress
 from functools import partial
 from typing import Final
 
@@ -77,11 +76,15 @@ def dns_add(*, arguments: tuple[str, ...], fqdn: str | None) -> int:
 
 def dns_remove(*, arguments: tuple[str, ...], fqdn: str | None) -> None:
     addresses, container = _split_arguments(arguments, fqdn)
-    api, _ = _get_router()
+    api, domain = _get_router()
     running = _find_container(container)
     for address in addresses or _list_addresses(running):
-        with suppress(RouterError):
+        try:
             api.remove_names(running.id if running else EXTERN_OWNER, address, fqdn=fqdn)
+        except RouterError as error:  # the exit status stays 0, because scripts rely on it
+            if domain is not None:  # a disabled weaveDNS was reported above
+                message = f"cannot remove {fqdn or 'names'} for {format_address(address)}: {error.message}"
+                get_output().notice(message, NoticeCode.NOTHING_TO_DO)
 
 
 def dns_lookup(*, name: str) -> None:
