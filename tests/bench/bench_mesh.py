@@ -33,7 +33,7 @@ from tests.bench.routers import GoNode, Node, nodes
 from tests.interop.go_version import WEAVER
 from tests.kernel.namespaces import udp_socket
 from weave_cli.net.addresses import parse_address
-from weave_cli.router_api import endpoints
+from weave_cli.router_api import endpoints, network_calls
 from weave_cli.router_api.shared_networks import NetworkRequest
 
 _SIZES: Final = (5, 20, 50)
@@ -81,7 +81,7 @@ def _start(routers: Sequence[Node], *, networks: int) -> Figures:
             node.wait_until_ready()
     figures = {"start, CPU of each, s": cpu_seconds(routers) / len(routers)}
     for number in range(networks):
-        routers[0].request(endpoints.create_network(f"network{number}", NetworkRequest()))
+        routers[0].request(network_calls.create_network(f"network{number}", NetworkRequest()))
     return figures
 
 

@@ -1,4 +1,4 @@
-"""Duration of `docker run` and `weave status` with this code and with an earlier release, in one run.
+"""Duration of `docker run`, `weave dns-args` and `weave status` with this code and with an earlier release.
 
     python -m tests.bench.bench_releases [COMMIT]
 
@@ -17,10 +17,12 @@ from tests.lab.other_builds import DIRECTORY, OTHER, install_release
 from tests.releases import RELEASES
 
 _RUNS: Final = 30
+_IMPORT_LIBRARIES: Final = "python -c 'import click, docker'"
 #: A measure's command, and its baseline's.
 _COMMANDS: Final = {
     "docker run": ("docker run --rm --net=weave busybox true", "docker run --rm --net=plain busybox true"),
-    "weave status": (f"{OTHER} status", "python -c 'import click, docker'"),
+    "weave dns-args": (f"{OTHER} dns-args", _IMPORT_LIBRARIES),
+    "weave status": (f"{OTHER} status", _IMPORT_LIBRARIES),
 }
 
 

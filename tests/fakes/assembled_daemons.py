@@ -32,7 +32,7 @@ from weave_cli.net.networks import derive_isolated_network
 from weave_cli.plugin import program as plugin_program
 from weave_cli.proxy import program as proxy_program
 from weave_cli.proxy.wrapper import install_wrapper
-from weave_cli.router_api import endpoints
+from weave_cli.router_api import endpoints, network_calls
 from weave_cli.router_api.aio import AsyncRouterClient
 from weave_cli.router_api.shared_networks import NetworkRequest
 
@@ -202,7 +202,7 @@ class DockerHost:
 
     def create_network(self, name, **settings):
         """`weave network create`."""
-        self.ask_router(endpoints.create_network(name, NetworkRequest(**settings)))
+        self.ask_router(network_calls.create_network(name, NetworkRequest(**settings)))
 
     def expose(self, dns_server):
         """Leave the host as `weave expose` and a reboot do: systemd-resolved runs, but lacks the server."""

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from weave_cli.host.netlink.interfaces import Interface
+from weave_cli.host.netlink.links import Interface
 from weave_cli.net.addresses import Cidr
 
 

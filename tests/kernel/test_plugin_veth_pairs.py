@@ -14,7 +14,7 @@ from tests.kernel.namespaces import Host, Underlay, call_in
 from weave_cli.attach.registrar.router_monitor import StartupGrace
 from weave_cli.base.errors import HostError
 from weave_cli.host.devices.role_filters import attach_role_filters
-from weave_cli.host.netlink.interfaces import dump_interfaces
+from weave_cli.host.netlink.links import dump_interfaces
 from weave_cli.net.addresses import parse_address
 from weave_cli.net.container_isolation import KEY_PREFIX
 from weave_cli.net.network_config import NetworkConfig

@@ -235,6 +235,7 @@ PURE = (
     "weave_cli.router.peers.address_book",
     "weave_cli.router.peers.inquiry_messages",
     "weave_cli.router.wire",
+    "weave_cli.router_api.container_calls",
     "weave_cli.router_api.container_records",
     "weave_cli.router_api.endpoints",
     "weave_cli.router_api.error_reasons",

@@ -19,8 +19,7 @@ from weave_cli.engine.recovery import prepare_reconnect
 from weave_cli.host.devices.guest import read_guest
 from weave_cli.host.netlink.netns import read_interfaces
 from weave_cli.net.addresses import Cidr, format_address, parse_address, parse_cidr
-from weave_cli.router_api.endpoints import list_network_entries
-from weave_cli.router_api.network_calls import list_host_copies
+from weave_cli.router_api.network_calls import list_host_copies, list_network_entries
 from weave_cli.router_api.network_copies import CopyState
 from weave_cli.router_api.report.address_fixes import advise_on_replacement
 from weave_cli.router_api.report.address_use import (

@@ -25,7 +25,7 @@ from weave_cli.attach.address_claims import (
     with_ipv6,
 )
 from weave_cli.attach.addresses.attempt import AttachAttempt
-from weave_cli.attach.dns import add_container_names, remove_container_names
+from weave_cli.attach.container_names import add_container_names, remove_container_names
 from weave_cli.attach.hosts_file import ExtraHost, read_linked, render_hosts, resolve_gateway, rewrite_hosts
 from weave_cli.attach.records import publish_record
 from weave_cli.base.error_codes import Code, NoticeCode

@@ -1,13 +1,13 @@
-"""weaveDNS: options for `docker run`, and the names of attached containers.
+"""Finds weaveDNS, and builds the options with which `docker run` uses it.
 
-Some users run `dns-args` with every `docker run`, so this module imports little at the start.
+Some users run `dns-args` with every `docker run`, so this module imports little.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import HostError, RouterError
@@ -17,13 +17,9 @@ from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.host.netlink.interfaces import find_dns_address
 from weave_cli.host.system.host_resolver import list_search_domains
-from weave_cli.net.addresses import Cidr
 from weave_cli.net.search_domains import make_search_list
 from weave_cli.router_api.endpoints import get_dns_listener
 from weave_cli.router_api.sync import RouterClient, RouterUnreachableError
-
-if TYPE_CHECKING:
-    from weave_cli.engine.facts import RunningContainer
 
 #: The kernel's limit.
 _MAX_HOSTNAME_LENGTH: Final = 64
@@ -99,28 +95,3 @@ def find_domain(settings: Settings) -> str | None:
         return RouterClient(settings.http_address).find_domain()
     except RouterUnreachableError:
         return DEFAULT_DOMAIN
-
-
-def add_container_names(api: RouterClient, container: RunningContainer, cidrs: Sequence[Cidr]) -> None:
-    """Register the container's names for the addresses, unless there is no router or no weaveDNS."""
-    for fqdn in list_names(api, container):
-        for cidr in cidrs:
-            with suppress(RouterError):
-                api.add_name(
-                    container.id, cidr.address, fqdn, check_alive=True, is_hostname=fqdn == container.fqdn
-                )
-
-
-def remove_container_names(api: RouterClient, container_id: str, cidrs: Sequence[Cidr]) -> None:
-    """Remove the container's names for these addresses, which may now be reassigned."""
-    for cidr in cidrs:
-        with suppress(RouterError):
-            api.remove_names(container_id, cidr.address)
-
-
-def list_names(api: RouterClient, container: RunningContainer) -> tuple[str, ...]:
-    domain = None
-    if container.is_proxied:
-        with suppress(RouterError):
-            domain = api.find_domain()
-    return container.list_names(domain)

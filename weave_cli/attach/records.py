@@ -34,7 +34,7 @@ from weave_cli.net.container_isolation import isolates_containers
 from weave_cli.net.ipv6 import list_derived_addresses
 from weave_cli.net.networks import FALSE_VALUES, is_host_only, list_uncoordinated_subnets
 from weave_cli.net.roles import Role, read_role
-from weave_cli.router_api import endpoints
+from weave_cli.router_api import container_calls
 from weave_cli.router_api.container_records import (
     MAX_ADDRESSES,
     MAX_ENDPOINTS,
@@ -264,7 +264,7 @@ def publish_record(
                 record = record._replace(health=Health.NONE)
             elif container.is_health_presumed:  # no daemon may be polling it for a failed check
                 record = record._replace(health=Health.UNHEALTHY)
-            api.send(endpoints.put_container(record, make_details(container)))
+            api.send(container_calls.put_container(record, make_details(container)))
             if record.health is Health.NONE:
                 return
             # A daemon may have put a newer health just before, or missed it for lack of the interface.
@@ -273,7 +273,7 @@ def publish_record(
                 return
             container = current
         if is_detached:
-            api.send(endpoints.remove_container(container.id))
+            api.send(container_calls.remove_container(container.id))
 
 
 def _list_health(container: RunningContainer) -> tuple[str, bool]:

@@ -13,10 +13,9 @@ from weave_cli.cli.framework.output_options import get_output
 from weave_cli.cli.framework.remote import ensure_helper_image
 from weave_cli.cli.framework.session import any_docker_session
 from weave_cli.cli.output.progress import Progress
-from weave_cli.deploy.builds import SWARM_PLUGIN, warn_about_outdated
+from weave_cli.deploy.builds import SWARM_PLUGIN, list_versions, warn_about_outdated
 from weave_cli.deploy.image.architecture import find_foreign_architecture
 from weave_cli.deploy.image.builder import ensure_image
-from weave_cli.deploy.status import list_versions
 
 
 def setup() -> None:

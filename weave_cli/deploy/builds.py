@@ -13,14 +13,15 @@ from typing import Final
 
 from weave_cli import __version__
 from weave_cli.base.error_codes import NoticeCode
-from weave_cli.base.errors import WeaveError
-from weave_cli.base.names import PLUGIN_CONTAINER, PROXY_CONTAINER
+from weave_cli.base.errors import RouterError, WeaveError
+from weave_cli.base.names import PLUGIN_CONTAINER, PROXY_CONTAINER, image_name
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.deploy.image.architecture import find_foreign_architecture
 from weave_cli.deploy.image.installation import has_changed_since
 from weave_cli.deploy.image.recipe import find_content_id
 from weave_cli.deploy.services import find_service
+from weave_cli.deploy.status import read_report
 from weave_cli.engine import lookup
 from weave_cli.engine.facts import OurContainer
 from weave_cli.engine.managed_spec import ManagedPlugin
@@ -72,3 +73,31 @@ def warn_about_outdated(settings: Settings, reporter: Reporter) -> list[str]:
             NoticeCode.OUTDATED,
         )
     return list(outdated)
+
+
+def list_versions(settings: Settings, reporter: Reporter) -> Iterator[tuple[str, str]]:
+    """Yield component and version of each running daemon, or of the image that a launch would use."""
+    daemons = find_daemons(settings)
+    for component in ("router", "plugin", "proxy"):
+        daemon = daemons.get(component)
+        if daemon is not None and daemon.version is not None:
+            # A unit has no version. The router reports its own, and both services start together.
+            needs_report = daemon.is_service and is_outdated(daemon)
+            yield component, _read_router_version(settings) if needs_report else daemon.version
+        elif lookup.has_image(settings, image_name()):
+            yield component, __version__
+        else:
+            reporter.notice(
+                f"There is no image for the {component} yet; 'weave setup' builds it.",
+                NoticeCode.IMAGE_ABSENT,
+            )
+    managed = lookup.find_managed(settings)
+    if managed is not None and managed.version is not None:
+        yield SWARM_PLUGIN, managed.version
+
+
+def _read_router_version(settings: Settings) -> str:
+    try:
+        return read_report(settings)["Version"]
+    except RouterError:
+        return "unknown"

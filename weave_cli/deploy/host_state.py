@@ -66,7 +66,7 @@ class ManagedInstance(NamedTuple):
 
     values: Values
     is_enabled: bool
-    is_outdated: bool
+    is_outdated: bool = False
 
 
 class NetworkSpec(NamedTuple):

@@ -1,27 +1,16 @@
-"""Reads the state of a host: containers, units, builds and Docker networks. Changes nothing."""
+"""Reads the state of a host: containers, units and Docker networks. Changes nothing."""
 
 from __future__ import annotations
 
 import json
-import socket
 from collections.abc import Callable, Collection
 from contextlib import suppress
 from dataclasses import replace
 
-from weave_cli.base.errors import HostError, RouterError, StoreError
-from weave_cli.base.names import (
-    BRIDGE,
-    LABEL,
-    MESH_DRIVER,
-    MULTICAST_OPTION,
-    OPTIONS_LABEL,
-    PASSWORD_FILE,
-    WAIT_VOLUME,
-    image_name,
-)
+from weave_cli.base.errors import RouterError, StoreError
+from weave_cli.base.names import LABEL, MESH_DRIVER, MULTICAST_OPTION, OPTIONS_LABEL, PASSWORD_FILE
 from weave_cli.base.settings import Settings
 from weave_cli.deploy import flags, own_containers, services
-from weave_cli.deploy.builds import is_outdated
 from weave_cli.deploy.config_migration import has_password, parse_command, parse_managed
 from weave_cli.deploy.config_values import Values, expand_values
 from weave_cli.deploy.container_copies import read_file
@@ -35,12 +24,9 @@ from weave_cli.deploy.host_state import (
     NetworkSpec,
     select_applied,
 )
-from weave_cli.deploy.image.builder import find_image, list_outdated_images
 from weave_cli.deploy.launch_options import COMPONENTS, Component, container_name
 from weave_cli.deploy.managed_plugin import find_ours
-from weave_cli.deploy.resumer import list_resumers
 from weave_cli.deploy.service_units import COMPUTED_NAMES, read_given
-from weave_cli.deploy.state_files import find_state_directory
 from weave_cli.engine import lookup
 from weave_cli.engine.attachments import list_driver_networks
 from weave_cli.engine.client import Docker
@@ -116,44 +102,19 @@ def observe_daemons(
             instance = _read_container(client, component, process, config)
         return _add_shared_range(instance, settings, config) if component == "router" else instance
 
-    state = _map_instances(observe_processes(client, settings, config, components), add_options)
+    state = map_instances(observe_processes(client, settings, config, components), add_options)
     managed = None
     if plugin := find_ours(client):
-        managed = ManagedInstance(parse_managed(plugin), plugin.is_enabled, is_outdated(plugin))
+        managed = ManagedInstance(parse_managed(plugin), plugin.is_enabled)
     return replace(state, units=units, service_password=password, managed=managed)
 
 
-def _map_instances(state: HostState, change: Callable[[Component, Instance], Instance]) -> HostState:
+def map_instances(state: HostState, change: Callable[[Component, Instance], Instance]) -> HostState:
     return replace(
         state,
         containers={name: change(name, instance) for name, instance in state.containers.items()},
         staged={name: change(name, instance) for name, instance in state.staged.items()},
         services={name: change(name, instance) for name, instance in state.services.items()},
-    )
-
-
-def observe(
-    client: Docker, settings: Settings, config: HostConfig, components: Collection[Component] = COMPONENTS
-) -> HostState:
-    """Read everything that the planner needs."""
-    state = observe_daemons(client, settings, config, components)
-    image_id = None
-    with suppress(HostError):  # reported if the image is needed
-        image_id = lookup.find_image_id(client, image_name()) if find_image(client) == "current" else None
-
-    def add_build(_: Component, instance: Instance) -> Instance:
-        has_other_image = not instance.process.is_service and instance.process.image_id != image_id
-        return replace(instance, is_outdated=has_other_image or is_outdated(instance.process))
-
-    return replace(
-        _map_instances(state, add_build),
-        networks=read_default_networks(client),
-        resumers=tuple(list_resumers(client)),
-        has_image=image_id is not None,
-        outdated_images=tuple(list_outdated_images(client)),
-        has_router_state=find_state_directory(client, settings) is not None,
-        has_wait_volume=own_containers.has_volume(client, WAIT_VOLUME),
-        has_bridge=any(name == BRIDGE for _, name in socket.if_nameindex()),
     )
 
 

@@ -8,6 +8,9 @@ missing certificate fails at once, and the error message shows that name (docs/i
 from __future__ import annotations
 
 import json
+import threading
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
 from http.server import BaseHTTPRequestHandler
 from pathlib import Path
 from socketserver import ThreadingUnixStreamServer
@@ -17,6 +20,7 @@ from weave_cli.base.atomic_files import replace_file
 from weave_cli.base.host_files import on_host
 from weave_cli.base.names import ABSENCE_FILE, GLOBAL_DRIVER, MESH_DRIVER, PLUGIN_SOCKET_DIRECTORY
 from weave_cli.base.reporter import Reporter
+from weave_cli.deploy.plugin_sockets import DIRECTORY, has_listener
 
 _SPEC_DIRECTORY: Final = Path("/etc/docker/plugins")
 
@@ -73,6 +77,32 @@ _RESPONSES: Final = {
         b'{"LocalDefaultAddressSpace":"weavelocal","GlobalDefaultAddressSpace":"weaveglobal"}'
     ),
 }
+
+
+@contextmanager
+def serve_fallback(*, directory: Path = DIRECTORY) -> Iterator[None]:
+    """Respond in place of a stopped plugin, so that Docker can delete networks and endpoints."""
+    directory.mkdir(parents=True, exist_ok=True)
+    with ExitStack() as stack:
+        for driver in (MESH_DRIVER, GLOBAL_DRIVER):
+            path = directory / f"{driver}.sock"
+            if not has_listener(path):
+                stack.enter_context(serve_fallback_at(path))
+        yield
+
+
+@contextmanager
+def serve_fallback_at(path: Path) -> Iterator[None]:
+    """Respond in place of a stopped plugin on one socket."""
+    with ExitStack() as stack:
+        path.unlink(missing_ok=True)
+        stack.callback(path.unlink, missing_ok=True)
+        server = stack.enter_context(FallbackServer(path))
+        thread = threading.Thread(target=server.serve_forever, args=(0.05,), name=f"fallback {path.name}")
+        thread.start()
+        stack.callback(thread.join)
+        stack.callback(server.shutdown)
+        yield
 
 
 class FallbackServer(ThreadingUnixStreamServer):

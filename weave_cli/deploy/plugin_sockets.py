@@ -8,9 +8,7 @@ from __future__ import annotations
 
 import json
 import socket
-import threading
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import suppress
 from functools import partial
 from http import HTTPStatus
 from pathlib import Path
@@ -29,7 +27,6 @@ from weave_cli.base.names import (
     SWARM_SOCKET,
 )
 from weave_cli.base.unix_connection import connect_unix
-from weave_cli.deploy.plugin_fallback import FallbackServer
 from weave_cli.router_api.report.leaks import Leaks
 
 DIRECTORY: Final = Path(PLUGIN_SOCKET_DIRECTORY)
@@ -47,7 +44,7 @@ def find_socket_state(path: Path) -> Literal["responds", "silent", "dead"] | Non
         return None
     if _responds(path):
         return "responds"
-    return "silent" if _accepts(path) else "dead"
+    return "silent" if has_listener(path) else "dead"
 
 
 def read_leaks(*, directory: Path = DIRECTORY) -> Leaks | None:
@@ -85,34 +82,8 @@ def list_sockets(*, directory: Path = DIRECTORY) -> list[Path]:
 def remove_dead_sockets(*, directory: Path = DIRECTORY) -> None:
     """Remove the sockets of our drivers that have no listener."""
     for path in list_sockets(directory=directory):
-        if not _accepts(path):
+        if not has_listener(path):
             path.unlink(missing_ok=True)
-
-
-@contextmanager
-def serve_fallback(*, directory: Path = DIRECTORY) -> Iterator[None]:
-    """Respond in place of a stopped plugin, so that Docker can delete networks and endpoints."""
-    directory.mkdir(parents=True, exist_ok=True)
-    with ExitStack() as stack:
-        for driver in (MESH_DRIVER, GLOBAL_DRIVER):
-            path = directory / f"{driver}.sock"
-            if not _accepts(path):
-                stack.enter_context(serve_fallback_at(path))
-        yield
-
-
-@contextmanager
-def serve_fallback_at(path: Path) -> Iterator[None]:
-    """Respond in place of a stopped plugin on one socket."""
-    with ExitStack() as stack:
-        path.unlink(missing_ok=True)
-        stack.callback(path.unlink, missing_ok=True)
-        server = stack.enter_context(FallbackServer(path))
-        thread = threading.Thread(target=server.serve_forever, args=(0.05,), name=f"fallback {path.name}")
-        thread.start()
-        stack.callback(thread.join)
-        stack.callback(server.shutdown)
-        yield
 
 
 def is_swarm_plugin_listening() -> bool:
@@ -120,7 +91,7 @@ def is_swarm_plugin_listening() -> bool:
     return any(_responds(path) for path in DIRECTORY.glob(f"*/{SWARM_SOCKET}"))
 
 
-def _accepts(path: Path) -> bool:
+def has_listener(path: Path) -> bool:
     with suppress(OSError), _connect(path):
         return True
     return False

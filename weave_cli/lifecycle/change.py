@@ -17,13 +17,14 @@ from weave_cli.deploy.host_changes import list_host_changes
 from weave_cli.deploy.host_config import list_ignored
 from weave_cli.deploy.host_state import HostState
 from weave_cli.deploy.launch_options import COMPONENTS, Component, LaunchOptions
-from weave_cli.deploy.observation import find_component, observe
+from weave_cli.deploy.observation import find_component
 from weave_cli.engine.docker_retry import DockerRetry
 from weave_cli.lifecycle import goals, notices, record, recovery
 from weave_cli.lifecycle.checks import daemons as checks
 from weave_cli.lifecycle.checks.proxy import find_proxy_obstacle
 from weave_cli.lifecycle.executor import execute
 from weave_cli.lifecycle.membership.enrolment import Enrolment
+from weave_cli.lifecycle.observation import observe
 from weave_cli.lifecycle.planner import plan_change
 from weave_cli.lifecycle.reset import plan_reset
 from weave_cli.lifecycle.session import LaunchSession, Session

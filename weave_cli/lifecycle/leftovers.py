@@ -14,8 +14,8 @@ from weave_cli.deploy.config_values import list_changed
 from weave_cli.deploy.host_config import HostConfig
 from weave_cli.deploy.host_state import HostState
 from weave_cli.deploy.launch_options import COMPONENTS, Component
-from weave_cli.deploy.observation import observe
 from weave_cli.lifecycle.checks.daemons import describe_daemon
+from weave_cli.lifecycle.observation import observe
 from weave_cli.lifecycle.operations import daemons
 from weave_cli.lifecycle.operations.supervisors import Services
 from weave_cli.lifecycle.session import Session

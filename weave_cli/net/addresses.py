@@ -21,19 +21,19 @@ Address = NewType("Address", int)
 _BYTE = r"(0|[1-9]\d{0,2})"
 _DOTTED_QUAD = re.compile(rf"{_BYTE}\.{_BYTE}\.{_BYTE}\.{_BYTE}", re.ASCII)
 
+# The other patterns are compiled on first use, because every command imports this module.
 # These match arguments that look like addresses. Validation comes later.
-_IPV4_SHAPE = re.compile(r"\d{1,3}(\.\d{1,3}){3}", re.ASCII)
-_IP_SHAPE = re.compile(rf"{_IPV4_SHAPE.pattern}|[0-9A-Fa-f]*:[0-9A-Fa-f:.]*", re.ASCII)
-_ADDRESS_SPEC = re.compile(r"(ip:|net:)?\d{1,3}(\.\d{1,3}){3}/\d{1,2}|net:default", re.ASCII)
+_IPV4_SHAPE = r"[0-9]{1,3}(\.[0-9]{1,3}){3}"
+_IP_SHAPE = rf"{_IPV4_SHAPE}|[0-9A-Fa-f]*:[0-9A-Fa-f:.]*"
+_ADDRESS_SPEC = rf"(ip:|net:)?{_IPV4_SHAPE}/[0-9]{{1,2}}|net:default"
 
 # A valid container name or ID. Any other argument must be meant as an address.
-_CONTAINER = re.compile(r"/?[a-zA-Z0-9][a-zA-Z0-9_.-]*", re.ASCII)
+_CONTAINER = r"/?[a-zA-Z0-9][a-zA-Z0-9_.-]*"
 
-_TARGET: Final = re.compile(r"(?P<host>[A-Za-z0-9_][A-Za-z0-9_.-]*)(?::(?P<port>[A-Za-z0-9-]+))?", re.ASCII)
-_IPV6_TARGET: Final = re.compile(
+_TARGET: Final = r"(?P<host>[A-Za-z0-9_][A-Za-z0-9_.-]*)(?::(?P<port>[A-Za-z0-9-]+))?"
+_IPV6_TARGET: Final = (
     r"(?P<bracket>\[)?(?P<host>[0-9A-Fa-f.]*:[0-9A-Fa-f.]*:[0-9A-Fa-f:.]*(?:%[\w.-]{1,15})?)"
-    r"(?(bracket)\](?::(?P<port>[A-Za-z0-9-]+))?)",
-    re.ASCII,
+    r"(?(bracket)\](?::(?P<port>[A-Za-z0-9-]+))?)"
 )
 
 
@@ -276,15 +276,15 @@ def split_address_specs(arguments: Sequence[str]) -> tuple[tuple[AddressSpec, ..
 
 def is_address_spec(argument: str) -> bool:
     """Whether the argument has the form of an address spec. Its numbers may be out of range."""
-    return bool(_ADDRESS_SPEC.fullmatch(argument))
+    return bool(re.fullmatch(_ADDRESS_SPEC, argument))
 
 
 def explain_invalid_address(argument: str) -> str | None:
     """Return a hint for an argument that looks like a malformed address spec; None for others."""
     kind, colon, rest = argument.rpartition(":")
-    if kind in ("", "ip", "net") and _IPV4_SHAPE.fullmatch(rest):
+    if kind in ("", "ip", "net") and re.fullmatch(_IPV4_SHAPE, rest):
         return f"Add a prefix length, as in {kind}{colon}{rest}/24."
-    if not _CONTAINER.fullmatch(argument):
+    if not re.fullmatch(_CONTAINER, argument):
         return "Valid forms are 10.2.1.1/24, net:10.2.1.0/24 and net:default."
     return None
 
@@ -295,10 +295,9 @@ def split_addresses(arguments: Sequence[str]) -> tuple[tuple[Address, ...], tupl
     return tuple(parse_any_address(argument) for argument in arguments[:count]), tuple(arguments[count:])
 
 
-def _count_leading(pattern: re.Pattern[str], arguments: Sequence[str]) -> int:
-    return next(
-        (index for index, argument in enumerate(arguments) if not pattern.fullmatch(argument)), len(arguments)
-    )
+def _count_leading(pattern: str, arguments: Sequence[str]) -> int:
+    others = (index for index, argument in enumerate(arguments) if not re.fullmatch(pattern, argument))
+    return next(others, len(arguments))
 
 
 def _parse_address_spec(argument: str) -> AddressSpec:
@@ -322,9 +321,9 @@ def is_loopback(address: str) -> bool:
 
 def split_target(text: str) -> tuple[str, str | None]:
     """Split a peer address, `host[:port]`. The port may be a service name. Raises UsageError."""
-    if match := _IPV6_TARGET.fullmatch(text):
+    if match := re.fullmatch(_IPV6_TARGET, text, re.ASCII):
         return normalize_ip(match["host"]), match["port"]
-    match = _TARGET.fullmatch(text)
+    match = re.fullmatch(_TARGET, text, re.ASCII)
     if not match:
         raise UsageError(
             f'invalid peer name "{text}", should be host[:port]',

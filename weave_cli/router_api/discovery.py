@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Any, Final, TypedDict, cast
+from typing import Any, Final, TypedDict
 
 from weave_cli.base.errors import UsageError
 from weave_cli.base.json_values import Json, JsonError
@@ -65,12 +65,6 @@ class DiscoveryStatus(TypedDict):
     realNames: bool
     stoppedHosts: list[str]
     conflicts: list[LabelConflict]
-
-
-def read_statuses(rows: Iterable[Mapping[str, Any]]) -> list[DiscoveryStatus]:
-    """Add the keys that routers of 0.4.0 lack."""
-    defaults = {"realNames": False, "stoppedHosts": [], "conflicts": []}
-    return [cast(DiscoveryStatus, {**defaults, **row}) for row in rows]
 
 
 def format_details(details: ContainerDetails) -> dict[str, Any]:

@@ -1,11 +1,11 @@
 """The calls of the router's HTTP API as values: what to send, and how to parse the response. No I/O.
 
-`RouterClient` and `AsyncRouterClient` send them; `weave_cli.router.http` serves them.
+`RouterClient` and `AsyncRouterClient` send them; `weave_cli.router.http` serves them. Every client imports
+this module, so calls that need further types have their own, such as network_calls.py.
 """
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, Generic, TypeVar
@@ -14,16 +14,13 @@ from urllib.parse import quote, urlencode
 from weave_cli.base.names import ANONYMOUS_OWNER, PeerName
 from weave_cli.net.addresses import Cidr, format_address
 from weave_cli.router_api import responses
-from weave_cli.router_api.container_records import ContainerRecord, format_record
-from weave_cli.router_api.discovery import ContainerDetails, DiscoveryStatus, format_details, read_statuses
 from weave_cli.router_api.responses import AllocatorStatus, NameRecord, RejoinResult, Response, RouterInstance
-from weave_cli.router_api.shared_networks import NetworkEntry, NetworkRequest, encode_request
 
 T_co = TypeVar("T_co", covariant=True)
 
 Form = tuple[tuple[str, str], ...]
 
-_JSON: Final = "application/json"
+JSON_TYPE: Final = "application/json"
 
 #: Changes when the router restarts, which tells clients to register their DNS names again.
 INSTANCE_HEADER: Final = "X-Weave-Instance"
@@ -68,7 +65,7 @@ class Call(Generic[T_co]):
 
 def get_status(topics: Sequence[str] = ()) -> Call[Response]:
     """The page for `weave status TOPIC...`: 503 until the router is ready, 404 if there is none."""
-    return Call(method="GET", path=_path("status", *topics), read=lambda response: response)
+    return Call(method="GET", path=make_path("status", *topics), read=lambda response: response)
 
 
 def get_allocator_status() -> Call[AllocatorStatus | None]:
@@ -89,7 +86,7 @@ def get_dns_listener() -> Call[str]:
 def get_report(template: str | None = None) -> Call[str]:
     """The report as JSON, or through a Go template."""
     if template is None:
-        return Call(method="GET", path="/report", accept=_JSON, read=responses.read_text)
+        return Call(method="GET", path="/report", accept=JSON_TYPE, read=responses.read_text)
     return Call(method="GET", path="/report", form=(("format", template),), read=responses.read_text)
 
 
@@ -127,7 +124,7 @@ def get_default_subnet() -> Call[Cidr]:
 
 def find_subnet6(cidr: Cidr | None = None) -> Call[Cidr | None]:
     """The IPv6 subnet paired with the CIDR's subnet (None: the default one); None without `--ipv6`."""
-    return Call(method="GET", path=_path("ipinfo", "ipv6subnet", *_parts(cidr)), read=responses.find_cidr)
+    return Call(method="GET", path=make_path("ipinfo", "ipv6subnet", *_parts(cidr)), read=responses.find_cidr)
 
 
 def wait_for_ring() -> Call[None]:
@@ -144,7 +141,7 @@ def allocate(
     """
     return Call(
         method="POST",
-        path=_path("ip", ident, *_parts(subnet)),
+        path=make_path("ip", ident, *_parts(subnet)),
         form=_flags(check_alive=check_alive),
         is_blocking=True,
         read=responses.read_cidr,
@@ -165,7 +162,7 @@ def claim(
     """
     return Call(
         method="PUT",
-        path=_path("ip", ident, *_parts(cidr)),
+        path=make_path("ip", ident, *_parts(cidr)),
         form=_flags(noErrorOnUnknown=no_error_on_unknown, check_alive=check_alive, local_only=local_only),
         is_blocking=True,
         read=responses.check_allocator,
@@ -174,22 +171,22 @@ def claim(
 
 def find_owned(ident: str, subnet: Cidr | None = None) -> Call[tuple[Cidr, ...]]:
     """The addresses of `ident` in the subnet (None: the default one); empty without an allocator."""
-    return Call(method="GET", path=_path("ip", ident, *_parts(subnet)), read=responses.read_cidrs)
+    return Call(method="GET", path=make_path("ip", ident, *_parts(subnet)), read=responses.read_cidrs)
 
 
 def list_owned() -> Call[dict[str, tuple[Cidr, ...]]]:
     """All addresses in use on this host, by owner; empty without an allocator."""
-    return Call(method="GET", path="/ip", accept=_JSON, read=responses.read_owned)
+    return Call(method="GET", path="/ip", accept=JSON_TYPE, read=responses.read_owned)
 
 
 def release(ident: str, address: int) -> Call[None]:
     """Release an address. Raises RouterError if it does not belong to `ident`."""
-    return Call(method="DELETE", path=_path("ip", ident, format_address(address)), read=responses.check)
+    return Call(method="DELETE", path=make_path("ip", ident, format_address(address)), read=responses.check)
 
 
 def release_all(ident: str) -> Call[bool]:
     """Release all addresses of an owner; False if it has none."""
-    return Call(method="DELETE", path=_path("ip", ident), read=responses.read_released)
+    return Call(method="DELETE", path=make_path("ip", ident), read=responses.read_released)
 
 
 def release_anonymous(address: int) -> Call[bool]:
@@ -198,7 +195,7 @@ def release_anonymous(address: int) -> Call[bool]:
     The router reuses it last, because its container may start again. There is no timeout: an abandoned
     release could take effect after the next claim.
     """
-    path = _path("ip", format_address(address))
+    path = make_path("ip", format_address(address))
     return Call(
         method="DELETE",
         path=path,
@@ -212,7 +209,11 @@ def inquire(want: str, about: Iterable[str] = ()) -> Call[list[dict[str, Any]]]:
     """Query all peers. Returns `name`, `nickname` and `content` of each; no content without a response."""
     form = tuple(("about", argument) for argument in about)
     return Call(
-        method="GET", path=_path("inquiry", want), form=form, accept=_JSON, read=responses.read_inquiry
+        method="GET",
+        path=make_path("inquiry", want),
+        form=form,
+        accept=JSON_TYPE,
+        read=responses.read_inquiry,
     )
 
 
@@ -226,64 +227,40 @@ def take_over(peer: str) -> Call[tuple[str, int | None]]:
 
     Raises RouterError for a peer that is alive.
     """
-    return Call(method="DELETE", path=_path("peer", peer), read=responses.read_takeover)
+    return Call(method="DELETE", path=make_path("peer", peer), read=responses.read_takeover)
 
 
 def register_daemon(daemon: str, details: Form) -> Call[None]:
     """List `plugin` or `proxy` in the router's report while the call is open. Returns when it stops."""
-    path = _path("daemon", daemon)
+    path = make_path("daemon", daemon)
     return Call(method="PUT", path=path, form=details, is_blocking=True, read=responses.check)
 
 
 def put_failing_tasks(daemon: str, errors: Iterable[tuple[str, str]]) -> Call[None]:
     """Replace the list of a registered daemon's tasks that keep failing. Each is a name and an error."""
-    path = _path("daemon", daemon, "failing-tasks")
+    path = make_path("daemon", daemon, "failing-tasks")
     return Call(method="PUT", path=path, form=tuple(errors), read=responses.check)
 
 
 def expose(cidr: Cidr, *, masquerades: bool) -> Call[None]:
     """Give the host a persistent address on the network; with `masquerades`, also add NAT rules."""
     form = _flags(skipNAT=not masquerades)
-    return Call(method="POST", path=_path("expose", *_parts(cidr)), form=form, read=responses.check)
+    return Call(method="POST", path=make_path("expose", *_parts(cidr)), form=form, read=responses.check)
 
 
 def hide(cidr: Cidr) -> Call[None]:
     """Remove an exposed address from the host; succeeds if the host does not have it."""
-    return Call(method="DELETE", path=_path("expose", *_parts(cidr)), read=responses.check)
+    return Call(method="DELETE", path=make_path("expose", *_parts(cidr)), read=responses.check)
 
 
 def ensure_isolated_network(key: str) -> Call[None]:
     """Create the devices of an isolated network on this host."""
-    return Call(method="PUT", path=_path("realm", key), is_blocking=True, read=responses.check)
+    return Call(method="PUT", path=make_path("realm", key), is_blocking=True, read=responses.check)
 
 
 def drop_isolated_network(key: str) -> Call[None]:
     """Remove the devices of an isolated network unless containers use them. Idempotent."""
-    return Call(method="DELETE", path=_path("realm", key), read=responses.check_present)
-
-
-def list_networks() -> Call[list[NetworkEntry]]:
-    """The mesh-wide networks, sorted by name."""
-    return Call(method="GET", path="/network", accept=_JSON, read=responses.read_networks)
-
-
-def list_network_entries() -> Call[list[NetworkEntry]]:
-    """The mesh-wide networks, including removed ones."""
-    return Call(method="GET", path="/network", accept=_JSON, read=responses.read_network_entries)
-
-
-def create_network(name: str, request: NetworkRequest) -> Call[str]:
-    """Create a network on all hosts.
-
-    Returns a note if its subnet overlaps that of the automatic network, otherwise an empty string.
-    """
-    form = encode_request(request)
-    return Call(method="PUT", path=_path("network", name), form=form, read=responses.read_text)
-
-
-def remove_network(name: str) -> Call[None]:
-    """Remove a network from all hosts. Raises RequestRefused while it has containers."""
-    return Call(method="DELETE", path=_path("network", name), read=responses.check)
+    return Call(method="DELETE", path=make_path("realm", key), read=responses.check_present)
 
 
 def add_name(
@@ -302,7 +279,7 @@ def add_name(
     local_subnet: the address's subnet if its network is local to this host; the name is then not gossiped.
     is_hostname: the name is the container's hostname, which reverse lookups return.
     """
-    path = _path("name", container, format_address(address))
+    path = make_path("name", container, format_address(address))
     local = (("local-subnet", local_subnet),) if local_subnet else ()
     form = (("fqdn", fqdn), *local, *_flags(check_alive=check_alive, keep=keep, hostname=is_hostname))
     return Call(method="PUT", path=path, form=form, read=responses.check)
@@ -312,73 +289,17 @@ def remove_names(container: str, address: int | None = None, *, fqdn: str | None
     """Remove a container's DNS names, optionally filtered by address and FQDN. Idempotent."""
     parts = () if address is None else (format_address(address),)
     form = (("fqdn", fqdn),) if fqdn else ()
-    return Call(method="DELETE", path=_path("name", container, *parts), form=form, read=responses.check)
+    return Call(method="DELETE", path=make_path("name", container, *parts), form=form, read=responses.check)
 
 
 def list_names() -> Call[list[NameRecord]]:
     """All active DNS names that the router knows, including those of its peers."""
-    return Call(method="GET", path="/name", form=_flags(ipv6=True), accept=_JSON, read=responses.read_names)
-
-
-def put_container(record: ContainerRecord, details: ContainerDetails | None = None) -> Call[None]:
-    """Add or replace the record of a container on this host. Does nothing if the router keeps no records.
-
-    Put all records again when the router's instance changes.
-    """
-    form: Form = (("record", json.dumps(format_record(record))),)
-    if details is not None:
-        form += (("details", json.dumps(format_details(details))),)
-    return Call(method="PUT", path=_path("container", record.id), form=form, read=responses.check_present)
-
-
-def remove_container(container: str) -> Call[None]:
-    """Remove the record of a container on this host. Idempotent."""
-    return Call(method="DELETE", path=_path("container", container), read=responses.check_present)
-
-
-def list_containers() -> Call[list[ContainerRecord]]:
-    """The records that were put on this host; empty if the router keeps none. The report has all hosts'."""
-    return Call(method="GET", path="/container", accept=_JSON, read=responses.read_containers)
-
-
-def list_discovery() -> Call[list[DiscoveryStatus] | None]:
-    """The networks that discovery serves on this host; None if the router does not support it."""
     return Call(
-        method="GET",
-        path="/discovery",
-        read=lambda response: (
-            None if response.status == 404 else read_statuses(responses.read_json(response))
-        ),
+        method="GET", path="/name", form=_flags(ipv6=True), accept=JSON_TYPE, read=responses.read_names
     )
 
 
-def list_discovery_subscriptions() -> Call[dict[str, list[str]]]:
-    """The label prefixes that any host reads from this one, by network ID; empty before 0.8.0."""
-    return Call(
-        method="GET",
-        path="/discovery-subscriptions",
-        read=lambda response: {} if response.status == 404 else dict(responses.read_json(response)),
-    )
-
-
-def enable_discovery(
-    name: str, network_id: str, prefixes: Iterable[str], *, has_real_names: bool
-) -> Call[None]:
-    """Serve a network on this host. Without label prefixes, the defaults apply."""
-    form = (
-        ("id", network_id),
-        ("real-names", str(has_real_names).lower()),
-        *(("prefix", prefix) for prefix in prefixes),
-    )
-    return Call(method="PUT", path=_path("discovery", name), form=form, read=responses.check)
-
-
-def disable_discovery(name: str) -> Call[None]:
-    """Stop serving a network on this host. Idempotent."""
-    return Call(method="DELETE", path=_path("discovery", name), read=responses.check)
-
-
-def _path(*parts: str) -> str:
+def make_path(*parts: str) -> str:
     return "/" + "/".join(quote(part, safe=":") for part in parts)
 
 

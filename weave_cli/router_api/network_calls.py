@@ -1,17 +1,45 @@
-"""The API calls about the state of shared networks. Routers before 0.6.0 lack them. No I/O."""
+"""The API calls about shared networks. Routers before 0.6.0 lack those about their state. No I/O."""
 
 from __future__ import annotations
 
 import json
 from collections.abc import Mapping
-from typing import Any
-from urllib.parse import quote
 
 from weave_cli.router_api import responses
-from weave_cli.router_api.endpoints import Call
+from weave_cli.router_api.endpoints import JSON_TYPE, Call, make_path
 from weave_cli.router_api.network_copies import Copy, encode_copy
 from weave_cli.router_api.report.networks import HostCopy
-from weave_cli.router_api.shared_networks import NetworkList, decode_entries
+from weave_cli.router_api.shared_networks import (
+    NetworkEntry,
+    NetworkList,
+    NetworkRequest,
+    decode_entries,
+    encode_request,
+)
+
+
+def list_networks() -> Call[list[NetworkEntry]]:
+    """The mesh-wide networks, sorted by name."""
+    return Call(method="GET", path="/network", accept=JSON_TYPE, read=_read_networks)
+
+
+def list_network_entries() -> Call[list[NetworkEntry]]:
+    """The mesh-wide networks, including removed ones."""
+    return Call(method="GET", path="/network", accept=JSON_TYPE, read=_read_entries)
+
+
+def create_network(name: str, request: NetworkRequest) -> Call[str]:
+    """Create a network on all hosts.
+
+    Returns a note if its subnet overlaps that of the automatic network, otherwise an empty string.
+    """
+    form = encode_request(request)
+    return Call(method="PUT", path=make_path("network", name), form=form, read=responses.read_text)
+
+
+def remove_network(name: str) -> Call[None]:
+    """Remove a network from all hosts. Raises RequestRefused while it has containers."""
+    return Call(method="DELETE", path=make_path("network", name), read=responses.check)
 
 
 def watch_networks(revision: str) -> Call[NetworkList | None]:
@@ -30,22 +58,26 @@ def put_copies(revision: str, copies: Mapping[str, Copy]) -> Call[None]:
 def list_host_copies(name: str, *, is_local: bool = False) -> Call[list[HostCopy] | None]:
     """The current state of a network on each host, this one first; None if unsupported."""
     form = (("local", "true"),) if is_local else ()
-    return Call(method="GET", path=f"/network/{quote(name, safe='')}/hosts", form=form, read=_find_json)
+    return Call(method="GET", path=make_path("network", name, "hosts"), form=form, read=responses.find_json)
 
 
 def accept_network(name: str) -> Call[None]:
     """Let this host apply a network that waits for its operator."""
-    return Call(method="POST", path=f"/network/{quote(name, safe='')}/accept", read=responses.check)
+    return Call(method="POST", path=make_path("network", name, "accept"), read=responses.check)
+
+
+def _read_entries(response: responses.Response) -> list[NetworkEntry]:
+    return decode_entries(responses.read_json(response))
+
+
+def _read_networks(response: responses.Response) -> list[NetworkEntry]:
+    return [entry for entry in _read_entries(response) if not entry.definition.is_removed]
 
 
 def _find_list(response: responses.Response) -> NetworkList | None:
-    if not (document := _find_json(response)):
+    if not (document := responses.find_json(response)):
         return None
     requested = frozenset(document.get("requested", ()))
     return NetworkList(
         document["revision"], decode_entries(document["networks"]), requested, response.instance
     )
-
-
-def _find_json(response: responses.Response) -> Any:
-    return None if response.status == 404 else responses.read_json(response)

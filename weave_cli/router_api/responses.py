@@ -14,9 +14,7 @@ from weave_cli.base.errors import RouterError, UsageError
 from weave_cli.base.names import PeerName, parse_peer_name
 from weave_cli.net.addresses import Cidr, parse_any_address, parse_any_cidr
 from weave_cli.router_api import legacy
-from weave_cli.router_api.container_records import ContainerRecord, parse_record
 from weave_cli.router_api.error_reasons import ErrorFields, RequestRefusedError, parse_error_header
-from weave_cli.router_api.shared_networks import NetworkEntry, decode_entries
 
 #: Body of a 200 response if the router cancelled the operation: the container died, or the router stops.
 CANCELLED: Final = "cancelled"
@@ -126,6 +124,11 @@ def read_json(response: Response) -> Any:
         raise RouterError(f"the router's response is not valid JSON: {text[:40]!r}") from error
 
 
+def find_json(response: Response) -> Any:
+    """Read JSON; None if the router does not have this route."""
+    return None if response.status == 404 else read_json(response)
+
+
 def read_takeover(response: Response) -> tuple[str, int | None]:
     """Return the body, and the number of addresses with which it starts; None without an allocator."""
     check(response, refused=Code.TAKEOVER_REFUSED)
@@ -214,26 +217,9 @@ def read_names(response: Response) -> list[NameRecord]:
     ]
 
 
-def read_containers(response: Response) -> list[ContainerRecord]:
-    """Read the container records in a response; empty if the router does not have this route."""
-    try:
-        return [] if response.status == 404 else [parse_record(row) for row in read_json(response)]
-    except UsageError as error:
-        raise RouterError(f"the router returned an {error}") from error
-
-
-def read_network_entries(response: Response) -> list[NetworkEntry]:
-    return decode_entries(read_json(response))
-
-
-def read_networks(response: Response) -> list[NetworkEntry]:
-    return [entry for entry in read_network_entries(response) if not entry.definition.is_removed]
-
-
 def read_inquiry(response: Response) -> list[dict[str, Any]]:
     """Read the hosts' responses to an inquiry; empty if the router does not have this route."""
-    rows: list[dict[str, Any]] = [] if response.status == 404 else read_json(response)
-    return rows
+    return find_json(response) or []
 
 
 def read_peer_name(response: Response) -> PeerName:

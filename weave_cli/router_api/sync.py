@@ -23,6 +23,7 @@ from weave_cli.router_api.transport import connect_to_router
 
 if TYPE_CHECKING:
     from weave_cli.router_api.report.reports import Report
+    from weave_cli.router_api.shared_networks import NetworkEntry
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -89,12 +90,8 @@ class RouterClient:
     release_all = _method(endpoints.release_all)
     expose = _method(endpoints.expose)
     hide = _method(endpoints.hide)
-    list_networks = _method(endpoints.list_networks)
-    create_network = _method(endpoints.create_network)
-    remove_network = _method(endpoints.remove_network)
     add_name = _method(endpoints.add_name)
     remove_names = _method(endpoints.remove_names)
-    list_containers = _method(endpoints.list_containers)
 
     def is_ready(self) -> bool:
         """Whether the router responds and has finished starting."""
@@ -106,6 +103,11 @@ class RouterClient:
     def read_report(self) -> Report:
         report: Report = json.loads(self.get_report())
         return report
+
+    def list_networks(self) -> list[NetworkEntry]:
+        from weave_cli.router_api import network_calls  # would slow down `weave dns-args`
+
+        return self.send(network_calls.list_networks())
 
     def find_domain(self) -> str | None:
         """Return weaveDNS's domain with trailing dot; None if weaveDNS is disabled."""

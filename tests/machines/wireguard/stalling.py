@@ -11,7 +11,7 @@ from typing import Final
 from tests.kernel.namespaces import call_in
 from tests.machines.wireguard.hosts import EchoSession, Host, report, run, three_hosts, wait
 from weave_cli.net.addresses import parse_address
-from weave_cli.router_api import endpoints
+from weave_cli.router_api import container_calls
 from weave_cli.router_api.container_records import ContainerRecord, EndpointRecord
 from weave_cli.router_api.discovery import ContainerDetails
 from weave_cli.router_api.sync import RouterClient
@@ -31,10 +31,10 @@ def deploy(server: Host, home: Host) -> None:
         host.add_container()
     router = RouterClient("127.0.0.1:6784")
     endpoint = EndpointRecord("shop", "shop", (parse_address(f"10.32.0.{home.number}"),))
-    put = endpoints.put_container(
+    put = container_calls.put_container(
         ContainerRecord("a" * 64, "site", endpoints=(endpoint,)), ContainerDetails()
     )
-    enable = endpoints.enable_discovery("shop", "shop", (), has_real_names=True)
+    enable = container_calls.enable_discovery("shop", "shop", (), has_real_names=True)
     call_in(home.name, lambda: router.send(put))
     call_in(server.name, lambda: router.send(enable))
     wait(lambda: "/site" in run(f"{_CURL}/containers/json"), "the site is listed")

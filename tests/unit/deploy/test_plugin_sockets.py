@@ -9,12 +9,12 @@ from pathlib import Path
 import pytest
 
 from weave_cli.deploy import plugin_sockets
+from weave_cli.deploy.plugin_fallback import serve_fallback
 from weave_cli.deploy.plugin_sockets import (
     find_socket_state,
     is_plugin_listening,
     read_leaks,
     remove_dead_sockets,
-    serve_fallback,
 )
 
 

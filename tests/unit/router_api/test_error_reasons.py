@@ -12,7 +12,7 @@ from tests.fakes.router_http import CannedResponse, serving
 from tests.fakes.until import until
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.net.ipam_init import IpamInit
-from weave_cli.router_api import endpoints, legacy
+from weave_cli.router_api import endpoints, legacy, network_calls
 from weave_cli.router_api.aio import AsyncRouterClient
 from weave_cli.router_api.error_reasons import (
     Reason,
@@ -93,7 +93,7 @@ async def test_router_sends_the_hint_in_the_header_only(tmp_path: Path) -> None:
     router = ApiRouter(tmp_path / "weave.db")
     async with running(router), AsyncRouterClient(f"127.0.0.1:{router.server.port}") as client:
         with pytest.raises(RequestRefusedError) as caught:
-            await client.send(endpoints.remove_network("missing"))
+            await client.send(network_calls.remove_network("missing"))
     assert caught.value.message == "there is no network missing"
     assert caught.value.hint == "List networks with 'weave network ls'."
 
@@ -109,7 +109,7 @@ async def test_router_sends_the_hint_in_the_header_only(tmp_path: Path) -> None:
         (endpoints.claim(parse_cidr("10.9.0.1/16"), ident="c2"), Reason.ADDRESS_IN_USE_OUTSIDE_RANGE, "c1"),
         (endpoints.get_report("{{.Missing}}"), Reason.TEMPLATE_FAILED, ""),
         (endpoints.get_report("{{ is owned by other peer "), Reason.OTHER, ""),
-        (endpoints.remove_network("missing"), Reason.OTHER, ""),
+        (network_calls.remove_network("missing"), Reason.OTHER, ""),
     ],
 )
 async def test_router_sends_the_reason(

@@ -20,7 +20,7 @@ from weave_cli.cli.framework.session import docker_session
 from weave_cli.cli.output.console import format_list
 from weave_cli.deploy.router_call import call_router
 from weave_cli.engine.client import read_info
-from weave_cli.router_api import endpoints
+from weave_cli.router_api import container_calls
 from weave_cli.router_api.discovery import DEFAULT_PREFIXES, DiscoveryStatus, parse_prefixes
 
 _READY_TIMEOUT_S: Final = 5.0
@@ -45,7 +45,9 @@ def enable(network: str, prefixes: Sequence[str], real_names: bool | None) -> No
         has_selinux = "name=selinux" in (read_info(docker).get("SecurityOptions") or ())
         progress.progress("waiting for the other hosts")
         with uninterruptible(FINISHED):
-            call = endpoints.enable_discovery(network, ids[network], prefixes, has_real_names=real_names)
+            call = container_calls.enable_discovery(
+                network, ids[network], prefixes, has_real_names=real_names
+            )
             call_router(lambda api: api.send(call), settings)
             status = _wait_until_ready(network, settings)
     if real_names and not status["realNames"]:
@@ -87,7 +89,7 @@ def _report_dropped_prefixes(status: DiscoveryStatus, before: DiscoveryStatus | 
 def disable(network: str) -> None:
     settings = read_settings()
     if network in _read_networks(settings):
-        call_router(lambda api: api.send(endpoints.disable_discovery(network)), settings)
+        call_router(lambda api: api.send(container_calls.disable_discovery(network)), settings)
     else:
         get_output().notice(
             f"Discovery is not enabled for {network!r:.80} on this host.", NoticeCode.NOTHING_TO_DO
@@ -128,7 +130,7 @@ def _wait_until_ready(network: str, settings: Settings) -> DiscoveryStatus:
 
 
 def _read_networks(settings: Settings) -> dict[str, DiscoveryStatus]:
-    networks = call_router(lambda api: api.send(endpoints.list_discovery()), settings)
+    networks = call_router(lambda api: api.send(container_calls.list_discovery()), settings)
     if networks is None:
         raise RouterError(
             "the router does not support discovery: it is older than 0.4.0, or runs with --no-dns",

@@ -1,4 +1,4 @@
-"""Adds, removes and looks up names in weaveDNS, and prints the options for using it."""
+"""Adds, removes and looks up names in weaveDNS."""
 
 from __future__ import annotations
 
@@ -8,13 +8,12 @@ from typing import Final
 
 import click
 
-from weave_cli.attach.dns import find_dns_server, get_dns_address, make_dns_arguments
+from weave_cli.attach.dns import find_dns_server
 from weave_cli.base.error_codes import Code, ExitStatus, NoticeCode
 from weave_cli.base.errors import HostError, RouterError, UsageError
 from weave_cli.base.names import DEFAULT_DOMAIN, EXTERN_OWNER
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli.framework.output_options import get_output, report_no_effect
-from weave_cli.cli.output.progress import Progress
 from weave_cli.deploy.router_call import RouterStoppedError, call_router
 from weave_cli.deploy.services import format_log_command
 from weave_cli.engine import lookup
@@ -31,13 +30,6 @@ from weave_cli.router_api.responses import NoDnsError
 from weave_cli.router_api.sync import RouterClient
 
 _LOOKUP_TIMEOUT_S: Final = 5.0
-
-
-def dns_args(*, arguments: tuple[str, ...]) -> None:
-    output = get_output()
-    with Progress(output.notice) as progress:
-        text = make_dns_arguments(arguments, read_settings(), progress)
-    output.emit("DockerArguments", {"arguments": text.split()}, text=text)
 
 
 def dns_add(*, arguments: tuple[str, ...], fqdn: str | None) -> int:
@@ -183,8 +175,3 @@ def _split_arguments(arguments: tuple[str, ...], fqdn: str | None) -> tuple[tupl
     if not rest and not (addresses and fqdn):
         raise click.UsageError("missing container, or addresses and -h FQDN")
     return addresses, rest[0] if rest else None
-
-
-def docker_bridge_ip() -> None:
-    address = get_dns_address(read_settings())
-    get_output().emit("BridgeAddress", {"address": address}, text=address)

@@ -48,6 +48,7 @@ from weave_cli.net.container_isolation import ISOLATE_CONTAINERS
 from weave_cli.net.ip_ranges import format_ip_ranges, parse_ip_ranges
 from weave_cli.net.ipv6 import parse_subnet6
 from weave_cli.net.network_config import parse_config, with_default_multicast
+from weave_cli.router_api import network_calls
 from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
 from weave_cli.router_api.exposures import EXPOSED
 from weave_cli.router_api.shared_networks import NetworkEntry, NetworkRequest
@@ -145,7 +146,7 @@ def _create(name: str, request: NetworkRequest) -> None:
                 raise _explain_existing(network)
         progress.progress(f"waiting for network {name}")
         with uninterruptible(FINISHED):  # other hosts may create it immediately
-            reason = call_router(lambda api: api.create_network(name, request), settings)
+            reason = call_router(lambda api: api.send(network_calls.create_network(name, request)), settings)
             _wait_for_docker(docker, name, exists=True)
         created = next(net for net in _read_networks() if net.name == name)
         progress.progress("waiting for the other hosts")
@@ -211,7 +212,7 @@ def remove(*, name: str) -> None:
         while True:
             try:
                 with uninterruptible(FINISHED):
-                    call_router(lambda api: api.remove_network(name), settings)
+                    call_router(lambda api: api.send(network_calls.remove_network(name)), settings)
                     _wait_for_docker(docker, name, exists=False)
                 break
             except RequestRefusedError as error:

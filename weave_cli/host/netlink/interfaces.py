@@ -7,12 +7,10 @@ import socket
 import struct
 from array import array
 from contextlib import suppress
-from typing import Final, NamedTuple
+from typing import Final
 
-from weave_cli.base.names import BRIDGE, DOCKER_GATEWAY_BRIDGE, GUEST_LINK
-from weave_cli.host.netlink.links import Link, dump_addresses, dump_links, kernel_errors
+from weave_cli.base.names import BRIDGE, DOCKER_GATEWAY_BRIDGE
 from weave_cli.host.netlink.netlink_socket import read_number
-from weave_cli.net.addresses import Cidr, Cidr6
 
 # From linux/sockios.h, ethtool.h and if.h.
 _SIOCGIFFLAGS = 0x8913
@@ -23,37 +21,6 @@ _SIOCETHTOOL = 0x8946
 _ETHTOOL_STXCSUM = 0x17
 _ETHTOOL_SSG = 0x19
 _IFF_RUNNING: Final = 0x40
-
-
-class Interface(NamedTuple):
-    """A network device with its IPv4 addresses."""
-
-    name: str
-    mac: str
-    addresses: tuple[Cidr, ...]
-    alias: str = ""
-    """The free-form `ifalias`."""
-    addresses6: tuple[Cidr, ...] = ()
-    """IPv6 addresses, except link-local ones."""
-
-    @property
-    def is_guest(self) -> bool:
-        """Whether it attaches a container to a weave network. The user may have chosen its name."""
-        return self.name.startswith(GUEST_LINK) or self.alias == GUEST_LINK
-
-
-def dump_interfaces() -> list[Interface]:
-    """Return all devices in the calling thread's namespace, ordered by index. Raises HostError."""
-    with kernel_errors("list network devices"):
-        links = dump_links()
-        addresses = dump_addresses(with_ipv6=True)
-
-    def select(link: Link, kind: type[Cidr]) -> tuple[Cidr, ...]:
-        return tuple(cidr for cidr in addresses.get(link.index, ()) if type(cidr) is kind)
-
-    return [
-        Interface(link.name, link.mac, select(link, Cidr), link.alias, select(link, Cidr6)) for link in links
-    ]
 
 
 def find_dns_address(docker_bridge: str) -> str | None:

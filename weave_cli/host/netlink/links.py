@@ -15,10 +15,11 @@ import sys
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, NamedTuple
 
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
+from weave_cli.base.names import GUEST_LINK
 from weave_cli.host.netlink.endpoint_requests import PortOption, bring_up, create_address, delete_link
 from weave_cli.host.netlink.iproute import call_iproute
 from weave_cli.host.netlink.netlink_socket import (
@@ -98,6 +99,23 @@ class Link:
         """Return an option of this bridge port; None if it is no port or the kernel lacks the option."""
         value = read_attributes(self.port_options).get(option)
         return None if value is None else int.from_bytes(value, sys.byteorder)
+
+
+class Interface(NamedTuple):
+    """A network device with its IPv4 addresses."""
+
+    name: str
+    mac: str
+    addresses: tuple[Cidr, ...]
+    alias: str = ""
+    """The free-form `ifalias`."""
+    addresses6: tuple[Cidr, ...] = ()
+    """IPv6 addresses, except link-local ones."""
+
+    @property
+    def is_guest(self) -> bool:
+        """Whether it attaches a container to a weave network. The user may have chosen its name."""
+        return self.name.startswith(GUEST_LINK) or self.alias == GUEST_LINK
 
 
 @contextmanager
@@ -263,6 +281,20 @@ def dump_addresses(namespace: int | None = None, *, with_ipv6: bool = False) -> 
                 (Cidr if family == socket.AF_INET else Cidr6)(address, prefix_len)
             )
     return addresses
+
+
+def dump_interfaces() -> list[Interface]:
+    """Return all devices in the calling thread's namespace, ordered by index. Raises HostError."""
+    with kernel_errors("list network devices"):
+        links = dump_links()
+        addresses = dump_addresses(with_ipv6=True)
+
+    def select(link: Link, kind: type[Cidr]) -> tuple[Cidr, ...]:
+        return tuple(cidr for cidr in addresses.get(link.index, ()) if type(cidr) is kind)
+
+    return [
+        Interface(link.name, link.mac, select(link, Cidr), link.alias, select(link, Cidr6)) for link in links
+    ]
 
 
 def list_addresses(link: Link, *, with_ipv6: bool = False) -> list[Cidr]:

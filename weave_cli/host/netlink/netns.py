@@ -15,7 +15,7 @@ from typing import Final, TypeVar
 
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
-from weave_cli.host.netlink.interfaces import Interface, dump_interfaces
+from weave_cli.host.netlink.links import Interface, dump_interfaces
 from weave_cli.host.netlink.threads import call_in_thread
 from weave_cli.net.addresses import Cidr
 

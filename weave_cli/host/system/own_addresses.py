@@ -9,9 +9,8 @@ from typing import Final, NamedTuple
 
 from weave_cli.base.errors import HostError
 from weave_cli.base.names import BRIDGE
-from weave_cli.host.netlink.interfaces import dump_interfaces
 from weave_cli.host.netlink.ip_sockets import IPV6_ADDRESSES, family_of, make_socket_address, read_ip
-from weave_cli.host.netlink.links import dump_addresses
+from weave_cli.host.netlink.links import dump_addresses, dump_interfaces
 from weave_cli.net.addresses import Cidr6, format_address, format_address6, is_in_subnets
 from weave_cli.net.networks import EXPOSURE_PREFIX
 

@@ -27,7 +27,8 @@ from weave_cli.deploy.managed_plugin import (
     find_ours,
     remove_managed,
 )
-from weave_cli.deploy.plugin_sockets import DIRECTORY, serve_fallback_at
+from weave_cli.deploy.plugin_fallback import serve_fallback_at
+from weave_cli.deploy.plugin_sockets import DIRECTORY
 from weave_cli.engine import lookup, networks
 from weave_cli.engine.client import Docker
 from weave_cli.engine.managed_spec import ManagedPlugin, make_config

@@ -9,7 +9,7 @@ from weave_cli.base.errors import DockerError
 from weave_cli.base.settings import read_settings
 from weave_cli.cli.commands import ps_actions
 from weave_cli.cli.commands.ps_actions import list_attached_interfaces
-from weave_cli.host.netlink.interfaces import Interface
+from weave_cli.host.netlink.links import Interface
 from weave_cli.net.addresses import parse_cidr
 
 _ETHWE = Interface(name="ethwe0", mac="7a:00:00:00:00:02", addresses=(parse_cidr("10.32.0.1/12"),))

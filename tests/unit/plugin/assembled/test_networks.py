@@ -9,7 +9,7 @@ import pytest
 from tests.fakes.docker_commands import RefusedError
 from weave_cli.base.names import ISOLATED_OPTION
 from weave_cli.net.container_isolation import ISOLATE_CONTAINERS
-from weave_cli.router_api import endpoints
+from weave_cli.router_api import network_calls
 
 
 @pytest.fixture
@@ -115,7 +115,7 @@ def test_dockers_copy_follows_the_definition(host):
     assert list_subnets(host, "shop") == ["10.40.1.0/24"]
 
     host.plugin.stop()
-    host.ask_router(endpoints.remove_network("shop"))
+    host.ask_router(network_calls.remove_network("shop"))
     host.create_network("shop", subnet="10.40.2.0/24")
     host.start_plugin()
     assert list_subnets(host, "shop") == ["10.40.2.0/24"]
@@ -126,7 +126,7 @@ def test_dockers_copy_follows_the_definition(host):
         host.complete(host.engine.remove_network("shop"))
     assert list_subnets(host, "shop") == ["10.40.2.0/24"]
 
-    host.ask_router(endpoints.remove_network("shop"))
+    host.ask_router(network_calls.remove_network("shop"))
     assert list_subnets(host, "shop") == []
 
 

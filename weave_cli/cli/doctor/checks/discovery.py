@@ -16,7 +16,7 @@ from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, failure, note, ok, warning
 from weave_cli.engine.facts import Facts
 from weave_cli.engine.lookup import inspect_listed, list_container_rows
-from weave_cli.router_api import endpoints
+from weave_cli.router_api import container_calls
 from weave_cli.router_api.discovery import MAX_SHARED_BYTES, DiscoveryStatus, LabelConflict
 from weave_cli.router_api.sync import RouterClient
 
@@ -28,7 +28,7 @@ def check_discovery(context: CheckContext) -> Iterator[Finding]:
     if not context.router_runs:
         return
     api = RouterClient(context.settings.http_address)
-    networks = api.send(endpoints.list_discovery()) or []
+    networks = api.send(container_calls.list_discovery()) or []
     shared = map_shared_network_ids(context.client) if context.client and networks else {}
     for status in networks:
         name = status["network"]
@@ -45,7 +45,7 @@ def check_discovery(context: CheckContext) -> Iterator[Finding]:
             yield ok("discovery.hosts", f"network {name} is served (containers: {status['containers']})")
     if context.client:
         prefixes = {status["networkId"]: status["labelPrefixes"] for status in networks}
-        prefixes |= api.send(endpoints.list_discovery_subscriptions())
+        prefixes |= api.send(container_calls.list_discovery_subscriptions())
         yield from check_unlisted(context.client, prefixes)
     enabled = [status["network"] for status in networks]
     for row in list_container_rows(context.client) if context.client else ():

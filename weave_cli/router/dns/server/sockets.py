@@ -17,8 +17,9 @@ from typing import Any, Final, Protocol
 from weave_cli.base.errors import HostError, UsageError
 from weave_cli.base.host_port import join_host_port, parse_listener
 from weave_cli.base.names import DOCKER_BRIDGE
-from weave_cli.host.netlink.interfaces import dump_interfaces, find_dns_address
+from weave_cli.host.netlink.interfaces import find_dns_address
 from weave_cli.host.netlink.ip_sockets import family_of, has_ipv6, make_socket_address
+from weave_cli.host.netlink.links import dump_interfaces
 from weave_cli.host.system.listeners import find_listener
 from weave_cli.host.system.socket_handover import collect_socket, is_handover_served, leave_socket
 from weave_cli.net.addresses import format_address

@@ -9,7 +9,7 @@ from tests.unit.cli.doctor.checks.support import list_problems, stub
 from weave_cli.cli.doctor.checks import containers
 from weave_cli.cli.doctor.checks.containers import check_overlaps
 from weave_cli.host.devices.guest_mtu import LargerMtu
-from weave_cli.host.netlink.interfaces import Interface
+from weave_cli.host.netlink.links import Interface
 from weave_cli.net.addresses import parse_cidr
 
 

@@ -5,8 +5,8 @@ import pytest
 from tests.fakes.docker_engine import FakeEngine
 from tests.fakes.reporter import FakeReporter
 from weave_cli.base.settings import read_settings
-from weave_cli.deploy import status as operation_status
-from weave_cli.deploy.status import list_versions
+from weave_cli.deploy import builds
+from weave_cli.deploy.builds import list_versions
 from weave_cli.engine import lookup
 
 
@@ -15,7 +15,7 @@ def test_versions_come_from_running_containers_else_from_the_image(
 ) -> None:
     engine.add_ours("weave").labels["works.weave"] = "0.0.9"
     monkeypatch.setattr(lookup, "has_image", lambda *_: True)
-    monkeypatch.setattr(operation_status, "__version__", "0.2.0")
+    monkeypatch.setattr(builds, "__version__", "0.2.0")
     assert list(list_versions(read_settings({}), FakeReporter())) == [
         ("router", "0.0.9"),
         ("plugin", "0.2.0"),

@@ -1,0 +1,79 @@
+"""The API calls about container records and their discovery. No I/O."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable
+
+from weave_cli.base.errors import RouterError, UsageError
+from weave_cli.router_api import responses
+from weave_cli.router_api.container_records import ContainerRecord, format_record, parse_record
+from weave_cli.router_api.discovery import ContainerDetails, DiscoveryStatus, format_details
+from weave_cli.router_api.endpoints import JSON_TYPE, Call, Form, make_path
+from weave_cli.router_api.responses import Response
+
+
+def put_container(record: ContainerRecord, details: ContainerDetails | None = None) -> Call[None]:
+    """Add or replace the record of a container on this host. Does nothing if the router keeps no records.
+
+    Put all records again when the router's instance changes.
+    """
+    form: Form = (("record", json.dumps(format_record(record))),)
+    if details is not None:
+        form += (("details", json.dumps(format_details(details))),)
+    return Call(method="PUT", path=make_path("container", record.id), form=form, read=responses.check_present)
+
+
+def remove_container(container: str) -> Call[None]:
+    """Remove the record of a container on this host. Idempotent."""
+    return Call(method="DELETE", path=make_path("container", container), read=responses.check_present)
+
+
+def list_containers() -> Call[list[ContainerRecord]]:
+    """The records that were put on this host; empty if the router keeps none. The report has all hosts'."""
+    return Call(method="GET", path="/container", accept=JSON_TYPE, read=_read_containers)
+
+
+def list_discovery() -> Call[list[DiscoveryStatus] | None]:
+    """The networks that discovery serves on this host; None if the router does not support it."""
+    return Call(method="GET", path="/discovery", read=_read_discovery)
+
+
+def list_discovery_subscriptions() -> Call[dict[str, list[str]]]:
+    """The label prefixes that any host reads from this one, by network ID; empty before 0.8.0."""
+    return Call(
+        method="GET",
+        path="/discovery-subscriptions",
+        read=lambda response: dict(responses.find_json(response) or {}),
+    )
+
+
+def enable_discovery(
+    name: str, network_id: str, prefixes: Iterable[str], *, has_real_names: bool
+) -> Call[None]:
+    """Serve a network on this host. Without label prefixes, the defaults apply."""
+    form = (
+        ("id", network_id),
+        ("real-names", str(has_real_names).lower()),
+        *(("prefix", prefix) for prefix in prefixes),
+    )
+    return Call(method="PUT", path=make_path("discovery", name), form=form, read=responses.check)
+
+
+def disable_discovery(name: str) -> Call[None]:
+    """Stop serving a network on this host. Idempotent."""
+    return Call(method="DELETE", path=make_path("discovery", name), read=responses.check)
+
+
+def _read_containers(response: Response) -> list[ContainerRecord]:
+    try:
+        return [parse_record(row) for row in responses.find_json(response) or ()]
+    except UsageError as error:
+        raise RouterError(f"the router returned an {error}") from error
+
+
+def _read_discovery(response: Response) -> list[DiscoveryStatus] | None:
+    if response.status == 404:
+        return None
+    defaults = {"realNames": False, "stoppedHosts": [], "conflicts": []}  # routers of 0.4.0 lack these keys
+    return [defaults | row for row in responses.read_json(response)]
