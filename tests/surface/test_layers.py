@@ -242,7 +242,7 @@ PURE = (
     "weave_cli.router_api.legacy",
     "weave_cli.router_api.report.connections",
     "weave_cli.router_api.report.leaks",
-    "weave_cli.router_api.report.legacy_texts",
+    "weave_cli.router_api.report.legacy",
     "weave_cli.router_api.report.report_states",
     "weave_cli.router_api.report.reports",
     "weave_cli.router_api.responses",

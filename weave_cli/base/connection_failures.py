@@ -97,32 +97,7 @@ INCOMPATIBILITIES: Final = frozenset(
     }
 )
 
-# The only place that matches on the messages: Go routers and weave 0.2.0 and older report no codes.
-# Their commands also search a newer router's report for these phrases, so messages must keep them.
-_LEGACY_SKEW: Final = r"clock skew of (-?[0-9]{1,20})s"
 _RANGES: Final = r"\(received: ([0-9./]{9,18}), ours: ([0-9./]{9,18})\)"
-_LEGACY_PHRASES: Final = (
-    ("^cannot connect to ourself", FailureCode.SELF_CONNECTION),
-    ("it was launched without password|requested an unencrypted", FailureCode.PEER_HAS_NO_PASSWORD),
-    ("it was launched with a password|requested an encrypted", FailureCode.PEER_REQUIRES_PASSWORD),
-    ("both launched with a password, or both without", FailureCode.SUSPECTED_MISSING_PASSWORD),
-    ("password of the peer is not ours", FailureCode.WRONG_PASSWORD),
-    ("our password", FailureCode.SUSPECTED_WRONG_PASSWORD),
-    ("decrypt", FailureCode.DECRYPTION_FAILED),
-    ("names? collision|same peer name|is a copy of", FailureCode.NAME_CONFLICT),
-    ("IP range I own|which I think I own|where addresses are in use", FailureCode.ADDRESS_CONFLICT),
-    ("Incompatible IP allocation range", FailureCode.RANGE_MISMATCH),
-    ("seeded by different", FailureCode.SEED_MISMATCH),
-    ("this host has no IPv4", FailureCode.NO_IPV4),
-    ("this host has no IPv6", FailureCode.NO_IPV6),
-    ("no working forwarders", FailureCode.NO_OVERLAY),
-    ("refused", FailureCode.CONNECTION_REFUSED),
-    ("no route|unreachable", FailureCode.UNREACHABLE),
-    ("^dial .*timed? ?out", FailureCode.DIAL_TIMEOUT),
-    ("timed? ?out", FailureCode.TIMEOUT),
-    ("no such host|resolve|Name or service", FailureCode.LOOKUP_FAILED),
-    ("^dial ", FailureCode.DIAL_FAILED),
-)
 
 
 class MergeObstacle(StrEnum):
@@ -191,14 +166,6 @@ class Failure:
     @classmethod
     def from_error(cls, error: RemoteProtocolError) -> Failure:
         return error.failure if isinstance(error, PeerRejectedError) else cls(error.message)
-
-    @classmethod
-    def from_legacy_text(cls, message: str) -> Self:
-        """Derive the code from the message of a router that reports no codes."""
-        if match := re.search(_LEGACY_SKEW, message):
-            return cls(message, FailureCode.CLOCK_SKEW, int(match[1]))
-        codes = (code for phrase, code in _LEGACY_PHRASES if re.search(phrase, message, re.IGNORECASE))
-        return cls(message, next(codes, FailureCode.OTHER))
 
 
 SELF_CONNECTION: Final = Failure("cannot connect to ourself", FailureCode.SELF_CONNECTION)

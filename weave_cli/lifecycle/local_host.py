@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from weave_cli.attach.bridge import accept_bridges, list_bridge_removals, tear_down, warn_about_firewall
-from weave_cli.attach.name_transfer import discard_names
+from weave_cli.attach.legacy import discard_names
 from weave_cli.attach.router_restore import registering_addresses
 from weave_cli.base.plan import PlannedAction
 from weave_cli.base.reporter import Reporter

@@ -7,9 +7,9 @@ from dataclasses import replace
 from weave_cli.base.errors import UsageError
 from weave_cli.base.settings import Settings, host_root
 from weave_cli.deploy import recovery_job, services
-from weave_cli.deploy.config_migration import find_config, use_stored_name
 from weave_cli.deploy.host_config import list_ignored
 from weave_cli.deploy.host_state import Pending, describe_network, list_pending
+from weave_cli.deploy.legacy import find_config, use_stored_name
 from weave_cli.deploy.observation import observe_daemons, read_default_networks
 from weave_cli.engine.client import Docker
 from weave_cli.lifecycle import record

@@ -12,15 +12,15 @@ from dataclasses import replace
 from weave_cli.base.errors import StoreError, WeaveError
 from weave_cli.base.secret_files import DamagedFileError
 from weave_cli.deploy import recovery_job
-from weave_cli.deploy.config_migration import find_config
 from weave_cli.deploy.host_config import HostConfig
 from weave_cli.deploy.host_state import HostState
 from weave_cli.deploy.launch_options import COMPONENTS, LaunchOptions
+from weave_cli.deploy.legacy import find_config
 from weave_cli.deploy.observation import observe_processes
 from weave_cli.lifecycle import record
 from weave_cli.lifecycle.executor import execute
 from weave_cli.lifecycle.finish import plan_finish
-from weave_cli.lifecycle.leftovers import infer_transaction
+from weave_cli.lifecycle.legacy import infer_transaction
 from weave_cli.lifecycle.membership.enrolment import Enrolment
 from weave_cli.lifecycle.observation import observe
 from weave_cli.lifecycle.operations import storage

@@ -11,19 +11,19 @@ from contextlib import nullcontext, suppress
 from dataclasses import replace
 from itertools import chain
 
-from weave_cli.attach.name_transfer import save_names
+from weave_cli.attach.legacy import save_names
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import DockerError, WeaveError
 from weave_cli.base.names import PROXY_CONTAINER, TAP_DEVICE, WAIT_TIMEOUT_S, image_name
 from weave_cli.base.plan import PlannedAction, removal, removals
 from weave_cli.deploy import recovery_job
 from weave_cli.deploy.builds import is_outdated
-from weave_cli.deploy.config_migration import add_daemons, find_config, load_config
 from weave_cli.deploy.container_copies import ContainerCopy, copy_container
 from weave_cli.deploy.host_config import HostConfig, write_config
 from weave_cli.deploy.host_state import HostState
 from weave_cli.deploy.image.builder import find_image
 from weave_cli.deploy.launch_options import Component
+from weave_cli.deploy.legacy import add_daemons, find_config, load_config
 from weave_cli.deploy.observation import describe_foreign, find_component, observe_processes
 from weave_cli.deploy.resumer import create_resumer, stop_resumers
 from weave_cli.engine import lookup, networks

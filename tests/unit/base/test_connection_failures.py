@@ -3,6 +3,7 @@ from __future__ import annotations
 import pytest
 
 from weave_cli.base.connection_failures import SELF_CONNECTION, Failure, FailureCode, PeerRejectedError
+from weave_cli.router_api.report.legacy import classify_error
 
 
 @pytest.mark.parametrize(
@@ -29,12 +30,12 @@ from weave_cli.base.connection_failures import SELF_CONNECTION, Failure, Failure
     ],
 )
 def test_messages_of_older_routers_get_a_code(message: str, code: FailureCode) -> None:
-    assert Failure.from_legacy_text(message) == Failure(message, code)
+    assert classify_error(message) == Failure(message, code)
 
 
 @pytest.mark.parametrize("failure", [Failure.clock_skew(-7199), SELF_CONNECTION])
 def test_messages_keep_the_phrases_that_released_commands_match(failure: Failure) -> None:
-    assert Failure.from_legacy_text(failure.message) == failure
+    assert classify_error(failure.message) == failure
 
 
 def test_unknown_code_is_other() -> None:

@@ -25,7 +25,7 @@ from tests.unit.formats.format import (
     router_texts,
     with_mocks,
 )
-from weave_cli.attach import name_transfer
+from weave_cli.attach import legacy
 from weave_cli.attach.addresses.states import State
 from weave_cli.attach.addresses.table import ContainerAddress
 from weave_cli.base.errors import DockerError
@@ -268,10 +268,10 @@ FILES = {
         record.read_failure,
     ),
     "names.json": json_file(
-        [name_transfer._Name(fqdn="db.weave.local", address="10.32.0.5", owner="abc", pid=77)],
+        [legacy._Name(fqdn="db.weave.local", address="10.32.0.5", owner="abc", pid=77)],
         lambda: on_host("/run/weave/names.json"),
-        name_transfer._write,
-        lambda: name_transfer._read(),
+        legacy._write,
+        lambda: legacy._read(),
     ),
     "weave-dns-default.json": json_file(
         dns_default.Record(

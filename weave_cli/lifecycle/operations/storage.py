@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 from dataclasses import replace
 
-from weave_cli.attach import name_transfer
+from weave_cli.attach import legacy
 from weave_cli.base.errors import StoreError
 from weave_cli.base.names import DEFAULT_RANGE, WAIT_VOLUME
 from weave_cli.deploy import own_containers, recovery_job, state_files
@@ -80,7 +80,7 @@ def store_secret_copy(session: LaunchSession) -> None:
 
 
 def save_names(session: Session, config: HostConfig) -> None:
-    name_transfer.save_names(session.client, config.router_settings(session.settings), session.reporter)
+    legacy.save_names(session.client, config.router_settings(session.settings), session.reporter)
 
 
 def restore_volume(session: Session) -> None:

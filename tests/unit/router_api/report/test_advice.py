@@ -11,6 +11,7 @@ from weave_cli.cli.doctor.checks.peers import check_clocks
 from weave_cli.cli.doctor.peer_facts import PeerFacts
 from weave_cli.router_api.report.advice import advise_on_wireguard, explain_failure
 from weave_cli.router_api.report.host_states import list_hosts
+from weave_cli.router_api.report.legacy import classify_error
 
 
 @pytest.mark.parametrize(
@@ -56,6 +57,6 @@ def test_only_a_joining_host_is_reset(hosts: int, targets: list[str], is_here: b
     message = "Incompatible IP allocation ranges (received: 10.1.0.0/16, ours: 10.2.0.0/16)"
     router = mesh_report(hosts)["Router"]
     router["Targets"] = targets
-    advice = explain_failure(Failure.from_legacy_text(message), "a", router)
+    advice = explain_failure(classify_error(message), "a", router)
     assert advice is not None and advice.fix.startswith("weave reset --keep-config" if is_here else "#")
     assert f"--ipalloc-range=10.{1 if is_here else 2}.0.0/16" in advice.fix

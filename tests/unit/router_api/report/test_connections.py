@@ -4,7 +4,7 @@ import pytest
 
 from tests.fakes.mesh_reports import mesh_report
 from weave_cli.router_api.report.connections import may_be_blocked
-from weave_cli.router_api.report.legacy_texts import parse_peer
+from weave_cli.router_api.report.legacy import parse_peer
 from weave_cli.router_api.report.reports import Report
 
 _NAME = "7a:00:00:00:00:01"

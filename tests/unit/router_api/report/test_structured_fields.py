@@ -14,7 +14,7 @@ from weave_cli.cli.doctor.connectivity.hosts import choose_hosts
 from weave_cli.cli.status.host_table import draw_connections, draw_hosts
 from weave_cli.cli.status.json_output import topology
 from weave_cli.router.http.status_page import make_overview
-from weave_cli.router_api.report import legacy_texts
+from weave_cli.router_api.report import legacy
 from weave_cli.router_api.report.connections import find_failure, format_failure, may_be_blocked
 from weave_cli.router_api.report.host_states import list_hosts
 from weave_cli.router_api.report.reports import FallbackCode, Report
@@ -86,7 +86,7 @@ def test_findings_come_from_the_fields(text: str) -> None:
 )
 def test_texts_are_only_displayed(view: Callable[[Report], object], monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("parse_peer", "parse_encrypted", "parse_failure"):
-        monkeypatch.delattr(legacy_texts, name)
+        monkeypatch.delattr(legacy, name)
     expected = repr(view(_report("TEXT")))
     for text in _TEXTS:
         assert repr(view(_report(text))) == expected.replace("TEXT", text)
