@@ -12,19 +12,17 @@ from weave_cli.base.durations import describe_duration, format_milliseconds
 from weave_cli.base.escaping import escape_line
 from weave_cli.cli.output.rendering import make_table, measure, render, styled
 from weave_cli.cli.output.wrapping import wrap_prose
-from weave_cli.router_api.report.connections import find_failure, find_peer, is_self
-from weave_cli.router_api.report.host_states import (
-    Host,
-    HostState,
+from weave_cli.router_api.report.connections import LIVE_STATES, find_failure, find_peer, is_self
+from weave_cli.router_api.report.host_states import Host, HostState, list_hosts
+from weave_cli.router_api.report.networks import describe_with_fix
+from weave_cli.router_api.report.reports import ROUND_TRIP, LocalConnection, Report
+from weave_cli.router_api.report.summary import (
     list_affected,
     list_duplicate_problems,
-    list_hosts,
     list_local_problems,
     list_notes,
     summarize,
 )
-from weave_cli.router_api.report.networks import describe_with_fix
-from weave_cli.router_api.report.reports import ROUND_TRIP, LocalConnection, Report
 from weave_cli.router_api.report.versions import describe_versions
 
 #: Up to this many healthy hosts get a line each.
@@ -114,7 +112,7 @@ def _describe_healthy(hosts: Sequence[Host]) -> str:
 
 
 def _describe_connection(connection: LocalConnection) -> str:
-    if connection["State"] in ("established", "pending"):
+    if connection["State"] in LIVE_STATES:
         attributes = sorted((connection["Attrs"] or {}).items())
         parts = (
             f"{key}={value}" for key, value in attributes if key not in ("name", "encrypted", ROUND_TRIP)

@@ -10,7 +10,6 @@ from collections.abc import Iterable
 
 from weave_cli.router_api.report.address_conflicts import describe_overlap_with_fix
 from weave_cli.router_api.report.exposures import describe_exposure
-from weave_cli.router_api.report.host_states import list_duplicate_problems
 from weave_cli.router_api.report.listen_address import describe_missing_address
 from weave_cli.router_api.report.networks import describe_with_fix
 from weave_cli.router_api.report.report_states import (
@@ -25,6 +24,7 @@ from weave_cli.router_api.report.report_states import (
     list_owners,
 )
 from weave_cli.router_api.report.reports import ROUND_TRIP, Ipam, LocalConnection, Report, Router
+from weave_cli.router_api.report.summary import list_duplicate_problems
 from weave_cli.router_api.report.versions import describe_versions
 
 

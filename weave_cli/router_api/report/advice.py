@@ -48,6 +48,23 @@ _SEE_DOCTOR: Final = "weave doctor there shows the command"
 _REMOVE_FIRST: Final = "discards this host's addresses, so remove its containers first"
 _FIRST_WITH_WIREGUARD: Final = "5.6"
 
+#: Short reasons for failures which show that the other router is running.
+REFUSALS: Final = {
+    FailureCode.PEER_HAS_NO_PASSWORD: "it has no password, but this host has one",
+    FailureCode.PEER_REQUIRES_PASSWORD: "it has a password, but this host has none",
+    FailureCode.SUSPECTED_MISSING_PASSWORD: "only one of the two hosts has a password",
+    FailureCode.WRONG_PASSWORD: "it has another password",
+    FailureCode.SUSPECTED_WRONG_PASSWORD: "it has another password",
+    FailureCode.DECRYPTION_FAILED: "it has another password",
+    FailureCode.NOT_ADMITTED: "this host was revoked, or needs an invitation",
+    FailureCode.PEER_NOT_ADMITTED: "it was revoked, or needs an invitation",
+    FailureCode.NAME_CONFLICT: "two hosts have the same peer name",
+    FailureCode.ADDRESS_CONFLICT: "both hosts claim the same addresses",
+    FailureCode.PEER_MUST_REJOIN: "its addresses were taken over",
+    FailureCode.RANGE_MISMATCH: "it has another --ipalloc-range",
+    FailureCode.SEED_MISMATCH: "it belongs to another mesh",
+}
+
 _ADVICE: Final[Mapping[FailureCode, Advice]] = {
     FailureCode.CONNECTION_REFUSED: Advice(
         "no router listens at that address",

@@ -20,7 +20,7 @@ from weave_cli.router_api.report.reports import (
 )
 
 NO_FAILURE: Final = Failure("")
-_LIVE_STATES: Final = ("established", "pending")
+LIVE_STATES: Final = ("established", "pending")
 
 
 def format_failure(failure: Failure | None) -> FailureFields:
@@ -41,7 +41,7 @@ def format_failure(failure: Failure | None) -> FailureFields:
 
 def find_failure(connection: LocalConnection) -> Failure:
     """Return why the last attempt to connect failed; NO_FAILURE if none did."""
-    if connection["State"] in _LIVE_STATES:
+    if connection["State"] in LIVE_STATES:
         return NO_FAILURE
     if "Error" not in connection:
         return legacy.parse_failure(connection["Info"])
@@ -80,7 +80,7 @@ def is_needed(connection: LocalConnection) -> bool:
 
 def find_peer(connection: LocalConnection) -> PeerLabel | None:
     """Return the peer at the other end; None for a target without a connection."""
-    if connection["State"] not in _LIVE_STATES:
+    if connection["State"] not in LIVE_STATES:
         return None
     return connection.get("Peer") or legacy.parse_peer(connection["Info"])
 

@@ -1,4 +1,4 @@
-"""Derives the state of each host from the router's report.
+"""Decides the state of each other host, with its reason and fix, from what host_evidence.py has collected.
 
 `weave status`, the topology, `weave doctor`, the metrics and the web page all show these states.
 """
@@ -6,53 +6,30 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence, Set
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Final
 
-from weave_cli.base.connection_failures import INCOMPATIBILITIES, Failure, FailureCode
+from weave_cli.base.connection_failures import Failure, FailureCode
 from weave_cli.base.escaping import quote_argument
-from weave_cli.base.host_port import host_of
-from weave_cli.router_api.report.address_conflicts import (
-    describe_duplicate_with_fix,
-    describe_overlap_with_fix,
-)
 from weave_cli.router_api.report.advice import (
     ADD_ADDRESS_FAMILY,
     NO_ADDRESS_FAMILY,
+    REFUSALS,
     advise_on_mtu,
     advise_on_ports,
     advise_on_slowdown,
     explain_failure,
 )
-from weave_cli.router_api.report.connections import (
-    NO_FAILURE,
-    find_failure,
-    find_live_connections,
-    find_refusal,
-    find_slowdown,
-    is_needed,
-)
-from weave_cli.router_api.report.listen_address import describe_missing_address
+from weave_cli.router_api.report.connections import find_failure, find_slowdown
+from weave_cli.router_api.report.host_evidence import Evidence, collect_evidence
 from weave_cli.router_api.report.mtu import find_larger_containers, is_at_minimum
-from weave_cli.router_api.report.report_states import (
-    REVOKED,
-    RingState,
-    describe_conflict,
-    describe_pause,
-    describe_removal,
-    describe_storage,
-    find_lease,
-    find_ring_state,
-    format_removal,
-    list_owners,
-)
+from weave_cli.router_api.report.report_states import describe_removal
 from weave_cli.router_api.report.reports import (
     ROUND_TRIP,
     FallbackCode,
-    Lease,
     LocalConnection,
+    OverlayFallback,
     Report,
     Router,
 )
@@ -70,8 +47,14 @@ GONE_AFTER_S: Final = 24 * 3600
 _RESTART_S: Final = 180
 #: Grace period for a new connection.
 CONNECT_S: Final = 10
-_MAX_DUPLICATES: Final = 10
-_MAX_NOTES: Final = 4
+
+_TIMEOUTS: Final = (FailureCode.DIAL_TIMEOUT, FailureCode.TIMEOUT)
+#: Short reasons for the other failures of a host's network or router.
+_FAILURES: Final = {
+    FailureCode.NO_OVERLAY: "no UDP packets get through",
+    FailureCode.CONNECTION_REFUSED: "no router runs there",
+    FailureCode.UNREACHABLE: "there is no route to it",
+}
 
 
 class HostState(StrEnum):
@@ -84,34 +67,6 @@ class HostState(StrEnum):
     SLOW = "slow"
     CONNECTING = "connecting"
     OK = "ok"
-
-
-NO_RESPONSE: Final = "no response"
-_NO_ROUTER: Final = "no router runs there"
-#: Short reasons for failures which show that the other router is running.
-_REFUSALS: Final = {
-    FailureCode.PEER_HAS_NO_PASSWORD: "it has no password, but this host has one",
-    FailureCode.PEER_REQUIRES_PASSWORD: "it has a password, but this host has none",
-    FailureCode.SUSPECTED_MISSING_PASSWORD: "only one of the two hosts has a password",
-    FailureCode.WRONG_PASSWORD: "it has another password",
-    FailureCode.SUSPECTED_WRONG_PASSWORD: "it has another password",
-    FailureCode.DECRYPTION_FAILED: "it has another password",
-    FailureCode.NOT_ADMITTED: "this host was revoked, or needs an invitation",
-    FailureCode.PEER_NOT_ADMITTED: "it was revoked, or needs an invitation",
-    FailureCode.NAME_CONFLICT: "two hosts have the same peer name",
-    FailureCode.ADDRESS_CONFLICT: "both hosts claim the same addresses",
-    FailureCode.PEER_MUST_REJOIN: "its addresses were taken over",
-    FailureCode.RANGE_MISMATCH: "it has another --ipalloc-range",
-    FailureCode.SEED_MISMATCH: "it belongs to another mesh",
-}
-#: Short reasons for other failures.
-_FAILURES: Final = {
-    FailureCode.NO_OVERLAY: "no UDP packets get through",
-    FailureCode.CONNECTION_REFUSED: _NO_ROUTER,
-    FailureCode.UNREACHABLE: "there is no route to it",
-    FailureCode.DIAL_TIMEOUT: NO_RESPONSE,
-    FailureCode.TIMEOUT: NO_RESPONSE,
-}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -140,6 +95,8 @@ class Host:
     is_in_mesh: bool = False
     is_dialled: bool = False
     """Whether this router tries to connect to the host."""
+    is_silent: bool = False
+    """Whether nothing comes back from it, not even an error."""
     may_run: bool = False
     """Whether a refusal explains the host's absence, so that its addresses must not be taken over."""
 
@@ -151,33 +108,11 @@ class Host:
     def needs_attention(self) -> bool:
         return self.has_problem and not self.note
 
-    @property
-    def is_silent(self) -> bool:
-        return self.reason == NO_RESPONSE
-
-
-@dataclass(slots=True, kw_only=True)
-class _Evidence:
-    """What the sections of a report say about one host."""
-
-    host: Host
-    connection: LocalConnection | None = None
-    target: LocalConnection | None = None
-    relay: str = ""
-    removal: str = ""
-    """The command that removes the host; empty unless it owns addresses."""
-    refusal: Failure = NO_FAILURE
-    silent_s: int | None = None
-    absent_s: int | None = None
-    lease: Lease | None = None
-
 
 def list_hosts(report: Report) -> list[Host]:
     """List all other hosts that are or should be connected, problems first."""
     router = report["Router"]
-    entries = _list_peers(report)
-    _add_addresses(router, entries)
-    hosts = [_assess(host, router) for host in entries]
+    hosts = [_assess(evidence, router) for evidence in collect_evidence(report)]
     refusing = next((host for host in hosts if host.state is HostState.REFUSED and host.owned), None)
     if refusing and len(router["Peers"]) <= 1:
         hosts = [_assess_while_rejected(host, refusing) for host in hosts]
@@ -192,271 +127,151 @@ def list_hosts(report: Report) -> list[Host]:
     )
 
 
-def list_local_problems(report: Report) -> Iterator[str]:
-    """Yield problems that are not about connections."""
-    yield from describe_missing_address(report["Router"])
-    yield from map(describe_conflict, report["Router"].get("NameConflicts", ()))
-    if not report["Router"].get("IsAdmitted", True):
-        yield REVOKED
-    if "Storage" in report:
-        yield describe_storage(report["Storage"])
-    yield from map(describe_overlap_with_fix, report.get("OverlappingNetworks", ())[:_MAX_NOTES])
-    if larger := find_larger_containers(report["Router"].get("Mtu")):
-        yield f"{larger.message}. To fix it: {larger.fix}"
-    if (ipam := report.get("IPAM")) is None:
-        return
-    if "Refusal" in ipam:
-        yield f"containers get no addresses: {ipam['Refusal']}"
-    elif "Pause" in ipam:
-        yield f"containers get no addresses yet: {describe_pause(ipam['Pause'])}"
-    elif find_ring_state(ipam) is RingState.UNREACHABLE:
-        yield "containers get no addresses: all belong to hosts that are not connected"
-    elif ipam["PendingAllocates"]:
-        yield "containers are waiting for addresses"
-
-
-def list_duplicate_problems(report: Report) -> list[str]:
-    """The first few duplicate addresses, each with its fix."""
-    duplicates = report.get("DuplicateAddresses", [])
-    problems = report.get("NetworkProblems", [])
-    texts = [describe_duplicate_with_fix(duplicate, problems) for duplicate in duplicates[:_MAX_DUPLICATES]]
-    rest = len(duplicates) - _MAX_DUPLICATES
-    return [*texts, f"more duplicate addresses: {rest}; see 'weave doctor'"] if rest > 0 else texts
-
-
-def list_affected(report: Report) -> set[str]:
-    """The peer names of the hosts that do not follow a network, or have a duplicate address."""
-    users = (user for duplicate in report.get("DuplicateAddresses", ()) for user in duplicate["Users"])
-    return {entry["Name"] for entry in (*report.get("NetworkProblems", ()), *users)}
-
-
-def list_notes(hosts: Sequence[Host]) -> list[str]:
-    """The first few distinct notes."""
-    notes = list(dict.fromkeys(host.note for host in hosts if host.note))
-    rest = len(notes) - _MAX_NOTES
-    return notes if rest <= 1 else [*notes[:_MAX_NOTES], f"{rest} more paths are slower; see 'weave doctor'"]
-
-
-def summarize(
-    hosts: Sequence[Host], local_problems: Sequence[str], affected: Set[str] = frozenset()
-) -> tuple[bool, str]:
-    """Return whether all hosts are healthy, and a summary whose count includes this host.
-
-    affected: from `list_affected`.
-    """
-    unhealthy = sum(host.needs_attention or host.key in affected for host in hosts)
-    if local_problems or affected - {host.key for host in hosts}:
-        unhealthy += 1
-    if not hosts:
-        return not unhealthy, "this host is the only one"
-    total = f"{len(hosts) + 1} hosts"
-    if unhealthy:
-        return False, f"{unhealthy} of {total}"
-    connecting = sum(host.state is HostState.CONNECTING for host in hosts)
-    return True, f"{total}, {connecting} still connecting" if connecting else total
-
-
 def natural_key(text: str) -> list[tuple[bool, int, str]]:
     """Sort key that puts host2 before host10."""
     parts = re.findall(r"[0-9]{1,9}|[^0-9]+|[0-9]", text)
     return [(not part.isdigit(), int(part) if part.isdigit() else 0, part) for part in parts]
 
 
-def _list_peers(report: Report) -> list[_Evidence]:
-    """List the hosts whose peer names are known."""
-    router = report["Router"]
-    members = {peer["Name"]: peer["NickName"] for peer in router["Peers"]}
-    owners = {
-        owner.name: owner
-        for owner in (list_owners(report["IPAM"], router["Name"]) if "IPAM" in report else ())
-    }
-    silent = {peer["Name"]: peer for peer in router.get("SilentPeers", ())}
-    absent = {peer["Name"]: peer for peer in router.get("UnreachablePeers", ())}
-    live = find_live_connections(router)
-    hops = {route["Dest"]: route["Via"] for route in router["UnicastRoutes"]}
-    addresses = {
-        link["Name"]: link["Address"] for peer in router["Peers"] for link in peer["Connections"] or ()
-    }
-    addresses |= {name: connection["Address"] for name, connection in live.items()}
-    entries = []
-    for name in sorted({*members, *owners, *silent} - {router["Name"]}):
-        owner = owners.get(name)
-        known = silent.get(name) or absent.get(name)
-        host = Host(
-            key=name,
-            label=members.get(name)
-            or (owner.nickname if owner else "")
-            or (known["NickName"] if known else "")
-            or name,
-            address=known["Address"] if known else host_of(addresses.get(name, "")),
-            owned=owner.size if owner else 0,
-            is_in_mesh=name in members,
-        )
-        entries.append(
-            _Evidence(
-                host=host,
-                connection=live.get(name),
-                relay=members.get(hops[name], "") if hops.get(name, name) != name else "",
-                removal=format_removal(owner, owners.values(), router.get("Members", ())) if owner else "",
-                refusal=find_refusal(absent[name]) if name in absent else NO_FAILURE,
-                silent_s=silent[name]["Seconds"] if name in silent else None,
-                absent_s=absent[name]["Seconds"] if name in absent else None,
-                lease=find_lease(report.get("IPAM"), name),
-            )
-        )
-    return entries
-
-
-def _add_addresses(router: Router, entries: list[_Evidence]) -> None:
-    """Match dialed and refused addresses with known hosts, and add the unmatched ones as new hosts."""
-    refusals = {host["Address"]: host for host in router.get("RefusedHosts", ())}
-    by_name = {evidence.host.key: evidence for evidence in entries}
-    # Other peers may know a host by other addresses, such as one in each address family.
-    links = {
-        (link["Address"], link["Name"]) for peer in router["Peers"] for link in peer["Connections"] or ()
-    }
-    by_ip = {host_of(address): by_name[name] for address, name in sorted(links) if name in by_name}
-    by_ip |= {
-        evidence.host.address: evidence
-        for evidence in sorted(entries, key=lambda evidence: not evidence.host.is_in_mesh)
-    }
-
-    def find(ip: str, label: str, *, is_refused: bool) -> _Evidence:
-        evidence = by_ip.get(ip)
-        # A new connection clears its address's refusal, so having both means two hosts behind one NAT.
-        if evidence is None or (is_refused and evidence.connection is not None):
-            evidence = by_ip[ip] = _Evidence(host=Host(key=label, label=label, address=ip))
-            entries.append(evidence)
-        return evidence
-
-    for target in router["Connections"]:
-        if target["State"] not in ("established", "pending") and is_needed(target):
-            ip = host_of(target["Address"])
-            code = find_failure(target).code
-            is_refused = ip in refusals and (code in _REFUSALS or code in INCOMPATIBILITIES)
-            evidence = find(ip, target["Address"], is_refused=is_refused)
-            if evidence.target is None or code not in NO_ADDRESS_FAMILY:
-                evidence.target = target
-    for ip, refused in refusals.items():
-        evidence = find(ip, ip, is_refused=True)
-        evidence.refusal = find_refusal(refused)
-        if evidence.absent_s is None:
-            evidence.absent_s = refused["Seconds"]
-
-
-def _assess(evidence: _Evidence, router: Router) -> Host:
-    host = replace(evidence.host, is_dialled=evidence.target is not None)
-    port = router["Port"]
+def _assess(evidence: Evidence, router: Router) -> Host:
+    host = Host(
+        key=evidence.key,
+        label=evidence.label,
+        address=evidence.address,
+        owned=evidence.owned,
+        is_in_mesh=evidence.is_in_mesh,
+        is_dialled=evidence.target is not None,
+    )
+    connection = evidence.connection
     if not host.is_in_mesh or evidence.silent_s is not None:
         return _assess_absent(host, evidence, router)
-    if evidence.connection is not None and (
-        evidence.connection["State"] == "established" or not evidence.relay
-    ):
-        return _assess_connected(host, evidence.connection, router)
-    attempt = evidence.connection or evidence.target
+    if connection is None or (connection["State"] != "established" and evidence.relay):
+        return _assess_indirect(host, connection or evidence.target, evidence.relay, router)
+    if "name" not in (connection["Attrs"] or {}):
+        return _assess_without_overlay(host, connection, router["Port"])
+    return _assess_overlay(host, connection, router)
+
+
+def _assess_indirect(host: Host, attempt: LocalConnection | None, relay: str, router: Router) -> Host:
+    """Assess a host that is in the mesh, but has no working connection to this one."""
     seconds = attempt.get("Seconds") if attempt else None
-    host = replace(host, path=f"via {evidence.relay}" if evidence.relay else "", seconds=seconds)
+    host = replace(host, path=f"via {relay}" if relay else "", seconds=seconds)
     if seconds is not None and seconds < CONNECT_S:
         return replace(host, state=HostState.CONNECTING)
-    if (
-        not attempt
-        and evidence.relay
-        and (nat := explain_relay(router, host.key, host.label, evidence.relay))
-    ):
-        return replace(host, state=HostState.SLOW, reason=nat.reason, note=nat.note, fix=nat.fix)
-    if attempt and evidence.relay and (code := find_failure(attempt).code) in NO_ADDRESS_FAMILY:
-        reason = f"no direct connection: this host has no IPv{4 if code is FailureCode.NO_IPV4 else 6}"
-        return replace(host, state=HostState.SLOW, reason=reason, fix=ADD_ADDRESS_FAMILY)
-    fix = f"{advise_on_ports(port)}, and TCP port {port}"
-    if not attempt and find_nat(router, host.key):
-        fix = "# it is behind NAT, so it must connect to this host: run 'weave doctor' there"
-    elif not attempt:
+    host = replace(host, state=HostState.SLOW if relay else HostState.NOT_RESPONDING)
+    reason = "no direct connection"
+    if attempt is None:
+        if relay and (nat := explain_relay(router, host.key, host.label, relay)):
+            return replace(host, reason=nat.reason, note=nat.note, fix=nat.fix)
         fix = f"weave connect {quote_argument(host.address)}"
-    return replace(
-        host,
-        state=HostState.SLOW if evidence.relay else HostState.NOT_RESPONDING,
-        reason="no direct connection",
-        fix=fix,
-    )
+        if find_nat(router, host.key):
+            fix = "# it is behind NAT, so it must connect to this host: run 'weave doctor' there"
+    elif relay and (code := find_failure(attempt).code) in NO_ADDRESS_FAMILY:
+        reason += f": this host has no IPv{4 if code is FailureCode.NO_IPV4 else 6}"
+        fix = ADD_ADDRESS_FAMILY
+    else:
+        fix = f"{advise_on_ports(router['Port'])}, and TCP port {router['Port']}"
+    return replace(host, reason=reason, fix=fix)
 
 
-def _assess_connected(host: Host, connection: LocalConnection, router: Router) -> Host:
-    attributes = connection["Attrs"] or {}
-    port = router["Port"]
-    host = replace(host, seconds=connection.get("Seconds"))
-    if "name" not in attributes:
-        if connection["State"] == "established":
-            host = replace(host, seconds=None)  # the connection's age says nothing about its silence
-        elif (host.seconds or 0) < CONNECT_S:
+def _assess_without_overlay(host: Host, connection: LocalConnection, port: int) -> Host:
+    """Assess a host that is connected over TCP, but to which no overlay works."""
+    if connection["State"] != "established":  # the age of an established one says nothing about its silence
+        host = replace(host, seconds=connection.get("Seconds"))
+        if (host.seconds or 0) < CONNECT_S:
             return replace(host, state=HostState.CONNECTING)
-        reason = f"UDP {port} and {port + 1} are blocked"
-        return replace(host, state=HostState.NOT_RESPONDING, reason=reason, fix=advise_on_ports(port))
+    reason = f"UDP {port} and {port + 1} are blocked"
+    return replace(host, state=HostState.NOT_RESPONDING, reason=reason, fix=advise_on_ports(port))
+
+
+def _assess_overlay(host: Host, connection: LocalConnection, router: Router) -> Host:
+    """Assess a host to which an overlay works, although it may be slower than it could be."""
+    attributes = connection["Attrs"] or {}
     rtt_us = attributes.get(ROUND_TRIP)
     rtt_ms = rtt_us / 1000 if isinstance(rtt_us, int) else None
-    host = replace(host, path=str(attributes["name"]), round_trip_ms=rtt_ms)
+    host = replace(
+        host, path=str(attributes["name"]), round_trip_ms=rtt_ms, seconds=connection.get("Seconds")
+    )
     if nat := explain_sleeve(router, connection):
         return replace(host, state=HostState.SLOW, reason=nat.reason, note=nat.note, fix=nat.fix)
-    if "path_mtu" not in attributes:
+    is_narrow = "path_mtu" in attributes
+    if not is_narrow:
         host = replace(host, note=explain_missing_wireguard(router, connection))
     if slowdown := find_slowdown(connection):
-        is_blocked = slowdown["Code"] == FallbackCode.NO_HEARTBEATS and "Port" in slowdown
-        reason = f"UDP {slowdown['Port']} is blocked" if is_blocked else slowdown["Reason"]
-        if slowdown["Code"] == FallbackCode.NO_WIREGUARD:
-            reason = f"{router['NickName']} has no WireGuard"
-        kept = find_larger_containers(router.get("Mtu"))
-        if kept and slowdown["Code"] == FallbackCode.BLACK_HOLE:
-            return replace(host, state=HostState.SLOW, reason="large packets need sleeve", fix=kept.fix)
-        return replace(host, state=HostState.SLOW, reason=reason, fix=advise_on_slowdown(slowdown, router))
-    if "path_mtu" in attributes and is_at_minimum(router.get("Mtu")):
+        reason, fix = _explain_slowdown(slowdown, router)
+        return replace(host, state=HostState.SLOW, reason=reason, fix=fix)
+    if is_narrow and is_at_minimum(router.get("Mtu")):
         note = f"the path to {host.label} is narrow: large packets are fragmented or refused"
         return replace(host, note=note)
-    if "path_mtu" in attributes:
+    if is_narrow:
         fix = advise_on_mtu(attributes["path_mtu"], router)
         return replace(host, state=HostState.SLOW, reason="the path's MTU is too low", fix=fix)
     return host
 
 
-def _assess_absent(host: Host, evidence: _Evidence, router: Router) -> Host:
-    failure = evidence.refusal
+def _explain_slowdown(slowdown: OverlayFallback, router: Router) -> tuple[str, str]:
+    """Return why a connection does not use the kernel's overlay, and the fix."""
+    fix = advise_on_slowdown(slowdown, router)
+    match slowdown["Code"]:
+        case FallbackCode.NO_HEARTBEATS if "Port" in slowdown:
+            return f"UDP {slowdown['Port']} is blocked", fix
+        case FallbackCode.NO_WIREGUARD:
+            return f"{router['NickName']} has no WireGuard", fix
+        case FallbackCode.BLACK_HOLE if larger := find_larger_containers(router.get("Mtu")):
+            return "large packets need sleeve", larger.fix
+    return slowdown["Reason"], fix
+
+
+def _assess_absent(host: Host, evidence: Evidence, router: Router) -> Host:
+    """Assess a host that is not in the mesh, or has stopped responding."""
     target = evidence.target
-    if not failure.message and target:
-        failure = find_failure(target)
+    failure = find_failure(target) if target and not evidence.refusal.message else evidence.refusal
     known_s = [seconds for seconds in (evidence.silent_s, evidence.absent_s) if seconds is not None]
-    seconds = max(known_s, default=target.get("Seconds") if target else None)
-    state = HostState.NOT_RESPONDING
-    reason = _FAILURES.get(failure.code, "")
+    host = replace(host, seconds=max(known_s, default=target.get("Seconds") if target else None))
     advice = explain_failure(failure, target["Address"] if target else host.address, router)
     fix = advice.fix if advice else "# check its power and network, then run 'weave doctor' there"
     skew = advice.meaning if advice and failure.skew_s is not None else ""
-    if refusal := skew or _REFUSALS.get(failure.code) or evidence.refusal.message:
+    if refusal := skew or REFUSALS.get(failure.code) or evidence.refusal.message:
         # A refused host never counts as gone: it is running, and its containers use its addresses.
-        return replace(host, state=HostState.REFUSED, reason=refusal, fix=fix, seconds=seconds, may_run=True)
-    if evidence.silent_s is not None and reason != _NO_ROUTER:
-        reason = NO_RESPONSE
-        fix = "# check its power, and the network between the two hosts"
-    elif evidence.absent_s is not None and evidence.absent_s < _RESTART_S and reason in ("", _NO_ROUTER):
-        reason = "restarting or stopped"
-        fix = "# wait, or run 'weave launch --resume' there"
-    elif host.owned:
-        reason = reason or ("not connected" if evidence.absent_s is None else "it does not try to connect")
-    elif not failure.message and (seconds or 0) < CONNECT_S:
-        return replace(host, state=HostState.CONNECTING, seconds=seconds)
-    if (seconds or 0) >= GONE_AFTER_S:
-        state = HostState.GONE
-        if host.owned:
-            fix = f"# start it, or if it never comes back, on one host only: {evidence.removal}"
-    if evidence.lease is not None:
-        fix = f"# wait: {describe_removal(evidence.lease)}"
-    return replace(
-        host, state=state, reason=reason or failure.message or NO_RESPONSE, fix=fix, seconds=seconds
-    )
+        return replace(host, state=HostState.REFUSED, reason=refusal, fix=fix, may_run=True)
+    missing = _explain_absence(replace(host, state=HostState.NOT_RESPONDING, fix=fix), evidence, failure)
+    return _add_outlook(missing, evidence) if missing else replace(host, state=HostState.CONNECTING)
+
+
+def _explain_absence(host: Host, evidence: Evidence, failure: Failure) -> Host | None:
+    """Add the reason why a host is missing. None for a new host that has not had time to connect."""
+    silent = replace(host, reason="no response", is_silent=True)
+    has_no_router = failure.code is FailureCode.CONNECTION_REFUSED
+    has_just_left = evidence.absent_s is not None and evidence.absent_s < _RESTART_S
+    if evidence.silent_s is not None and not has_no_router:
+        return replace(silent, fix="# check its power, and the network between the two hosts")
+    if has_just_left and (has_no_router or failure.code not in (*_TIMEOUTS, *_FAILURES)):
+        return replace(
+            host, reason="restarting or stopped", fix="# wait, or run 'weave launch --resume' there"
+        )
+    if not host.owned and not failure.message and (host.seconds or 0) < CONNECT_S:
+        return None
+    if failure.code in _TIMEOUTS:
+        return silent
+    if failure.code in _FAILURES:
+        return replace(host, reason=_FAILURES[failure.code])
+    if host.owned:
+        return replace(
+            host, reason="not connected" if evidence.absent_s is None else "it does not try to connect"
+        )
+    return replace(host, reason=failure.message) if failure.message else silent
+
+
+def _add_outlook(host: Host, evidence: Evidence) -> Host:
+    """Say what becomes of a missing host: after a day it is gone, and an ephemeral one is removed."""
+    if (host.seconds or 0) >= GONE_AFTER_S:
+        fix = f"# start it, or if it never comes back, on one host only: {evidence.removal}"
+        host = replace(host, state=HostState.GONE, fix=fix if host.owned else host.fix)
+    return replace(host, fix=f"# wait: {describe_removal(evidence.lease)}") if evidence.lease else host
 
 
 def _assess_while_rejected(host: Host, refusing: Host) -> Host:
-    """Correct another host's state while the mesh rejects this host.
-
-    While its mesh rejects this host, the state of hosts that it used to discover is unknown.
-    """
+    """While its mesh rejects this host, the state of the hosts that it used to discover is unknown."""
     if host.is_dialled or host.state is HostState.REFUSED or host.is_silent:
         return host
     return replace(

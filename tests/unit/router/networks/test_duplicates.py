@@ -16,7 +16,7 @@ from weave_cli.router.dns.records.table import RecordTable, StoredRecord
 from weave_cli.router.networks import duplicate_monitor
 from weave_cli.router.networks.duplicates import list_overlaps, list_suspects
 from weave_cli.router_api.container_records import ContainerRecord, EndpointRecord
-from weave_cli.router_api.report.host_states import list_affected, list_duplicate_problems, summarize
+from weave_cli.router_api.report.summary import list_affected, list_duplicate_problems, summarize
 
 SHOP = Definition(version=1, subnet="10.60.1.0/24", allocated_from="10.32.8.0/24")
 IP = "10.60.1.1"

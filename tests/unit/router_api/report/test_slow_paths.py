@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 
 from tests.fakes.mesh_reports import mesh_report, name_of
-from weave_cli.router_api.report.host_states import list_hosts, summarize
+from weave_cli.router_api.report.host_states import list_hosts
+from weave_cli.router_api.report.summary import summarize
 
 
 @pytest.mark.parametrize(
