@@ -13,10 +13,13 @@ from weave_cli.base.settings import Settings
 from weave_cli.net.addresses import Cidr
 from weave_cli.router_api.allocation_pause import is_allocation_paused
 from weave_cli.router_api.endpoints import get_allocator_status
-from weave_cli.router_api.exhaustion import describe_exhaustion
+from weave_cli.router_api.exhaustion import (
+    describe_exhaustion,
+    describe_unreachable_owners,
+    list_unreachable_owners,
+)
 from weave_cli.router_api.responses import AllocatorState
 from weave_cli.router_api.sync import RouterClient
-from weave_cli.router_api.unreachable_owners import describe_unreachable_owners, list_unreachable_owners
 
 #: Getting addresses from another host takes less than this.
 _CHECK_INTERVAL_S: Final = 5.0

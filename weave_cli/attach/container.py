@@ -25,9 +25,8 @@ from weave_cli.attach.address_claims import (
     with_ipv6,
 )
 from weave_cli.attach.addresses.attempt import AttachAttempt
-from weave_cli.attach.container_names import add_container_names, remove_container_names
 from weave_cli.attach.hosts_file import ExtraHost, read_linked, render_hosts, resolve_gateway, rewrite_hosts
-from weave_cli.attach.records import publish_record
+from weave_cli.attach.records import add_container_names, publish_record, remove_container_names
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import HostError, RouterError, UsageError
 from weave_cli.base.host_files import on_host

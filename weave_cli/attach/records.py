@@ -1,4 +1,4 @@
-"""Builds a container's record for weaveDNS: its health, its service, and its names on each network.
+"""Tells weaveDNS a container's names, and its record: health, service, and names on each network.
 
 A new record replaces the old one. So the plugin, the proxy and `weave attach` all build it here, from all of
 the container's weave interfaces.
@@ -7,7 +7,7 @@ the container's weave interfaces.
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
@@ -286,3 +286,28 @@ def _is_health_followed() -> bool:
     Without a daemon that follows Docker's events, a container would be `starting` forever.
     """
     return is_plugin_listening() or is_swarm_plugin_listening() or find_proxy() is not None
+
+
+def add_container_names(api: RouterClient, container: RunningContainer, cidrs: Sequence[Cidr]) -> None:
+    """Register the container's names for the addresses, unless there is no router or no weaveDNS."""
+    for fqdn in list_names(api, container):
+        for cidr in cidrs:
+            with suppress(RouterError):
+                api.add_name(
+                    container.id, cidr.address, fqdn, check_alive=True, is_hostname=fqdn == container.fqdn
+                )
+
+
+def remove_container_names(api: RouterClient, container_id: str, cidrs: Sequence[Cidr]) -> None:
+    """Remove the container's names for these addresses, which may now be reassigned."""
+    for cidr in cidrs:
+        with suppress(RouterError):
+            api.remove_names(container_id, cidr.address)
+
+
+def list_names(api: RouterClient, container: RunningContainer) -> tuple[str, ...]:
+    domain = None
+    if container.is_proxied:
+        with suppress(RouterError):
+            domain = api.find_domain()
+    return container.list_names(domain)

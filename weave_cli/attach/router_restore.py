@@ -21,9 +21,8 @@ from weave_cli.attach.addresses.comparison import UsageComparison
 from weave_cli.attach.addresses.messages import Read, Usage
 from weave_cli.attach.addresses.states import State
 from weave_cli.attach.addresses.table import AddressTable, Key
-from weave_cli.attach.container_names import add_container_names
 from weave_cli.attach.legacy import restore_names
-from weave_cli.attach.records import publish_record
+from weave_cli.attach.records import add_container_names, publish_record
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import RouterError
 from weave_cli.base.reporter import Reporter

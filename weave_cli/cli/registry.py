@@ -58,7 +58,7 @@ GROUPS: Final[Mapping[str, Mapping[str, CommandEntry]]] = {
         "ps": CommandEntry("commands.ps", "List containers with their weave addresses"),
         "doctor": CommandEntry("doctor.command", "Find problems on this host and between hosts"),
         "connectivity": CommandEntry("doctor.connectivity.command", "Test connections between containers"),
-        "report": CommandEntry("status.report", "Print the full state of the router as JSON"),
+        "report": CommandEntry("status.command", "Print the full state of the router as JSON"),
         "version": CommandEntry("setup", "Show the versions of weave and its daemons"),
     },
     "Single daemons": {

@@ -18,10 +18,10 @@ from typing import Any, Final, NamedTuple
 from weave_cli.attach.addresses.states import State
 from weave_cli.attach.addresses.table import ContainerAddress
 from weave_cli.base.errors import StoreError
+from weave_cli.base.names import PLUGIN_STATE
 from weave_cli.daemon.sqlite_wal import reserve_log
 from weave_cli.net.addresses import Cidr, format_address, is_address6, parse_address6
 from weave_cli.net.network_config import NetworkConfig
-from weave_cli.plugin.legacy import add_missing_columns, move_from_old_location
 from weave_cli.plugin.multicast_routes import MulticastRoute
 
 log = logging.getLogger(__name__)
@@ -86,7 +86,7 @@ class Journal:
         self._path = path
         with _translated_errors(f"open {path}"):
             Path(path).parent.mkdir(parents=True, exist_ok=True)
-            move_from_old_location(Path(path))
+            _move_from_old_location(Path(path))
             try:
                 self._database = _open(path)
             except sqlite3.DatabaseError as error:
@@ -290,6 +290,21 @@ class Journal:
             return self._database.execute(query, values).fetchall()
 
 
+def _move_from_old_location(path: Path) -> None:
+    """Move the database of an earlier release into the plugin's own directory.
+
+    0.1.0 and early builds of 0.2.0 kept the database in the same directory as the router's.
+    """
+    old_path = path.parent.parent / path.name
+    if path.parent.name != PLUGIN_STATE or path.exists() or not old_path.is_file():
+        return
+    # Move the main file last, so that the next start finishes the move after a crash.
+    for suffix in ("-shm", "-wal", ""):
+        file = Path(f"{old_path}{suffix}")
+        if file.is_file() and not file.is_symlink():
+            file.rename(f"{path}{suffix}")
+
+
 def _open(path: str) -> sqlite3.Connection:
     # isolation_level None: every statement is its own transaction.
     database = sqlite3.connect(path, isolation_level=None, timeout=2.0)
@@ -299,12 +314,30 @@ def _open(path: str) -> sqlite3.Connection:
         if verdict != "ok":
             raise sqlite3.DatabaseError(verdict)
         database.executescript(_SCHEMA)
-        add_missing_columns(database)
+        _migrate(database)
         reserve_log(database, path)
     except BaseException:
         database.close()
         raise
     return database
+
+
+def _migrate(database: sqlite3.Connection) -> None:
+    """Add columns that databases of earlier releases lack."""
+    for table, column in (
+        ("networks", "realm TEXT NOT NULL DEFAULT ''"),
+        ("networks", "mtu INTEGER NOT NULL DEFAULT 0"),
+        ("networks", "is_guess INTEGER NOT NULL DEFAULT 0"),
+        ("networks", "multicast_fallback INTEGER NOT NULL DEFAULT 0"),
+        ("endpoints", "has_fallback_route INTEGER NOT NULL DEFAULT 0"),
+        ("endpoints", "interface TEXT NOT NULL DEFAULT ''"),
+        ("endpoints", "address6 TEXT NOT NULL DEFAULT ''"),
+        ("endpoints", "mac TEXT NOT NULL DEFAULT ''"),
+        ("addresses", "is_kept INTEGER NOT NULL DEFAULT 0"),
+    ):
+        present = {row[1] for row in database.execute(f"PRAGMA table_info({table})")}
+        if column.split()[0] not in present:
+            database.execute(f"ALTER TABLE {table} ADD COLUMN {column}")
 
 
 def _rename_corrupt(path: str) -> None:

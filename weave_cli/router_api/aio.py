@@ -21,10 +21,10 @@ from weave_cli.base.host_port import join_host_port, parse_host_port
 from weave_cli.net.addresses import Cidr
 from weave_cli.router_api import container_calls, endpoints, network_calls
 from weave_cli.router_api.endpoints import Call
+from weave_cli.router_api.exhaustion import list_unreachable_owners
 from weave_cli.router_api.responses import AllocatorStatus, Response
 from weave_cli.router_api.sync import RouterUnreachableError, read_response
 from weave_cli.router_api.transport import CONNECT_TIMEOUT_S, find_control_socket
-from weave_cli.router_api.unreachable_owners import list_unreachable_owners
 
 P = ParamSpec("P")
 T = TypeVar("T")

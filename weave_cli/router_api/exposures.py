@@ -4,13 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any, Final
-from urllib.parse import quote
 
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import RouterError, UsageError
 from weave_cli.net.addresses import Cidr, parse_any_cidr
 from weave_cli.router_api import responses
-from weave_cli.router_api.endpoints import Call
+from weave_cli.router_api.endpoints import Call, make_path
 
 if TYPE_CHECKING:
     from weave_cli.router_api.report.exposures import ExposureStatus
@@ -51,21 +50,17 @@ def expose_network(
         ("dns", str(wants_dns).lower()),
         *([("fqdn", fqdn)] if fqdn else []),
     )
-    return Call(method="PUT", path=_path(name), form=form, read=_read)
+    return Call(method="PUT", path=make_path("exposure", name), form=form, read=_read)
 
 
 def hide_network(name: str) -> Call[list[ExposureStatus]]:
     """Remove the host's address on a network, if it has one. Returns all exposures."""
-    return Call(method="DELETE", path=_path(name), read=_read)
+    return Call(method="DELETE", path=make_path("exposure", name), read=_read)
 
 
 def set_automatic_dns(*, wants_dns: bool) -> Call[list[ExposureStatus]]:
     """Choose whether the host resolves names on the automatic network. Returns all exposures."""
     return Call(method="PUT", path="/exposure", form=(("dns", str(wants_dns).lower()),), read=_read)
-
-
-def _path(name: str) -> str:
-    return f"/exposure/{quote(name, safe='')}"
 
 
 def _read(response: responses.Response) -> Any:

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from typing import Any, NotRequired, TypedDict
-from urllib.parse import quote
 
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import RouterError, UsageError
 from weave_cli.router_api import responses
-from weave_cli.router_api.endpoints import Call
+from weave_cli.router_api.endpoints import Call, make_path
 
 
 class InvitationData(TypedDict):
@@ -62,7 +61,7 @@ def list_invitations() -> Call[list[InvitationData]]:
 
 
 def remove_invitation(invitation_id: str) -> Call[None]:
-    return Call(method="DELETE", path=f"/invitation/{quote(invitation_id, safe='')}", read=_read)
+    return Call(method="DELETE", path=make_path("invitation", invitation_id), read=_read)
 
 
 def revoke(host: str, *, force: bool, dry_run: bool) -> Call[RevocationPlan]:

@@ -16,7 +16,7 @@ def discovery() -> None:
     """
 
 
-@discovery.subcommand("enable")
+@discovery.subcommand("enable", runs="commands.discovery_actions:enable")
 @click.option(
     "--label-prefix",
     multiple=True,
@@ -31,28 +31,19 @@ def discovery() -> None:
     " NAME.HOST)",
 )
 @click.argument("network")
-def enable(*, network: str, label_prefix: tuple[str, ...], real_names: bool | None) -> None:
+def enable() -> None:
     """Serve a network's containers on this host.
 
     Prints the directory to mount. Compose's project, service and oneoff labels are always shared.
     """
-    from weave_cli.cli.commands import discovery_actions
-
-    discovery_actions.enable(network, label_prefix, real_names)
 
 
-@discovery.subcommand("disable")
+@discovery.subcommand("disable", runs="commands.discovery_actions:disable")
 @click.argument("network")
-def disable(*, network: str) -> None:
+def disable() -> None:
     """Stop serving a network's containers on this host."""
-    from weave_cli.cli.commands import discovery_actions
-
-    discovery_actions.disable(network)
 
 
-@discovery.subcommand("ls")
+@discovery.subcommand("ls", runs="commands.discovery_actions:show")
 def list_networks() -> None:
     """List the networks that this host serves."""
-    from weave_cli.cli.commands import discovery_actions
-
-    discovery_actions.show()

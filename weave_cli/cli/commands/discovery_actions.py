@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 import time
 from collections.abc import Sequence
 from typing import Final
@@ -20,7 +19,7 @@ from weave_cli.cli.framework.session import docker_session
 from weave_cli.cli.output.console import format_list
 from weave_cli.deploy.router_call import call_router
 from weave_cli.engine.client import read_info
-from weave_cli.router_api import container_calls
+from weave_cli.router_api.container_calls import disable_discovery, enable_discovery, list_discovery
 from weave_cli.router_api.discovery import DEFAULT_PREFIXES, DiscoveryStatus, parse_prefixes
 
 _READY_TIMEOUT_S: Final = 5.0
@@ -28,9 +27,9 @@ _POLL_S: Final = 0.1
 _MOUNT_POINT: Final = "/discovery"
 
 
-def enable(network: str, prefixes: Sequence[str], real_names: bool | None) -> None:
+def enable(*, network: str, label_prefix: tuple[str, ...], real_names: bool | None) -> None:
     """Serve a network. Settings that are not given keep their values."""
-    prefixes = parse_prefixes(prefixes)
+    prefixes: Sequence[str] = parse_prefixes(label_prefix)
     with docker_session() as (docker, settings, progress):
         if (current := _read_networks(settings).get(network)) and not prefixes:
             prefixes = current["labelPrefixes"]
@@ -45,9 +44,7 @@ def enable(network: str, prefixes: Sequence[str], real_names: bool | None) -> No
         has_selinux = "name=selinux" in (read_info(docker).get("SecurityOptions") or ())
         progress.progress("waiting for the other hosts")
         with uninterruptible(FINISHED):
-            call = container_calls.enable_discovery(
-                network, ids[network], prefixes, has_real_names=real_names
-            )
+            call = enable_discovery(network, ids[network], prefixes, has_real_names=real_names)
             call_router(lambda api: api.send(call), settings)
             status = _wait_until_ready(network, settings)
     if real_names and not status["realNames"]:
@@ -86,10 +83,10 @@ def _report_dropped_prefixes(status: DiscoveryStatus, before: DiscoveryStatus | 
         )
 
 
-def disable(network: str) -> None:
+def disable(*, network: str) -> None:
     settings = read_settings()
     if network in _read_networks(settings):
-        call_router(lambda api: api.send(container_calls.disable_discovery(network)), settings)
+        call_router(lambda api: api.send(disable_discovery(network)), settings)
     else:
         get_output().notice(
             f"Discovery is not enabled for {network!r:.80} on this host.", NoticeCode.NOTHING_TO_DO
@@ -102,10 +99,7 @@ def show() -> None:
         (status["network"], str(status["containers"]), status["directory"], _format_prefixes(status))
         for status in networks
     ]
-    if sys.stdout.isatty():
-        _emit(networks, format_list(("NETWORK", "CONTAINERS", "DIRECTORY", "LABELS"), rows))
-    else:
-        _emit(networks, "".join(" ".join(row) + "\n" for row in rows))
+    _emit(networks, format_list(("NETWORK", "CONTAINERS", "DIRECTORY", "LABELS"), rows))
 
 
 def _format_prefixes(status: DiscoveryStatus) -> str:
@@ -130,7 +124,7 @@ def _wait_until_ready(network: str, settings: Settings) -> DiscoveryStatus:
 
 
 def _read_networks(settings: Settings) -> dict[str, DiscoveryStatus]:
-    networks = call_router(lambda api: api.send(container_calls.list_discovery()), settings)
+    networks = call_router(lambda api: api.send(list_discovery()), settings)
     if networks is None:
         raise RouterError(
             "the router does not support discovery: it is older than 0.4.0, or runs with --no-dns",

@@ -18,7 +18,7 @@ from weave_cli.cli.framework.suggestions import (
     "dns-args",
     needs=Needs.ROUTER,
     context_settings={"ignore_unknown_options": True, "allow_interspersed_args": False},
-    runs="commands.dns_args_actions:dns_args",
+    runs="commands.dns_args:dns_args",
 )
 @click.argument("arguments", nargs=-1, metavar="[DOCKER-RUN-ARGUMENT]...", type=click.UNPROCESSED)
 def dns_args() -> None:

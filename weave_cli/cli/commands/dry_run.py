@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from weave_cli.attach.address_claims import find_addresses
 from weave_cli.attach.bridge import firewall_facts
 from weave_cli.attach.container import container_errors
-from weave_cli.attach.container_names import list_names
+from weave_cli.attach.records import list_names
 from weave_cli.base.errors import RouterError
 from weave_cli.base.names import BRIDGE, EXPOSE_OWNER, GUEST_LINK
 from weave_cli.base.plan import PlannedAction, removal

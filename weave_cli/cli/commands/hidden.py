@@ -28,9 +28,7 @@ def bridge_type() -> int:
     return ExitStatus.FAILURE if type_name is None else ExitStatus.SUCCESS
 
 
-@command(
-    "docker-bridge-ip", needs=Needs.ROUTER, hidden=True, runs="commands.dns_args_actions:docker_bridge_ip"
-)
+@command("docker-bridge-ip", needs=Needs.ROUTER, hidden=True, runs="commands.dns_args:docker_bridge_ip")
 def docker_bridge_ip() -> None:
     """Print the address of Docker's bridge, without a newline."""
 

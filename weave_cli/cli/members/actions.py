@@ -82,11 +82,7 @@ def list_invitations() -> None:
     if any(row.get("dial") for row in rows):
         headings.append("DIALS")
         cells = [[*line, row.get("dial") or "-"] for line, row in zip(cells, rows, strict=True)]
-    if sys.stdout.isatty():
-        text = format_list(headings, cells)
-    else:
-        text = "".join(f"{' '.join(row)}\n" for row in cells)
-    _emit(rows, text)
+    _emit(rows, format_list(headings, cells))
 
 
 def revoke(*, host: str, force: bool, dry_run: bool) -> None:

@@ -90,7 +90,9 @@ def paint(text: str, style: str) -> str:
 
 
 def format_list(header: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
-    """Format a table for a terminal, in the style of the docker command."""
+    """Format a table for a terminal, in the style of the docker command. A pipe gets only the rows."""
+    if not sys.stdout.isatty():
+        return "".join(f"{' '.join(row)}\n" for row in rows)
     from weave_cli.cli.output.rendering import make_table, render  # pipes and help need no rich
 
     table = make_table([header, *([cell or "-" for cell in row] for row in rows)], gap=3)

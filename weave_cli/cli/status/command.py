@@ -1,4 +1,4 @@
-"""The status command and its options; pages.py prints the pages."""
+"""The status and report commands; pages.py prints the pages."""
 
 from __future__ import annotations
 
@@ -94,3 +94,12 @@ def status(*, topics: tuple[str, ...], watch: float | None, svg: str | None, dot
     else:
         is_ready = pages.emit_page(page, settings, output)
     return ExitStatus.SUCCESS if is_ready else ExitStatus.FAILURE
+
+
+@command("report", needs=Needs.ROUTER, runs="status.pages:report")
+@click.option("-f", "--format", "template", metavar="TEMPLATE", help="Format the report with a Go template")
+def report() -> None:
+    """Print the full state of the router as JSON.
+
+    To print a part of it, use a template: weave report -f '{{.Router.Name}}'.
+    """

@@ -17,13 +17,13 @@ from weave_cli.router_api.report.host_states import Host, HostState, list_hosts
 from weave_cli.router_api.report.networks import describe_with_fix
 from weave_cli.router_api.report.reports import ROUND_TRIP, LocalConnection, Report
 from weave_cli.router_api.report.summary import (
+    describe_versions,
     list_affected,
     list_duplicate_problems,
     list_local_problems,
     list_notes,
     summarize,
 )
-from weave_cli.router_api.report.versions import describe_versions
 
 #: Up to this many healthy hosts get a line each.
 _MAX_HEALTHY_ROWS: Final = 4

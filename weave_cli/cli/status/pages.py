@@ -185,9 +185,8 @@ def open_web_page(settings: Settings) -> None:
         show(f"http://127.0.0.1:{port}/")
         print_wrapped(f"The router is on the Docker host. Open a tunnel to it first: {tunnel}")
         return
-    if (
-        "SilentPeers" not in read_report(settings, STATUS_TIMEOUT_S)["Router"]
-    ):  # added together with the web page
+    router = read_report(settings, STATUS_TIMEOUT_S)["Router"]
+    if "SilentPeers" not in router:  # added together with the web page
         raise RouterError(
             "the running router is an earlier version, which has no web page",
             hint="Upgrade it with 'weave relaunch'.",

@@ -27,9 +27,8 @@ from weave_cli.plugin.protocol import AddressRequest, Pool, Reply
 from weave_cli.plugin.server import CallHandler, always
 from weave_cli.router_api.aio import AsyncRouterClient
 from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
-from weave_cli.router_api.exhaustion import describe_exhaustion
+from weave_cli.router_api.exhaustion import describe_exhaustion, describe_remedy, describe_unreachable_owners
 from weave_cli.router_api.responses import AllocatorState
-from weave_cli.router_api.unreachable_owners import describe_remedy, describe_unreachable_owners
 
 log = logging.getLogger(__name__)
 

@@ -17,10 +17,9 @@ from weave_cli.net.addresses import AddressSpec, Fixed
 from weave_cli.router_api import endpoints
 from weave_cli.router_api.aio import ROUTER_NOT_RUNNING, AsyncRouterClient
 from weave_cli.router_api.error_reasons import RequestRefusedError
-from weave_cli.router_api.exhaustion import describe_exhaustion
+from weave_cli.router_api.exhaustion import describe_exhaustion, describe_unreachable_owners
 from weave_cli.router_api.responses import AllocatorState, NoAllocatorError
 from weave_cli.router_api.sync import RouterUnreachableError
-from weave_cli.router_api.unreachable_owners import describe_unreachable_owners
 
 
 async def obtain_addresses(

@@ -14,7 +14,7 @@ from weave_cli.net.network_definition import Definition, read_subnet
 from weave_cli.router.ipam.service import AllocatorService
 from weave_cli.router.networks.placement import shift
 from weave_cli.router_api.error_reasons import RequestRefusedError
-from weave_cli.router_api.unreachable_owners import describe_unreachable_owners
+from weave_cli.router_api.exhaustion import describe_unreachable_owners
 
 #: Followed by the network's name. A plain `weave hide` must not release these addresses.
 _OWNER_PREFIX: Final = f"{EXPOSE_OWNER}:"

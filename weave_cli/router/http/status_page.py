@@ -34,13 +34,13 @@ from weave_cli.router_api.report.outages import describe_outages
 from weave_cli.router_api.report.report_states import describe_joining
 from weave_cli.router_api.report.reports import Member, Report
 from weave_cli.router_api.report.summary import (
+    describe_versions,
     list_affected,
     list_duplicate_problems,
     list_local_problems,
     list_notes,
     summarize,
 )
-from weave_cli.router_api.report.versions import describe_versions
 from weave_cli.router_api.shared_networks import NetworkEntry
 
 

@@ -24,8 +24,7 @@ from weave_cli.router_api.report.report_states import (
     list_owners,
 )
 from weave_cli.router_api.report.reports import ROUND_TRIP, Ipam, LocalConnection, Report, Router
-from weave_cli.router_api.report.summary import list_duplicate_problems
-from weave_cli.router_api.report.versions import describe_versions
+from weave_cli.router_api.report.summary import describe_versions, list_duplicate_problems
 
 
 class NoSuchPageError(Exception):

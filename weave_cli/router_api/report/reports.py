@@ -18,18 +18,6 @@ from weave_cli.router_api.report.outages import Outages
 from weave_cli.router_api.report.shortcut import ShortcutReport
 
 
-class VersionCheck(TypedDict):
-    """The report's placeholder for Weave Net's version check.
-
-    weave never checks for a newer version, but scripts expect these keys.
-    """
-
-    Enabled: bool
-    Success: bool
-    NewVersion: str
-    NextCheckAt: str
-
-
 class PeerLabel(TypedDict):
     """A peer's name and nickname."""
 
@@ -459,7 +447,7 @@ class Report(TypedDict):
 
     Ready: bool
     Version: str
-    VersionCheck: VersionCheck
+    VersionCheck: dict[str, bool | str]
     Router: Router
     IPAM: NotRequired[Ipam]
     DNS: NotRequired[Dns]
@@ -488,7 +476,8 @@ class Report(TypedDict):
 #: Key in Attrs for the round-trip time in microseconds; Go routers do not report it.
 ROUND_TRIP: Final = "rtt_us"
 
-NO_VERSION_CHECK: VersionCheck = {
+#: weave never checks for a newer version, but scripts expect the keys of Weave Net's check.
+NO_VERSION_CHECK: Final[dict[str, bool | str]] = {
     "Enabled": False,
     "Success": False,
     "NewVersion": "",

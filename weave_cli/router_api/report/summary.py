@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterator, Sequence, Set
 from typing import Final
 
@@ -24,6 +25,7 @@ from weave_cli.router_api.report.reports import Report
 
 _MAX_DUPLICATES: Final = 10
 _MAX_NOTES: Final = 4
+_MAX_NAMED_HOSTS: Final = 4
 
 
 def summarize(
@@ -88,3 +90,20 @@ def list_notes(hosts: Sequence[Host]) -> list[str]:
     notes = list(dict.fromkeys(host.note for host in hosts if host.note))
     rest = len(notes) - _MAX_NOTES
     return notes if rest <= 1 else [*notes[:_MAX_NOTES], f"{rest} more paths are slower; see 'weave doctor'"]
+
+
+def describe_versions(report: Report) -> str:
+    """Name the hosts of each version; empty if all are the same."""
+    nicknames = {peer["Name"]: peer["NickName"] for peer in report["Router"]["Peers"]}
+    hosts = defaultdict(list)
+    for name, version in report.get("OtherVersions", {}).items():
+        hosts[version].append(nicknames.get(name) or name)
+    if not hosts:
+        return ""
+    others = "; ".join(f"{version} on {_abbreviate(sorted(hosts[version]))}" for version in sorted(hosts))
+    return f"hosts run different versions: {report['Version']} here; {others}"
+
+
+def _abbreviate(names: list[str]) -> str:
+    rest = len(names) - _MAX_NAMED_HOSTS
+    return ", ".join(names[:_MAX_NAMED_HOSTS]) + (f" and {rest} more" if rest > 0 else "")

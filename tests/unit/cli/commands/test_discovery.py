@@ -25,7 +25,7 @@ def served(api, heard_signals, monkeypatch):
         "missingHosts": [],
         "omittedContainers": [],
     }
-    enable = discovery_actions.container_calls.enable_discovery
+    enable = discovery_actions.enable_discovery
 
     def store(name, network_id, prefixes, *, has_real_names):
         status.update(labelPrefixes=list(prefixes), realNames=has_real_names)
@@ -35,7 +35,7 @@ def served(api, heard_signals, monkeypatch):
     api.answers = {"GET /discovery": (200, json.dumps([status])), "PUT /discovery/weave": (200, "")}
     session = (FakeEngine().client, read_settings(), FakeReporter())
     monkeypatch.setattr(discovery_actions, "docker_session", lambda: nullcontext(session))
-    monkeypatch.setattr(discovery_actions.container_calls, "enable_discovery", store)
+    monkeypatch.setattr(discovery_actions, "enable_discovery", store)
     return status
 
 

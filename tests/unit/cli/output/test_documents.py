@@ -16,7 +16,7 @@ from tests.vectors.load import load
 from weave_cli.base.errors import RouterError
 from weave_cli.base.settings import read_settings
 from weave_cli.cli import root, setup_actions
-from weave_cli.cli.commands import dns_args_actions, run_actions
+from weave_cli.cli.commands import dns_args, run_actions
 from weave_cli.cli.commands import expose_actions as expose
 from weave_cli.cli.commands.ps_actions import AttachedInterface
 from weave_cli.cli.launch import actions as launch
@@ -227,7 +227,7 @@ def test_takeovers_are_reported_per_peer(api: CannedRouterApi, capsys: Captured)
 
 
 def test_names_and_arguments(monkeypatch: pytest.MonkeyPatch, capsys: Captured) -> None:
-    monkeypatch.setattr(dns_args_actions, "make_dns_arguments", lambda *_: "--dns=1.2.3.4 --dns-search=.")
+    monkeypatch.setattr(dns_args, "make_dns_arguments", lambda *_: "--dns=1.2.3.4 --dns-search=.")
     monkeypatch.setattr("weave_cli.cli.commands.dns_actions.look_up_name", lambda *_: ["10.32.0.1"])
     monkeypatch.setenv("DOCKER_BRIDGE", "lo")
     assert _run_json(["dns-args"], capsys)["data"]["arguments"] == ["--dns=1.2.3.4", "--dns-search=."]

@@ -57,6 +57,7 @@ def test_cells_are_literal_and_never_cropped(monkeypatch: pytest.MonkeyPatch) ->
     monkeypatch.setenv("COLUMNS", "20")
     monkeypatch.setenv("TERM", "dumb")
     monkeypatch.setenv("FORCE_COLOR", "1")
+    monkeypatch.setattr("sys.stdout.isatty", lambda: True)
     assert format_list(("HOST", "KEY"), [("[/b]:cat:", "k" * 200), ("主机", ""), ("\x1b[8m", "\n")]) == (
         f"HOST        KEY\n[/b]:cat:   {'k' * 200}\n主机        -\n\\x1b[8m     \\n\n"
     )

@@ -100,7 +100,7 @@ def test_arguments_for_docker_are_not_parsed(
     arguments: Sequence[str], monkeypatch: pytest.MonkeyPatch, capsys: Captured
 ) -> None:
     monkeypatch.setattr(
-        "weave_cli.cli.commands.dns_args_actions.make_dns_arguments", lambda given, *_: " ".join(given)
+        "weave_cli.cli.commands.dns_args.make_dns_arguments", lambda given, *_: " ".join(given)
     )
     assert root.run(arguments) == 0
     assert capsys.readouterr() == (" ".join(arguments[1:]), "")

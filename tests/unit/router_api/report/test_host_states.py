@@ -51,6 +51,14 @@ def test_host_has_one_entry_with_the_true_reason(
     (host,) = list_absent_hosts(absent_host_report(info=info, refusal=refusal, seconds=seconds))
     assert (host.label, host.reason, host.owned) == ("host7", reason, 1000)
     assert host.state == ("refused" if "password" in reason else "not responding")
+    assert host.is_silent == (reason == "no response")
+
+
+def test_silence_does_not_depend_on_the_text_of_an_error() -> None:
+    report = mesh_report(1, dead_targets=[_TARGET])
+    report["Router"]["Connections"][0].update({"Error": "no response", "ErrorCode": "other"})
+    (host,) = list_hosts(report)
+    assert (host.reason, host.is_silent) == ("no response", False)
 
 
 def test_host_is_gone_only_after_a_day() -> None:

@@ -10,7 +10,7 @@ from weave_cli.router_api.network_copies import CopyState
 from weave_cli.router_api.report.address_conflicts import advise_on_overlap, describe_overlap
 from weave_cli.router_api.report.networks import NetworkProblem, describe_choice, describe_problem, format_fix
 from weave_cli.router_api.report.reports import Report
-from weave_cli.router_api.report.versions import describe_versions
+from weave_cli.router_api.report.summary import describe_versions
 
 _CONSEQUENCES: Final[dict[str, str]] = {
     CopyState.CONFLICT: "those containers may not reach the ones on other hosts",
