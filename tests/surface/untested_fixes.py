@@ -26,7 +26,8 @@ UNTESTED = {
     "connections.absent": _PASSES_ON,
     "connections.nat": _PASSES_ON,
     "connections.state: advice.fix": _PASSES_ON,
-    "status: fix=fix, seconds=seconds": _PASSES_ON,
+    "status: reason=refusal": _PASSES_ON,
+    "status: NOT_RESPONDING, fix=fix": _PASSES_ON,
     "status: nat.fix": _PASSES_ON,
     "status: kept.fix": _PASSES_ON,
 }

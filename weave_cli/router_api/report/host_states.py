@@ -159,19 +159,17 @@ def _assess_indirect(host: Host, attempt: LocalConnection | None, relay: str, ro
     if seconds is not None and seconds < CONNECT_S:
         return replace(host, state=HostState.CONNECTING)
     host = replace(host, state=HostState.SLOW if relay else HostState.NOT_RESPONDING)
-    reason = "no direct connection"
-    if attempt is None:
-        if relay and (nat := explain_relay(router, host.key, host.label, relay)):
-            return replace(host, reason=nat.reason, note=nat.note, fix=nat.fix)
-        fix = f"weave connect {quote_argument(host.address)}"
-        if find_nat(router, host.key):
-            fix = "# it is behind NAT, so it must connect to this host: run 'weave doctor' there"
-    elif relay and (code := find_failure(attempt).code) in NO_ADDRESS_FAMILY:
-        reason += f": this host has no IPv{4 if code is FailureCode.NO_IPV4 else 6}"
-        fix = ADD_ADDRESS_FAMILY
-    else:
+    if relay and not attempt and (nat := explain_relay(router, host.key, host.label, relay)):
+        return replace(host, reason=nat.reason, note=nat.note, fix=nat.fix)
+    if relay and attempt and (code := find_failure(attempt).code) in NO_ADDRESS_FAMILY:
+        reason = f"no direct connection: this host has no IPv{4 if code is FailureCode.NO_IPV4 else 6}"
+        return replace(host, reason=reason, fix=ADD_ADDRESS_FAMILY)
+    fix = f"weave connect {quote_argument(host.address)}"
+    if attempt:
         fix = f"{advise_on_ports(router['Port'])}, and TCP port {router['Port']}"
-    return replace(host, reason=reason, fix=fix)
+    elif find_nat(router, host.key):
+        fix = "# it is behind NAT, so it must connect to this host: run 'weave doctor' there"
+    return replace(host, reason="no direct connection", fix=fix)
 
 
 def _assess_without_overlay(host: Host, connection: LocalConnection, port: int) -> Host:
@@ -198,8 +196,7 @@ def _assess_overlay(host: Host, connection: LocalConnection, router: Router) -> 
     if not is_narrow:
         host = replace(host, note=explain_missing_wireguard(router, connection))
     if slowdown := find_slowdown(connection):
-        reason, fix = _explain_slowdown(slowdown, router)
-        return replace(host, state=HostState.SLOW, reason=reason, fix=fix)
+        return _explain_slowdown(replace(host, state=HostState.SLOW), slowdown, router)
     if is_narrow and is_at_minimum(router.get("Mtu")):
         note = f"the path to {host.label} is narrow: large packets are fragmented or refused"
         return replace(host, note=note)
@@ -209,17 +206,17 @@ def _assess_overlay(host: Host, connection: LocalConnection, router: Router) -> 
     return host
 
 
-def _explain_slowdown(slowdown: OverlayFallback, router: Router) -> tuple[str, str]:
-    """Return why a connection does not use the kernel's overlay, and the fix."""
-    fix = advise_on_slowdown(slowdown, router)
+def _explain_slowdown(host: Host, slowdown: OverlayFallback, router: Router) -> Host:
+    """Add the reason why a connection does not use the kernel's overlay."""
+    reason = slowdown["Reason"]
     match slowdown["Code"]:
         case FallbackCode.NO_HEARTBEATS if "Port" in slowdown:
-            return f"UDP {slowdown['Port']} is blocked", fix
+            reason = f"UDP {slowdown['Port']} is blocked"
         case FallbackCode.NO_WIREGUARD:
-            return f"{router['NickName']} has no WireGuard", fix
-        case FallbackCode.BLACK_HOLE if larger := find_larger_containers(router.get("Mtu")):
-            return "large packets need sleeve", larger.fix
-    return slowdown["Reason"], fix
+            reason = f"{router['NickName']} has no WireGuard"
+        case FallbackCode.BLACK_HOLE if kept := find_larger_containers(router.get("Mtu")):
+            return replace(host, reason="large packets need sleeve", fix=kept.fix)
+    return replace(host, reason=reason, fix=advise_on_slowdown(slowdown, router))
 
 
 def _assess_absent(host: Host, evidence: Evidence, router: Router) -> Host:
@@ -265,8 +262,10 @@ def _explain_absence(host: Host, evidence: Evidence, failure: Failure) -> Host |
 def _add_outlook(host: Host, evidence: Evidence) -> Host:
     """Say what becomes of a missing host: after a day it is gone, and an ephemeral one is removed."""
     if (host.seconds or 0) >= GONE_AFTER_S:
-        fix = f"# start it, or if it never comes back, on one host only: {evidence.removal}"
-        host = replace(host, state=HostState.GONE, fix=fix if host.owned else host.fix)
+        host = replace(host, state=HostState.GONE)
+        if host.owned:
+            fix = f"# start it, or if it never comes back, on one host only: {evidence.removal}"
+            host = replace(host, fix=fix)
     return replace(host, fix=f"# wait: {describe_removal(evidence.lease)}") if evidence.lease else host
 
 
