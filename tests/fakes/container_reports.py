@@ -5,7 +5,7 @@ from __future__ import annotations
 from tests.fakes.mesh_reports import name_of
 from weave_cli.net.addresses import parse_any_address
 from weave_cli.router_api.container_records import ContainerRecord, EndpointRecord, Health, format_record
-from weave_cli.router_api.report.reports import DnsContainer
+from weave_cli.router_api.report.dns import DnsContainer
 
 
 def make_container(

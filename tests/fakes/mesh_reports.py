@@ -4,14 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
 
-from weave_cli.router_api.report.reports import (
-    NO_VERSION_CHECK,
-    ROUND_TRIP,
-    LocalConnection,
-    Peer,
-    Report,
-    RingEntry,
-)
+from weave_cli.router_api.report.ipam import RingEntry
+from weave_cli.router_api.report.mesh import ROUND_TRIP, LocalConnection, Peer
+from weave_cli.router_api.report.reports import NO_VERSION_CHECK, Report
 
 Pair = tuple[int, int]
 

@@ -11,7 +11,9 @@ from tests.lab.checks import until
 from tests.lab.hosts import LabHost
 from tests.lab.queries import ask_router, find_pid
 from tests.lab.shell import CommandError
-from weave_cli.router_api.report.reports import DnsEntry, LocalConnection, Report
+from weave_cli.router_api.report.dns import DnsEntry
+from weave_cli.router_api.report.mesh import LocalConnection
+from weave_cli.router_api.report.reports import Report
 
 T = TypeVar("T")
 

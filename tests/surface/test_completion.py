@@ -18,7 +18,8 @@ from tests.fakes.mesh_reports import mesh_report
 from tests.fakes.router_http import serving
 from tests.lab.terminal import Terminal
 from weave_cli.cli.registry import COMMANDS
-from weave_cli.router_api.report.reports import DnsEntry, Report
+from weave_cli.router_api.report.dns import DnsEntry
+from weave_cli.router_api.report.reports import Report
 
 _ROOT = Path(__file__).parents[2]
 

@@ -16,7 +16,7 @@ from weave_cli.deploy import flags
 from weave_cli.deploy.host_config import read_config
 from weave_cli.lifecycle.session import Session
 from weave_cli.router_api.report.host_states import list_hosts
-from weave_cli.router_api.report.report_states import Owner, find_lease, identify_owner, list_owners
+from weave_cli.router_api.report.ipam import Owner, find_lease, identify_owner, list_owners
 from weave_cli.router_api.report.reports import Report
 from weave_cli.router_api.sync import RESPONSE_TIMEOUT_S, RouterClient
 

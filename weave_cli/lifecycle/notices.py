@@ -20,7 +20,7 @@ from weave_cli.lifecycle.planner import Plan
 from weave_cli.lifecycle.session import Session
 from weave_cli.lifecycle.transaction import Goal
 from weave_cli.router_api.report.connections import find_failure, find_peer, is_self
-from weave_cli.router_api.report.reports import LocalConnection
+from weave_cli.router_api.report.mesh import LocalConnection
 from weave_cli.router_api.sync import CHANGE_TIMEOUT_S, RouterClient
 
 _PAST_TENSE: Final = {"replace": "Replaced", "start": "Started", "stop": "Stopped", "remove": "Removed"}

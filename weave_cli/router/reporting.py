@@ -32,17 +32,10 @@ from weave_cli.router.peers.subsystem import PeersSubsystem
 from weave_cli.router.wire.intro import MAX_PROTOCOL_VERSION
 from weave_cli.router_api.container_records import ContainerRecord, format_record
 from weave_cli.router_api.report.connections import format_failure
-from weave_cli.router_api.report.reports import (
-    NO_VERSION_CHECK,
-    ROUND_TRIP,
-    Dns,
-    Ipam,
-    LocalConnection,
-    PauseCode,
-    PeerLabel,
-    Report,
-    Router,
-)
+from weave_cli.router_api.report.dns import Dns
+from weave_cli.router_api.report.ipam import Ipam, PauseCode
+from weave_cli.router_api.report.mesh import ROUND_TRIP, LocalConnection, PeerLabel, Router
+from weave_cli.router_api.report.reports import NO_VERSION_CHECK, Report
 
 
 def make_report(

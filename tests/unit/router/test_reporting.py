@@ -11,7 +11,7 @@ from weave_cli.base.names import PeerName
 from weave_cli.router.mesh.dial_schedule import TargetStatus
 from weave_cli.router.peers.peer_contacts import UnreachablePeer
 from weave_cli.router_api.report.connections import find_failure, find_refusal
-from weave_cli.router_api.report.reports import Router
+from weave_cli.router_api.report.mesh import Router
 
 _SKEW = Failure("reworded\n", FailureCode.CLOCK_SKEW, 7200)
 _FALLBACK = {"Overlay": "vxlan", "Reason": "reworded\n", "Code": "no-heartbeats", "Port": 7}

@@ -18,7 +18,7 @@ from weave_cli.cli.output.result import Output
 from weave_cli.lifecycle.membership.join import AwaitedPeer, resolve
 from weave_cli.router_api.report.advice import explain_failure
 from weave_cli.router_api.report.connections import find_failure
-from weave_cli.router_api.report.reports import LocalConnection, Router
+from weave_cli.router_api.report.mesh import LocalConnection, Router
 from weave_cli.router_api.sync import RouterClient
 
 _POLL_S: Final = 0.1

@@ -20,7 +20,8 @@ from weave_cli.host.firewall.iptables import plan_chains, read_exposures
 from weave_cli.host.firewall.rules import FirewallFacts
 from weave_cli.host.netlink.netns import is_in_our_namespace
 from weave_cli.net.addresses import AddressSpec, Cidr, format_address
-from weave_cli.router_api.report.report_states import list_live_names, list_owners
+from weave_cli.router_api.report.dns import list_live_names
+from weave_cli.router_api.report.ipam import list_owners
 from weave_cli.router_api.report.reports import Report
 from weave_cli.router_api.sync import RouterClient
 

@@ -22,7 +22,9 @@ from weave_cli.engine.facts import OurContainer
 from weave_cli.engine.managed_spec import ManagedPlugin
 from weave_cli.lifecycle.pending import read_pending
 from weave_cli.net.addresses import Cidr, parse_trusted_subnets
-from weave_cli.router_api.report.reports import Ipam, LocalConnection, Report
+from weave_cli.router_api.report.ipam import Ipam
+from weave_cli.router_api.report.mesh import LocalConnection
+from weave_cli.router_api.report.reports import Report
 from weave_cli.router_api.sync import STATUS_TIMEOUT_S, RouterClient, RouterHangsError
 
 

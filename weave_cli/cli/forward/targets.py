@@ -13,7 +13,7 @@ from weave_cli.cli.forward.frames import Destination
 from weave_cli.net.addresses import is_in_subnets, is_ipv6, normalize_ip, parse_any_address, parse_any_cidr
 from weave_cli.net.networks import is_host_only
 from weave_cli.router_api.container_records import Health
-from weave_cli.router_api.report.reports import Dns
+from weave_cli.router_api.report.dns import Dns
 
 Row = Mapping[str, Any]
 

@@ -144,7 +144,7 @@ def other_hosts(settings: Settings) -> Iterator[Suggestion]:
 
 def unreachable_owners(settings: Settings) -> Iterator[Suggestion]:
     """Peers that own addresses, but are unreachable."""
-    from weave_cli.router_api.report.report_states import identify_owner, list_owners
+    from weave_cli.router_api.report.ipam import identify_owner, list_owners
 
     report = _report(settings)
     owners = list_owners(report["IPAM"], report["Router"]["Name"]) if "IPAM" in report else []
@@ -155,7 +155,7 @@ def unreachable_owners(settings: Settings) -> Iterator[Suggestion]:
 
 def other_members(settings: Settings) -> Iterator[Suggestion]:
     """The other hosts of an encrypted mesh."""
-    from weave_cli.router_api.report.report_states import describe_joining
+    from weave_cli.router_api.report.mesh import describe_joining
 
     router = _report(settings)["Router"]
     for member in router.get("Members", ()):
@@ -165,7 +165,7 @@ def other_members(settings: Settings) -> Iterator[Suggestion]:
 
 def known_names(settings: Settings) -> Iterator[Suggestion]:
     """Names in weaveDNS, with and without its domain."""
-    from weave_cli.router_api.report.report_states import list_live_names
+    from weave_cli.router_api.report.dns import list_live_names
 
     report = _report(settings)
     if "DNS" not in report:

@@ -22,7 +22,7 @@ from weave_cli.deploy.status import read_report
 from weave_cli.net.addresses import split_target
 from weave_cli.router_api import members
 from weave_cli.router_api.members import RevocationPlan
-from weave_cli.router_api.report.report_states import format_time
+from weave_cli.router_api.report.mesh import format_time
 
 _HOUR_S: Final = 3600
 _RECLAIM_S: Final = 15.0

@@ -7,8 +7,8 @@ from typing import Any
 
 from weave_cli.cli.output.console import format_list
 from weave_cli.router_api.members import describe_unencrypted
-from weave_cli.router_api.report.report_states import format_time
-from weave_cli.router_api.report.reports import Member, Report
+from weave_cli.router_api.report.mesh import Member, format_time
+from weave_cli.router_api.report.reports import Report
 
 
 def format_members(report: Report) -> str:

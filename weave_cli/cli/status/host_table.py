@@ -14,8 +14,9 @@ from weave_cli.cli.output.rendering import make_table, measure, render, styled
 from weave_cli.cli.output.wrapping import wrap_prose
 from weave_cli.router_api.report.connections import LIVE_STATES, find_failure, find_peer, is_self
 from weave_cli.router_api.report.host_states import Host, HostState, list_hosts
+from weave_cli.router_api.report.mesh import ROUND_TRIP, LocalConnection
 from weave_cli.router_api.report.networks import describe_with_fix
-from weave_cli.router_api.report.reports import ROUND_TRIP, LocalConnection, Report
+from weave_cli.router_api.report.reports import Report
 from weave_cli.router_api.report.summary import (
     describe_versions,
     list_affected,

@@ -16,17 +16,13 @@ from weave_cli.cli.status.topology import HostLink, read_topology
 from weave_cli.deploy.status import DaemonStatus, read_daemon_status, read_report
 from weave_cli.router_api.container_records import Health
 from weave_cli.router_api.report.address_conflicts import format_replacement
+from weave_cli.router_api.report.dns import Dns, DnsContainer, list_live_names, map_named_addresses
 from weave_cli.router_api.report.exposures import ExposureStatus
+from weave_cli.router_api.report.ipam import Ipam, find_ring_state, list_owners
 from weave_cli.router_api.report.leaks import Leaks
-from weave_cli.router_api.report.named_addresses import map_named_addresses
+from weave_cli.router_api.report.mesh import CONNECTION_STATES, Peer, PeerConnection
 from weave_cli.router_api.report.networks import NetworkProblem, format_fix
-from weave_cli.router_api.report.report_states import (
-    CONNECTION_STATES,
-    find_ring_state,
-    list_live_names,
-    list_owners,
-)
-from weave_cli.router_api.report.reports import Dns, DnsContainer, Ipam, Peer, PeerConnection, Report, Storage
+from weave_cli.router_api.report.reports import Report, Storage
 from weave_cli.router_api.responses import NoAllocatorError, NoDnsError
 from weave_cli.router_api.sync import STATUS_TIMEOUT_S
 

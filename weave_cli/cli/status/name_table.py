@@ -8,7 +8,7 @@ from rich.text import Text
 
 from weave_cli.cli.output.rendering import make_long_table, render, styled
 from weave_cli.router_api.container_records import Health
-from weave_cli.router_api.report.named_addresses import map_named_addresses
+from weave_cli.router_api.report.dns import map_named_addresses
 from weave_cli.router_api.report.reports import Report
 from weave_cli.router_api.responses import NoDnsError
 

@@ -14,8 +14,9 @@ from itertools import combinations
 from weave_cli.base.durations import describe_duration
 from weave_cli.router_api.report.connections import find_live_connections, is_encrypted
 from weave_cli.router_api.report.host_states import Host, HostState, list_hosts, natural_key
+from weave_cli.router_api.report.mesh import ROUND_TRIP, LocalConnection
 from weave_cli.router_api.report.mesh_lines import MeshLines, choose_lines
-from weave_cli.router_api.report.reports import ROUND_TRIP, LocalConnection, Report
+from weave_cli.router_api.report.reports import Report
 
 
 class LinkState(Enum):

@@ -19,7 +19,8 @@ from weave_cli.base.reporter import Reporter
 from weave_cli.host.system.own_addresses import find_default_source, list_external_addresses
 from weave_cli.host.system.peer_lookup import resolve_peer
 from weave_cli.router_api.report.connections import is_needed, is_self
-from weave_cli.router_api.report.reports import Ipam, Report
+from weave_cli.router_api.report.ipam import Ipam
+from weave_cli.router_api.report.reports import Report
 from weave_cli.router_api.sync import RouterClient
 
 _POLL_S: Final = 0.2

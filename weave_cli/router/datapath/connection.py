@@ -34,7 +34,7 @@ from weave_cli.router.datapath.vxlan.wireguard import (
     encode_offer,
     tunnel_address,
 )
-from weave_cli.router_api.report.reports import FallbackCode, OverlayFallback
+from weave_cli.router_api.report.mesh import FallbackCode, OverlayFallback
 
 if TYPE_CHECKING:
     from weave_cli.router.wire.intro import Features

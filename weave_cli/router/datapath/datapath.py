@@ -25,7 +25,7 @@ from weave_cli.router.datapath.sleeve.connection import sleeve_features
 from weave_cli.router.datapath.vxlan.reasons import Obstacle
 from weave_cli.router.datapath.vxlan.silent_peers import reset_silent_peers
 from weave_cli.router.datapath.vxlan.traffic import TrafficMonitor
-from weave_cli.router_api.report.reports import FallbackCode
+from weave_cli.router_api.report.mesh import FallbackCode
 
 log = logging.getLogger(__name__)
 

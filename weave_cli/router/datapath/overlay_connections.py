@@ -43,7 +43,7 @@ from weave_cli.router.datapath.vxlan.fdb import VxlanFdb
 from weave_cli.router.datapath.vxlan.paths import PeerMtuChanged, VxlanPaths
 from weave_cli.router.datapath.vxlan.reasons import Obstacle
 from weave_cli.router.datapath.vxlan.wireguard import SUB_TAG_KEY
-from weave_cli.router_api.report.reports import FallbackCode, OverlayFallback
+from weave_cli.router_api.report.mesh import FallbackCode, OverlayFallback
 
 if TYPE_CHECKING:
     from weave_cli.router.wire.intro import Features

@@ -15,9 +15,11 @@ from prometheus_client import CollectorRegistry, ProcessCollector, generate_late
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
+from weave_cli.router_api.report.dns import Dns, list_live_names
 from weave_cli.router_api.report.host_states import HostState, list_hosts
-from weave_cli.router_api.report.report_states import list_live_names, list_owners
-from weave_cli.router_api.report.reports import Dns, Ipam, Report, Router
+from weave_cli.router_api.report.ipam import Ipam, list_owners
+from weave_cli.router_api.report.mesh import Router
+from weave_cli.router_api.report.reports import Report
 
 CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 

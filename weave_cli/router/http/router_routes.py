@@ -26,7 +26,7 @@ from weave_cli.router.http.template.evaluator import TemplateRunError
 from weave_cli.router.http.template.process import render_in_subprocess
 from weave_cli.router.http.template.syntax import TemplateSyntaxError
 from weave_cli.router_api.error_reasons import Reason
-from weave_cli.router_api.report.report_states import RingState, find_ring_state
+from weave_cli.router_api.report.ipam import RingState, find_ring_state
 from weave_cli.router_api.report.reports import Report
 from weave_cli.router_api.responses import AllocatorState
 

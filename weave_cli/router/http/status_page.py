@@ -26,13 +26,13 @@ from weave_cli.net.addresses import (
 from weave_cli.net.ipv6 import find_ipv4
 from weave_cli.net.network_definition import Definition
 from weave_cli.net.roles import Role
+from weave_cli.router_api.report.dns import map_named_addresses
 from weave_cli.router_api.report.host_states import Host, list_hosts
+from weave_cli.router_api.report.mesh import Member, describe_joining
 from weave_cli.router_api.report.mesh_lines import choose_lines
-from weave_cli.router_api.report.named_addresses import map_named_addresses
 from weave_cli.router_api.report.networks import HostExposure, describe_reason, format_fix
 from weave_cli.router_api.report.outages import describe_outages
-from weave_cli.router_api.report.report_states import describe_joining
-from weave_cli.router_api.report.reports import Member, Report
+from weave_cli.router_api.report.reports import Report
 from weave_cli.router_api.report.summary import (
     describe_versions,
     list_affected,

@@ -9,21 +9,20 @@ from collections import Counter
 from collections.abc import Iterable
 
 from weave_cli.router_api.report.address_conflicts import describe_overlap_with_fix
+from weave_cli.router_api.report.dns import list_live_names
 from weave_cli.router_api.report.exposures import describe_exposure
-from weave_cli.router_api.report.listen_address import describe_missing_address
-from weave_cli.router_api.report.networks import describe_with_fix
-from weave_cli.router_api.report.report_states import (
+from weave_cli.router_api.report.ipam import Ipam, RingState, describe_pause, find_ring_state, list_owners
+from weave_cli.router_api.report.mesh import (
     CONNECTION_STATES,
     REVOKED,
-    RingState,
+    ROUND_TRIP,
+    LocalConnection,
+    Router,
     describe_conflict,
-    describe_pause,
-    describe_storage,
-    find_ring_state,
-    list_live_names,
-    list_owners,
+    describe_missing_address,
 )
-from weave_cli.router_api.report.reports import ROUND_TRIP, Ipam, LocalConnection, Report, Router
+from weave_cli.router_api.report.networks import describe_with_fix
+from weave_cli.router_api.report.reports import Report, describe_storage
 from weave_cli.router_api.report.summary import describe_versions, list_duplicate_problems
 
 

@@ -22,7 +22,7 @@ from weave_cli.router.ipam.service import AllocatorService
 from weave_cli.router.networks.hazards import Hazard
 from weave_cli.router.peers.name_history import joins_existing_mesh
 from weave_cli.router.peers.subsystem import PeersSubsystem
-from weave_cli.router_api.report.reports import Reserve
+from weave_cli.router_api.report.ipam import Reserve
 
 
 class IpamSubsystem:

@@ -12,7 +12,7 @@ from weave_cli.router.members.roster import Roster
 from weave_cli.router.mesh.gossip import PeerDirectory
 from weave_cli.router.mesh.peers import Peer
 from weave_cli.router_api.members import RevocationPlan
-from weave_cli.router_api.report.reports import Member
+from weave_cli.router_api.report.mesh import Member
 
 #: The number of hex digits of a key that identify it to the user.
 _ID_LENGTH: Final = 12

@@ -35,7 +35,7 @@ from weave_cli.router.members.storage import MemberFile
 from weave_cli.router.members.upkeep import Upkeep
 from weave_cli.router.peers.subsystem import PeersSubsystem
 from weave_cli.router_api.members import InvitationData, RevocationPlan, check_dial_options
-from weave_cli.router_api.report.report_states import REVOKED
+from weave_cli.router_api.report.mesh import REVOKED
 from weave_cli.router_api.report.reports import Report
 
 log = logging.getLogger(__name__)

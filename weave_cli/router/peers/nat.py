@@ -11,7 +11,7 @@ from weave_cli.host.system.own_addresses import find_default_source, is_own_addr
 from weave_cli.router.mesh.candidates import Candidate, Candidates
 from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.mesh.whereabouts import MAX_ADDRESSES, NatHost, Whereabouts, is_remote_ipv4
-from weave_cli.router_api.report.reports import NatPeer
+from weave_cli.router_api.report.mesh import NatPeer
 
 
 class NatDetector:

@@ -23,7 +23,7 @@ from weave_cli.router.mesh.rate_limit import RateLimiter
 from weave_cli.router.mesh.rejections import Rejection
 from weave_cli.router.store.database import Store
 from weave_cli.router_api.report.connections import format_failure
-from weave_cli.router_api.report.reports import RefusedHost, SilentPeer
+from weave_cli.router_api.report.mesh import RefusedHost, SilentPeer
 
 log = logging.getLogger(__name__)
 

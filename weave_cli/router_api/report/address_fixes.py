@@ -6,8 +6,8 @@ from collections.abc import Iterable
 
 from weave_cli.net.addresses import Cidr, parse_cidr
 from weave_cli.router_api.report.address_use import AddressSource, UsedAddress
+from weave_cli.router_api.report.ipam import Ipam
 from weave_cli.router_api.report.networks import NetworkProblem, format_update
-from weave_cli.router_api.report.reports import Ipam
 
 
 def advise_on_replacement(used: UsedAddress, ipam: Ipam | None, problems: Iterable[NetworkProblem]) -> str:

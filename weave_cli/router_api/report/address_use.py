@@ -11,7 +11,7 @@ from enum import Enum, auto
 from typing import Final
 
 from weave_cli.net.addresses import Cidr, format_address, parse_address, parse_cidr
-from weave_cli.router_api.report.reports import Ipam, RingEntry
+from weave_cli.router_api.report.ipam import Ipam, RingEntry
 
 #: Owner of addresses that the router found in use after it lost data, until their containers are known.
 RECOVERED_OWNER: Final = "weave:recovered"

@@ -29,7 +29,7 @@ from weave_cli.base.settings import is_older
 from weave_cli.net.ipv6 import MIN_IPV6_MTU
 from weave_cli.router_api.report.connections import find_refusal
 from weave_cli.router_api.report.lower_mtu import find_measured_mtu, guess_mtu, list_black_holes
-from weave_cli.router_api.report.reports import FallbackCode, OverlayFallback, Router
+from weave_cli.router_api.report.mesh import FallbackCode, OverlayFallback, Router
 
 
 class Advice(NamedTuple):

@@ -7,8 +7,8 @@ from typing import Final
 
 from weave_cli.base.connection_failures import Failure, FailureCode, MergeObstacle, MeshSide, MeshSides
 from weave_cli.router_api.report import legacy
-from weave_cli.router_api.report.report_states import KERNEL_OVERLAYS
-from weave_cli.router_api.report.reports import (
+from weave_cli.router_api.report.mesh import (
+    KERNEL_OVERLAYS,
     FailureFields,
     FallbackCode,
     LocalConnection,

@@ -19,8 +19,9 @@ from weave_cli.router_api.report.connections import (
     find_refusal,
     is_needed,
 )
-from weave_cli.router_api.report.report_states import find_lease, format_removal, list_owners
-from weave_cli.router_api.report.reports import Lease, LocalConnection, Report, Router
+from weave_cli.router_api.report.ipam import Lease, find_lease, format_removal, list_owners
+from weave_cli.router_api.report.mesh import LocalConnection, Router
+from weave_cli.router_api.report.reports import Report
 
 
 @dataclass(slots=True, kw_only=True)

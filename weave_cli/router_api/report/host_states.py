@@ -23,16 +23,16 @@ from weave_cli.router_api.report.advice import (
 )
 from weave_cli.router_api.report.connections import find_failure, find_slowdown
 from weave_cli.router_api.report.host_evidence import Evidence, collect_evidence
-from weave_cli.router_api.report.mtu import find_larger_containers, is_at_minimum
-from weave_cli.router_api.report.report_states import describe_removal
-from weave_cli.router_api.report.reports import (
+from weave_cli.router_api.report.ipam import describe_removal
+from weave_cli.router_api.report.mesh import (
     ROUND_TRIP,
     FallbackCode,
     LocalConnection,
     OverlayFallback,
-    Report,
     Router,
 )
+from weave_cli.router_api.report.mtu import find_larger_containers, is_at_minimum
+from weave_cli.router_api.report.reports import Report
 from weave_cli.router_api.report.slow_paths import (
     explain_missing_wireguard,
     explain_relay,

@@ -10,8 +10,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from weave_cli.base.connection_failures import Failure, FailureCode
-from weave_cli.router_api.report.report_states import KERNEL_OVERLAYS
-from weave_cli.router_api.report.reports import FallbackCode, OverlayFallback, PeerLabel
+from weave_cli.router_api.report.mesh import KERNEL_OVERLAYS, FallbackCode, OverlayFallback, PeerLabel
 
 #: The end of a live connection's Info. A nickname may contain anything, including brackets and newlines.
 _PEER: Final = re.compile(r"((?:[0-9a-f]{2}:){5}[0-9a-f]{2})\((.*)\)\Z", re.DOTALL)

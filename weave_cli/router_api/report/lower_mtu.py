@@ -14,7 +14,7 @@ from weave_cli.net.overlays import (
     WIREGUARD_OVERHEAD,
 )
 from weave_cli.router_api.report.connections import find_slowdown
-from weave_cli.router_api.report.reports import FallbackCode, LocalConnection, Router
+from weave_cli.router_api.report.mesh import FallbackCode, LocalConnection, Router
 
 #: The lowest value of WEAVE_MTU.
 _MIN_MTU: Final = 576

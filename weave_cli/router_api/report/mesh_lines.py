@@ -8,7 +8,7 @@ from itertools import combinations
 from typing import Final, Literal
 
 from weave_cli.router_api.report.host_states import Host, HostState
-from weave_cli.router_api.report.reports import Router
+from weave_cli.router_api.report.mesh import Router
 
 #: More lines of one kind are unreadable.
 _MAX_LINES: Final = 200

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from weave_cli.base.host_port import host_of
 from weave_cli.router_api.report.connections import find_fallback, find_peer, find_slowdown
-from weave_cli.router_api.report.reports import FallbackCode, LocalConnection, NatPeer, Router
+from weave_cli.router_api.report.mesh import FallbackCode, LocalConnection, NatPeer, Router
 
 
 class NatEffect(NamedTuple):

@@ -11,17 +11,10 @@ from weave_cli.router_api.report.address_conflicts import (
     describe_overlap_with_fix,
 )
 from weave_cli.router_api.report.host_states import Host, HostState
-from weave_cli.router_api.report.listen_address import describe_missing_address
+from weave_cli.router_api.report.ipam import RingState, describe_pause, find_ring_state
+from weave_cli.router_api.report.mesh import REVOKED, describe_conflict, describe_missing_address
 from weave_cli.router_api.report.mtu import find_larger_containers
-from weave_cli.router_api.report.report_states import (
-    REVOKED,
-    RingState,
-    describe_conflict,
-    describe_pause,
-    describe_storage,
-    find_ring_state,
-)
-from weave_cli.router_api.report.reports import Report
+from weave_cli.router_api.report.reports import Report, describe_storage
 
 _MAX_DUPLICATES: Final = 10
 _MAX_NOTES: Final = 4

@@ -10,7 +10,7 @@ import pytest
 from weave_cli.base.errors import UsageError
 from weave_cli.cli.forward.actions import parse_target
 from weave_cli.cli.forward.targets import Directory, find_destination
-from weave_cli.router_api.report.reports import DnsContainer, DnsEntry
+from weave_cli.router_api.report.dns import DnsContainer, DnsEntry
 
 
 def network(name: str, subnet: str, driver: str = "weave", *, is_shared: bool = True) -> dict[str, Any]:

@@ -16,7 +16,8 @@ from weave_cli.lifecycle.membership.join import (
     resolve,
     wait_until_joined,
 )
-from weave_cli.router_api.report.reports import Report, RingEntry
+from weave_cli.router_api.report.ipam import RingEntry
+from weave_cli.router_api.report.reports import Report
 from weave_cli.router_api.sync import RouterClient
 
 _OURS: RingEntry = {

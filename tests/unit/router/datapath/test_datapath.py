@@ -32,7 +32,7 @@ from weave_cli.router.datapath.vxlan.wireguard import (
 )
 from weave_cli.router.wire.intro import Features
 from weave_cli.router.wire.messages import Tag
-from weave_cli.router_api.report.reports import FallbackCode
+from weave_cli.router_api.report.mesh import FallbackCode
 
 US = PeerName(1)
 #: Not the default, so that no socket is connected to a router on this machine.

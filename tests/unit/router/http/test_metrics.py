@@ -12,7 +12,7 @@ from tests.fakes.api_router import ApiRouter, running
 from tests.unit.router.http.recorded import RECORDED
 from weave_cli.router.http.metrics import metrics
 from weave_cli.router.http.server import ApiServer
-from weave_cli.router_api.report.reports import LocalConnection
+from weave_cli.router_api.report.mesh import LocalConnection
 
 PROCESS_METRICS = {
     *("process_cpu_seconds_total", "process_open_fds", "process_max_fds"),

@@ -8,7 +8,8 @@ import pytest
 from tests.vectors.load import load
 from weave_cli.router.http import status_text
 from weave_cli.router.http.parameters import text_response
-from weave_cli.router_api.report.reports import LocalConnection, Report
+from weave_cli.router_api.report.mesh import LocalConnection
+from weave_cli.router_api.report.reports import Report
 
 SAMPLES = load("http-samples")["vectors"]
 REPORT: Report = next(

@@ -19,7 +19,7 @@ from weave_cli.net.network_definition import Definition
 from weave_cli.router_api.allocation_pause import is_allocation_paused, pause_allocation
 from weave_cli.router_api.report.address_fixes import advise_on_replacement
 from weave_cli.router_api.report.address_use import AddressSource, UsedAddress, find_shared, find_unrecorded
-from weave_cli.router_api.report.reports import Ipam
+from weave_cli.router_api.report.ipam import Ipam
 from weave_cli.router_api.shared_networks import NetworkEntry, encode_entries
 from weave_cli.router_api.sync import RouterClient
 

@@ -7,8 +7,8 @@ from tests.unit.cli.doctor.checks.support import list_problems
 from weave_cli.cli.doctor.checks.connections import check_connections
 from weave_cli.router_api.report.advice import advise_on_slowdown
 from weave_cli.router_api.report.host_states import HostState, list_hosts
+from weave_cli.router_api.report.mesh import FallbackCode
 from weave_cli.router_api.report.mtu import MtuReport
-from weave_cli.router_api.report.reports import FallbackCode
 
 
 def make_report(mtu, *, has_ipv6, is_explicit=False):

@@ -6,8 +6,8 @@ from tests.fakes.mesh_reports import mesh_report
 from weave_cli.cli.doctor.checks.connections import check_connections
 from weave_cli.router.datapath.forwarder.sleeve_packets import path_overhead
 from weave_cli.router_api.report.host_states import list_hosts
+from weave_cli.router_api.report.mesh import FallbackCode
 from weave_cli.router_api.report.mtu import MtuReport
-from weave_cli.router_api.report.reports import FallbackCode
 
 
 def advise(mtu, *paths, overlay="vxlan", ipv6=False, has_ipv6=False, narrowest=None):

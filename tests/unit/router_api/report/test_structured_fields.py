@@ -17,7 +17,8 @@ from weave_cli.router.http.status_page import make_overview
 from weave_cli.router_api.report import legacy
 from weave_cli.router_api.report.connections import find_failure, format_failure, may_be_blocked
 from weave_cli.router_api.report.host_states import list_hosts
-from weave_cli.router_api.report.reports import FallbackCode, Report
+from weave_cli.router_api.report.mesh import FallbackCode
+from weave_cli.router_api.report.reports import Report
 
 #: Each would lead the fallback to another conclusion than the fields do.
 _TEXTS = ["reworded", "cannot connect to ourself", "the peer does not offer it: clock skew of 999s"]

@@ -36,9 +36,9 @@ from weave_cli.router_api.report.connections import (
 )
 from weave_cli.router_api.report.host_states import CONNECT_S, Host, HostState, list_hosts
 from weave_cli.router_api.report.lower_mtu import list_black_holes
+from weave_cli.router_api.report.mesh import KERNEL_OVERLAYS, FallbackCode, LocalConnection, Router
 from weave_cli.router_api.report.mtu import is_at_minimum
-from weave_cli.router_api.report.report_states import KERNEL_OVERLAYS
-from weave_cli.router_api.report.reports import FallbackCode, LocalConnection, Report, Router
+from weave_cli.router_api.report.reports import Report
 from weave_cli.router_api.report.slow_paths import explain_sleeve
 
 _CUT_OFF: Final = "containers on the two hosts cannot reach each other"

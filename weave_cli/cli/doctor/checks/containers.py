@@ -44,8 +44,8 @@ from weave_cli.router_api.report.address_fixes import (
     format_container_restart,
 )
 from weave_cli.router_api.report.address_use import UnrecordedAddress, UsedAddress, find_shared
+from weave_cli.router_api.report.ipam import Ipam
 from weave_cli.router_api.report.networks import NetworkProblem
-from weave_cli.router_api.report.reports import Ipam
 from weave_cli.router_api.sync import RouterClient
 
 #: Name prefix of the host ends of weave's veth pairs.

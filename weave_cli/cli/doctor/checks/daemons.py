@@ -18,17 +18,19 @@ from weave_cli.engine.facts import OurContainer
 from weave_cli.engine.managed_spec import ManagedPlugin
 from weave_cli.router_api.report.advice import START_OVER
 from weave_cli.router_api.report.host_states import list_hosts
-from weave_cli.router_api.report.report_states import (
+from weave_cli.router_api.report.ipam import (
+    Ipam,
+    PauseCode,
     RingState,
     describe_pause,
     describe_removal,
-    describe_storage,
     find_lease,
     find_ring_state,
     format_removal,
     list_owners,
 )
-from weave_cli.router_api.report.reports import Ipam, Member, PauseCode, Storage
+from weave_cli.router_api.report.mesh import Member
+from weave_cli.router_api.report.reports import Storage, describe_storage
 
 
 def check_daemons(context: CheckContext) -> Iterator[Finding]:

@@ -34,8 +34,8 @@ from weave_cli.router_api.report.duplicate_addresses import (
     make_mac_key,
     read_users,
 )
+from weave_cli.router_api.report.ipam import Ipam
 from weave_cli.router_api.report.networks import NetworkProblem
-from weave_cli.router_api.report.reports import Ipam
 from weave_cli.router_api.sync import RouterClient
 
 

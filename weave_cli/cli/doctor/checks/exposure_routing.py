@@ -13,7 +13,7 @@ from weave_cli.cli.doctor.peer_facts import PeerFacts
 from weave_cli.host.netlink.route_conflicts import RouteConflictError, check_routes, list_wider_routes
 from weave_cli.net.addresses import is_in_subnets, normalize_ip, parse_any_cidr
 from weave_cli.router_api.report.exposures import ExposureStatus
-from weave_cli.router_api.report.reports import Router
+from weave_cli.router_api.report.mesh import Router
 
 
 def check_exposed_routes(exposure: ExposureStatus) -> Iterator[Finding]:

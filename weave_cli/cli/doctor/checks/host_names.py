@@ -13,6 +13,7 @@ from weave_cli.cli.doctor.findings import Finding, as_comment, note, ok, warning
 from weave_cli.host.system.name_service import read_name_service
 from weave_cli.host.system.resolved import open_resolved
 from weave_cli.net.addresses import is_in_subnets, parse_any_cidr
+from weave_cli.router_api.report.dns import list_live_names
 from weave_cli.router_api.report.exposures import (
     DNSMASQ_BINDING,
     DNSMASQ_FILE,
@@ -20,7 +21,6 @@ from weave_cli.router_api.report.exposures import (
     list_dnsmasq_lines,
     zone_of,
 )
-from weave_cli.router_api.report.report_states import list_live_names
 from weave_cli.router_api.report.reports import Report
 
 _CODE: Final = "expose.names"

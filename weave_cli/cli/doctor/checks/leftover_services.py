@@ -13,7 +13,8 @@ from weave_cli.engine.lookup import list_container_rows
 from weave_cli.router_api.compose_services import is_in_project
 from weave_cli.router_api.container_records import ContainerRecord, parse_record
 from weave_cli.router_api.discovery import PROJECT_LABEL, SERVICE_LABEL
-from weave_cli.router_api.report.reports import DnsService, Report
+from weave_cli.router_api.report.dns import DnsService
+from weave_cli.router_api.report.reports import Report
 
 #: Container records, each with the peer name of its host.
 _Records = Sequence[tuple[str, ContainerRecord]]

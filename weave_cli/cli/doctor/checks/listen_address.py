@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from weave_cli.cli.doctor.findings import Finding, failure
-from weave_cli.router_api.report.listen_address import describe_missing_address
+from weave_cli.router_api.report.mesh import describe_missing_address
 from weave_cli.router_api.report.reports import Report
 
 

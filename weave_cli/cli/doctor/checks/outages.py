@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from weave_cli.cli.doctor.findings import Finding, note
+from weave_cli.router_api.report.mesh import Router
 from weave_cli.router_api.report.outages import describe_outages
-from weave_cli.router_api.report.reports import Router
 
 
 def check_outages(router: Router) -> Iterator[Finding]:

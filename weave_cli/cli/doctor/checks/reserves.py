@@ -6,8 +6,8 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from weave_cli.cli.doctor.findings import Finding, note, ok, warning
-from weave_cli.router_api.report.report_states import RingState, find_ring_state
-from weave_cli.router_api.report.reports import Report, Reserve
+from weave_cli.router_api.report.ipam import Reserve, RingState, find_ring_state
+from weave_cli.router_api.report.reports import Report
 
 _CODE: Final = "daemons.reserve"
 _WHY: Final = "new containers there get addresses only while a host with free ones is reachable"

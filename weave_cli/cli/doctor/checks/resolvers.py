@@ -35,8 +35,7 @@ from weave_cli.host.netlink.interfaces import find_dns_address
 from weave_cli.host.netlink.netns import call_in_namespace, read_interfaces
 from weave_cli.host.system.host_resolver import list_name_servers, list_resolver_options, list_search_domains
 from weave_cli.router_api.container_records import parse_record
-from weave_cli.router_api.report.report_states import list_live_names
-from weave_cli.router_api.report.reports import Dns
+from weave_cli.router_api.report.dns import Dns, list_live_names
 
 _NAME: Final = re.compile(r"[a-z0-9_-]+(?:\.[a-z0-9_-]+)*")
 

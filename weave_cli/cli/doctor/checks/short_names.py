@@ -10,7 +10,7 @@ from weave_cli.cli.doctor.checks.docker_dns import list_values
 from weave_cli.engine.facts import Facts
 from weave_cli.router_api.compose_services import is_in_project
 from weave_cli.router_api.container_records import ContainerRecord
-from weave_cli.router_api.report.reports import DnsService
+from weave_cli.router_api.report.dns import DnsService
 
 _NAME: Final = r"([a-z0-9_-]+(?:\.[a-z0-9_-]+)*)(?![\w.@-])"
 #: A short name is also an ordinary word, as in DB_USER=shop. So it counts only where a host is expected.

@@ -8,8 +8,7 @@ from typing import Literal
 
 from weave_cli.base.escaping import quote_word
 from weave_cli.router_api.report.advice import advise_on_mtu
-from weave_cli.router_api.report.report_states import KERNEL_OVERLAYS
-from weave_cli.router_api.report.reports import FallbackCode, Router
+from weave_cli.router_api.report.mesh import KERNEL_OVERLAYS, FallbackCode, Router
 
 Probe = Literal["address", "udp", "tcp", "mtu", "multicast", "name"]
 

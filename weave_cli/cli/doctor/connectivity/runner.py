@@ -45,7 +45,8 @@ from weave_cli.net.addresses import format_address, is_ipv6, parse_any_cidr
 from weave_cli.net.networks import derive_isolated_network
 from weave_cli.router_api.dns_client import InvalidNameError, encode_query
 from weave_cli.router_api.report.connections import find_fallback, find_peer
-from weave_cli.router_api.report.reports import FallbackCode, Report
+from weave_cli.router_api.report.mesh import FallbackCode
+from weave_cli.router_api.report.reports import Report
 from weave_cli.router_api.sync import RouterClient
 
 #: Docker's own DNS server on user-defined networks.

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from weave_cli.net.ipv6 import MIN_IPV6_MTU
 from weave_cli.router.datapath.overlay.interface import VXLAN, WIREGUARD, Neighbour
-from weave_cli.router_api.report.reports import FallbackCode
+from weave_cli.router_api.report.mesh import FallbackCode
 
 
 class Obstacle(NamedTuple):

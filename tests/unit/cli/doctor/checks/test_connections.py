@@ -7,7 +7,7 @@ from tests.unit.cli.doctor.checks.support import list_problems
 from weave_cli.cli.doctor.checks.connections import check_absent_hosts, check_connections
 from weave_cli.cli.doctor.findings import Verdict
 from weave_cli.router_api.report.host_states import GONE_AFTER_S
-from weave_cli.router_api.report.reports import LocalConnection, Router
+from weave_cli.router_api.report.mesh import LocalConnection, Router
 
 _LINK: LocalConnection = {
     "Address": "10.0.0.2:6783",

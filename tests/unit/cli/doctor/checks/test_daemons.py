@@ -13,8 +13,8 @@ from weave_cli.cli.doctor.checks.daemons import check_allocator, check_managed, 
 from weave_cli.cli.doctor.findings import Verdict
 from weave_cli.deploy.host_config import HostConfig
 from weave_cli.engine.managed_spec import VERSION_VARIABLE, ManagedPlugin
-from weave_cli.router_api.report.report_states import describe_storage
-from weave_cli.router_api.report.reports import Paxos, Storage
+from weave_cli.router_api.report.ipam import Paxos
+from weave_cli.router_api.report.reports import Storage, describe_storage
 
 
 @pytest.mark.parametrize(

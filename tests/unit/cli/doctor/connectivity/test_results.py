@@ -17,7 +17,7 @@ from weave_cli.cli.doctor.connectivity.results import (
     diagnose,
     find_notice,
 )
-from weave_cli.router_api.report.reports import FallbackCode
+from weave_cli.router_api.report.mesh import FallbackCode
 
 _UP = RouterLink(state="established", overlay="vxlan")
 _FINE = Evidence(arp=True, local_passed=True, link=_UP, received={"arp": 1, "icmp": 3, "udp": 3, "tcp": 3})

@@ -1,34 +1,100 @@
-"""Derives address allocation, lease, DNS and storage states from the router's report."""
+"""The part of the router's report about address allocation, and the states that follow from it. No I/O."""
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
-from datetime import UTC, datetime
 from enum import StrEnum
-from typing import Final
+from typing import NotRequired, TypedDict
 
 from weave_cli.base.durations import describe_duration
 from weave_cli.base.escaping import is_plain_word
-from weave_cli.router_api.report.reports import (
-    Dns,
-    DnsEntry,
-    Ipam,
-    Lease,
-    Member,
-    NameConflict,
-    PauseCode,
-    Storage,
-)
+from weave_cli.router_api.report.mesh import Member
 
-#: States of connections, in the order in which they are listed.
-CONNECTION_STATES: Final = ("established", "pending", "retrying", "failed", "connecting", "waiting")
 
-#: Overlays in which the kernel forwards frames; `wireguard` also encrypts them.
-KERNEL_OVERLAYS: Final = ("vxlan", "wireguard")
+class Paxos(TypedDict):
+    """The pending election for dividing the range."""
 
-REVOKED: Final = "this host is no longer a member: run 'weave reset', then join with a new invitation"
+    Elector: bool
+    KnownNodes: int
+    Quorum: int
+
+
+class RingEntry(TypedDict):
+    """A range of addresses and its owner."""
+
+    Token: str
+    Size: int
+    Peer: str
+    Nickname: str
+    IsKnownPeer: bool
+    Version: int
+
+
+class PendingCidr(TypedDict):
+    """An address in a pending claim, in the Go router's format."""
+
+    Addr: str
+    PrefixLen: int
+
+
+class PendingClaim(TypedDict):
+    """A claim that waits for the ring or for another peer."""
+
+    Ident: str
+    CIDR: PendingCidr
+
+
+class Lease(TypedDict):
+    """An ephemeral host."""
+
+    Name: str
+    Seconds: int
+    """The value of its `--ephemeral`."""
+    RemainingSeconds: int
+    """The time until its removal, unless it is heard from."""
+    HasMajority: bool
+    """Whether enough hosts are reachable to remove it or, if it is this host, to keep it."""
+
+
+class PauseCode(StrEnum):
+    """Why address requests wait although addresses may be free. The values are part of the API."""
+
+    INCOMPLETE_RECORDS = "incomplete-records"
+    UNCONFIRMED_LEASE = "unconfirmed-lease"
+    INTERRUPTED_MERGE = "interrupted-merge"
+
+
+class Reserve(TypedDict):
+    """This host's free addresses on one network. Below `Minimum`, it requests more."""
+
+    Network: str
+    Subnet: str
+    Free: int
+    Minimum: int
+    IsRefilling: bool
+
+
+class Ipam(TypedDict):
+    """The allocator's part of a report."""
+
+    Paxos: Paxos | None
+    Range: str
+    RangeNumIPs: int
+    ActiveIPs: int
+    DefaultSubnet: str
+    Entries: list[RingEntry] | None
+    PendingClaims: list[PendingClaim] | None
+    PendingAllocates: list[str] | None
+    Refusal: NotRequired[str]
+    """Why this host allocates no addresses."""
+    HasLapsed: NotRequired[bool]
+    """Whether allocation is refused because this ephemeral host has lost contact with the majority."""
+    Pause: NotRequired[str]
+    """A PauseCode. Never present together with Refusal."""
+    Leases: NotRequired[list[Lease]]
+    Reserves: NotRequired[list[Reserve]]
 
 
 class RingState(StrEnum):
@@ -66,20 +132,6 @@ def describe_pause(code: str) -> str:
         case PauseCode.INTERRUPTED_MERGE:
             return "waiting for an unreachable host that was merging this mesh with another one"
     return "paused"
-
-
-def describe_conflict(conflict: NameConflict) -> str:
-    """Describe a peer name conflict and its fix."""
-    copy = conflict["Copy"]
-    original = conflict["Original"]
-    return f"{copy} is a copy of {conflict['NickName']} ({original}): run 'weave rejoin' on {copy}"
-
-
-def describe_storage(storage: Storage) -> str:
-    """Describe a storage problem, as in `disk /dev/vda1 is full: cannot write /weavedb/weave.db`."""
-    free_mb = storage["FreeBytes"] >> 20
-    disk = f"disk {storage['Disk']} has {free_mb} MB left" if free_mb else f"disk {storage['Disk']} is full"
-    return f"{disk}: {storage['Error']}" if storage["Error"] else f"{disk}, {storage['File']} is on it"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -140,18 +192,3 @@ def describe_removal(lease: Lease) -> str:
     if not lease["HasMajority"]:
         return "it is ephemeral, but is not removed until a majority of hosts is reachable"
     return f"it is ephemeral, and is removed in {describe_duration(max(1, lease['RemainingSeconds']))}"
-
-
-def list_live_names(dns: Dns) -> Iterator[DnsEntry]:
-    """Yield the DNS entries that are not tombstones."""
-    return (entry for entry in dns["Entries"] or () if not entry["Tombstone"])
-
-
-def format_time(unix_s: int) -> str:
-    """Format as in RFC 3339, in UTC."""
-    return datetime.fromtimestamp(unix_s, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
-
-
-def describe_joining(member: Member) -> str:
-    how = f"invited by {member['InvitedBy']}" if member["InvitedBy"] else "without an invitation"
-    return f"joined {format_time(member['Joined'])}, {how}"

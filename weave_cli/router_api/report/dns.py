@@ -1,15 +1,73 @@
-"""Joins the report's DNS entries and container records, for `weave status dns` and the web page."""
+"""The part of the router's report about weaveDNS, and the join of its names and containers. No I/O."""
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import dataclass, field
+from typing import NotRequired, TypedDict
 
 from weave_cli.base.names import MESH_NETWORK
-from weave_cli.router_api.container_records import Health
-from weave_cli.router_api.report.report_states import list_live_names
-from weave_cli.router_api.report.reports import Dns
+from weave_cli.router_api.container_records import ContainerData, Health
+
+
+class DnsEntry(TypedDict):
+    """A name record, tombstones included."""
+
+    Hostname: str
+    Origin: str
+    ContainerID: str
+    Address: str
+    Version: int
+    Tombstone: int
+
+
+class DnsContainer(ContainerData):
+    """The record of a container on any host; `Origin` is the host's peer name."""
+
+    Origin: str
+
+
+class DnsService(TypedDict):
+    """A Compose service of which the host `Origin` has a container, running or not."""
+
+    Origin: str
+    Project: str
+    Service: str
+    Networks: list[str]
+
+
+class HiddenContainer(TypedDict):
+    """A container of `Project` that this host's `Client` does not get for its removed `Service`."""
+
+    Client: str
+    Service: str
+    Container: str
+    Project: str
+
+
+class Dns(TypedDict):
+    """weaveDNS's part of a report."""
+
+    Domain: str
+    Upstream: list[str]
+    Address: str
+    TTL: int
+    Entries: list[DnsEntry] | None
+    Containers: NotRequired[list[DnsContainer]]
+    """The container records; absent in reports of 0.2.0 and earlier."""
+    Services: NotRequired[list[DnsService]]
+    """Absent in reports of 0.8.0 and earlier."""
+    HiddenContainers: NotRequired[list[HiddenContainer]]
+    """Absent in reports of 0.9.0 and earlier."""
+
+
+def list_live_names(dns: Dns) -> Iterator[DnsEntry]:
+    """Yield the DNS entries that are not tombstones."""
+    return (entry for entry in dns["Entries"] or () if not entry["Tombstone"])
+
 
 _SHORT_ID_LENGTH = 12
+
 
 #: Host, container ID, address.
 Key = tuple[str, str, str]
