@@ -21,7 +21,7 @@ from tests.fakes.mesh_nodes import make_node
 from weave_cli.base.control_socket import TcpChanges
 from weave_cli.base.errors import UsageError, WeaveError
 from weave_cli.base.names import PeerName
-from weave_cli.host.firewall.rules import Exposure
+from weave_cli.host.firewall.facts import Exposure
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.net.ipam_init import IpamInit
 from weave_cli.net.ipv6 import Ipv6Subnets

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from tests.kernel.namespaces import Host
+from weave_cli.host.firewall.facts import FirewallFacts
 from weave_cli.host.firewall.iptables import LEGACY, NFT
-from weave_cli.host.firewall.rules import FirewallFacts
 from weave_cli.host.network import HostNetworkConfig
 
 CONFIG = HostNetworkConfig(

@@ -13,6 +13,7 @@ from weave_cli.base.settings import read_settings
 from weave_cli.cli.commands.dry_run import plan_hide
 from weave_cli.cli.framework.options import split_addresses_only
 from weave_cli.host.devices.bridge import read_exposed
+from weave_cli.host.firewall.facts import Exposure, FirewallFacts
 from weave_cli.host.firewall.gateway_isolation import ensure_isolation
 from weave_cli.host.firewall.iptables import (
     DEFAULT,
@@ -23,7 +24,7 @@ from weave_cli.host.firewall.iptables import (
     list_rules,
     remove_rules,
 )
-from weave_cli.host.firewall.rules import NAT, RAW, Exposure, FirewallFacts
+from weave_cli.host.firewall.rules import NAT, RAW
 from weave_cli.host.network import ensure_network
 from weave_cli.net.addresses import parse_cidr
 

@@ -15,7 +15,7 @@ from tests.kernel.namespaces import Host, Underlay, call_in
 from weave_cli.base.errors import HostError
 from weave_cli.host.devices.bindings import list_bindings
 from weave_cli.host.devices.guest import attach_guest, detach_guest, read_guest, restore_guest
-from weave_cli.host.firewall.rules import FirewallFacts
+from weave_cli.host.firewall.facts import FirewallFacts
 from weave_cli.host.netlink.netns import call_in_namespace, is_in_our_namespace, read_interfaces
 from weave_cli.host.network import prepare_bridge
 from weave_cli.net.addresses import Cidr, parse_cidr

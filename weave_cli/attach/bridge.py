@@ -13,11 +13,11 @@ from weave_cli.base.settings import Settings
 from weave_cli.host import network
 from weave_cli.host.devices.bridge import read_bridge
 from weave_cli.host.firewall import firewalld, saved_rules
+from weave_cli.host.firewall.facts import Exposure, FirewallFacts
 from weave_cli.host.firewall.iptables import list_our_chains
 from weave_cli.host.firewall.nftables import has_foreign_filter
 from weave_cli.host.firewall.probe_results import BridgeProbe
 from weave_cli.host.firewall.probes import probe_bridge
-from weave_cli.host.firewall.rules import Exposure, FirewallFacts
 from weave_cli.host.system import network_managers, run_directory
 from weave_cli.net.addresses import Cidr
 

@@ -6,7 +6,9 @@ import pytest
 
 from weave_cli.base.errors import UsageError
 from weave_cli.base.host_port import join_host_port
-from weave_cli.host.firewall.rules import FirewallFacts, wanted_chains, with_router_facts
+from weave_cli.host.firewall.chains import wanted_chains
+from weave_cli.host.firewall.facts import FirewallFacts
+from weave_cli.host.firewall.recorded_facts import with_router_facts
 from weave_cli.net.addresses import parse_any_cidr, parse_cidr, parse_trusted_subnets, split_target
 from weave_cli.net.ipv6 import (
     Ipv6Subnets,

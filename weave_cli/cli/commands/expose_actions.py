@@ -28,8 +28,8 @@ from weave_cli.cli.framework.session import root_session
 from weave_cli.deploy.router_call import call_router, explain_unreachable, is_router_down
 from weave_cli.deploy.stored_limit import refuse_if_limited
 from weave_cli.host.devices.bridge import announce_exposed, ensure_exposed, read_exposed, remove_exposed
+from weave_cli.host.firewall.facts import Exposure
 from weave_cli.host.firewall.iptables import ensure_rules_without_router, read_exposures
-from weave_cli.host.firewall.rules import Exposure
 from weave_cli.net.addresses import AddressSpec, Cidr, FromSubnet
 from weave_cli.router_api.exposures import list_exposures, parse_sources, set_automatic_dns
 from weave_cli.router_api.sync import RouterClient, RouterUnreachableError

@@ -18,12 +18,14 @@ from weave_cli.cli.doctor.findings import Finding, Verdict
 from weave_cli.engine.attachments import list_driver_networks
 from weave_cli.host.devices.bridge import read_bridge
 from weave_cli.host.firewall import iptables
+from weave_cli.host.firewall.facts import IsolatedExposure
 from weave_cli.host.firewall.firewalld import drops_bridged_ipv6, find_zone, is_used_by_docker
 from weave_cli.host.firewall.listed_rules import find_blockers
 from weave_cli.host.firewall.nftables import list_docker_bridges
 from weave_cli.host.firewall.probe_results import Port, PortProbe
 from weave_cli.host.firewall.probes import Path, find_path, probe_bridge, probe_ports
-from weave_cli.host.firewall.rules import DNS_PORT, IsolatedExposure, with_router_facts
+from weave_cli.host.firewall.recorded_facts import with_router_facts
+from weave_cli.host.firewall.rules import DNS_PORT
 from weave_cli.host.firewall.saved_rules import find_save_problem
 from weave_cli.host.netlink.interfaces import find_interface_address
 from weave_cli.host.system.own_addresses import is_behind_weave

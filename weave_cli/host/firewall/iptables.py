@@ -20,7 +20,9 @@ from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_files import on_host
 from weave_cli.base.names import BRIDGE, BRIDGE_VETH_PREFIX, DOCKER_GATEWAY_BRIDGE, find_network_id
+from weave_cli.host.firewall.chains import Chain, removable_chains, wanted_chains
 from weave_cli.host.firewall.conntrack import remove_unmasqueraded
+from weave_cli.host.firewall.facts import Exposure, FirewallFacts
 from weave_cli.host.firewall.kernel_modules import MissingModulesError, find_missing_modules
 from weave_cli.host.firewall.nftables import (
     GATEWAY_TABLE,
@@ -29,21 +31,13 @@ from weave_cli.host.firewall.nftables import (
     list_docker_bridges,
 )
 from weave_cli.host.firewall.placement import Position, place_jump, read_chain
-from weave_cli.host.firewall.rules import (
-    FILTER,
-    MANGLE,
-    NAT,
-    RAW,
-    Chain,
-    Exposure,
-    FirewallFacts,
+from weave_cli.host.firewall.recorded_facts import (
     has_gateway_guard,
     is_masqueraded,
     masquerades_dnat,
-    removable_chains,
-    wanted_chains,
     with_router_facts,
 )
+from weave_cli.host.firewall.rules import FILTER, MANGLE, NAT, RAW
 from weave_cli.host.netlink.links import NEEDS_ROOT, find_link, list_addresses
 from weave_cli.host.netlink.routes import has_next_hop_on
 from weave_cli.host.system.binaries import find_program, run_program

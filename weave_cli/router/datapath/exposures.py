@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 from weave_cli.base.errors import StoreError, UsageError
 from weave_cli.host.devices.bridge import read_exposed, remove_exposed
-from weave_cli.host.firewall.rules import Exposure
+from weave_cli.host.firewall.facts import Exposure
 from weave_cli.host.system.identity import read_boot_id
 from weave_cli.net.addresses import Cidr, parse_cidr
 from weave_cli.net.ipv6 import Ipv6Subnets, derive_address6

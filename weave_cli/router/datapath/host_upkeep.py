@@ -22,8 +22,8 @@ from weave_cli.host.changes import (
 )
 from weave_cli.host.devices.bridge import announce_exposed
 from weave_cli.host.devices.bridge_ports import adjust_mtus, open_device_events, read_changed
+from weave_cli.host.firewall.facts import Exposure, FirewallFacts, IsolatedExposure
 from weave_cli.host.firewall.iptables import has_legacy_tables
-from weave_cli.host.firewall.rules import Exposure, FirewallFacts, IsolatedExposure
 from weave_cli.host.netlink.ip_sockets import has_ipv6
 from weave_cli.host.network import MAX_MTU, HostNetwork, HostNetworkConfig, ensure_network
 from weave_cli.host.system.sysctls import ensure_sysctls

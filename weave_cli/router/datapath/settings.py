@@ -7,7 +7,7 @@ from typing import Final
 
 from weave_cli.base.names import DOCKER_BRIDGE, HTTP_ADDRESS, PeerName
 from weave_cli.host.devices.wireguard import TunnelSettings
-from weave_cli.host.firewall.rules import FirewallFacts
+from weave_cli.host.firewall.facts import FirewallFacts
 from weave_cli.host.network import HostNetworkConfig
 from weave_cli.net.addresses import Cidr, is_in_subnets
 from weave_cli.net.network_limit import NetworkLimit

@@ -15,7 +15,7 @@ from weave_cli.base.names import BRIDGE, EXPOSE_OWNER, IPV6_OPTION, MTU_OPTION
 from weave_cli.daemon.supervision import supervise
 from weave_cli.daemon.tasks import cancel, time_to_tick
 from weave_cli.host.devices.exposure_link import ExposureLink, ensure_exposure_link, remove_exposure_links
-from weave_cli.host.firewall.rules import IsolatedExposure
+from weave_cli.host.firewall.facts import IsolatedExposure
 from weave_cli.host.netlink.links import find_link, remove_link
 from weave_cli.host.netlink.route_conflicts import check_connected_subnets, check_routes
 from weave_cli.net.addresses import Address, Cidr, Cidr6, format_address

@@ -1,4 +1,6 @@
-from weave_cli.host.firewall.rules import FirewallFacts, IsolatedExposure, wanted_chains, with_router_facts
+from weave_cli.host.firewall.chains import wanted_chains
+from weave_cli.host.firewall.facts import FirewallFacts, IsolatedExposure
+from weave_cli.host.firewall.recorded_facts import with_router_facts
 from weave_cli.net.addresses import parse_any_cidr
 
 SOURCES = tuple(map(parse_any_cidr, ("192.168.1.0/24", "100.64.0.0/10", "::/0")))

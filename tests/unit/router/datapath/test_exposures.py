@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from weave_cli.host.firewall.rules import Exposure
+from weave_cli.host.firewall.facts import Exposure
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.net.ipv6 import Ipv6Subnets
 from weave_cli.router.datapath import exposures as exposures_module

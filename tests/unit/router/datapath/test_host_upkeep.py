@@ -14,7 +14,7 @@ import pytest
 from tests.fakes.until import until
 from weave_cli.base.errors import HostError
 from weave_cli.daemon.supervision import supervise
-from weave_cli.host.firewall.rules import Exposure, FirewallFacts
+from weave_cli.host.firewall.facts import Exposure, FirewallFacts
 from weave_cli.host.network import HostNetwork, HostNetworkConfig
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.router.datapath import host_upkeep

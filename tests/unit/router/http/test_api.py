@@ -13,7 +13,7 @@ from tests.fakes.api_router import THEM, US, ApiRouter, running
 from tests.fakes.records import make_record
 from tests.fakes.until import until
 from weave_cli.base.errors import HostError, StoreError
-from weave_cli.host.firewall.rules import Exposure
+from weave_cli.host.firewall.facts import Exposure
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.net.ipam_init import IpamInit
 from weave_cli.router.http.server import ApiServer

@@ -1,0 +1,60 @@
+"""Random firewall facts, and the part of them that a command knows while the router is stopped."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from hypothesis import strategies as st
+
+from weave_cli.host.firewall.facts import Exposure, FirewallFacts, IsolatedExposure
+from weave_cli.net.addresses import Cidr, Cidr6
+
+
+def _tuples(items: st.SearchStrategy[Any], **options: Any) -> st.SearchStrategy[tuple[Any, ...]]:
+    return st.lists(items, max_size=3, **options).map(tuple)
+
+
+_CIDRS = st.one_of(
+    st.builds(Cidr, st.integers(1 << 24, 223 << 24), st.integers(1, 32)),
+    st.builds(Cidr6, st.integers(0x2000 << 112, 0xFE00 << 112), st.integers(1, 128)),
+)
+_SOURCES = _tuples(_CIDRS.map(lambda cidr: cidr.subnet) | st.sampled_from([Cidr(0, 0), Cidr6(0, 0)]))
+_BRIDGES = st.sampled_from(["docker0", "docker_gwbridge", "weave", "br-0123456789ab", "lan0"])
+_DNS_ADDRESSES = st.sampled_from(["172.17.0.1", "192.168.7.1"])
+_EXPOSURE_DEVICES = st.sampled_from(["weaveex-000001", "weaveex-000002"])
+
+#: The router's settings that commands recover from its rules.
+RECORDED = {
+    "mesh_port": st.integers(1, 65533),
+    "mesh_address": st.sampled_from([None, "::", "0.0.0.0", "10.0.0.1", "fd00::1", "fe80::1%eth0"]),
+    "dns_listen_address": st.just("") | _DNS_ADDRESSES,
+    "clear_sources": st.none() | _SOURCES,
+    "isolated_exposures": _tuples(
+        st.builds(IsolatedExposure, _EXPOSURE_DEVICES, _CIDRS, _SOURCES), unique_by=lambda entry: entry.host
+    ),
+}
+#: What commands take from their own settings, or read from the host.
+KNOWN_TO_COMMANDS = {
+    "docker_bridge": _BRIDGES,
+    "control_address": st.sampled_from(["", "127.0.0.1:6784", "127.0.0.2:7000", "0.0.0.0:6784"]),
+    "exposures": _tuples(st.builds(Exposure, _CIDRS, st.booleans())),
+    "docker_bridges": _tuples(_BRIDGES),
+    "is_joined": st.booleans(),
+    "has_br_netfilter": st.booleans(),
+    "filters_bridges": st.booleans(),
+    "guards_gateway": st.booleans(),
+    "has_mangle": st.booleans(),
+}
+#: Commands remove the chain WEAVE-DNS, which redirects queries to a weaveDNS that is not running.
+LOST = {
+    "dns_address": st.just("") | _DNS_ADDRESSES,
+    "former_dns_addresses": _tuples(_DNS_ADDRESSES),
+}
+
+
+def firewall_facts(**others: st.SearchStrategy[Any]) -> st.SearchStrategy[FirewallFacts]:
+    return st.builds(FirewallFacts, **RECORDED, **KNOWN_TO_COMMANDS, **others)
+
+
+def as_known_to_commands(facts: FirewallFacts) -> FirewallFacts:
+    return FirewallFacts(**{name: getattr(facts, name) for name in KNOWN_TO_COMMANDS})

@@ -1,0 +1,73 @@
+"""Commands recover a stopped router's settings from its rules, so rewording a rule could weaken a guard."""
+
+from __future__ import annotations
+
+from dataclasses import fields
+
+import pytest
+from hypothesis import given, settings
+
+from tests.unit.host.firewall.random_facts import (
+    KNOWN_TO_COMMANDS,
+    LOST,
+    RECORDED,
+    as_known_to_commands,
+    firewall_facts,
+)
+from weave_cli.host.firewall.chains import wanted_chains
+from weave_cli.host.firewall.facts import FirewallFacts
+from weave_cli.host.firewall.recorded_facts import (
+    has_gateway_guard,
+    is_masqueraded,
+    masquerades_dnat,
+    with_router_facts,
+)
+from weave_cli.host.firewall.rules import FILTER, NAT
+from weave_cli.net.addresses import Cidr6, parse_trusted_subnets
+
+
+def list_rules(facts: FirewallFacts, table: str = FILTER, *, ipv6: bool = False) -> list[str]:
+    """Imitate `iptables -S`. tests/kernel/test_recorded_facts.py uses the real program."""
+    chains = (chain for chain in wanted_chains(facts, ipv6=ipv6) if chain.table == table)
+    return [f"-A {chain.name} {rule}" for chain in chains for rule in chain.rules]
+
+
+def test_every_fact_is_covered() -> None:
+    assert {field.name for field in fields(FirewallFacts)} == {*RECORDED, *KNOWN_TO_COMMANDS, *LOST}
+
+
+@given(firewall_facts(**LOST))
+@settings(max_examples=300, deadline=None)
+def test_recovered_facts_give_the_same_rules_except_for_dns_redirection(facts: FirewallFacts) -> None:
+    listings = list_rules(facts), list_rules(facts, ipv6=True)
+    recovered = with_router_facts(as_known_to_commands(facts), *listings)
+    for ipv6 in (False, True):
+        expected = tuple(chain for chain in wanted_chains(facts, ipv6=ipv6) if chain.name != "WEAVE-DNS")
+        assert wanted_chains(recovered, ipv6=ipv6) == expected
+
+
+@pytest.mark.parametrize(
+    "trusted",
+    [
+        "",
+        "10.0.0.0/8,2001:db8::/48",
+        pytest.param(
+            "2001:db8::/48",
+            marks=pytest.mark.xfail(strict=True, reason="only IPv6 rules record that a subnet is trusted"),
+        ),
+    ],
+)
+def test_a_host_without_ipv6_rules_keeps_its_ipv4_rules(trusted: str) -> None:
+    facts = FirewallFacts(clear_sources=parse_trusted_subnets(trusted))
+    assert wanted_chains(with_router_facts(FirewallFacts(), list_rules(facts))) == wanted_chains(facts)
+
+
+@given(firewall_facts())
+@settings(deadline=None)
+def test_the_state_of_the_host_is_recovered(facts: FirewallFacts) -> None:
+    exposures = [exposure for exposure in facts.exposures if not isinstance(exposure.cidr, Cidr6)]
+    masqueraded = {exposure.subnet for exposure in exposures if exposure.masquerades}
+    nat = list_rules(facts, NAT)
+    assert {exposure.subnet for exposure in exposures if is_masqueraded(exposure.subnet, nat)} == masqueraded
+    assert masquerades_dnat(nat) == (bool(exposures) and not facts.filters_bridges)
+    assert has_gateway_guard(list_rules(facts)) == facts.guards_gateway

@@ -1,0 +1,71 @@
+"""What the firewall rules depend on: the router's settings, and the state of the host."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from weave_cli.base.names import DOCKER_BRIDGE, HTTP_ADDRESS, MESH_PORT
+from weave_cli.net.addresses import Cidr
+
+
+class Exposure(NamedTuple):
+    """An address of the host itself on the network (`weave expose`).
+
+    `masquerades` means that traffic between its subnet and others appears to come from this host.
+    """
+
+    cidr: Cidr
+    masquerades: bool = True
+
+    @property
+    def subnet(self) -> Cidr:
+        return self.cidr.subnet
+
+
+class IsolatedExposure(NamedTuple):
+    """An address of the host on an isolated network, and the subnets that it routes into that network."""
+
+    device: str
+    cidr: Cidr
+    allow_from: tuple[Cidr, ...]
+
+    @property
+    def host(self) -> Cidr:
+        return type(self.cidr)(self.cidr.address, self.cidr.BITS)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FirewallFacts:
+    """The inputs of the ruleset. `control_address` is the HTTP API's `address:port`."""
+
+    mesh_port: int = MESH_PORT
+    mesh_address: str | None = None
+    """The value of `--host`; None for all addresses."""
+    docker_bridge: str = DOCKER_BRIDGE
+    control_address: str = HTTP_ADDRESS
+    exposures: tuple[Exposure, ...] = ()
+    isolated_exposures: tuple[IsolatedExposure, ...] = ()
+    is_joined: bool = False
+    """Whether another bridge is attached (`weave attach-bridge`).
+
+    Traffic into ours is then not translated.
+    """
+    has_br_netfilter: bool = True
+    """Whether that module is loaded, so that iptables may also see frames between bridge ports."""
+    filters_bridges: bool = True
+    """Whether iptables does see them on all bridges, in the address family of the rules."""
+    guards_gateway: bool = False
+    """Whether iptables may drop all packets that it sees between two containers on docker_gwbridge."""
+    has_mangle: bool = True
+    """Whether iptables can use that table. It cannot if nft has created one of the same name."""
+    docker_bridges: tuple[str, ...] = ()
+    """The current bridges of all Docker networks."""
+    dns_listen_address: str = ""
+    """The address of Docker's bridge, where weaveDNS serves containers and this host."""
+    dns_address: str = ""
+    """Where weaveDNS listens, if it has moved from another address."""
+    former_dns_addresses: tuple[str, ...] = ()
+    """Previous addresses of weaveDNS, which containers may still use."""
+    clear_sources: tuple[Cidr, ...] | None = None
+    """The subnets from which unencrypted frames are accepted; None for all."""

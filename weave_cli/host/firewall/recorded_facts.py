@@ -1,0 +1,68 @@
+"""Reads facts back from our rules, which are their only record while the router is stopped. No I/O."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from dataclasses import replace
+
+from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, TUNNEL_DEVICE
+from weave_cli.host.firewall.facts import FirewallFacts, IsolatedExposure
+from weave_cli.net.addresses import Cidr, Cidr6, parse_any_cidr
+
+
+def with_router_facts(
+    facts: FirewallFacts, listing: Sequence[str], listing6: Sequence[str] = ()
+) -> FirewallFacts:
+    """Recover the router's settings from the rules that it left, so that commands keep its guards in place.
+
+    `listing` and `listing6` are the output of `iptables -S` and `ip6tables -S`.
+    """
+
+    def find(pattern: str, lines: Sequence[str] = listing) -> list[str]:
+        return [match[1] for line in lines if (match := re.fullmatch(f"-A {pattern}", line))]
+
+    for port in find(r"WEAVE-MESH-PORTS -p tcp -m tcp --dport (\d+) -j DROP"):
+        facts = replace(facts, mesh_port=int(port))
+    for address in find(r'WEAVE-INPUT .* "weave: only at (\S+)" -j DROP', (*listing, *listing6)):
+        facts = replace(facts, mesh_address=address)
+    for address in find(r"WEAVE-DNS-GUARD ! -d (\S+)/32 -j RETURN"):
+        facts = replace(facts, dns_listen_address=address)
+    facts = replace(facts, isolated_exposures=_read_isolated_exposures((*listing, *listing6)))
+    if not find(rf"WEAVE-INPUT -i ({TUNNEL_DEVICE}) .* -j ACCEPT"):  # no password
+        return facts
+    trusted: list[Cidr] = []
+    for lines, any_source in ((listing, Cidr(0, 0)), (listing6, Cidr6(0, 0))):
+        trusted += map(parse_any_cidr, find(r"WEAVE-INPUT -s (\S+) .* -j RETURN", lines))
+        trusts_some = find(r"WEAVE-INPUT -p udp .* --src-type (LOCAL) -j DROP", lines)
+        if trusts_some and not find(r"WEAVE-INPUT -p udp -m udp --dport (\d+) -j DROP", lines):
+            trusted.append(any_source)
+    return replace(facts, clear_sources=tuple(trusted))
+
+
+def _read_isolated_exposures(listing: Sequence[str]) -> tuple[IsolatedExposure, ...]:
+    """Recover the exposures on isolated networks from the output of `iptables -S`."""
+    text = "\n".join(listing)
+    exposures = []
+    for host, device in re.findall(r"-A WEAVE-INPUT -d (\S+) ! -i (\S+) -j WEAVE-TO-EXPOSED", text):
+        cidr = parse_any_cidr(host)
+        sources = re.findall(rf"-A WEAVE-TO-EXPOSED (?:-s (\S+) )?-d {re.escape(host)} -j RETURN", text)
+        allow_from = tuple(parse_any_cidr(source) if source else type(cidr)(0, 0) for source in sources)
+        exposures.append(IsolatedExposure(device, cidr, allow_from))
+    return tuple(exposures)
+
+
+def has_gateway_guard(listing: Sequence[str]) -> bool:
+    """Whether the output of `iptables -S` has the rule that `guards_gateway` adds."""
+    start = f"-A WEAVE-FORWARD -i {DOCKER_GATEWAY_BRIDGE} -o {DOCKER_GATEWAY_BRIDGE} "
+    return any(line.startswith(start) for line in listing)
+
+
+def masquerades_dnat(nat_listing: Sequence[str]) -> bool:
+    """Whether the output of `iptables -t nat -S` has the rules for a host that does not filter bridges."""
+    return any(line.startswith("-A WEAVE ") and "--ctstate DNAT" in line for line in nat_listing)
+
+
+def is_masqueraded(subnet: Cidr, nat_listing: Sequence[str]) -> bool:
+    """Whether the subnet is masqueraded. `nat_listing` is the output of `iptables -t nat -S`."""
+    return f"-A WEAVE -s {subnet} ! -d {subnet} -j MASQUERADE" in nat_listing

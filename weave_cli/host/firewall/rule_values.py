@@ -1,0 +1,122 @@
+"""Derives the value of each name in the ruleset from the facts, for one address family. No I/O."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Final, NamedTuple
+
+from weave_cli.base.host_port import split_host_port
+from weave_cli.base.names import BRIDGE, DOCKER_GATEWAY_BRIDGE
+from weave_cli.host.firewall.facts import FirewallFacts, IsolatedExposure
+from weave_cli.net.addresses import Cidr, Cidr6, is_ipv6
+from weave_cli.net.networks import ADMITTED_MARK
+from weave_cli.net.overlays import choose_ports, list_closed_ports
+
+#: Common prefixes of the interfaces through which local containers send.
+_COMMON_PREFIXES: Final = ("docker", "weave", "br-")
+
+
+def list_values(facts: FirewallFacts, *, ipv6: bool) -> dict[str, object]:
+    """Return the attributes of the classes below, by name."""
+    if ipv6:  # the kernel drops outside packets to ::1, and the guarded address of weaveDNS is IPv4
+        facts = replace(
+            facts, control_address="", dns_listen_address="", dns_address="", former_dns_addresses=()
+        )
+    return vars(_Bridges(facts, ipv6)) | vars(_Ports(facts, ipv6)) | vars(_Exposures(facts, ipv6))
+
+
+class _Bridges:
+    """The interfaces through which containers send, and whether iptables sees the frames in bridges."""
+
+    def __init__(self, facts: FirewallFacts, ipv6: bool) -> None:
+        defaults = [facts.docker_bridge, DOCKER_GATEWAY_BRIDGE]
+        self.default_bridge: list[str] = defaults
+        self.bridge: list[str] = [*defaults, BRIDGE, *facts.docker_bridges]
+        self.bridge_pattern: list[str] = [_choose_pattern(name) for name in self.bridge]
+        self.outer_bridge: list[str] = [name for name in defaults if name != BRIDGE]
+        self.user_bridge: list[str] = [name for name in facts.docker_bridges if name not in defaults]
+        self.asking_bridge: list[str] = [*defaults, "br-+", BRIDGE]  # BRIDGE is for `dockerd --bridge=weave`
+        others = [name for name in self.bridge if name != BRIDGE]
+        self.container_side: list[str] = ["weave+", "veth+", *others]
+        self.joined: bool = facts.is_joined
+        self.unfiltered: bool = not facts.filters_bridges
+        self.gateway_guard: bool = facts.guards_gateway and not ipv6
+        self.br_netfilter: bool = facts.has_br_netfilter
+
+
+class _Ports:
+    """Where the router and weaveDNS listen, and which hosts may send unencrypted frames."""
+
+    def __init__(self, facts: FirewallFacts, ipv6: bool) -> None:
+        self.ipv4: bool = not ipv6
+        self.ipv6: bool = ipv6
+        self.protocol: list[str] = ["udp", "tcp"]
+        self.dns: list[str] = facts.dns_listen_address.split()
+        self.moved_dns: list[str] = facts.dns_address.split()
+        self.former_dns: list[str] = list(facts.former_dns_addresses)
+
+        api_host, api_port = split_host_port(facts.control_address)
+        self.api_loopback: list[str] = [api_host] if api_host.startswith("127.") else []
+        self.api_port: str = api_port
+
+        port = facts.mesh_port
+        self.mesh_port: int = port
+        self.udp_port: list[int] = [port, port + 1]
+        self.vxlan_port: int = choose_ports(port, facts.clear_sources).vxlan
+        self.other_vxlan_port: int = port + 2 if self.vxlan_port == port + 1 else port + 1
+
+        host = (facts.mesh_address or "::").partition("%")[0]
+        self.mesh_address: str = host
+        self.not_mesh_address: str = f"! -d {host}/{128 if ipv6 else 32} " if is_ipv6(host) == ipv6 else ""
+        self.closed_port: list[int] = list(list_closed_ports(port, facts.clear_sources, host, ipv6=ipv6))
+
+        self.password: bool = facts.clear_sources is not None
+        self.tunnel: bool = self.password and not ipv6  # the tunnel carries only IPv4
+        self.tracks_frames: bool = facts.has_br_netfilter or self.tunnel
+        self.trusted: list[Cidr] = [cidr for cidr in facts.clear_sources or () if _is_in_family(cidr, ipv6)]
+        self.some_untrusted: bool = self.password and all(subnet.prefix_len for subnet in self.trusted)
+
+
+class _Admission(NamedTuple):
+    match: str
+    """The option that matches the source. iptables omits it for any source."""
+    device: str
+    host: Cidr
+
+
+class _Exposures:
+    """The host's own addresses: `exposed` on the bridge `weave`, and `isolated` on isolated networks."""
+
+    def __init__(self, facts: FirewallFacts, ipv6: bool) -> None:
+        entries = [entry for entry in facts.exposures if _is_in_family(entry.cidr, ipv6)]
+        self.exposed: list[Cidr] = [entry.subnet for entry in entries]
+        self.masqueraded: list[Cidr] = [entry.subnet for entry in entries if entry.masquerades]
+        self.unmasqueraded: list[Cidr] = [entry.subnet for entry in entries if not entry.masquerades]
+        self.multicast: str = "ff00::/8" if ipv6 else "224.0.0.0/4"
+
+        self.isolated: list[IsolatedExposure] = [
+            exposure for exposure in facts.isolated_exposures if _is_in_family(exposure.cidr, ipv6)
+        ]
+        self.admitted: list[_Admission] = [
+            _Admission(f"-s {source} " if source.prefix_len else "", exposure.device, exposure.host)
+            for exposure in self.isolated
+            for source in exposure.allow_from
+            if _is_in_family(source, ipv6)
+        ]
+        self.icmp_error: str = "-m conntrack --ctstate RELATED -m conntrack --ctstate SNAT"
+        self.mark: str = hex(ADMITTED_MARK)
+        self.mangle: bool = facts.has_mangle
+        self.no_mangle: bool = not facts.has_mangle
+
+        self.routes: bool = bool(self.exposed or self.admitted)
+        self.translates: bool = not ipv6 or bool(self.exposed or self.isolated)
+        self.bridges_only: bool = not self.exposed and not facts.is_joined
+
+
+def _is_in_family(cidr: Cidr, ipv6: bool) -> bool:
+    return isinstance(cidr, Cidr6) == ipv6
+
+
+def _choose_pattern(bridge: str) -> str:
+    """Return a wildcard that matches the bridge. `weave+` also covers the tunnel and isolated networks."""
+    return next((f"{prefix}+" for prefix in _COMMON_PREFIXES if bridge.startswith(prefix)), bridge)
