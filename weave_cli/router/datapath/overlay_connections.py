@@ -227,7 +227,7 @@ class OverlayConnections:
 
         is_revoked: also stop sending to it without the tunnel, as in a trusted subnet.
         """
-        self.kernel.expel(ip)
+        self.kernel.revoke_tunnel_access(ip)
         if is_revoked:
             self.kernel.stop_sending(ip)
 
@@ -386,7 +386,7 @@ class OverlayConnections:
             case Held(reason=reason):
                 connection.set_fallback_code(FallbackCode.NO_HEARTBEATS)
                 self.sleeve.drive(conn_id, SleeveConnection.check)
-                self.kernel.hold(conn_id)
+                self.kernel.stop_forwarding(conn_id)
                 self._apply_switch_event(conn_id, connection, switch.held(overlay, reason))
             case Failed(reason=reason):
                 self._apply_switch_event(conn_id, connection, switch.failed(overlay, reason))
@@ -396,9 +396,9 @@ class OverlayConnections:
         """Add a working path to the kernel's forwarding entries, then report it as established."""
         overlay = connection.kernel_overlay
         try:
-            await self.kernel.carry(conn_id)
+            await self.kernel.start_forwarding(conn_id)
         except (HostError, OSError) as error:
-            self.kernel.hold(conn_id)
+            self.kernel.stop_forwarding(conn_id)
             self._fail_kernel_overlay(conn_id, connection, str(error))
             return
         if self.vxlan.carries_large_frames(conn_id):
@@ -438,7 +438,7 @@ class OverlayConnections:
         """
         overlay = connection.kernel_overlay
         if event.before == overlay:
-            self.kernel.hold(conn_id)
+            self.kernel.stop_forwarding(conn_id)
         elif event.now == overlay and connection.switch.has_black_hole(overlay):
             self._tasks.start(self._carry(conn_id, connection))
 

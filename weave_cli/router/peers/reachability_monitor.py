@@ -115,7 +115,7 @@ class ReachabilityMonitor:
             return
         for connection in filter(None, map(self._connections.get, stalled)):
             if connection.remote in bypass or self._node.has_closed(connection.conn_id):
-                overlays.kernel.hold(connection.conn_id)  # or VXLAN would outlive the connection
+                overlays.kernel.stop_forwarding(connection.conn_id)  # or VXLAN would outlive the connection
             if connection.remote in bypass:
                 failure = Failure("no response, although other peers reach the host", FailureCode.TIMEOUT)
                 self._runner.close_connection(connection.conn_id, failure)

@@ -333,7 +333,7 @@ class Host(assembled_routers.Host):
         connections.end_connection = lambda conn_id: self._neighbours.pop(conn_id, None)
         connections.list_neighbours = lambda: list(self._neighbours.values())
         connections.sleeve.set_routes = core.forget_all_macs = lambda *_: None
-        connections.kernel.expel = self.expelled.add
+        connections.kernel.revoke_tunnel_access = self.expelled.add
         connections.kernel.stop_sending = self.cut_off.add
         taps.forget_macs = lambda peer, macs: self.forgotten_macs.append((peer, *macs.values()))
         taps.set_members = lambda members: setattr(self, "isolated_members", members)

@@ -290,9 +290,9 @@ async def test_entries_are_added_without_reading_the_table_until_a_path_fails(
         await kernel.begin(
             Neighbour(conn_id=number, uid=number, name=name, nickname="", address=address, udp_port=6784)
         )
-        await kernel.carry(number)
+        await kernel.start_forwarding(number)
     assert calls == ["read", "add 1", "add 1", "add 1"]
-    kernel.hold(2)
+    kernel.stop_forwarding(2)
     await until(lambda: calls[4:] == ["read"])
     await kernel.close()
 

@@ -63,7 +63,6 @@ class VxlanFdb:
         self._may_inherit = may_inherit
         self._on_mode_change = on_mode_change
         self._plan = ForwardingPlan()
-        self._neighbours: dict[int, Neighbour] = {}
         self._reported: dict[int, VxlanMode] = {}
         self._networks: tuple[Network, ...] = (AUTOMATIC,)
         self._tasks = Tasks("cannot update the VXLAN forwarding entries")
@@ -79,7 +78,7 @@ class VxlanFdb:
         #: The peers last applied to the WireGuard device.
         self._admitted: dict[str, TunnelPeer | None] = {}
         self._indirect: frozenset[PeerName] = frozenset()
-        self._is_leaving = False
+        self._is_drop_scheduled = False
         # A single thread, so that the last update wins.
         self._thread = ThreadPoolExecutor(1, thread_name_prefix="entries")
 
@@ -111,7 +110,6 @@ class VxlanFdb:
 
     async def begin(self, neighbour: Neighbour) -> None:
         """Add a connection. Heartbeats can be sent when this returns."""
-        self._neighbours[neighbour.conn_id] = neighbour
         self._plan.add(neighbour)
         await self._update()
 
@@ -130,10 +128,10 @@ class VxlanFdb:
                 self._admitted = {}  # a peer may be missing now
                 self._apply_soon()
 
-    def expel(self, host: str) -> None:
+    def revoke_tunnel_access(self, host: str) -> None:
         """Remove the WireGuard peers that ended connections left for the host at this IP address."""
         before = self._plan.wanted_peers()
-        self._plan.expel(host)
+        self._plan.revoke_tunnel_access(host)
         if self._plan.wanted_peers() != before:
             log.info("revoked the tunnel access of %s", host)
             self._apply_soon()
@@ -141,26 +139,23 @@ class VxlanFdb:
     def stop_sending(self, address: str) -> None:
         """Remove the entries for this address now, unless a connection still needs them."""
         before = self._plan.wanted()
-        self._plan.drop_lingering(address)
+        self._plan.drop_lingering_address(address)
         if self._plan.wanted() != before:
             self._apply_soon()
             self._schedule_rechecks(0)
 
-    async def carry(self, conn_id: int) -> None:
-        """Start forwarding over VXLAN on this connection."""
-        self._plan.carry(conn_id)
+    async def start_forwarding(self, conn_id: int) -> None:
+        self._plan.start_forwarding(conn_id)
         await self._update()
 
-    def hold(self, conn_id: int) -> None:
-        """Stop forwarding over VXLAN on this connection."""
-        self._plan.hold(conn_id)
+    def stop_forwarding(self, conn_id: int) -> None:
+        self._plan.stop_forwarding(conn_id)
         self._apply_soon()
         for delay_s in _RECHECK_DELAYS_S:
             self._apply_later(delay_s)
 
     def end(self, conn_id: int, *, lingers: bool) -> None:
         """End a connection. With `lingers`, its entries stay for `linger_s`."""
-        self._neighbours.pop(conn_id, None)
         self._reported.pop(conn_id, None)
         if lingers:
             self._plan.end(conn_id)
@@ -175,16 +170,16 @@ class VxlanFdb:
     def set_indirect(self, names: frozenset[PeerName]) -> None:
         """Set the peers that are reachable through others, whose lingering entries can be removed."""
         self._indirect = names
-        if not self._is_leaving and self._plan.lingers(names):
-            self._is_leaving = True
-            self._apply_later(_RECONNECT_GRACE_S, self._leave)
+        if not self._is_drop_scheduled and self._plan.has_lingering_peers(names):
+            self._is_drop_scheduled = True
+            self._apply_later(_RECONNECT_GRACE_S, self._drop_indirect_peers)
             self._schedule_rechecks(_RECONNECT_GRACE_S)
 
     def set_relays(self, names: frozenset[PeerName]) -> None:
         if names == self._plan.relays:
             return
         before = self._plan.wanted()
-        self._plan.set_relays(names)
+        self._plan.relays = names
         if self._plan.wanted() != before:
             self._apply_soon()
 
@@ -217,10 +212,8 @@ class VxlanFdb:
     def modes(self) -> dict[int, VxlanMode]:
         """What the kernel should carry, by connection ID."""
         modes = self._plan.vxlan_modes()
-        nothing = VxlanMode.NOTHING
-        return {
-            conn_id: modes.get(neighbour.address, nothing) for conn_id, neighbour in self._neighbours.items()
-        }
+        ends = self._plan.list_connected()
+        return {end.conn_id: modes.get(end.address, VxlanMode.NOTHING) for end in ends}
 
     async def apply(self) -> None:
         """Read the kernel's entries and reconcile them with the plan."""
@@ -295,9 +288,7 @@ class VxlanFdb:
         return await asyncio.get_running_loop().run_in_executor(self._thread, function, *arguments)
 
     def _find_addresses(self, peers: Container[PeerName]) -> frozenset[str]:
-        return frozenset(
-            neighbour.address for neighbour in self._neighbours.values() if neighbour.name in peers
-        )
+        return frozenset(end.address for end in self._plan.list_connected() if end.name in peers)
 
     def _report_mode(self, conn_id: int, vxlan_mode: VxlanMode) -> None:
         before = self._reported.get(conn_id, VxlanMode.NOTHING)
@@ -305,9 +296,9 @@ class VxlanFdb:
         if before is not vxlan_mode:
             self._on_mode_change(conn_id, vxlan_mode)
 
-    def _leave(self) -> None:
-        self._is_leaving = False
-        self._plan.leave(self._indirect)
+    def _drop_indirect_peers(self) -> None:
+        self._is_drop_scheduled = False
+        self._plan.drop_lingering_peers(self._indirect)
 
     def _schedule_rechecks(self, delay_s: float) -> None:
         for recheck_s in _FINAL_RECHECK_DELAYS_S:

@@ -7,11 +7,15 @@
   the sleeve process sends them there.
 - Relays have an entry under an unused group address instead, so that the next run knows that VXLAN reaches
   them.
+
+Kernels keep forwarding while a router restarts. So the entries of an ended connection, and those inherited
+from our previous run, linger until they time out or are known to be wrong.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Container, Iterable, Mapping
+from dataclasses import dataclass
 from typing import Final
 
 from weave_cli.base.names import PeerName
@@ -22,129 +26,114 @@ from weave_cli.router.datapath.overlay.interface import Neighbour, VxlanMode
 from weave_cli.router.datapath.vxlan.wireguard import is_tunnel_address
 
 RELAY_MAC: Final = "03:77:65:76:65:72"
+#: An entry for one of these says that VXLAN reaches its host.
 _MARKS: Final = (FLOOD_MAC, RELAY_MAC)
 
 
+@dataclass(slots=True)
+class _Path:
+    """The VXLAN path of one connection. It has a `tunnel_peer` once the neighbour's key has arrived."""
+
+    neighbour: Neighbour
+    works: bool = False
+    has_ended: bool = False
+    tunnel_peer: TunnelPeer | None = None
+
+
 class ForwardingPlan:
-    """The entries that the current connections need. An entry is removed when no connection needs it."""
+    """The entries that connections need. Calls with an unknown `conn_id` are ignored."""
 
     def __init__(self) -> None:
-        self._neighbours: dict[int, Neighbour] = {}
-        self._carried: set[int] = set()
-        self._ended: set[int] = set()
         #: Neighbours that relay our broadcasts.
         self.relays: frozenset[PeerName] = frozenset()
+        self._paths: dict[int, _Path] = {}
         self._inherited: frozenset[FdbEntry] = frozenset()
         self._inherited_hosts: dict[str, str] = {}
-        #: WireGuard peers whose key we have received, by connection ID.
-        self._admitted: dict[int, TunnelPeer] = {}
 
     def inherit(self, entries: Iterable[FdbEntry], hosts: Mapping[str, str] | None = None) -> None:
-        """Keep the previous run's entries, which containers may be using, until a connection replaces them.
-
-        `hosts` maps tunnel addresses to the IP addresses of their hosts.
-        """
+        """Keep the previous run's entries. `hosts` maps tunnel addresses to their hosts' IP addresses."""
         self._inherited = frozenset(entries)
         self._inherited_hosts = dict(hosts or {})
 
-    def set_relays(self, names: frozenset[PeerName]) -> None:
-        self.relays = names
-
     def add(self, neighbour: Neighbour) -> None:
-        self._neighbours[neighbour.conn_id] = neighbour
+        self._paths[neighbour.conn_id] = _Path(neighbour)
 
     def admit(self, conn_id: int, peer: TunnelPeer) -> None:
         """Set or replace the neighbour's WireGuard key."""
-        if conn_id in self._neighbours:
-            self._admitted[conn_id] = peer
+        if path := self._paths.get(conn_id):
+            path.tunnel_peer = peer
 
-    def expel(self, host: str) -> None:
-        """Remove what ended connections and the previous run left for a host that lacks the password.
-
-        This includes ended connections of the same peer from other addresses.
-        """
-        names = {
-            self._neighbours[conn_id].name
-            for conn_id in self._ended
-            if conn_id in self._admitted and self._admitted[conn_id].endpoint[0] == host
-        }
-        for conn_id in self._ended_at(frozenset(names)):
-            self.remove(conn_id)
-        self._inherited = frozenset(
-            entry for entry in self._inherited if self._inherited_hosts.get(entry.address) != host
-        )
-
-    def drop_lingering(self, address: str) -> None:
-        """Remove what ended connections and the previous run left for this address."""
-        for conn_id in self._ended & self._neighbours.keys():
-            if self._neighbours[conn_id].address == address:
-                self.remove(conn_id)
-        self._inherited = frozenset(entry for entry in self._inherited if entry.address != address)
-
-    def carry(self, conn_id: int) -> None:
+    def start_forwarding(self, conn_id: int) -> None:
         """Mark the path as working, and drop the peer's old addresses, which would duplicate broadcasts."""
-        if (neighbour := self._neighbours.get(conn_id)) is None:
-            return
-        self._carried.add(conn_id)
-        names = frozenset({neighbour.name})
-        for former in self._ended_at(names):
-            if self._neighbours[former].address != neighbour.address:
-                self.remove(former)
-        left = self._inherited_at(names) - {neighbour.address}
-        self._inherited = frozenset(entry for entry in self._inherited if entry.address not in left)
+        if path := self._paths.get(conn_id):
+            path.works = True
+            self.drop_lingering_peers({path.neighbour.name}, except_address=path.neighbour.address)
 
-    def hold(self, conn_id: int) -> None:
-        """Mark the path as not working, overriding earlier connections and runs."""
-        neighbour = self._neighbours.get(conn_id)
-        if neighbour is not None:
-            address = neighbour.address
-            self._carried -= {
-                other.conn_id for other in self._neighbours.values() if other.address == address
-            }
-            self._inherited = frozenset(entry for entry in self._inherited if entry.address != address)
+    def stop_forwarding(self, conn_id: int) -> None:
+        """Mark the path as not working, overriding other connections and the previous run."""
+        if path := self._paths.get(conn_id):
+            for other in self._paths.values():
+                if other.neighbour.address == path.neighbour.address:
+                    other.works = False
+            self._drop_inherited({path.neighbour.address})
 
     def end(self, conn_id: int) -> None:
-        """Mark the connection as ended. Its entries stay until `remove` or `leave`."""
-        self._ended.add(conn_id)
+        """Mark the connection as ended, so that its entries linger."""
+        if path := self._paths.get(conn_id):
+            path.has_ended = True
 
     def remove(self, conn_id: int) -> None:
-        """Remove a connection and its entries. An unknown `conn_id` is ignored."""
-        self._neighbours.pop(conn_id, None)
-        self._carried.discard(conn_id)
-        self._ended.discard(conn_id)
-        self._admitted.pop(conn_id, None)
+        self._paths.pop(conn_id, None)
 
-    def lingers(self, names: frozenset[PeerName]) -> bool:
+    def has_lingering_peers(self, names: Collection[PeerName]) -> bool:
         """Whether frames would go to one of these peers without a connection to it."""
-        return bool(self._ended_at(names) or self._inherited_at(names))
+        has_ended_path = any(path.neighbour.name in names for path in self._list_ended())
+        return has_ended_path or bool(self._find_inherited_addresses(names))
 
-    def leave(self, names: frozenset[PeerName]) -> None:
-        """Drop the lingering entries of these peers, which are now reachable through others."""
-        for conn_id in self._ended_at(names):
-            self.remove(conn_id)
-        left = self._inherited_at(names)
-        self._inherited = frozenset(entry for entry in self._inherited if entry.address not in left)
+    def drop_lingering_peers(self, names: Collection[PeerName], *, except_address: str = "") -> None:
+        for path in self._list_ended():
+            if path.neighbour.name in names and path.neighbour.address != except_address:
+                self.remove(path.neighbour.conn_id)
+        self._drop_inherited(self._find_inherited_addresses(names) - {except_address})
+
+    def drop_lingering_address(self, address: str) -> None:
+        for path in self._list_ended():
+            if path.neighbour.address == address:
+                self.remove(path.neighbour.conn_id)
+        self._drop_inherited({address})
+
+    def revoke_tunnel_access(self, host: str) -> None:
+        """Drop the lingering entries of peers that used the tunnel from this IP address, wherever they are."""
+        ended = self._list_ended()
+        at_host = (path for path in ended if path.tunnel_peer and path.tunnel_peer.endpoint[0] == host)
+        names = {path.neighbour.name for path in at_host}
+        for path in ended:
+            if path.neighbour.name in names:
+                self.remove(path.neighbour.conn_id)
+        self._drop_inherited({address for address, ip in self._inherited_hosts.items() if ip == host})
+
+    def list_connected(self) -> list[Neighbour]:
+        return [path.neighbour for path in self._paths.values() if not path.has_ended]
 
     def vxlan_modes(self) -> dict[str, VxlanMode]:
         """What the kernel carries with these entries, by address; the default is nothing."""
-        modes = dict.fromkeys(self._carried_addresses(), VxlanMode.EVERYTHING)
+        modes = dict.fromkeys(self._reached_addresses(), VxlanMode.EVERYTHING)
         return modes | dict.fromkeys(modes.keys() & self._relay_addresses(), VxlanMode.UNICAST)
 
     def wanted(self, network: Network = AUTOMATIC) -> Forwarding:
         """All entries. Of two connections to one peer, the later one receives the heartbeats."""
-        carried = self._carried_addresses()
+        reached = self._reached_addresses()
         relays = self._relay_addresses() if network.relays else ()
-        floods = frozenset(FdbEntry(RELAY_MAC if ip in relays else FLOOD_MAC, ip) for ip in carried)
+        floods = frozenset(FdbEntry(RELAY_MAC if ip in relays else FLOOD_MAC, ip) for ip in reached)
         if not network.is_automatic:  # the automatic network's heartbeats test the path for all networks
-            return Forwarding(entries=floods, carried=carried)
-        heartbeats = {
-            overlay_mac(neighbour.name): neighbour.address for neighbour in self._neighbours.values()
-        }
+            return Forwarding(entries=floods, carried=reached)
+        neighbours = [path.neighbour for path in self._paths.values()]
+        heartbeats = {overlay_mac(neighbour.name): neighbour.address for neighbour in neighbours}
         inherited = {entry.mac: entry.address for entry in self._inherited if entry.mac not in _MARKS}
         return Forwarding(
             entries=floods | {FdbEntry(mac, address) for mac, address in (inherited | heartbeats).items()},
-            carried=carried,
-            heard=frozenset(heartbeat_mac(neighbour.name) for neighbour in self._neighbours.values()),
+            carried=reached,
+            heard=frozenset(heartbeat_mac(neighbour.name) for neighbour in neighbours),
         )
 
     def wanted_peers(self) -> dict[str, TunnelPeer | None]:
@@ -152,33 +141,26 @@ class ForwardingPlan:
 
         Of two connections to one peer, both ends prefer the key of a live one, then of the later one.
         """
-        peers: dict[str, TunnelPeer | None] = {
-            entry.address: None for entry in self._inherited if is_tunnel_address(entry.address)
-        }
-        for conn_id in sorted(self._admitted, key=lambda conn_id: (conn_id not in self._ended, conn_id)):
-            peers[self._neighbours[conn_id].address] = self._admitted[conn_id]
-        return peers
+        inherited = {entry.address: None for entry in self._inherited if is_tunnel_address(entry.address)}
+        paths = sorted(self._paths.values(), key=lambda path: (not path.has_ended, path.neighbour.conn_id))
+        return inherited | {path.neighbour.address: path.tunnel_peer for path in paths if path.tunnel_peer}
 
-    def _ended_at(self, names: frozenset[PeerName]) -> list[int]:
-        return [
-            conn_id
-            for conn_id in self._ended
-            if conn_id in self._neighbours and self._neighbours[conn_id].name in names
-        ]
+    def _list_ended(self) -> list[_Path]:
+        return [path for path in self._paths.values() if path.has_ended]
 
-    def _inherited_at(self, names: frozenset[PeerName]) -> set[str]:
+    def _find_inherited_addresses(self, names: Collection[PeerName]) -> set[str]:
         """The inherited host addresses of these peers, identified by their heartbeat entries."""
         macs = {overlay_mac(name) for name in names} if self._inherited else set()
         return {entry.address for entry in self._inherited if entry.mac in macs}
 
-    def _carried_addresses(self) -> frozenset[str]:
-        ours = {self._neighbours[conn_id].address for conn_id in self._carried}
+    def _drop_inherited(self, addresses: Container[str]) -> None:
+        self._inherited = frozenset(entry for entry in self._inherited if entry.address not in addresses)
+
+    def _reached_addresses(self) -> frozenset[str]:
+        ours = {path.neighbour.address for path in self._paths.values() if path.works}
         return frozenset(ours | {entry.address for entry in self._inherited if entry.mac in _MARKS})
 
     def _relay_addresses(self) -> frozenset[str]:
-        """Return the addresses of the hosts that relay frames.
-
-        Inherited relays count as relays until the next routes arrive.
-        """
-        ours = {neighbour.address for neighbour in self._neighbours.values() if neighbour.name in self.relays}
+        """Inherited relays count as relays until the next routes arrive."""
+        ours = {path.neighbour.address for path in self._paths.values() if path.neighbour.name in self.relays}
         return frozenset(ours | {entry.address for entry in self._inherited if entry.mac == RELAY_MAC})

@@ -46,27 +46,27 @@ def test_new_connection_gets_only_a_heartbeat_entry(plan: ForwardingPlan) -> Non
 
 
 def test_working_connection_gets_a_flood_entry(plan: ForwardingPlan) -> None:
-    plan.carry(1)
+    plan.start_forwarding(1)
     assert plan.wanted().entries == {HEARTBEAT_ENTRY, FLOOD}
     assert plan.wanted().carried == {"10.0.0.2"}
     assert plan.vxlan_modes().get("10.0.0.2", VxlanMode.NOTHING) is VxlanMode.EVERYTHING
 
 
 def test_a_relay_is_not_flooded(plan: ForwardingPlan) -> None:
-    plan.set_relays(frozenset({TWO}))
+    plan.relays = frozenset({TWO})
     assert plan.vxlan_modes().get("10.0.0.2", VxlanMode.NOTHING) is VxlanMode.NOTHING
-    plan.carry(1)
+    plan.start_forwarding(1)
     assert plan.wanted().entries == {HEARTBEAT_ENTRY, RELAY}
     assert plan.wanted().carried == {"10.0.0.2"}
     assert plan.vxlan_modes().get("10.0.0.2", VxlanMode.NOTHING) is VxlanMode.UNICAST
-    plan.set_relays(frozenset())
+    plan.relays = frozenset()
     assert plan.vxlan_modes().get("10.0.0.2", VxlanMode.NOTHING) is VxlanMode.EVERYTHING
 
 
 def test_an_address_stays_as_long_as_one_connection_needs_it(plan: ForwardingPlan) -> None:
-    plan.carry(1)
+    plan.start_forwarding(1)
     plan.add(neighbour(2, TWO, "10.0.0.2"))
-    plan.carry(2)
+    plan.start_forwarding(2)
     both = plan.wanted()
     plan.remove(1)
     assert plan.wanted() == both
@@ -77,8 +77,8 @@ def test_an_address_stays_as_long_as_one_connection_needs_it(plan: ForwardingPla
 def test_late_event_of_an_ended_connection_adds_no_entry(plan: ForwardingPlan) -> None:
     plan.remove(1)
     plan.remove(1)
-    plan.carry(1)
-    plan.hold(1)
+    plan.start_forwarding(1)
+    plan.stop_forwarding(1)
     assert plan.wanted() == Forwarding()
 
 
@@ -107,34 +107,34 @@ def test_entries_of_the_previous_run_are_kept(mark: FdbEntry, vxlan_mode: VxlanM
 
 def test_held_path_removes_entries_of_earlier_connections_and_runs(plan: ForwardingPlan) -> None:
     plan.inherit({FLOOD})
-    plan.carry(1)
+    plan.start_forwarding(1)
     plan.add(neighbour(2, TWO, "10.0.0.2"))
-    plan.hold(2)
+    plan.stop_forwarding(2)
     assert plan.wanted().entries == {HEARTBEAT_ENTRY}
     assert plan.vxlan_modes().get("10.0.0.2", VxlanMode.NOTHING) is VxlanMode.NOTHING
-    plan.carry(2)
+    plan.start_forwarding(2)
     assert plan.vxlan_modes().get("10.0.0.2", VxlanMode.NOTHING) is VxlanMode.EVERYTHING
 
 
 def test_disconnected_peer_that_is_reachable_through_others_loses_its_entries(plan: ForwardingPlan) -> None:
-    plan.carry(1)
-    assert not plan.lingers(frozenset({TWO})), "it is connected"
-    plan.leave(frozenset({TWO}))
+    plan.start_forwarding(1)
+    assert not plan.has_lingering_peers(frozenset({TWO})), "it is connected"
+    plan.drop_lingering_peers(frozenset({TWO}))
     assert plan.wanted().entries == {HEARTBEAT_ENTRY, FLOOD}
     plan.end(1)
-    assert plan.lingers(frozenset({TWO})) and not plan.lingers(frozenset({ONE}))
-    plan.leave(frozenset({ONE}))
+    assert plan.has_lingering_peers(frozenset({TWO})) and not plan.has_lingering_peers(frozenset({ONE}))
+    plan.drop_lingering_peers(frozenset({ONE}))
     assert plan.wanted().entries == {HEARTBEAT_ENTRY, FLOOD}
-    plan.leave(frozenset({TWO}))
-    assert plan.wanted() == Forwarding() and not plan.lingers(frozenset({TWO}))
+    plan.drop_lingering_peers(frozenset({TWO}))
+    assert plan.wanted() == Forwarding() and not plan.has_lingering_peers(frozenset({TWO}))
 
 
 def test_inherited_peer_that_is_reachable_through_others_loses_its_entries() -> None:
     plan = ForwardingPlan()
     other = FdbEntry(FLOOD_MAC, "10.0.0.3")
     plan.inherit({HEARTBEAT_ENTRY, FLOOD, other})
-    assert plan.lingers(frozenset({TWO}))
-    plan.leave(frozenset({TWO}))
+    assert plan.has_lingering_peers(frozenset({TWO}))
+    plan.drop_lingering_peers(frozenset({TWO}))
     assert plan.wanted().entries == {other}
 
 

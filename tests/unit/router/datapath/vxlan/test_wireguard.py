@@ -128,12 +128,12 @@ def test_expelled_host_loses_the_access_of_its_ended_connections() -> None:
     plan = plan_with(1, 2)
     plan.admit(1, peer(1))
     plan.end(1)
-    plan.expel("10.0.0.3")
+    plan.revoke_tunnel_access("10.0.0.3")
     assert plan.wanted_peers() == {TUNNEL_ADDRESS: peer(1)}
-    plan.expel("10.0.0.2")
+    plan.revoke_tunnel_access("10.0.0.2")
     assert plan.wanted_peers() == {}
     plan.admit(2, peer(2))
-    plan.expel("10.0.0.2")
+    plan.revoke_tunnel_access("10.0.0.2")
     assert plan.wanted_peers() == {TUNNEL_ADDRESS: peer(2)}, (
         "another host may have the same address, behind NAT"
     )
@@ -145,7 +145,7 @@ def test_expelled_host_loses_its_access_from_other_addresses() -> None:
     plan.admit(2, peer(1, "10.0.0.2"))
     plan.end(1)
     plan.end(2)
-    plan.expel("10.0.0.2")
+    plan.revoke_tunnel_access("10.0.0.2")
     assert plan.wanted_peers() == {}
 
 
@@ -153,5 +153,5 @@ def test_expelled_host_loses_its_inherited_entries() -> None:
     plan = plan_with()
     entries = [FdbEntry(overlay_mac(TWO), TUNNEL_ADDRESS), FdbEntry(FLOOD_MAC, TUNNEL_ADDRESS)]
     plan.inherit(entries, {TUNNEL_ADDRESS: "10.0.0.2"})
-    plan.expel("10.0.0.2")
+    plan.revoke_tunnel_access("10.0.0.2")
     assert plan.wanted().entries == frozenset()
