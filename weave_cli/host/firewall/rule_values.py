@@ -17,12 +17,12 @@ _COMMON_PREFIXES: Final = ("docker", "weave", "br-")
 
 
 def list_values(facts: FirewallFacts, *, ipv6: bool) -> dict[str, object]:
-    """Return the attributes of the classes below, by name."""
+    """Return the attributes of the classes below, by name. Raises TypeError if two of them share a name."""
     if ipv6:  # the kernel drops outside packets to ::1, and the guarded address of weaveDNS is IPv4
         facts = replace(
             facts, control_address="", dns_listen_address="", dns_address="", former_dns_addresses=()
         )
-    return vars(_Bridges(facts, ipv6)) | vars(_Ports(facts, ipv6)) | vars(_Exposures(facts, ipv6))
+    return dict(**vars(_Bridges(facts, ipv6)), **vars(_Ports(facts, ipv6)), **vars(_Exposures(facts, ipv6)))
 
 
 class _Bridges:
