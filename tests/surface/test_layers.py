@@ -177,6 +177,7 @@ PURE = (
     "weave_cli.router.datapath.overlay",
     "weave_cli.router.datapath.sleeve.connection",
     "weave_cli.router.datapath.sleeve.path_mtu",
+    "weave_cli.router.datapath.sleeve.silence_check",
     "weave_cli.router.datapath.sleeve.tap_fdb",
     "weave_cli.router.datapath.vxlan.connection",
     "weave_cli.router.datapath.vxlan.forwarding",

@@ -73,6 +73,8 @@ class Connection:
             address=remote_ip,
             udp_port=remote_port(features.extra, dialled_port=dialled_port, own_port=settings.vxlan_port),
         )
+        self.id = conn_id
+        self.features = features.extra
         self.neighbour = self.vxlan_end = end
         self.sleeve_end = replace(end, udp_port=dialled_port or settings.mesh_port)
         self.tunnel = None if session_key is None else settings.tunnel
@@ -92,6 +94,7 @@ class Connection:
         #: The code of the switch's latest reason for not using `kernel_overlay`.
         self.fallback_code = FallbackCode.OTHER
         self.is_established = self.has_our_key = False
+        self.has_ended = False
         #: Adds the neighbour's first forwarding entry to the kernel.
         self.start: asyncio.Task[None] | None = None
         #: When the connection started, or last changed its overlay.
@@ -103,6 +106,16 @@ class Connection:
         return find_obstacle(
             self.vxlan_end, self.offered, own_port=own_port, is_sealed=is_sealed, overlay=self.kernel_overlay
         )
+
+    def choose_overlays(self, obstacle: Obstacle | None) -> Sequence[str]:
+        """Set up the switch, and return the overlays that it tries. An obstacle rules out the kernel's."""
+        obstacles = {}
+        if obstacle is not None:
+            obstacles[self.kernel_overlay], self.fallback_code = obstacle
+        usable = {self.kernel_overlay, SLEEVE} - obstacles.keys()
+        tried = [name for name in self.common if name in usable]
+        self.switch = OverlaySwitch(tried, obstacles)
+        return tried
 
     def fallback(self) -> OverlayFallback | None:
         overlay = self.kernel_overlay
@@ -143,7 +156,9 @@ class TunnelKeys:
         self.obstacle: Obstacle | None = None
 
     def find_obstacle(self, connection: Connection, connections: Iterable[Connection]) -> Obstacle | None:
-        """Why a neighbour's VXLAN device cannot be reached through the tunnel; None if it can."""
+        """Why the neighbour cannot be reached through the tunnel; None if it can, or needs no tunnel."""
+        if connection.tunnel is None:
+            return None
         if "%" in connection.neighbour.address:
             return Obstacle("it cannot use link-local addresses")
         if self.obstacle is not None:
@@ -157,16 +172,16 @@ class TunnelKeys:
             )
         return None
 
-    def offer(self, conn_id: int, connection: Connection) -> None:
+    def offer(self, connection: Connection) -> None:
         """Send our public key to the neighbour."""
         own = self.tunnel
         settings = self._settings.tunnel
         if own is not None and settings is not None:
             connection.has_our_key = True
             body = encode_offer(KeyOffer(settings.udp_port, own.public_key))
-            self._send(conn_id, WIREGUARD, ControlReady(SUB_TAG_KEY, body))
+            self._send(connection.id, WIREGUARD, ControlReady(SUB_TAG_KEY, body))
 
-    async def admit(self, conn_id: int, connection: Connection, body: bytes) -> None:
+    async def admit(self, connection: Connection, body: bytes) -> None:
         """Add the neighbour's public key to the WireGuard device.
 
         The accepting end sends its own key only after this, so that it is ready for the other's handshake.
@@ -179,6 +194,6 @@ class TunnelKeys:
             preshared_key=derive_preshared_key(connection.session_key),
             endpoint=(connection.neighbour.address, offer.udp_port),
         )
-        await self._kernel.admit(conn_id, peer)
+        await self._kernel.admit(connection.id, peer)
         if not connection.has_our_key:
-            self.offer(conn_id, connection)
+            self.offer(connection)

@@ -11,7 +11,8 @@ learning:
 
 The inputs of this module are the neighbour's special frames and control messages, the kernel's path MTU, and
 time. Container frames do not pass through it: the sleeve process sends them according to SleeveLink. An end
-is established when its own heartbeats are acknowledged. See docs/protocol/overlay.md#sleeve.
+is established when its own heartbeats are acknowledged. Heartbeats, echoes and probes are in one class,
+because they share the link and the order of events. See docs/protocol/overlay.md#sleeve.
 """
 
 from __future__ import annotations
@@ -39,8 +40,8 @@ from weave_cli.router.datapath.forwarder.sleeve_packets import (
 )
 from weave_cli.router.datapath.overlay.heartbeat_pace import Latency
 from weave_cli.router.datapath.overlay.interface import SLEEVE, ControlReady, Established, Failed, Neighbour
-from weave_cli.router.datapath.sleeve.echo_check import EchoCheck
 from weave_cli.router.datapath.sleeve.path_mtu import PathMtuSearch
+from weave_cli.router.datapath.sleeve.silence_check import SilenceCheck
 
 log = logging.getLogger(__name__)
 
@@ -59,9 +60,6 @@ FAST_INTERVAL_S: Final = 0.5
 SLOW_INTERVAL_S: Final = 10.0
 SILENCE_TIMEOUT_S: Final = 60.0
 FRAGMENTATION_TEST_INTERVAL_S: Final = 300.0
-#: Heartbeat intervals until the next one is overdue. Without echoes to confirm it, two may be lost.
-_OVERDUE_INTERVALS: Final = 1.1
-_OVERDUE_INTERVALS_WITHOUT_ECHO: Final = 3.1
 
 
 def sleeve_features() -> Mapping[str, str]:
@@ -124,57 +122,40 @@ class SleeveConnection:
         has_echo: bool = False,
     ) -> None:
         self.neighbour = neighbour
+        address = (neighbour.address, neighbour.udp_port) if is_initiator else None
+        self.link = SleeveLink(address, mtu=MAX_IP_PACKET, max_payload=MAX_PAYLOAD, fragments_pass=False)
         self._latency = latency or Latency()
         self._overhead = path_overhead(is_sealed)
+        self._has_echo = has_echo
         self._events: deque[SleeveEvent] = deque()
         self._search = PathMtuSearch(overhead=self._overhead, mtu=MAX_IP_PACKET)
-        self.link = SleeveLink(
-            address=(neighbour.address, neighbour.udp_port) if is_initiator else None,
-            mtu=MAX_IP_PACKET,
-            max_payload=MAX_PAYLOAD,
-            fragments_pass=False,
-        )
-        self._has_echo = has_echo
-        self._echoed_at = float("-inf")
-        self._check = EchoCheck()
-        #: When the neighbour's next heartbeat is overdue; None at first, and after that time.
-        self._overdue_at: float | None = None
-        #: The size of the short fragmentation test that awaits its acknowledgement.
-        self._retest_mtu: int | None = None
-        self._has_passed_full_test = False
-        self._slowdown = 1.0
-        self._sent_at = 0.0
-        self._has_started = False
-        self._next_heartbeat: float | None = None
-        self._next_fragmentation_test: float | None = None
-        self._deadline = 0.0
+        self._silence = SilenceCheck(has_echo)
+        self._is_running = False
         self._has_heard = False
         self._is_established = False
         self._has_failed = False
+        self._slowdown = 1.0
+        self._heartbeat_sent_at = 0.0
+        self._next_heartbeat: float | None = None
+        self._fails_at = 0.0
         self._send_error: str | None = None
+        self._next_fragmentation_test: float | None = None
+        #: The size of the short fragmentation test that awaits its acknowledgement.
+        self._short_test_mtu: int | None = None
+        self._has_passed_full_test = False
+
+    # Inputs and outputs
 
     def start(self, now: float) -> None:
         """Start sending heartbeats if the neighbour's address is known, and start waiting for its own."""
-        self._has_started = True
-        self._deadline = now + SILENCE_TIMEOUT_S
+        self._is_running = True
+        self._fails_at = now + SILENCE_TIMEOUT_S
         self._events.append(LinkChanged(self.link))
         self._send_heartbeat(now)
 
-    def slow_down(self, factor: float, now: float) -> None:
-        """Scale intervals and timeouts by a factor that both ends have agreed on."""
-        before = self._slowdown
-        self._slowdown = factor
-        if self._has_heard:
-            deadline = now + SILENCE_TIMEOUT_S * factor
-            self._deadline = deadline if factor > before else min(self._deadline, deadline)
-        if self._overdue_at is not None:
-            self._expect_heartbeat(now)
-        if factor < before and self.is_working:
-            self._send_heartbeat(now)
-
     def receive_special(self, frame: bytes, address: tuple[str, int], now: float) -> None:
         """Handle a special frame from the neighbour."""
-        if not self._has_started or self._has_failed:
+        if not self._is_running:
             return
         if len(frame) == HEARTBEAT_LEN:
             self._receive_heartbeat(int.from_bytes(frame[ETHERNET_HEADER_LEN:], "big"), address, now)
@@ -187,49 +168,9 @@ class SleeveConnection:
             mtu = (len(frame) - ETHERNET_HEADER_LEN) & 0xFFFF
             self._events.append(ControlReady(SUB_TAG_MTU_VERIFIED, mtu.to_bytes(2, "big")))
 
-    def request_echo(self, _now: float) -> None:
-        """Test the path in both directions, without TCP, which stalls after a loss."""
-        if self._has_echo:
-            self._send_echo(_ECHO_REQUEST)
-
-    def echo_age_s(self, now: float) -> float | None:
-        """Seconds since the last echo reply; None if none can be expected."""
-        return now - self._echoed_at if self._has_echo and self.is_working else None
-
-    def check(self, now: float) -> None:
-        """Find out whether the path is silent."""
-        if self._has_echo and self.is_working:
-            self._check.start(now)
-
-    def _expect_heartbeat(self, now: float) -> None:
-        intervals = _OVERDUE_INTERVALS if self._has_echo else _OVERDUE_INTERVALS_WITHOUT_ECHO
-        self._overdue_at = now + intervals * SLOW_INTERVAL_S * self._slowdown
-
-    def _watch_silence(self, now: float) -> None:
-        if self._overdue_at is not None and now >= self._overdue_at:
-            self._overdue_at = None
-            self.check(now)
-        if self._check.take_request(now, self._latency.stretch(FAST_INTERVAL_S * self._slowdown)):
-            self.request_echo(now)
-
-    def _send_echo(self, kind: bytes) -> None:
-        if self.link.address is not None:
-            self._events.append(SpecialReady(encode_heartbeat(self.neighbour.uid) + kind, True))
-
-    def _receive_echo(self, frame: bytes, now: float) -> None:
-        kind = frame.removeprefix(encode_heartbeat(self.neighbour.uid))
-        if kind == _ECHO_REQUEST:
-            self._send_echo(_ECHO_REPLY)
-            if now - self._echoed_at > SLOW_INTERVAL_S:  # the neighbour may ask because it does not hear us
-                self.check(now)
-        elif kind == _ECHO_REPLY:
-            self._echoed_at = now
-            self._check.on_reply()
-            self._expect_heartbeat(now)
-
     def receive_control(self, sub_tag: int, body: bytes, now: float) -> None:
         """Handle a control message from the neighbour; unknown ones are ignored."""
-        if not self._has_started or self._has_failed:
+        if not self._is_running:
             return
         if sub_tag == SUB_TAG_ESTABLISHED:
             self._establish(now)
@@ -243,37 +184,6 @@ class SleeveConnection:
                 "ignored sleeve control %d of %d bytes from %s", sub_tag, len(body), self.neighbour.label
             )
 
-    def _on_verified(self, mtu: int, now: float) -> None:
-        if mtu == self._retest_mtu:
-            self._retest_mtu = None
-            if self._has_passed_full_test:
-                self._set_link(self.link._replace(fragments_pass=True))
-            else:
-                self._test_fragmentation(now)
-        else:
-            self._search.on_verified(mtu, now)
-            self._apply_search()
-
-    def on_path_mtu(self, path_mtu: int, now: float) -> None:
-        """Handle the path MTU that the kernel reported when it rejected a DF packet."""
-        if self._has_started and not self._has_failed:
-            overhead = IPV6_OVERHEAD if is_ipv6(self.neighbour.address) else 0
-            self._search.on_path_mtu(path_mtu - overhead, now)
-            self._apply_search()
-
-    def verify(self, now: float) -> None:
-        """Verify the current MTU and fragment delivery, because large packets seem to be lost."""
-        if self.is_working:
-            self._test_fragmentation(now)
-            self._search.verify(now)
-            self._apply_search()
-
-    def measure(self, now: float) -> None:
-        """Query the kernel's path MTU again, because it may have grown."""
-        if self.is_working:
-            self._test_fragmentation(now)
-            self._events.append(SpecialReady(zero_frame(PATH_PROBE_LEN), True))
-
     def on_send_error(self, text: str) -> None:
         """Record a send error, to be reported if the path fails."""
         self._send_error = text
@@ -283,30 +193,37 @@ class SleeveConnection:
 
     def next_wake(self) -> float | None:
         """When to call on_wake; None before the start and after a failure."""
-        if not self._has_started or self._has_failed:
+        if not self._is_running:
             return None
         wakes = (
-            self._deadline,
+            self._fails_at,
             self._next_heartbeat,
             self._next_fragmentation_test,
             self._search.next_wake,
-            self._overdue_at,
-            self._check.next_wake,
+            self._silence.overdue_at,
+            self._silence.next_request,
         )
         return min(wake for wake in wakes if wake is not None)
 
     def on_wake(self, now: float) -> None:
-        if not self._has_started or self._has_failed:
+        if not self._is_running:
             return
-        if now >= self._deadline:
+        if now >= self._fails_at:
+            self._is_running = False
             self._has_failed = True
-            self._events.append(Failed(self._reason()))
+            reason = f"timed out waiting for {self._describe_heartbeat()}"  # the text of Go routers
+            self._events.append(Failed(f"{reason}: is UDP blocked?"))
             return
-        if self._next_heartbeat is not None and now >= self._next_heartbeat:
+        if _is_due(self._next_heartbeat, now):
             self._send_heartbeat(now)
-        if self._next_fragmentation_test is not None and now >= self._next_fragmentation_test:
-            self._test_fragmentation(now, is_routine=True)
-        self._watch_silence(now)
+        if _is_due(self._next_fragmentation_test, now):
+            self._repeat_fragmentation_test(now)
+        if _is_due(self._silence.overdue_at, now):
+            self._silence.overdue_at = None
+            self.check_for_silence(now)
+        if _is_due(self._silence.next_request, now):
+            self._silence.on_request(now, self._latency.stretch(FAST_INTERVAL_S * self._slowdown))
+            self.request_echo(now)
         self._search.on_wake(now)
         self._apply_search()
 
@@ -315,38 +232,50 @@ class SleeveConnection:
         return {"name": SLEEVE, "mtu": self.link.mtu}
 
     @property
+    def is_working(self) -> bool:
+        return self._is_established and self._is_running
+
+    @property
     def waits_for(self) -> str:
         """What the path is waiting for, for status output; empty while it works, or once it has failed."""
-        if self.is_silent:
-            return f"waiting for {self._awaited()}"
-        if self._is_established or self._has_failed:
+        if self._has_failed or (self._is_established and not self._silence.is_silent):
             return ""
-        if self._has_heard:
+        if self._has_heard and not self._is_established:
             return f"{self.neighbour.label} has not acknowledged our UDP heartbeats"
-        return f"waiting for {self._awaited()}"
+        return f"waiting for {self._describe_heartbeat()}"
 
-    @property
-    def is_working(self) -> bool:
-        return self._is_established and not self._has_failed
+    def _describe_heartbeat(self) -> str:
+        send_error = f" ({self._send_error})" if self._send_error else ""
+        if self.link.address is None:
+            endpoint = f"{self.neighbour.address}, any port"
+        else:
+            endpoint = join_host_port(*self.link.address)
+        return f"UDP heartbeat from {self.neighbour.label} at {endpoint}{send_error}"
 
-    @property
-    def is_silent(self) -> bool:
-        """Whether a path that has not timed out yet carries nothing."""
-        is_overdue = self._overdue_at is None
-        return self.is_working and (self._check.has_failed if self._has_echo else is_overdue)
+    # Heartbeats: whether the path works
+
+    def slow_down(self, factor: float, now: float) -> None:
+        """Scale intervals and timeouts by a factor that both ends have agreed on."""
+        before = self._slowdown
+        self._slowdown = factor
+        if self._has_heard:
+            deadline = now + SILENCE_TIMEOUT_S * factor
+            self._fails_at = deadline if factor > before else min(self._fails_at, deadline)
+        if self._silence.overdue_at is not None:
+            self._expect_heartbeat(now)
+        if factor < before and self.is_working:
+            self._send_heartbeat(now)
 
     @property
     def _interval_s(self) -> float:
-        return (
-            SLOW_INTERVAL_S * self._slowdown
-            if self._is_established
-            else self._latency.stretch(FAST_INTERVAL_S)
-        )
+        if self._is_established:
+            return SLOW_INTERVAL_S * self._slowdown
+        return self._latency.stretch(FAST_INTERVAL_S)
 
     def _send_heartbeat(self, now: float) -> None:
         if self.link.address is None:
             return
-        self._sent_at = now
+        self._heartbeat_sent_at = now
         self._next_heartbeat = now + self._interval_s
         self._events.append(SpecialReady(encode_heartbeat(self.neighbour.uid), True))
 
@@ -368,9 +297,9 @@ class SleeveConnection:
         if not self._has_heard:
             self._has_heard = True
             self._events.append(ControlReady(SUB_TAG_ESTABLISHED, b""))
-        self._deadline = now + SILENCE_TIMEOUT_S * self._slowdown
+        self._fails_at = now + SILENCE_TIMEOUT_S * self._slowdown
         self._expect_heartbeat(now)
-        if self._slowdown > 1 and now - self._sent_at > SLOW_INTERVAL_S:
+        if self._slowdown > 1 and now - self._heartbeat_sent_at > SLOW_INTERVAL_S:
             # A NAT may expire the flow between infrequent heartbeats, but lets a reply through.
             self._send_heartbeat(now)
 
@@ -382,24 +311,95 @@ class SleeveConnection:
         if self._is_established:
             return
         self._is_established = True
-        if self._overdue_at is None:  # the other direction may never work
+        if self._silence.overdue_at is None:  # the other direction may never work
             self._expect_heartbeat(now)
         self._search.round_trip_s = self._latency.seconds
         self._next_heartbeat = now + self._interval_s
         self._events.append(Established())
         self.measure(now)
 
-    def _test_fragmentation(self, now: float, *, is_routine: bool = False) -> None:
-        """Repeated in full, this would be half of an idle path's traffic, so a few fragments stand in for it.
+    # Echoes: whether a working path has gone silent
+
+    def request_echo(self, _now: float) -> None:
+        """Test the path in both directions, without TCP, which stalls after a loss."""
+        if self._has_echo:
+            self._send_echo(_ECHO_REQUEST)
+
+    def echo_age_s(self, now: float) -> float | None:
+        """Seconds since the last echo reply; None if none can be expected."""
+        return now - self._silence.replied_at if self._has_echo and self.is_working else None
+
+    def check_for_silence(self, now: float) -> None:
+        if self.is_working:
+            self._silence.start_requests(now)
+
+    def _expect_heartbeat(self, now: float) -> None:
+        self._silence.expect_heartbeat(now, SLOW_INTERVAL_S * self._slowdown)
+
+    def _send_echo(self, kind: bytes) -> None:
+        if self.link.address is not None:
+            self._events.append(SpecialReady(encode_heartbeat(self.neighbour.uid) + kind, True))
+
+    def _receive_echo(self, frame: bytes, now: float) -> None:
+        kind = frame.removeprefix(encode_heartbeat(self.neighbour.uid))
+        if kind == _ECHO_REQUEST:
+            self._send_echo(_ECHO_REPLY)
+            if now - self._silence.replied_at > SLOW_INTERVAL_S:  # it may ask because it does not hear us
+                self.check_for_silence(now)
+        elif kind == _ECHO_REPLY:
+            self._silence.on_reply(now)
+            self._expect_heartbeat(now)
+
+    # Probes: how large packets may be
+
+    def on_path_mtu(self, path_mtu: int, now: float) -> None:
+        """Handle the path MTU that the kernel reported when it rejected a DF packet."""
+        if self._is_running:
+            overhead = IPV6_OVERHEAD if is_ipv6(self.neighbour.address) else 0
+            self._search.on_path_mtu(path_mtu - overhead, now)
+            self._apply_search()
+
+    def verify(self, now: float) -> None:
+        """Verify the current MTU and fragment delivery, because large packets seem to be lost."""
+        if self.is_working:
+            self._test_fragmentation(now)
+            self._search.verify(now)
+            self._apply_search()
+
+    def measure(self, now: float) -> None:
+        """Query the kernel's path MTU again, because it may have grown."""
+        if self.is_working:
+            self._test_fragmentation(now)
+            self._events.append(SpecialReady(zero_frame(PATH_PROBE_LEN), True))
+
+    def _on_verified(self, mtu: int, now: float) -> None:
+        if mtu == self._short_test_mtu:
+            self._short_test_mtu = None
+            if self._has_passed_full_test:
+                self._set_link(self.link._replace(fragments_pass=True))
+            else:
+                self._test_fragmentation(now)
+        else:
+            self._search.on_verified(mtu, now)
+            self._apply_search()
+
+    def _repeat_fragmentation_test(self, now: float) -> None:
+        """In full, this would be half of an idle path's traffic, so a few fragments stand in for it.
 
         They are acknowledged like a test of the MTU. Go routers, which have no echo, get the full test.
         """
         length = 2 * self.link.mtu + ETHERNET_HEADER_LEN
-        if is_routine and self._has_echo and length < FRAGMENTATION_TEST_LEN:
-            self._retest_mtu = length - ETHERNET_HEADER_LEN
+        if self._has_echo and length < FRAGMENTATION_TEST_LEN:
+            self._short_test_mtu = length - ETHERNET_HEADER_LEN
+            self._send_fragments(length, now)
         else:
-            length = FRAGMENTATION_TEST_LEN
-            self._has_passed_full_test = False
+            self._test_fragmentation(now)
+
+    def _test_fragmentation(self, now: float) -> None:
+        self._has_passed_full_test = False
+        self._send_fragments(FRAGMENTATION_TEST_LEN, now)
+
+    def _send_fragments(self, length: int, now: float) -> None:
         self._next_fragmentation_test = now + FRAGMENTATION_TEST_INTERVAL_S * self._slowdown
         self._set_link(self.link._replace(fragments_pass=False))
         self._events.append(SpecialReady(zero_frame(length), False))
@@ -419,14 +419,6 @@ class SleeveConnection:
             self.link = link
             self._events.append(LinkChanged(link))
 
-    def _reason(self) -> str:
-        """The failure reason: the text of Go routers, followed by a hint."""
-        return f"timed out waiting for {self._awaited()}: is UDP blocked?"
 
-    def _awaited(self) -> str:
-        send_error = f" ({self._send_error})" if self._send_error else ""
-        if self.link.address is None:
-            endpoint = f"{self.neighbour.address}, any port"
-        else:
-            endpoint = join_host_port(*self.link.address)
-        return f"UDP heartbeat from {self.neighbour.label} at {endpoint}{send_error}"
+def _is_due(time: float | None, now: float) -> bool:
+    return time is not None and now >= time

@@ -16,6 +16,7 @@ from weave_cli.base.names import PeerName
 from weave_cli.host.netlink.ip_sockets import allow_missing_address, family_of, has_ipv6, make_socket_address
 from weave_cli.host.system.listeners import describe_bind_error
 from weave_cli.net.addresses import Cidr
+from weave_cli.router.datapath.connection import Connection
 from weave_cli.router.datapath.forwarder.messages import (
     BroadcastWanted,
     ForgetNeighbour,
@@ -32,7 +33,7 @@ from weave_cli.router.datapath.forwarder.messages import (
     UdpAddress,
 )
 from weave_cli.router.datapath.overlay.heartbeat_pace import Latency
-from weave_cli.router.datapath.overlay.interface import Failed, Neighbour, VxlanMode
+from weave_cli.router.datapath.overlay.interface import Failed, VxlanMode
 from weave_cli.router.datapath.paths import Paths
 from weave_cli.router.datapath.sleeve.connection import (
     ECHO_FEATURE,
@@ -130,34 +131,26 @@ class SleevePaths(Paths[SleeveConnection]):
             self._udp.close()
             self._udp = None
 
-    def connect(
-        self,
-        neighbour: Neighbour,
-        *,
-        is_initiator: bool,
-        session_key: bytes | None,
-        vxlan_address: UdpAddress,
-        vxlan_source: UdpAddress | None = None,
-        features: Mapping[str, str],
-    ) -> None:
-        """Prepare a connection for `start`. `neighbour.udp_port` is its sleeve port."""
-        conn_id = neighbour.conn_id
-        overlay = self.overlays[conn_id] = SleeveConnection(
-            neighbour,
-            is_initiator=is_initiator,
-            is_sealed=session_key is not None,
+    def connect(self, connection: Connection) -> None:
+        """Prepare a connection for `start`."""
+        overlay = self.overlays[connection.id] = SleeveConnection(
+            connection.sleeve_end,
+            is_initiator=connection.is_initiator,
+            is_sealed=connection.session_key is not None,
             latency=self._latency,
-            has_echo=ECHO_FEATURE in features,
+            has_echo=ECHO_FEATURE in connection.features,
         )
         settings = SetNeighbour(
-            conn_id=conn_id,
-            name=neighbour.name,
-            session_key=session_key,
-            is_initiator=is_initiator,
-            completes_checksums=completes_checksums(features),
+            conn_id=connection.id,
+            name=connection.neighbour.name,
+            session_key=connection.session_key,
+            is_initiator=connection.is_initiator,
+            completes_checksums=completes_checksums(connection.features),
             **overlay.link._asdict(),
         )
-        self._paths[conn_id] = _Path(settings, vxlan_address, vxlan_source)
+        vxlan_address = (connection.vxlan_end.address, connection.vxlan_end.udp_port)
+        vxlan_source = None if connection.tunnel is None else (connection.tunnel.address, 0)
+        self._paths[connection.id] = _Path(settings, vxlan_address, vxlan_source)
 
     def start(self, conn_id: int) -> None:
         if path := self._paths.get(conn_id):

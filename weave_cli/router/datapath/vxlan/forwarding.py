@@ -103,7 +103,7 @@ class ForwardingPlan:
         self._drop_inherited({address})
 
     def revoke_tunnel_access(self, host: str) -> None:
-        """Drop the lingering entries of peers that used the tunnel from this IP address, wherever they are."""
+        """Drop all lingering entries of the peers that used the tunnel from this IP address."""
         ended = self._list_ended()
         at_host = (path for path in ended if path.tunnel_peer and path.tunnel_peer.endpoint[0] == host)
         names = {path.neighbour.name for path in at_host}

@@ -7,11 +7,14 @@ from typing import Any
 import pytest
 
 from weave_cli.base.names import PeerName
+from weave_cli.router.datapath.connection import Connection
 from weave_cli.router.datapath.forwarder.messages import MacWithdrawn, Message
 from weave_cli.router.datapath.overlay.heartbeat_pace import Latency
-from weave_cli.router.datapath.overlay.interface import Failed, Neighbour, VxlanMode
+from weave_cli.router.datapath.overlay.interface import Failed, VxlanMode
+from weave_cli.router.datapath.settings import DataPathSettings
 from weave_cli.router.datapath.sleeve.connection import sleeve_features
 from weave_cli.router.datapath.sleeve.paths import SleevePaths
+from weave_cli.router.wire.intro import Features
 
 US, THEM = PeerName(1), PeerName(2)
 MAC = bytes.fromhex("0a0000000001")
@@ -33,16 +36,17 @@ class Paths(SleevePaths):
         self.taps.automatic.fdb.learned(MAC, THEM, 0)
 
     def add_connection(self, conn_id: int, session_key: bytes | None = None) -> None:
-        neighbour = Neighbour(
-            conn_id=conn_id, uid=conn_id, name=THEM, nickname="host2", address="10.0.0.2", udp_port=6783
-        )
-        self.connect(
-            neighbour,
-            is_initiator=True,
+        connection = Connection(
+            DataPathSettings(name=US, mesh_port=6783, clear_sources=None),
+            Features(name=THEM, nickname="host2", uid=2, conn_id=conn_id, extra=sleeve_features()),
+            conn_id=conn_id,
+            uid=conn_id,
+            remote_ip="10.0.0.2",
+            dialled="10.0.0.2:6783",
             session_key=session_key,
-            vxlan_address=("10.0.0.2", 6784),
-            features=sleeve_features(),
+            overlays=("sleeve",),
         )
+        self.connect(connection)
 
     def is_behind_tap(self) -> bool:
         return self.taps.automatic.fdb.wanted() == (MAC,)
