@@ -60,10 +60,11 @@ class LanMembers:
             await self._wake.wait()
             await asyncio.sleep(_DEBOUNCE_S)
             self._wake.clear()
-            before = self._networks
+            known = self._networks  # Docker's response may be too old for a network that is added meanwhile
             with suppress(DockerError):  # Docker's return wakes this task
                 members = await self._docker.call(map_multicast_lan_members)
-                self._save(self._networks - before.difference(*members.values()))
+                emptied = known - _list_networks(members)
+                self._save(self._networks - emptied)
 
     async def may_include(self, network_id: str, endpoint_id: str) -> bool:
         """Whether the endpoint's container is on a LAN; without Docker, whether any of its network was."""
@@ -97,9 +98,13 @@ class LanMembers:
                 log.error("%s", error)
 
 
+def _list_networks(members: dict[str, set[str]]) -> set[str]:
+    return {network for joined in members.values() for network in joined}
+
+
 def _observe(docker: Docker, network_id: str, endpoint_id: str) -> _Observation:
     members = map_multicast_lan_members(docker)
-    networks = {network for joined in members.values() for network in joined}
+    networks = _list_networks(members)
     if members:
         endpoints = (inspect_network(docker, network_id) or {}).get("Containers") or {}
         for endpoint in endpoints.values():

@@ -14,13 +14,13 @@ from weave_cli.attach.addresses.controller import Timing
 from weave_cli.attach.addresses.runner import AddressRunner, Ipam
 from weave_cli.attach.host_dns import keep_resolved_current
 from weave_cli.attach.registrar.router_monitor import RouterMonitor, StartupGrace
-from weave_cli.base.errors import DockerError, RouterError, UsageError, describe_error
+from weave_cli.base.errors import DockerError, UsageError, describe_error
 from weave_cli.base.host_files import HOST_FILES
 from weave_cli.base.names import GLOBAL_DRIVER, HOST_PROC_MOUNT, LEAKS_CALL, MESH_DRIVER, SWARM_DRIVER
 from weave_cli.base.settings import Settings
 from weave_cli.daemon.plugin_options import PluginOptions
 from weave_cli.daemon.supervision import supervise
-from weave_cli.daemon.tasks import Tasks, cancel
+from weave_cli.daemon.tasks import cancel
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.client import read_engine_facts
 from weave_cli.engine.events import Event
@@ -40,7 +40,7 @@ from weave_cli.plugin.ipam.remote_conflicts import RemoteConflicts
 from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.lan_members import LanMembers
 from weave_cli.plugin.listener import DriverSocket
-from weave_cli.plugin.network_driver import NetworkDriver
+from weave_cli.plugin.network_driver import Admission, Joins, NetworkDriver, UnusedDevices
 from weave_cli.plugin.protocol import has_body
 from weave_cli.plugin.recovery.cleanup import Cleaner
 from weave_cli.plugin.recovery.container_restarter import ContainerRestarter
@@ -60,8 +60,6 @@ RECONCILE_INTERVAL_S: Final = Timing().interval_s
 #: Journal key for whether the engine shares networks between hosts.
 _SHARING_KEY: Final = "engine shares networks"
 _ENGINE_LIMIT_S: Final = 1.0
-#: After a network is deleted, its containers' interfaces remain for up to a second.
-_REMOVAL_DELAY_S: Final = 3.0
 
 
 class Plugin:
@@ -76,7 +74,6 @@ class Plugin:
         self._sockets = sockets
         self._servers: list[DriverServer] = []
         self._tasks: set[asyncio.Task[None]] = set()
-        self._removals = Tasks("cannot remove the devices of a network")
         self._subscribed = asyncio.Event()
         journal = self._journal = Journal(options.journal)
         docker = self._docker = AsyncDockerClient(settings)
@@ -116,9 +113,16 @@ class Plugin:
         self._shared = SharedNetworks(docker, router, journal, self._restarter.wake)
         self._gateway = GatewayKeeper(docker, journal)
         self._lan_members = LanMembers(docker, journal)
-        self._remote_conflicts = RemoteConflicts(router)
+        self._unused_devices = UnusedDevices(router)
         self._cleaner = Cleaner(
             docker, router, journal, addresses.table, links, drivers=drivers, interval_s=RECONCILE_INTERVAL_S
+        )
+        self._admission = Admission(
+            journal, self._ipam, self._cleaner, self._shared, RemoteConflicts(router), options.only_networks
+        )
+        hosts_files = HostsFiles(options.containers_directory)
+        self._joins = Joins(
+            journal, links, self._gateway, self._lan_members, hosts_files, options.wants_multicast_route
         )
         self._monitor.add_listener(self._resync)
 
@@ -160,21 +164,14 @@ class Plugin:
         is_global = name == SWARM_DRIVER or (name == GLOBAL_DRIVER and await self._shares_networks(path))
         calls = NetworkDriver(
             name,
-            self._links,
+            is_global,
             self._journal,
+            self._links,
             self._addresses,
             self._endpoints,
-            HostsFiles(self._options.containers_directory),
-            is_global=is_global,
-            wants_multicast_route=self._options.wants_multicast_route,
-            only_networks=self._options.only_networks,
-            isolating_addresses=self._ipam.isolating_addresses,
-            on_unknown_network=self._cleaner.refresh_options,
-            on_unused=self._drop_isolated_network_later,
-            check_network=self._shared.check_start,
-            check_other_hosts=self._remote_conflicts.check,
-            prepare_gateway=self._gateway.prepare,
-            may_be_on_lan=self._lan_members.may_include,
+            self._admission,
+            self._joins,
+            self._unused_devices,
         ).calls()
         if name != SWARM_DRIVER:
             calls |= self._ipam.calls()
@@ -189,7 +186,7 @@ class Plugin:
     async def close(self) -> None:
         for server in self._servers:
             server.unlink()  # before anything that takes time
-        self._removals.cancel()
+        self._unused_devices.cancel()
         await cancel(*self._tasks)
         for server in self._servers:
             await server.stop()
@@ -264,17 +261,6 @@ class Plugin:
         known = self._addresses.table.containers.get(container_id, ())
         with self._starts.expect(container_id, waiting):
             await self._endpoints.wait_for_new(max(1, len(known)))
-
-    def _drop_isolated_network_later(self, key: str) -> None:
-        """Remove the network's devices once they are unused. If that fails, the router removes them later."""
-        self._removals.start(self._drop_isolated_network(key))
-
-    async def _drop_isolated_network(self, key: str) -> None:
-        await asyncio.sleep(_REMOVAL_DELAY_S)
-        try:
-            await self._router.drop_isolated_network(key)
-        except RouterError as error:
-            log.info("could not remove the devices of network %s yet: %s", key, error)
 
     async def _check_engine(self) -> None:
         """Record the scope for the next start: Docker does not let a running driver change it."""

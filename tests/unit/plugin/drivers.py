@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager, closing
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
-from unittest.mock import patch
+from unittest.mock import Mock, patch
 
 from tests.fakes.docker_engine import FakeDocker, FakeEngine
 from tests.fakes.router_api import FakeRouterApi, running_router
@@ -18,13 +18,19 @@ from weave_cli.attach.addresses.runner import AddressRunner, Ipam
 from weave_cli.attach.addresses.states import State
 from weave_cli.attach.addresses.table import ContainerAddress
 from weave_cli.net.addresses import Cidr, format_address
+from weave_cli.net.network_config import NetworkConfig
+from weave_cli.plugin.gateway_keeper import GatewayKeeper
 from weave_cli.plugin.hosts_files import HostsFiles
 from weave_cli.plugin.ipam import local_endpoints
 from weave_cli.plugin.ipam.ipam_driver import IpamDriver
 from weave_cli.plugin.ipam.last_address import StartGuesser
+from weave_cli.plugin.ipam.remote_conflicts import RemoteConflicts
 from weave_cli.plugin.journal import Journal
-from weave_cli.plugin.network_driver import NetworkDriver
+from weave_cli.plugin.lan_members import LanMembers
+from weave_cli.plugin.network_driver import Admission, Joins, NetworkDriver, UnusedDevices
 from weave_cli.plugin.protocol import Pool
+from weave_cli.plugin.recovery.cleanup import Cleaner
+from weave_cli.plugin.shared_networks import SharedNetworks
 from weave_cli.router_api.aio import AsyncRouterClient
 
 POOL = "weave-10.32.0.0/12-10.32.0.0/12"
@@ -89,6 +95,15 @@ class FakeStarts(StartGuesser):
         return None
 
 
+class FakeUnusedDevices(UnusedDevices):
+    def __init__(self, keys: list[str]) -> None:
+        self._keys = keys
+
+    def remove_later(self, config: NetworkConfig | None) -> None:
+        if config and config.isolated_network:
+            self._keys.append(config.isolated_network)
+
+
 @asynccontextmanager
 async def running_drivers(
     tmp_path: Path,
@@ -119,21 +134,28 @@ async def running_drivers(
             addresses = IpamDriver(client, journal, runner, starts, limit_s=limit_s)
             network = NetworkDriver(
                 "weavemesh",
-                links,
-                journal,
-                runner,
-                endpoints,
-                HostsFiles(""),
                 is_global=False,
-                wants_multicast_route=True,
-                only_networks=(),
-                isolating_addresses=addresses.isolating_addresses,
-                on_unused=unused.append,
-                on_unknown_network=lambda: asyncio.sleep(0),
-                check_network=lambda _: None,
-                check_other_hosts=lambda bridge, addresses: asyncio.sleep(0),
-                prepare_gateway=prepare_gateway,
-                may_be_on_lan=lambda *_: asyncio.sleep(0, False),
+                journal=journal,
+                links=links,
+                addresses=runner,
+                endpoints=endpoints,
+                admission=Admission(
+                    journal,
+                    addresses,
+                    Mock(Cleaner),
+                    Mock(SharedNetworks),
+                    Mock(RemoteConflicts),
+                    only_networks=(),
+                ),
+                joins=Joins(
+                    journal,
+                    links,
+                    Mock(GatewayKeeper, prepare=prepare_gateway),
+                    Mock(LanMembers, may_include=lambda *_: asyncio.sleep(0, False)),
+                    HostsFiles(""),
+                    wants_multicast_route=True,
+                ),
+                unused_devices=FakeUnusedDevices(unused),
             )
             try:
                 async with asyncio.timeout(20):
