@@ -13,7 +13,7 @@ from tests.documents import SCHEMAS
 from weave_cli.base.error_codes import Code, ExitStatus, NoticeCode
 from weave_cli.cli.framework.examples import EXAMPLES
 from weave_cli.cli.launch.command_class import LaunchCommand
-from weave_cli.cli.launch.help_sections import SECTIONS
+from weave_cli.cli.launch.help_sections import LEADING, list_flags
 from weave_cli.cli.registry import COMMANDS, GROUPS, HIDDEN
 from weave_cli.cli.root import weave
 
@@ -67,9 +67,10 @@ def _describe(command: click.Command, context: click.Context, heading: str) -> l
     usage = " ".join([context.command_path, *command.collect_usage_pieces(context)])
     blocks = [heading, f"    {usage}\n", *_paragraphs(command.help or "")]
     rows = dict(_options(command))
-    sections = SECTIONS if isinstance(command, LaunchCommand) else {}
+    sections = LEADING if isinstance(command, LaunchCommand) else {}
     tables = {
-        title: [rows.pop(flag) for flag in flags.split() if flag in rows] for title, flags in sections.items()
+        section.value: [rows.pop(flag) for flag in list_flags(section) if flag in rows]
+        for section in sections
     }
     tables["Other options" if sections else "option"] = list(rows.values())
     blocks += (

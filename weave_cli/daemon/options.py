@@ -1,8 +1,9 @@
 """Declares the options of the daemons. No I/O.
 
-An option is a field of a daemon's options class, created by `option` or `switch`. Everything else is derived
-from that field: the daemon's argparse parser (here), the click option of `weave launch`
-(cli/launch/options.py), and the argument that launch passes to the daemon (deploy/launch_options.py).
+An option is a field of the options class of each daemon that has it, created by a `Section`. Everything else
+is derived from that field: the daemon's argparse parser (here), the click option of `weave launch`
+(cli/launch/options.py), how it is stored (deploy/config_values.py), and the argument that launch passes to
+the daemon (deploy/launch_options.py).
 
 Containers and systemd units keep their arguments across upgrades, so never remove or rename a flag.
 """
@@ -11,6 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, fields
+from enum import Enum
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
 from weave_cli.base.names import LOG_LEVELS
@@ -23,9 +25,11 @@ if TYPE_CHECKING:
 class Option(NamedTuple):
     """The declaration of a command-line option."""
 
+    section: Section
     flag: str
     help: str
     metavar: str | None = None
+    """For a list, it ends in `,...`."""
     is_switch: bool = False
     parse: Callable[[str], object] = str
     """Converts the argument for the daemon; raises UsageError."""
@@ -43,42 +47,57 @@ class Option(NamedTuple):
     """Whether the option can be repeated, which makes its value a tuple. For internal options only."""
     aliases: tuple[str, ...] = ()
     """Former flags that the daemon still accepts."""
-    visibility: Literal["public", "hidden", "internal"] = "public"
-    """Where the option is shown and accepted.
-
-    hidden: not in the help of `weave launch`; internal: only the daemon accepts it.
-    """
-
-
-def option(flag: str, metavar: str | None, help: str, *, default: object = None, **details: Any) -> Any:  # noqa: A002
-    """Declare an option that takes a value. details: further attributes of `Option`."""
-    return field(default=default, metadata={"option": Option(flag, help, metavar, **details)})
+    sharing: Literal["own", "inherited", "mesh-wide"] = "own"
+    """A new host gets the last two kinds from its inviter. It may override those that are not mesh-wide."""
+    storage: Literal["none", "usual", "permanent"] = "usual"
+    """permanent: even a plain launch keeps it, and gives the router's value to the other daemons."""
+    reaches_managed: bool = True
+    """Whether the managed plugin gets this option of the plugin. If not, its launch refuses the option."""
 
 
-def switch(flag: str, help: str, *, default: bool = False, **details: Any) -> Any:  # noqa: A002
-    """Declare an option without a value, which sets the field to the opposite of `default`."""
-    return field(default=default, metadata={"option": Option(flag, help, is_switch=True, **details)})
+class Section(Enum):
+    """Where the help of the launch commands shows an option. The value is the section's title."""
+
+    RELAUNCH = "Relaunch options"
+    JOINING = "Joining and encryption"
+    NETWORK = "Docker network"
+    ADDRESSES = "Addresses"
+    HOST = "This host and its connections"
+    DNS = "weaveDNS"
+    PROXY = "Docker API proxy"
+    TLS = "TLS of the proxy"
+    OTHER = "Other options"
+    HIDDEN = "Accepted, but not shown"
+    INTERNAL = "Accepted only by the daemon"
+
+    def option(self, flag: str, metavar: str | None, text: str, default: object = None, **more: Any) -> Any:
+        """Declare an option that takes a value. text: its help. more: further attributes of `Option`."""
+        return field(default=default, metadata={"option": Option(self, flag, text, metavar, **more)})
+
+    def switch(self, flag: str, text: str, *, default: bool = False, **more: Any) -> Any:
+        """Declare an option without a value, which sets the field to the opposite of `default`."""
+        return self.option(flag, None, text, default, is_switch=True, **more)
 
 
 def multicast_switch() -> Any:
     """Declare --no-multicast-route, which the plugin and the proxy share."""
-    return switch("--no-multicast-route", "Do not add a multicast route to containers", default=True)
-
-
-def _normalize_only_networks(text: str) -> str:
-    return ",".join(parse_only_networks(text))
+    return Section.NETWORK.switch(
+        "--no-multicast-route", "Do not add a multicast route to containers", default=True
+    )
 
 
 def only_networks_option() -> Any:
-    """Declare --only-networks. It is given to the router, and a launch passes it on to the other daemons."""
-    return option(
+    """Declare --only-networks, which all daemons have."""
+    return Section.JOINING.option(
         "--only-networks",
         "NAME,...",
         "Let other hosts reach only the containers on these networks from 'weave network create'. The"
         " network 'weave' cannot be listed, so it is cut off too (default: no limit)",
         default=(),
         parse=parse_only_networks,
-        normalize=_normalize_only_networks,
+        normalize=lambda text: ",".join(parse_only_networks(text)),
+        storage="permanent",  # it protects the host
+        reaches_managed=False,
     )
 
 
@@ -86,7 +105,7 @@ def only_networks_option() -> Any:
 class DaemonOptions:
     """The options that all daemons have."""
 
-    log_level: str = option(
+    log_level: str = Section.OTHER.option(
         "--log-level", None, "Log level of the daemons (default info)", default="info", choices=LOG_LEVELS
     )
 
@@ -94,7 +113,7 @@ class DaemonOptions:
 def list_launch_options(options_class: type[DaemonOptions]) -> list[Option]:
     """Return the options that `weave launch` accepts for a daemon, in the order of their declaration."""
     declared = (item.metadata["option"] for item in fields(options_class) if item.metadata)
-    return [declaration for declaration in declared if declaration.visibility != "internal"]
+    return [declaration for declaration in declared if declaration.section is not Section.INTERNAL]
 
 
 def parse_arguments(

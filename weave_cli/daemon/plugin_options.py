@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from weave_cli.base import names
-from weave_cli.daemon.options import DaemonOptions, multicast_switch, only_networks_option, option, switch
+from weave_cli.daemon.options import DaemonOptions, Section, multicast_switch, only_networks_option
 
 #: Where the plugin's container has Docker's directory of containers, on engines that need it.
 CONTAINERS_MOUNT: Final = "/weave/containers"
@@ -17,44 +17,41 @@ CONTAINERS_OPTION: Final = "--containers-dir"
 class PluginOptions(DaemonOptions):
     """The plugin's command line. An empty string disables the network or socket."""
 
-    mesh_network_name: str = option(
+    mesh_network_name: str = Section.NETWORK.option(
         "--mesh-network-name",
         "NAME",
         "Docker network to create; empty: none (default weave)",
         default=names.MESH_NETWORK,
+        reaches_managed=False,
     )
     wants_multicast_route: bool = multicast_switch()
     only_networks: tuple[str, ...] = only_networks_option()
-    global_socket: str = option(
+    global_socket: str = Section.INTERNAL.option(
         "--socket",
         "PATH",
         "Socket of the driver for multi-host networks; empty: none",
         default=f"{names.PLUGIN_SOCKET_DIRECTORY}/{names.GLOBAL_DRIVER}.sock",
-        visibility="internal",
     )
-    mesh_socket: str = option(
+    mesh_socket: str = Section.INTERNAL.option(
         "--meshsocket",
         "PATH",
         "Socket of the driver for the default network; empty: none",
         default=f"{names.PLUGIN_SOCKET_DIRECTORY}/{names.MESH_DRIVER}.sock",
-        visibility="internal",
     )
     swarm_socket: str = ""
-    managed: bool = switch(
-        "--managed", "Run as a managed plugin that serves only swarm networks", visibility="internal"
+    managed: bool = Section.INTERNAL.switch(
+        "--managed", "Run as a managed plugin that serves only swarm networks"
     )
-    http_address: str = option("--http-addr", "IP:PORT", "The router's HTTP API", visibility="internal")
-    containers_directory: str = option(
+    http_address: str = Section.INTERNAL.option("--http-addr", "IP:PORT", "The router's HTTP API")
+    containers_directory: str = Section.INTERNAL.option(
         CONTAINERS_OPTION,
         "PATH",
         "Docker's directory of containers, in which to correct /etc/hosts if it exists",
         default=CONTAINERS_MOUNT,
-        visibility="internal",
     )
-    journal: str = option(
+    journal: str = Section.INTERNAL.option(
         "--journal",
         "PATH",
         "Database that survives restarts",
         default=f"{names.STATE_DIRECTORY}/{names.PLUGIN_STATE}/plugin.db",
-        visibility="internal",
     )

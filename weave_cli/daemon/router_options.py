@@ -1,6 +1,6 @@
 """Declares the router's options. router/options.py applies the defaults that depend on other options."""
 
-# ruff: noqa: RUF009  (`option` and `switch` return fields, not defaults)
+# ruff: noqa: RUF009  (the methods of `Section` return fields, not defaults)
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from weave_cli.base.names import (
     format_peer_name,
     parse_peer_name,
 )
-from weave_cli.daemon.options import DaemonOptions, only_networks_option, option, switch
+from weave_cli.daemon.options import DaemonOptions, Section, only_networks_option
 from weave_cli.net.addresses import Cidr, Cidr6, normalize_ip, parse_subnet, parse_trusted_subnets
 from weave_cli.net.ipam_init import IpamInit, parse_ipam_init
 from weave_cli.net.ipv6 import parse_subnet6
@@ -86,55 +86,60 @@ class RouterOptions(DaemonOptions):
     If False, the default range applies, unless this host already shares another one with its peers.
     """
 
-    nickname: str = option("--nickname", "NAME", "Display name of this host (default: its hostname)")
-    name: PeerName | None = option(
+    nickname: str = Section.HOST.option(
+        "--nickname", "NAME", "Display name of this host (default: its hostname)"
+    )
+    name: PeerName | None = Section.HOST.option(
         "--name",
         "MAC",
         "Unique peer name (default: derived from the machine ID)",
         parse=_parse_name,
         normalize=lambda text: format_peer_name(parse_peer_name(text)),
     )
-    discovery: bool = switch("--no-discovery", "Connect only to the given peers", default=True)
-    connection_limit: int = option(
+    discovery: bool = Section.HOST.switch("--no-discovery", "Connect only to the given peers", default=True)
+    connection_limit: int = Section.HOST.option(
         "--conn-limit",
         "N",
         "Maximum number of connections; 0: no limit (default 200)",
         default=200,
         limits=(0, None),
     )
-    lowest_protocol_version: int = option(
+    lowest_protocol_version: int = Section.HOST.option(
         "--min-protocol-version",
         "N",
         "Lowest mesh protocol version to accept (default: 2 in an encrypted mesh, otherwise 1)",
         limits=(1, 2),
     )
-    dns_domain: str = option(
+    dns_domain: str = Section.DNS.option(
         "--dns-domain",
         "DOMAIN",
         "Domain of weaveDNS (default weave.local)",
         default=DEFAULT_DOMAIN,
         parse=lambda text: text.removesuffix(".") + ".",
         normalize=_normalize_domain,
+        sharing="mesh-wide",
     )
-    dns_ttl: int = option(
+    dns_ttl: int = Section.DNS.option(
         "--dns-ttl", "SECONDS", "TTL of weaveDNS records (default 1)", default=1, limits=(0, 2**31 - 1)
     )
-    metrics_address: str | None = option(
+    metrics_address: str | None = Section.OTHER.option(
         "--metrics-addr", "IP:PORT", "Additional address that serves only Prometheus metrics", **_LISTENER
     )
-    address_range: Cidr | None = option(
+    address_range: Cidr | None = Section.ADDRESSES.option(
         "--ipalloc-range",
         "CIDR",
         "Address range, the same on all hosts; empty: no allocation (default 10.32.0.0/12)",
+        sharing="mesh-wide",
         **_SUBNET,
     )
-    default_subnet: Cidr | None = option(
+    default_subnet: Cidr | None = Section.ADDRESSES.option(
         "--ipalloc-default-subnet",
         "CIDR",
         "Default subnet for containers (default: the whole range)",
+        sharing="inherited",
         **_SUBNET,
     )
-    first_ring: IpamInit = option(
+    first_ring: IpamInit = Section.ADDRESSES.option(
         "--ipalloc-init",
         "HOW",
         "How a new mesh first divides the address range. 'consensus', the default: the hosts vote."
@@ -144,7 +149,7 @@ class RouterOptions(DaemonOptions):
         normalize=lambda text: str(parse_ipam_init(text)) if text else None,
         prefixes_errors=False,  # they have Weave Net's text
     )
-    lease_s: int = option(
+    lease_s: int = Section.ADDRESSES.option(
         "--ephemeral",
         "[TIME]",
         "Let the other hosts remove this one after it has been unreachable for TIME; --ephemeral alone"
@@ -153,111 +158,108 @@ class RouterOptions(DaemonOptions):
         bare="10m",
         parse=parse_lease,
     )
-    ipv6: bool = switch("--ipv6", "Also assign IPv6 addresses to containers")
-    ipv6_subnet: Cidr6 | None = option(
+    ipv6: bool = Section.ADDRESSES.switch(
+        "--ipv6", "Also assign IPv6 addresses to containers", sharing="mesh-wide"
+    )
+    ipv6_subnet: Cidr6 | None = Section.ADDRESSES.option(
         "--ipv6-subnet",
         "CIDR",
         "IPv6 subnet, the same on all hosts; implies --ipv6 (default: a unique local /64)",
         parse=parse_subnet6,
         normalize=lambda text: str(parse_subnet6(text)),
+        sharing="mesh-wide",
     )
-    init_peer_count: int | None = option(
+    init_peer_count: int | None = Section.ADDRESSES.option(
         "--init-peer-count",
         "N",
         "Initial number of hosts; same as --ipalloc-init consensus=N",
         limits=(0, None),
+        storage="none",
     )
-    resumes: bool = switch("--resume", "Use the stored options, password and peers")
-    wants_dns: bool = switch("--no-dns", "Disable weaveDNS", default=True)
-    dns_listen: tuple[str, int] | None = option(
+    resumes: bool = Section.JOINING.switch(
+        "--resume", "Use the stored options, password and peers", storage="none"
+    )
+    wants_dns: bool = Section.DNS.switch("--no-dns", "Disable weaveDNS", default=True)
+    dns_listen: tuple[str, int] | None = Section.DNS.option(
         "--dns-listen-address",
         "IP:PORT",
         "Address on which weaveDNS listens (default: port 53 on Docker's bridge)",
         normalize=_normalize_listener,
     )
-    dns_allow_recursion: tuple[Cidr, ...] = option(
+    dns_allow_recursion: tuple[Cidr, ...] = Section.DNS.option(
         "--dns-allow-recursion",
         "CIDR,...",
         "With --dns-listen-address, also resolve names outside weave's domain for clients in these"
         " subnets (default: only for this host and its containers)",
         **_SUBNETS,
     )
-    host: str | None = option(
+    host: str | None = Section.HOST.option(
         "--host",
         "IP",
         "Address of this host to use for connections with peers (default: all)",
         parse=lambda text: text or None,
         normalize=lambda text: normalize_ip(text) if text else None,
     )
-    port: int = option(
+    port: int = Section.HOST.option(
         "--port",
         "N",
         "Use TCP port N and UDP ports N and N+1 between hosts (default: $WEAVE_PORT, or 6783)",
         default=MESH_PORT,
         limits=(1, 65534),
+        sharing="mesh-wide",
     )
-    trusted_subnets: tuple[Cidr, ...] = option(
+    trusted_subnets: tuple[Cidr, ...] = Section.JOINING.option(
         "--trusted-subnets",
         "CIDR,...",
         "Do not encrypt between hosts in these subnets; set it on both",
         **_SUBNETS,
     )
     only_networks: tuple[str, ...] = only_networks_option()
-    wants_shortcut: bool = switch(
+    wants_shortcut: bool = Section.HOST.switch(
         "--no-shortcut",
         "Send all traffic between hosts through the bridge, which is slower on a host that filters bridges",
         default=True,
     )
 
     # Options of Weave Net 2. Variables are preferred, because other commands need these settings as well.
-    mtu: int | None = option("--mtu", None, "Same as WEAVE_MTU", limits=(576, 65535), visibility="hidden")
-    wants_fastdp: bool = switch("--no-fastdp", "Same as WEAVE_NO_FASTDP", default=True, visibility="hidden")
-    status_address: str | None = option(
-        "--status-addr", None, "Same as WEAVE_STATUS_ADDR", visibility="hidden", **_LISTENER
+    mtu: int | None = Section.HIDDEN.option(
+        "--mtu", None, "Same as WEAVE_MTU", limits=(576, 65535), sharing="inherited"
+    )
+    wants_fastdp: bool = Section.HIDDEN.switch("--no-fastdp", "Same as WEAVE_NO_FASTDP", default=True)
+    status_address: str | None = Section.HIDDEN.option(
+        "--status-addr", None, "Same as WEAVE_STATUS_ADDR", **_LISTENER
     )
 
-    password_file: str | None = option(
-        "--password-file", "FILE", "File with the password (mode 0600)", visibility="internal"
+    password_file: str | None = Section.INTERNAL.option(
+        "--password-file", "FILE", "File with the password (mode 0600)"
     )
-    dns_follows_bridge: bool = switch(
+    dns_follows_bridge: bool = Section.INTERNAL.switch(
         "--dns-follows-bridge",
         "Listen for DNS on the current address of Docker's bridge, as soon as it has one",
         aliases=("--dns-address-may-come",),  # in units of 0.1.0
-        visibility="internal",
     )
-    resolv_conf: str = option(
-        "--resolv-conf", "FILE", "Upstream resolvers", default="/etc/resolv.conf", visibility="internal"
+    resolv_conf: str = Section.INTERNAL.option(
+        "--resolv-conf", "FILE", "Upstream resolvers", default="/etc/resolv.conf"
     )
-    follows_host_names: bool = switch(
-        "--follow-host-names", "Sync /etc/hosts and /etc/resolv.conf with the host's", visibility="internal"
+    follows_host_names: bool = Section.INTERNAL.switch(
+        "--follow-host-names", "Sync /etc/hosts and /etc/resolv.conf with the host's"
     )
-    http_address: str = option(
-        "--http-addr",
-        "IP:PORT",
-        "Address of the HTTP API",
-        default=HTTP_ADDRESS,
-        parse=_check_listener,
-        visibility="internal",
+    http_address: str = Section.INTERNAL.option(
+        "--http-addr", "IP:PORT", "Address of the HTTP API", default=HTTP_ADDRESS, parse=_check_listener
     )
-    control_sockets: tuple[str, ...] = option(
-        "--control-socket",
-        "PATH",
-        "Unix socket of the API",
-        default=(),
-        repeatable=True,
-        visibility="internal",
+    control_sockets: tuple[str, ...] = Section.INTERNAL.option(
+        "--control-socket", "PATH", "Unix socket of the API", default=(), repeatable=True
     )
-    http_changes: TcpChanges | None = option(
+    http_changes: TcpChanges | None = Section.INTERNAL.option(
         "--http-changes",
         None,
         "Who may make changes over TCP (default: root, or nobody if there is a control socket)",
         parse=TcpChanges,
         choices=tuple(TcpChanges),
-        visibility="internal",
     )
-    docker_bridge: str = option(
-        "--docker-bridge", "NAME", "Docker's default bridge", default=DOCKER_BRIDGE, visibility="internal"
+    docker_bridge: str = Section.INTERNAL.option(
+        "--docker-bridge", "NAME", "Docker's default bridge", default=DOCKER_BRIDGE
     )
-    state_directory: str = option(
-        "--state-dir", "PATH", "Directory of the database", default=STATE_DIRECTORY, visibility="internal"
+    state_directory: str = Section.INTERNAL.option(
+        "--state-dir", "PATH", "Directory of the database", default=STATE_DIRECTORY
     )

@@ -20,16 +20,20 @@ from weave_cli.base.names import (
 from weave_cli.base.settings import Settings
 from weave_cli.deploy import flags
 from weave_cli.deploy.extra_options import redact_extra_options, resolve_variables
-from weave_cli.deploy.launch_options import DECLARED_OPTIONS, Component, LaunchOptions
+from weave_cli.deploy.flags import DECLARED, DECLARED_OPTIONS
+from weave_cli.deploy.launch_options import Component, LaunchOptions
 
 Section = Component | Literal["swarm-plugin"]
 #: By flag or variable name. A switch has the value True, and -H a list.
 Values = Mapping[str, Any]
 
-#: Options that must be the same on all hosts.
-MESH_WIDE: Final = ("--ipalloc-range", "--port", "--dns-domain", "--ipv6", "--ipv6-subnet")
-#: Options that a new host gets from its inviter. It may override those that are not mesh-wide.
-INHERITED: Final = (*MESH_WIDE, "--ipalloc-default-subnet", "--mtu")
+#: The options of each kind that `Option` explains. An error names the first one, so range and port lead.
+MESH_WIDE: Final = sorted(
+    (flag for flag, option in DECLARED.items() if option.sharing == "mesh-wide"),
+    key=lambda flag: flag not in (flags.IPALLOC_RANGE, flags.PORT),
+)
+INHERITED: Final = MESH_WIDE + [flag for flag, option in DECLARED.items() if option.sharing == "inherited"]
+PERMANENT: Final = [flag for flag, option in DECLARED.items() if option.storage == "permanent"]
 DOCKER_ARGS: Final[Mapping[Component, str]] = {
     "router": "WEAVE_DOCKER_ARGS",
     "plugin": "WEAVEPLUGIN_DOCKER_ARGS",
@@ -56,7 +60,6 @@ _TLS_SWITCHES: Final = ("--no-detect-tls", "--tls", "--tlsverify")
 _TLS: Final = (*_TLS_SWITCHES, "--tlscacert", "--tlscert", "--tlskey")
 #: Flag -> field of LaunchOptions, for the options that no daemon declares.
 _FIELDS: Final = {"-H": "listen", **{flag: flag[2:].replace("-", "_") for flag in (*_TLS, "--no-restart")}}
-_DECLARED: Final = {option.flag: option for options in DECLARED_OPTIONS.values() for option in options}
 _READERS: Final[Mapping[type, Callable[[Json], object]]] = {
     bool: Json.boolean,
     dict: Json.fields,
@@ -67,16 +70,17 @@ _READERS: Final[Mapping[type, Callable[[Json], object]]] = {
 
 
 def _list_names(component: Component, *others: str) -> frozenset[str]:
-    flags = {option.flag for option in DECLARED_OPTIONS[component]} - {"--resume", "--init-peer-count"}
+    flags = {option.flag for option in DECLARED_OPTIONS[component] if option.storage != "none"}
     return frozenset({*flags, *others, "--no-restart", "WEAVE_HTTP_ADDR", DOCKER_ARGS[component]})
 
 
+_MANAGED: Final = [option.flag for option in DECLARED_OPTIONS["plugin"] if option.reaches_managed]
 #: The flags and variables that affect each daemon.
 NAMES: Final[Mapping[Section, frozenset[str]]] = {
     "router": _list_names("router", "DOCKER_BRIDGE", "WEAVE_HTTP_CHANGES", "WEAVE_CONTAINER_NAME"),
     "proxy": _list_names("proxy", "DOCKER_BRIDGE", "--mtu", "-H", *_TLS),
     "plugin": _list_names("plugin"),
-    "swarm-plugin": frozenset({"--log-level", "--no-multicast-route", "WEAVE_HTTP_ADDR"}),
+    "swarm-plugin": frozenset({*_MANAGED, "WEAVE_HTTP_ADDR"}),
 }
 
 
@@ -100,7 +104,7 @@ def select_values(section: Section, values: Values) -> dict[str, Any]:
 def expand_values(values: Values, settings: Settings) -> tuple[LaunchOptions, Settings]:
     """Return the options and settings of a launch with exactly these values."""
     options = LaunchOptions(
-        daemon_values={flag: value for flag, value in values.items() if flag in _DECLARED},
+        daemon_values={flag: value for flag, value in values.items() if flag in DECLARED},
         **{name: values[flag] for flag, name in _FIELDS.items() if flag in values},
     )
     variables = {name: value for name, value in values.items() if not name.startswith("-")}
@@ -110,7 +114,7 @@ def expand_values(values: Values, settings: Settings) -> tuple[LaunchOptions, Se
 
 def find_type(name: str) -> type:
     """Return the type of a flag's or variable's stored value."""
-    if option := _DECLARED.get(name):
+    if option := DECLARED.get(name):
         return bool if option.is_switch else int if option.limits else str
     return list if name == "-H" else bool if name in (*_TLS_SWITCHES, "--no-restart") else str
 

@@ -1,11 +1,24 @@
-"""The launch options that code reads by name, each with the type of its given or stored value. No I/O."""
+"""The daemons' launch options by flag, and typed names for those that commands read. No I/O."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, Generic, TypeVar
 
+from weave_cli.daemon.options import list_launch_options
+from weave_cli.daemon.plugin_options import PluginOptions
+from weave_cli.daemon.proxy_options import ProxyOptions
+from weave_cli.daemon.router_options import RouterOptions
+
 T = TypeVar("T")
+
+#: The declared options that `weave launch` accepts for each daemon.
+DECLARED_OPTIONS: Final = {
+    "router": list_launch_options(RouterOptions),
+    "plugin": list_launch_options(PluginOptions),
+    "proxy": list_launch_options(ProxyOptions),
+}
+DECLARED: Final = {option.flag: option for options in DECLARED_OPTIONS.values() for option in options}
 
 
 class Flag(str, Generic[T]):

@@ -2,18 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, Final, Literal, TypeVar
 
 from weave_cli.base.names import MESH_NETWORK, PLUGIN_CONTAINER, PROXY_CONTAINER
 from weave_cli.base.settings import Settings
-from weave_cli.daemon.options import Option, list_launch_options
-from weave_cli.daemon.plugin_options import PluginOptions
-from weave_cli.daemon.proxy_options import ProxyOptions
-from weave_cli.daemon.router_options import RouterOptions
 from weave_cli.deploy import flags
-from weave_cli.deploy.flags import Flag
+from weave_cli.deploy.flags import DECLARED, DECLARED_OPTIONS, Flag
 from weave_cli.net.ipam_init import choose_ipam_init
 from weave_cli.net.join_token import Token
 
@@ -22,14 +18,6 @@ T = TypeVar("T")
 Component = Literal["router", "plugin", "proxy"]
 #: In start order: the plugin needs the router's default subnet.
 COMPONENTS: Final[tuple[Component, ...]] = ("router", "proxy", "plugin")
-
-
-#: The declared options that `weave launch` accepts for each daemon.
-DECLARED_OPTIONS: Final[Mapping[Component, Sequence[Option]]] = {
-    "router": list_launch_options(RouterOptions),
-    "plugin": list_launch_options(PluginOptions),
-    "proxy": list_launch_options(ProxyOptions),
-}
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -75,7 +63,7 @@ class LaunchOptions:
 
     def has(self, flag: Flag[Any]) -> bool:
         """Return whether a daemon's option was given."""
-        assert flag in _FLAGS, f"{flag} is not declared"
+        assert flag in DECLARED, f"{flag} is not declared"
         return flag in self.daemon_values
 
     def apply_to(self, settings: Settings) -> Settings:
@@ -89,12 +77,9 @@ class LaunchOptions:
         )
 
 
-_FLAGS: Final = {option.flag for options in DECLARED_OPTIONS.values() for option in options}
-
-
 def make_launch_options(**parameters: Any) -> LaunchOptions:
     """Create the options from click's parameters, in which `--conn-limit` is named `conn_limit`."""
-    values = {flag: parameters.pop(flag[2:].replace("-", "_"), None) for flag in _FLAGS}
+    values = {flag: parameters.pop(flag[2:].replace("-", "_"), None) for flag in DECLARED}
     if (count := values.pop(flags.INIT_PEER_COUNT)) is not None:
         values[flags.IPALLOC_INIT] = str(choose_ipam_init(values[flags.IPALLOC_INIT], count))
     given = {flag: value for flag, value in values.items() if _is_set(value)}

@@ -15,6 +15,7 @@ from weave_cli.deploy import flags
 from weave_cli.deploy.config_values import (
     DOCKER_ARGS,
     MESH_WIDE,
+    PERMANENT,
     Section,
     Values,
     collect_values,
@@ -62,19 +63,20 @@ def apply_options(
 ) -> HostConfig:
     """Return the configuration in which these daemons run with the command's options and variables."""
     given = collect_values(options, settings)
-    only_networks = options.get(flags.ONLY_NETWORKS) or config.get("router", flags.ONLY_NETWORKS)
+    router = {**config.values("router"), **given}
+    permanent = {flag: router[flag] for flag in PERMANENT if flag in router and flag not in options.unset}
     for section in sections:
         values = {**(config.values(section) if keeps_stored else {}), **select_values(section, given)}
         config = config.with_values(section, {name: values[name] for name in values.keys() - options.unset})
-    return _set_only_networks(config, None if flags.ONLY_NETWORKS in options.unset else only_networks)
+    return _set_permanent(config, permanent)
 
 
-def _set_only_networks(config: HostConfig, names: str | None) -> HostConfig:
-    """Give all daemons the same list. It protects the host, so only `--unset` removes it."""
+def _set_permanent(config: HostConfig, permanent: Values) -> HostConfig:
+    """Give all daemons the same permanent options. They protect the host, so only `--unset` removes them."""
     daemons = dict(config.daemons)
     for component in (name for name in COMPONENTS if name in daemons):
-        values = {name: value for name, value in daemons[component].items() if name != flags.ONLY_NETWORKS}
-        daemons[component] = values if names is None else {**values, flags.ONLY_NETWORKS: names}
+        values = {name: value for name, value in daemons[component].items() if name not in PERMANENT}
+        daemons[component] = values | select_values(component, permanent)
     return replace(config, daemons=daemons)
 
 

@@ -6,12 +6,10 @@ import pytest
 
 from weave_cli.deploy import flags
 from weave_cli.deploy.config_values import NAMES, find_type
-from weave_cli.deploy.launch_options import DECLARED_OPTIONS
 
 
 @pytest.mark.parametrize("flag", [value for value in vars(flags).values() if isinstance(value, flags.Flag)])
 def test_each_flag_exists_with_its_type(flag):
-    declared = {option.flag for options in DECLARED_OPTIONS.values() for option in options}
-    assert flag in declared.union(*NAMES.values())
+    assert flag in set(flags.DECLARED).union(*NAMES.values())
     (kind,) = get_args(flag.__orig_class__)
     assert issubclass(find_type(flag), get_origin(kind) or kind)

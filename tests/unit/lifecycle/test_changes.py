@@ -1,6 +1,7 @@
 """Launch commands on the simulated machine: each change takes effect, is refused, or shows as pending."""
 
 import shutil
+from contextlib import nullcontext
 from dataclasses import replace
 
 import pytest
@@ -9,9 +10,12 @@ from tests.unit.lifecycle.change_records import check_refused, edit, read_everyt
 from tests.unit.lifecycle.machine import BAD_PLUGIN, BAD_ROUTER, VOLUME
 from weave_cli.base.errors import DockerError, WeaveError
 from weave_cli.base.host_files import on_host
+from weave_cli.cli import root
+from weave_cli.cli.launch import actions
 from weave_cli.deploy.config_values import NAMES, find_type
+from weave_cli.deploy.flags import DECLARED_OPTIONS
 from weave_cli.deploy.host_config import config_path, read_config
-from weave_cli.deploy.launch_options import COMPONENTS, DECLARED_OPTIONS, make_launch_options
+from weave_cli.deploy.launch_options import COMPONENTS, make_launch_options
 from weave_cli.lifecycle import change
 from weave_cli.lifecycle.checks.proxy import PROCESSORS
 from weave_cli.proxy.wrapper import WRAPPERS
@@ -166,6 +170,24 @@ def test_launch_enables_the_managed_plugin(machine):
     assert not plugin.is_enabled
     machine.launch()
     assert plugin.is_enabled
+
+
+@pytest.mark.parametrize("option", DECLARED_OPTIONS["plugin"], ids=lambda option: option.flag)
+def test_an_option_of_the_plugin_reaches_the_managed_plugin_or_is_refused(
+    machine, monkeypatch, capsys, option
+):
+    machine.launch()
+    machine.engine.is_in_swarm = True
+    monkeypatch.setattr(actions, "_open_session", lambda dry_run: nullcontext(machine.session))
+    argument = option.flag if option.is_switch else f"{option.flag}={_VALUES[option.flag]}"
+    status = root.run(["--local", "launch-plugin", "--managed", argument])
+    if option.reaches_managed:
+        (plugin,) = machine.engine.plugins.values()
+        assert status == 0 and argument in plugin.config["entrypoint"]
+        assert read_config().values("swarm-plugin").keys() == {option.flag}
+    else:
+        assert status == 1 and option.flag in capsys.readouterr().err
+        assert not machine.engine.plugins
 
 
 def test_services_stay_if_the_image_cannot_be_built(machine):

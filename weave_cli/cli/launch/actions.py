@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager, suppress
+from functools import partial
 from typing import Any, Final
 
 import click
@@ -14,6 +15,8 @@ from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import WeaveError
 from weave_cli.base.plan import PlannedAction
 from weave_cli.base.settings import Settings
+from weave_cli.cli.framework.arguments import list_option_values
+from weave_cli.cli.framework.command import ARGUMENTS
 from weave_cli.cli.framework.output_options import emit_launched, get_output, print_dry_run
 from weave_cli.cli.framework.session import docker_session, exclusive_session
 from weave_cli.cli.launch.command_class import FALSE_FLAGS
@@ -21,7 +24,7 @@ from weave_cli.cli.members.tokens import add_token
 from weave_cli.cli.output.progress import Progress
 from weave_cli.deploy import flags, services
 from weave_cli.deploy.builds import warn_about_outdated
-from weave_cli.deploy.config_values import parse_name
+from weave_cli.deploy.config_values import NAMES, parse_name
 from weave_cli.deploy.host_config import HostConfig, read_config
 from weave_cli.deploy.launch_options import Component, LaunchOptions, make_launch_options
 from weave_cli.deploy.status import read_report
@@ -70,33 +73,17 @@ def relaunch(*, recreate: tuple[Component, ...], force: bool, dry_run: bool, **v
     _show_summary(settings, ids, invites=options.encrypt)
 
 
-def launch_all(**values: Any) -> None:
-    _run_launch(values)
-
-
-def launch_router(**values: Any) -> None:
-    _run_launch(values, only="router")
-
-
-def launch_proxy(**values: Any) -> None:
-    _run_launch(values, only="proxy")
-
-
-def launch_plugin(*, managed: bool, **values: Any) -> None:
+def launch_plugin(*, managed: bool, dry_run: bool, **values: Any) -> None:
     if not managed:
-        _run_launch(values, only="plugin")
+        launch(only="plugin", dry_run=dry_run, **values)
         return
-    dry_run = values.pop("dry_run")
     options = _read_options(values)
-    for option, is_given in (
-        ("--mesh-network-name", options.has(flags.MESH_NETWORK_NAME)),
-        ("--no-restart", options.no_restart),
-    ):
-        if is_given:
-            raise click.UsageError(
-                f"{option} cannot be used with --managed: Docker runs that plugin, without a network.",
-                click.get_current_context(),
-            )
+    given = [*options.daemon_values, flags.NO_RESTART] if options.no_restart else options.daemon_values
+    if refused := [flag for flag in given if flag not in NAMES["swarm-plugin"]]:
+        raise click.UsageError(
+            f"{refused[0]} cannot be used with --managed: Docker runs that plugin, without a network.",
+            click.get_current_context(),
+        )
     with _open_session(dry_run=dry_run) as session:
         change = prepare_managed(session, options)
         if dry_run:
@@ -107,9 +94,8 @@ def launch_plugin(*, managed: bool, **values: Any) -> None:
     emit_launched(swarm_plugin=plugin_id, text=f"{plugin_id}\n")
 
 
-def _run_launch(values: dict[str, Any], only: Component | None = None) -> None:
-    """Launch all enabled daemons, or `only` one. values: click's parameters."""
-    dry_run = values.pop("dry_run")
+def launch(*, dry_run: bool, only: Component | None = None, **values: Any) -> None:
+    """Launch all enabled daemons, or `only` one. values: click's other parameters."""
     options = _read_options(values)
     with _open_session(dry_run=dry_run) as session:
         change = prepare_launch(session, options, only)
@@ -131,11 +117,16 @@ def _run_launch(values: dict[str, Any], only: Component | None = None) -> None:
         )
 
 
+launch_router = partial(launch, only="router")
+launch_proxy = partial(launch, only="proxy")
+
+
 def _read_config() -> HostConfig:
     return read_config() or HostConfig()
 
 
 def _read_options(values: dict[str, Any]) -> LaunchOptions:
+    _warn_about_repeated_lists(click.get_current_context().meta[ARGUMENTS])
     has_router = "join" in values
     text = values.pop("join", None)
     path = values.pop("join_file", None)
@@ -149,6 +140,16 @@ def _read_options(values: dict[str, Any]) -> LaunchOptions:
     for peer in options.peers:
         split_target(peer)  # rejects an invalid peer before anything is started
     return options
+
+
+def _warn_about_repeated_lists(arguments: Sequence[str]) -> None:
+    for flag, option in flags.DECLARED.items():
+        is_list = (option.metavar or "").endswith(",...")
+        if is_list and len(list(list_option_values(arguments, flag))) > 1:
+            get_output().notice(
+                f"WARNING: only the last {flag} is used. To give several values, separate them with commas.",
+                NoticeCode.IGNORED,
+            )
 
 
 def _show_summary(settings: Settings, daemons: Collection[str], *, invites: bool) -> None:

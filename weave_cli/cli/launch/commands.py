@@ -22,7 +22,7 @@ from weave_cli.cli.launch.options import (
 _DAEMONS: Final = ("router", "plugin", "proxy")
 
 
-@command("launch", kind=LaunchCommand, runs="launch.actions:launch_all")
+@command("launch", kind=LaunchCommand, runs="launch.actions:launch")
 @router_options
 @plugin_options
 @launch_proxy_options

@@ -6,21 +6,25 @@ from typing import Final
 
 import click
 
-#: Options that are not listed here come last.
-SECTIONS: Final = {
-    "Relaunch options": "--unset --recreate --force",
-    "Joining and encryption": "--encrypt --join --join-file --password-file --password --trusted-subnets"
+from weave_cli.daemon.options import Section
+from weave_cli.deploy.flags import DECLARED
+
+#: The options that begin each section, with those of the commands themselves. The daemons' others follow.
+LEADING: Final = {
+    Section.RELAUNCH: "--unset --recreate --force",
+    Section.JOINING: "--encrypt --join --join-file --password-file --password --trusted-subnets"
     " --only-networks --resume --wait",
-    "Docker network": "--mesh-network-name --managed --no-multicast-route --plugin",
-    "Addresses": "--ipalloc-range --ipalloc-default-subnet --ipv6 --ipv6-subnet --ephemeral --ipalloc-init"
-    " --init-peer-count",
-    "This host and its connections": "--nickname --name --host --port --no-discovery --conn-limit"
-    " --min-protocol-version --no-shortcut",
-    "weaveDNS": "--no-dns --dns-domain --dns-ttl --dns-listen-address --dns-allow-recursion",
-    "Docker API proxy": "--proxy -H --without-dns --no-default-ipalloc --no-rewrite-hosts --rewrite-inspect"
-    " --hostname-from-label --hostname-match --hostname-replacement",
-    "TLS of the proxy": "--tls --tlsverify --tlscacert --tlscert --tlskey --no-detect-tls",
+    Section.NETWORK: "--mesh-network-name --managed --no-multicast-route --plugin",
+    Section.ADDRESSES: "--ipalloc-range --ipalloc-default-subnet --ipv6 --ipv6-subnet --ephemeral",
+    Section.HOST: "--nickname --name --host --port",
+    Section.DNS: "--no-dns",
+    Section.PROXY: "--proxy -H --without-dns --no-default-ipalloc --no-rewrite-hosts --rewrite-inspect",
+    Section.TLS: "--tls --tlsverify --tlscacert --tlscert --tlskey --no-detect-tls",
 }
+
+
+def list_flags(section: Section) -> list[str]:
+    return LEADING[section].split() + [flag for flag, option in DECLARED.items() if option.section is section]
 
 
 def write_options(context: click.Context, formatter: click.HelpFormatter) -> None:
@@ -29,9 +33,9 @@ def write_options(context: click.Context, formatter: click.HelpFormatter) -> Non
         for option in context.command.get_params(context)
         if isinstance(option, click.Option) and (row := option.get_help_record(context))
     }
-    for title, flags in SECTIONS.items():
-        if section := [rows.pop(flag) for flag in flags.split() if flag in rows]:
-            with formatter.section(title):
-                formatter.write_dl(section)
-    with formatter.section("Other options"):
+    for section in LEADING:
+        if listed := [rows.pop(flag) for flag in list_flags(section) if flag in rows]:
+            with formatter.section(section.value):
+                formatter.write_dl(listed)
+    with formatter.section(Section.OTHER.value):
         formatter.write_dl(list(rows.values()))

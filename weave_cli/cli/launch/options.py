@@ -16,11 +16,10 @@ from weave_cli.base.durations import looks_like_duration
 from weave_cli.cli.framework.arguments import OptionalValue
 from weave_cli.cli.framework.options import Function, duration_option, parsed_by
 from weave_cli.cli.framework.suggestions import complete_from, weave_networks
-from weave_cli.daemon.options import DaemonOptions, Option, list_launch_options
+from weave_cli.daemon.options import DaemonOptions, Option, Section, list_launch_options
 from weave_cli.daemon.plugin_options import PluginOptions
 from weave_cli.daemon.proxy_options import ProxyOptions
 from weave_cli.daemon.router_options import RouterOptions
-from weave_cli.deploy import flags
 
 _Decorator = Callable[[Any], Any]
 
@@ -60,20 +59,16 @@ def _make_click_option(option: Option) -> _Decorator:
         option.flag,
         metavar=option.metavar,
         help=option.help,
-        hidden=option.visibility == "hidden",
+        hidden=option.section is Section.HIDDEN,
         shell_complete=_COMPLETIONS.get(option.flag),
         **details,
     )
 
 
-def _declared(
-    options_class: type[DaemonOptions], *, without: type[DaemonOptions] | None = DaemonOptions
-) -> Iterator[_Decorator]:
-    """Yield a daemon's options, except those of `without`, which the command gets from another group."""
-    excluded = list_launch_options(without) if without else []
-    if options_class is not RouterOptions:  # a launch passes the router's list on
-        excluded += [item for item in list_launch_options(options_class) if item.flag == flags.ONLY_NETWORKS]
-    return (_make_click_option(item) for item in list_launch_options(options_class) if item not in excluded)
+def _declared(daemon: type[DaemonOptions], *, without: type[DaemonOptions]) -> Iterator[_Decorator]:
+    """Yield a daemon's options, except those of `without`, which belong to another group."""
+    excluded = {item.flag for item in list_launch_options(without)}
+    return (_make_click_option(item) for item in list_launch_options(daemon) if item.flag not in excluded)
 
 
 router_options = stack(
@@ -87,7 +82,7 @@ router_options = stack(
         metavar="FILE",
         help="Join with the token in FILE, which keeps it out of process lists; -: stdin",
     ),
-    *_declared(RouterOptions),
+    *_declared(RouterOptions, without=DaemonOptions),
     click.option(
         "--password-file",
         type=click.Path(allow_dash=True),
@@ -103,7 +98,7 @@ router_options = stack(
     ),
 )
 
-plugin_options = stack(*_declared(PluginOptions))
+plugin_options = stack(*_declared(PluginOptions, without=RouterOptions))
 
 _LISTEN_HELP: Final = (
     "Where the proxy listens: unix:///PATH or tcp://IP:PORT; repeatable (default: TCP port 12375 if"
@@ -121,7 +116,7 @@ _tls_options = stack(
 
 proxy_options = stack(
     click.option("-H", "--host", "listen", multiple=True, metavar="ADDRESS", help=_LISTEN_HELP),
-    *_declared(ProxyOptions),
+    *_declared(ProxyOptions, without=RouterOptions),
     _tls_options,
 )
 
@@ -146,7 +141,7 @@ launch_proxy_options = stack(
 )
 
 daemon_options = stack(
-    *_declared(DaemonOptions, without=None),
+    *map(_make_click_option, list_launch_options(DaemonOptions)),
     click.option(
         "--no-restart", is_flag=True, help="Do not restart weave's daemons after a crash or a reboot"
     ),

@@ -20,7 +20,6 @@ from weave_cli.deploy.extra_options import parse_extra_options
 from weave_cli.deploy.host_config import CONFIG_FILE, HostConfig
 from weave_cli.deploy.host_state import HostState, select_applied
 from weave_cli.deploy.launch_options import (
-    DECLARED_OPTIONS,
     Component,
     Daemon,
     LaunchOptions,
@@ -94,7 +93,7 @@ def check_values(config: HostConfig, components: Iterable[Component]) -> None:
         values = config.values(component)
         variable = DOCKER_ARGS[component]
         parse_extra_options(variable, values.get(variable, ""))
-        for option in DECLARED_OPTIONS[component]:
+        for option in flags.DECLARED_OPTIONS[component]:
             if option.flag in values and not _is_valid(option, values[option.flag]):
                 raise UsageError(
                     f"{CONFIG_FILE} has an invalid value at daemons.{component}.{option.flag}:"

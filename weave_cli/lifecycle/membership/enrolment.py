@@ -37,6 +37,7 @@ from weave_cli.deploy import flags, own_containers
 from weave_cli.deploy.config_values import (
     INHERITED,
     MESH_WIDE,
+    PERMANENT,
     Values,
     are_valid,
     collect_values,
@@ -335,7 +336,7 @@ class Enrolment:
     def finish(self, config: HostConfig) -> None:
         """Update a member's network.json. This comes last, because that file makes a host a member."""
         if config.is_member and config.password is not None:
-            kept = (*INHERITED, flags.ONLY_NETWORKS)  # a lost configuration must not open the host
+            kept = (*INHERITED, *PERMANENT)  # a lost configuration must not open the host
             shared = {flag: value for flag, value in config.values("router").items() if flag in kept}
             network = {"password": split_passwords(config.password)[0].hex(), "options": shared}
             if self._read_network() != network:
