@@ -228,6 +228,7 @@ PURE = (
     "weave_cli.router.ipam.reserve_policy",
     "weave_cli.router.ipam.reserves",
     "weave_cli.router.ipam.ring",
+    "weave_cli.router.ipam.ring_merge",
     "weave_cli.router.ipam.ring_peer",
     "weave_cli.router.members.channel",
     "weave_cli.router.members.invitations",

@@ -17,7 +17,8 @@ from weave_cli.base.names import ANONYMOUS_OWNER, UNKNOWN_PEER, PeerName
 from weave_cli.net.addresses import Cidr, Range, format_address
 from weave_cli.router.ipam.fixed_addresses import FixedAddresses
 from weave_cli.router.ipam.free_space import FreeSpace, subtract_ranges
-from weave_cli.router.ipam.ring import Ring, address_conflict, as_cidr, merge_rings
+from weave_cli.router.ipam.ring import Ring, as_cidr, single_address
+from weave_cli.router.ipam.ring_merge import address_conflict, merge_rings
 
 log = logging.getLogger(__name__)
 
@@ -224,7 +225,7 @@ class AddressPool:
     def use(self, ident: str, cidr: Cidr, *, is_container: bool) -> None:
         """Allocate this address, which must be free and ours, or outside the range and unused here."""
         if cidr.address in self.whole:
-            self._space.take(Range(cidr.address, cidr.address + 1))
+            self._space.take(single_address(cidr.address))
             self.ring.count_use(cidr.address, -1)
             self._journal.save_ring(self.ring)
         self.allocations.add(ident, cidr, is_container)
@@ -233,7 +234,7 @@ class AddressPool:
         """Take an address back from its owner. reuse_last: allocate all other free addresses first."""
         self.allocations.remove(ident, cidr)
         if self.ring.owner_of(cidr.address) == self._us:
-            self._space.give_back(Range(cidr.address, cidr.address + 1), reuse_last=reuse_last)
+            self._space.give_back(single_address(cidr.address), reuse_last=reuse_last)
             self.ring.count_use(cidr.address, +1)
             self._journal.save_ring(self.ring)
 
@@ -401,7 +402,7 @@ class AddressPool:
     def _gain(self, part: Range) -> None:
         """Add a range to the free space, except for addresses that are already in use here."""
         used = sorted(address for address in self.allocations.addresses() if address in part)
-        for free in subtract_ranges([part], [Range(address, address + 1) for address in used]):
+        for free in subtract_ranges([part], [single_address(address) for address in used]):
             self._space.give_back(free)
 
     def count_and_save(self) -> None:

@@ -38,7 +38,8 @@ from weave_cli.router.ipam.merge_messages import (
     decode_message,
 )
 from weave_cli.router.ipam.merge_vote import MergeVote, OtherMesh
-from weave_cli.router.ipam.ring import Ring, seed_mismatch
+from weave_cli.router.ipam.ring import Ring
+from weave_cli.router.ipam.ring_merge import seed_mismatch
 from weave_cli.router.mesh.gossip import Gossiper
 from weave_cli.router.mesh.node import MeshNode
 

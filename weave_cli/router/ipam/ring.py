@@ -1,7 +1,7 @@
 """The ring: which peer owns which part of the address range. See docs/protocol/addresses.md#the-ring.
 
 An entry owns the addresses from its token up to the next token; the last entry wraps around. Only the owner
-changes an entry, and it raises the version each time. `merge_rings` applies the changes of other peers.
+changes an entry, and it raises the version each time. ring_merge.py applies the changes of other peers.
 """
 
 from __future__ import annotations
@@ -10,11 +10,11 @@ from bisect import bisect_right
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
+from itertools import pairwise
 from typing import Final
 
-from weave_cli.base.connection_failures import Failure, FailureCode, PeerRejectedError
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import UNKNOWN_PEER, PeerName, format_peer_name
+from weave_cli.base.names import UNKNOWN_PEER, PeerName
 from weave_cli.net.addresses import Cidr, Range, format_address
 
 #: Added to a version when a peer takes over an entry of another, so that it wins over all older updates.
@@ -69,15 +69,14 @@ class Ring:
 
     __hash__ = None  # type: ignore[assignment]
 
+    # Queries
+
     @property
     def is_empty(self) -> bool:
         return not self.entries
 
     def size_of(self, index: int) -> int:
-        if len(self.entries) == 1:
-            return self.whole.size
-        after = self.entries[(index + 1) % len(self.entries)].token
-        return (after - self.entries[index].token) % self.whole.size
+        return self._count_between(self.entries[index].token, self._next_token(index))
 
     def ranges_of(self, index: int) -> list[Range]:
         """The addresses of an entry: one range, or two if it wraps around."""
@@ -122,10 +121,10 @@ class Ring:
 
     def donors_for(self, wanted: Range, us: PeerName) -> dict[PeerName, int]:
         """Other owners with free addresses in entries that overlap a range, and how many they have."""
-        donors: dict[PeerName, int] = {}
+        donors: Counter[PeerName] = Counter()
         for index, entry in enumerate(self.entries):
             if entry.peer != us and entry.free and any(map(wanted.overlaps, self.ranges_of(index))):
-                donors[entry.peer] = donors.get(entry.peer, 0) + entry.free
+                donors[entry.peer] += entry.free
         return donors
 
     def survey(self, area: Iterable[Range]) -> defaultdict[PeerName, Holding]:
@@ -153,6 +152,32 @@ class Ring:
             yield self.entries[index], Range(start, end)
             start = end
 
+    def lacks(self, change: Ring) -> bool:
+        """Whether this ring is divided, and older than any of the entries of a change to it."""
+        versions = {entry.token: entry.version for entry in self.entries}
+        is_applicable = bool(versions) and change.whole == self.whole and not self.is_rival(change)
+        return is_applicable and any(
+            entry.version > versions.get(entry.token, -1) for entry in change.entries
+        )
+
+    def check(self) -> None:
+        """Raise RemoteProtocolError if the ring is inconsistent."""
+        for before, after in pairwise(self.entries):
+            if before.token == after.token:
+                raise RemoteProtocolError("Token appears twice in ring")
+            if before.token > after.token:
+                raise RemoteProtocolError("Ring not sorted")
+        if any(entry.token not in self.whole for entry in self.entries):
+            raise RemoteProtocolError("Token is out of range")
+        for index, entry in enumerate(self.entries):
+            if entry.free > (size := self.size_of(index)):
+                span = f"{format_address(entry.token)}-{format_address(self._next_token(index))}"
+                raise RemoteProtocolError(
+                    f"Entry {span} reporting too much free space: {entry.free} > {size}"
+                )
+
+    # Changes
+
     def seed(self, names: Iterable[PeerName]) -> None:
         """Divide the range for the first time, by repeated halving. All peers compute the same result."""
         self.seeds = tuple(sorted(set(names)))
@@ -160,22 +185,19 @@ class Ring:
 
     def grant(self, granted: Range, to: PeerName, *, jump: int = GRANT_VERSION_JUMP) -> None:
         """Give a range that is entirely ours to another peer. Go routers raise versions by 1 only."""
-        start, end = granted.start, granted.end
-        index = self._index_at(start)
-        owner = self.entries[index].peer
-        next_token = self._next_token(index)
-        size = min(granted.size, (next_token - start) % self.whole.size or self.whole.size)
-        if self.entries[index].token == start:
+        index = self._index_at(granted.start)
+        first = self.entries[index]
+        size = min(granted.size, self._count_between(granted.start, self._next_token(index)))
+        if first.token == granted.start:
             self._change(index, peer=to, free=size, jump=jump)
         else:
-            self._change(index, free=(start - self.entries[index].token) % self.whole.size, jump=jump)
-            index = self._insert(Entry(token=start, peer=to, free=size))
-        index += 1
-        while index < len(self.entries) and self.entries[index].token < end:
-            left = (end - self.entries[index].token) % self.whole.size or self.whole.size
-            self._change(index, peer=to, free=min(self.entries[index].free, left), jump=jump)
-            index += 1
-        self._end_grant(end, owner)
+            self._change(index, free=self._count_between(first.token, granted.start), jump=jump)
+            index = self._insert(Entry(token=granted.start, peer=to, free=size))
+        for later, entry in enumerate(self.entries[index + 1 :], index + 1):
+            if entry.token >= granted.end:
+                break
+            self._change(later, peer=to, free=min(entry.free, granted.end - entry.token), jump=jump)
+        self._end_grant(granted.end, first.peer)
 
     def _end_grant(self, end: int, owner: PeerName) -> None:
         """Ensure that the addresses after a grant stay with their owner."""
@@ -184,20 +206,12 @@ class Ring:
             index = self._insert(Entry(token=end, peer=owner))
             self.entries[index] = replace(self.entries[index], free=self.size_of(index))
 
-    def _insert(self, entry: Entry) -> int:
-        """Insert an entry in order; returns its index."""
-        index = bisect_right(self.entries, entry.token, key=lambda other: other.token)
-        self.entries.insert(index, entry)
-        return index
-
     def transfer(self, giver: PeerName, heir: PeerName) -> list[Range]:
         """Transfer all entries of a peer to another peer; returns their ranges."""
         moved = [index for index, entry in enumerate(self.entries) if entry.peer == giver]
         ranges = sorted(part for index in moved for part in self.ranges_of(index))
         for index in moved:
-            entry = self.entries[index]
-            version = later_version(entry.version, TAKEOVER_VERSION_JUMP)
-            self.entries[index] = replace(entry, peer=heir, version=version)
+            self._change(index, peer=heir, free=self.entries[index].free, jump=TAKEOVER_VERSION_JUMP)
         return ranges
 
     def plan_transfer(self, giver: PeerName, heir: PeerName, jump: int) -> Ring | None:
@@ -208,14 +222,6 @@ class Ring:
             if entry.peer == giver
         ]
         return Ring(self.whole, entries, self.seeds) if entries else None
-
-    def lacks(self, change: Ring) -> bool:
-        """Whether this ring is divided, and older than any of the entries of a change to it."""
-        versions = {entry.token: entry.version for entry in self.entries}
-        is_applicable = bool(versions) and change.whole == self.whole and not self.is_rival(change)
-        return is_applicable and any(
-            entry.version > versions.get(entry.token, -1) for entry in change.entries
-        )
 
     def report_free(self, us: PeerName, count_free: Callable[[Range], int]) -> bool:
         """Update the number of free addresses in our own entries; True if anything changed."""
@@ -233,21 +239,11 @@ class Ring:
         index = self._index_at(address)
         self._change(index, free=self.entries[index].free + change)
 
-    def check(self) -> None:
-        """Raise RemoteProtocolError if the ring is inconsistent."""
-        for before, after in zip(self.entries, self.entries[1:], strict=False):
-            if before.token == after.token:
-                raise RemoteProtocolError("Token appears twice in ring")
-            if before.token > after.token:
-                raise RemoteProtocolError("Ring not sorted")
-        if any(entry.token not in self.whole for entry in self.entries):
-            raise RemoteProtocolError("Token is out of range")
-        for index, entry in enumerate(self.entries):
-            if entry.free > (size := self.size_of(index)):
-                span = f"{format_address(entry.token)}-{format_address(self._next_token(index))}"
-                raise RemoteProtocolError(
-                    f"Entry {span} reporting too much free space: {entry.free} > {size}"
-                )
+    def _insert(self, entry: Entry) -> int:
+        """Insert an entry in order; returns its index."""
+        index = bisect_right(self.entries, entry.token, key=lambda other: other.token)
+        self.entries.insert(index, entry)
+        return index
 
     def _index_at(self, address: int) -> int:
         """The entry that owns an address; the last one also owns what precedes the first token."""
@@ -255,6 +251,10 @@ class Ring:
 
     def _next_token(self, index: int) -> int:
         return self.entries[(index + 1) % len(self.entries)].token
+
+    def _count_between(self, start: int, end: int) -> int:
+        """The number of addresses from start to end, wrapping around; all of them if both are equal."""
+        return (end - start) % self.whole.size or self.whole.size
 
     def _change(self, index: int, *, free: int, peer: PeerName | None = None, jump: int = 1) -> None:
         entry = self.entries[index]
@@ -266,6 +266,10 @@ class Ring:
 def later_version(version: int, jump: int = 1) -> int:
     """The version after a change, limited to what fits the field on the wire."""
     return min(version + jump, _MAX_VERSION)
+
+
+def single_address(address: int) -> Range:
+    return Range(address, address + 1)
 
 
 def join_ranges(ranges: Iterable[Range]) -> list[Range]:
@@ -293,149 +297,3 @@ def _divide(part: Range, names: Sequence[PeerName]) -> Iterable[Entry]:
     half = len(names) // 2
     yield from _divide(Range(part.start, middle), names[:half])
     yield from _divide(Range(middle + part.size % 2, part.end), names[half:])
-
-
-@dataclass(frozen=True, slots=True)
-class MergedRing:
-    """The merged ring. updated: an entry of the received ring was adopted."""
-
-    ring: Ring
-    updated: bool
-
-
-def merge_rings(
-    ours: Ring,
-    theirs: Ring,
-    us: PeerName,
-    has_allocations: Callable[[Range], bool],
-    *,
-    accepts_loss: bool = False,
-) -> MergedRing:
-    """Merge a received ring into ours by the rules of Weave Net 2.6 and later.
-
-    Raises RemoteProtocolError with the Go routers' messages. has_allocations: whether any address in one of
-    our ranges is in use. Go routers check everything up to our next token, even if only the beginning is
-    lost. With accepts_loss, newer entries are always adopted, and the caller checks whether addresses in use
-    were lost.
-    """
-    _check_compatible(ours, theirs)
-    merger = _Merger(us, ours, has_allocations, accepts_loss)
-    entries, updated = merger.run(theirs.entries)
-    ring = Ring(ours.whole, entries, ours.seeds or theirs.seeds)
-    for index, entry in enumerate(ring.entries):
-        # A host that was removed while it ran may have split a range that its heir has counted as a whole.
-        if (entry.peer == us or accepts_loss) and entry.free > (size := ring.size_of(index)):
-            ring.entries[index] = replace(entry, free=size)
-    try:
-        ring.check()
-    except RemoteProtocolError as error:
-        raise RemoteProtocolError(f"Merge of incoming data causes: {error}") from error
-    return MergedRing(ring, updated)
-
-
-def _check_compatible(ours: Ring, theirs: Ring) -> None:
-    if ours.whole != theirs.whole:
-        received_range = as_cidr(theirs.whole)
-        our_range = as_cidr(ours.whole)
-        message = f"Incompatible IP allocation ranges (received: {received_range}, ours: {our_range})"
-        raise PeerRejectedError(Failure(message, FailureCode.RANGE_MISMATCH))
-    theirs.check()
-    if ours.is_rival(theirs):
-        raise PeerRejectedError(seed_mismatch(ours, theirs))
-
-
-def seed_mismatch(ours: Ring, theirs: Ring) -> Failure:
-    received, own = (" ".join(map(format_peer_name, ring.seeds)) for ring in (theirs, ours))
-    message = f"IP allocation was seeded by different peers (received: [{received}], ours: [{own}])"
-    return Failure(message, FailureCode.SEED_MISMATCH)
-
-
-def address_conflict(message: str) -> PeerRejectedError:
-    """The error for a received ring that assigns addresses in use here to another peer."""
-    return PeerRejectedError(Failure(message, FailureCode.ADDRESS_CONFLICT))
-
-
-class _Merger:
-    """Merges two rings by walking their sorted entries side by side."""
-
-    def __init__(
-        self, us: PeerName, ours: Ring, has_allocations: Callable[[Range], bool], accepts_loss: bool
-    ) -> None:
-        self._us = us
-        self._accepts_loss = accepts_loss
-        self._ours = ours.entries
-        self._end = ours.whole.end
-        self._has_allocations = has_allocations
-        self._result: list[Entry] = []
-        self._updated = False
-        # Owner of the last entry taken from our list, unless one of theirs was taken since.
-        self._previous: PeerName | None = None
-
-    def run(self, theirs: list[Entry]) -> tuple[list[Entry], bool]:
-        own = 0
-        other = 0
-        while own < len(self._ours) or other < len(theirs):
-            ours_token = self._ours[own].token if own < len(self._ours) else None
-            theirs_token = theirs[other].token if other < len(theirs) else None
-            if theirs_token is None or (ours_token is not None and ours_token < theirs_token):
-                self._keep(self._ours[own])
-                own += 1
-            elif ours_token is None or theirs_token < ours_token:
-                self._insert(theirs[other], own)
-                other += 1
-            else:
-                self._choose(self._ours[own], theirs[other], own)
-                own += 1
-                other += 1
-        return self._result, self._updated
-
-    def _keep(self, entry: Entry) -> None:
-        self._result.append(entry)
-        self._previous = entry.peer
-
-    def _take(self, entry: Entry) -> None:
-        self._result.append(entry)
-        self._previous = None
-        self._updated = True
-
-    def _insert(self, theirs: Entry, own: int) -> None:
-        """Handle an entry at a token that we do not have; it may split one of our ranges."""
-        if self._previous == self._us and theirs.peer != self._us and not self._accepts_loss:
-            is_after_our_last = own >= len(self._ours)
-            if is_after_our_last or self._has_allocations(Range(theirs.token, self._next_token(own))):
-                raise address_conflict(
-                    f"Peer {format_peer_name(theirs.peer)} says it owns the IP range "
-                    f"from {format_address(theirs.token)}, which I think I own"
-                )
-        self._take(theirs)
-
-    def _choose(self, ours: Entry, theirs: Entry, own: int) -> None:
-        """Handle a token that both rings have."""
-        part = Range(ours.token, self._next_token(own + 1))
-        if theirs.version < ours.version or (theirs.version, theirs.peer) == (ours.version, ours.peer):
-            self._keep(ours)
-        elif theirs.version == ours.version:
-            if ours.peer == self._us and self._has_allocations(part):
-                raise RemoteProtocolError(
-                    f"Inconsistent entries for {format_address(ours.token)}: owned by "
-                    f"{format_peer_name(ours.peer)} but incoming message says {format_peer_name(theirs.peer)}"
-                )
-            if theirs.free > ours.free:
-                self._take(theirs)
-            else:
-                self._keep(ours)
-        elif ours.peer != self._us:
-            self._take(theirs)
-        elif theirs.peer == self._us:
-            # Our own entry from an earlier run, with a newer version than the journal has.
-            self._keep(replace(ours, version=later_version(theirs.version)))
-        elif self._accepts_loss or not self._has_allocations(part):
-            self._take(theirs)
-        else:
-            raise address_conflict(
-                f"Received update for IP range I own at {format_address(ours.token)} v{ours.version}: "
-                f"incoming message says owner {format_peer_name(theirs.peer)} v{theirs.version}"
-            )
-
-    def _next_token(self, own: int) -> int:
-        return self._ours[own].token if own < len(self._ours) else self._end

@@ -25,6 +25,7 @@ from weave_cli.router.ipam.address_pool import owner_name
 from weave_cli.router.ipam.address_recovery import AddressRecovery
 from weave_cli.router.ipam.allocator import Allocator
 from weave_cli.router.ipam.operations import Cancelled, Refused, Succeeded, is_anonymous_owner
+from weave_cli.router.ipam.ring import single_address
 from weave_cli.router.networks.hazards import Hazard
 from weave_cli.router.networks.placement import SubnetOffsets, shift
 from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
@@ -106,7 +107,7 @@ class AllocatorService:
         is_local_only: bool = False,
     ) -> bool:
         """Claim this address; False if the router cancelled the operation."""
-        offset = self._find_offset(ident, _single_address(cidr.address))
+        offset = self._find_offset(ident, single_address(cidr.address))
         allocated = shift(cidr, -offset)
         owner = format_address(cidr.address) if offset else ident
         try:
@@ -133,7 +134,7 @@ class AllocatorService:
             text = error.message.replace(str(allocated), str(cidr))
             text += f" (allocated as {format_address(allocated.address)})"
             raise RequestRefusedError(text, error.reason, owner=error.owner) from error
-        has_moved = self._find_offset(ident, _single_address(cidr.address)) != offset
+        has_moved = self._find_offset(ident, single_address(cidr.address)) != offset
         if isinstance(outcome, Succeeded) and has_moved:
             return await self.claim(
                 ident,
@@ -161,7 +162,7 @@ class AllocatorService:
         return self._allocator.list_unreachable_owners(shift(subnet, -self._offsets.find(subnet.network)))
 
     def free(self, ident: str, address: Address) -> None:
-        offset = self._find_offset(ident, _single_address(address))
+        offset = self._find_offset(ident, single_address(address))
         if not self.recovery.intercept_release(owner_name(ident, address), address):
             owner = format_address(address) if offset else ident
             self._cancel_late_claims(owner)
@@ -268,7 +269,7 @@ class AllocatorService:
         if not is_anonymous_owner(ident):
             return None
         address = parse_address(ident)
-        offset = self._offsets.find(_single_address(address))
+        offset = self._offsets.find(single_address(address))
         if not offset or any(cidr.address == address - offset for cidr in cidrs):
             return None
         return Cidr(address - offset, cidrs[0].prefix_len)
@@ -343,10 +344,6 @@ class AllocatorService:
 
 def _is_anonymous(ident: str) -> bool:
     return ident == ANONYMOUS_OWNER or is_anonymous_owner(ident)
-
-
-def _single_address(address: int) -> Range:
-    return Range(address, address + 1)
 
 
 def _to_container_addresses(ident: str, cidrs: Sequence[Cidr]) -> Sequence[Cidr]:

@@ -18,7 +18,8 @@ from weave_cli.net.addresses import Cidr, Range, format_address, parse_address, 
 from weave_cli.net.ipam_init import IpamInit
 from weave_cli.router.ipam.allocator import Allocator
 from weave_cli.router.ipam.messages import State, encode_state
-from weave_cli.router.ipam.ring import Entry, Ring, merge_rings
+from weave_cli.router.ipam.ring import Entry, Ring
+from weave_cli.router.ipam.ring_merge import merge_rings
 
 OLDER, REQUESTER = PeerName(0x7A0000000001), PeerName(0x7A0000000002)
 

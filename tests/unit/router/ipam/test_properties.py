@@ -8,7 +8,8 @@ from hypothesis import strategies as st
 from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import Range
 from weave_cli.router.ipam.free_space import FreeSpace, biggest_block, subtract_ranges
-from weave_cli.router.ipam.ring import Entry, Ring, join_ranges, merge_rings
+from weave_cli.router.ipam.ring import Entry, Ring, join_ranges
+from weave_cli.router.ipam.ring_merge import merge_rings
 
 WHOLE = Range(0x0A200000, 0x0A200040)
 PEERS = [PeerName(0x7A0000000001 + number) for number in range(4)]

@@ -12,7 +12,8 @@ from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName, parse_peer_name
 from weave_cli.net.addresses import Range, parse_address, parse_cidr
 from weave_cli.router.ipam.free_space import FreeSpace, biggest_block
-from weave_cli.router.ipam.ring import Entry, Ring, join_ranges, merge_rings
+from weave_cli.router.ipam.ring import Entry, Ring, join_ranges
+from weave_cli.router.ipam.ring_merge import merge_rings
 
 WHOLE = parse_cidr("10.0.0.0/24").network
 
