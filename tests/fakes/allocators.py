@@ -19,7 +19,7 @@ from weave_cli.net.addresses import Cidr, Range, parse_cidr
 from weave_cli.net.ipam_init import IpamInit
 from weave_cli.router.ipam.address_pool import OwnedAddresses, SavedState
 from weave_cli.router.ipam.allocator import Allocator
-from weave_cli.router.ipam.operations import Cancelled, Refused, Succeeded
+from weave_cli.router.ipam.operations import Cancelled, PendingAllocation, PendingClaim, Refused, Succeeded
 from weave_cli.router.ipam.ring import Ring
 from weave_cli.router.mesh.gossip import GossipData
 
@@ -179,7 +179,9 @@ class FakePeer:
         self.gone.discard(ident)
         wanted = subnet or self.mesh.range
         self.do(
-            lambda allocator: allocator.allocate(number, ident, wanted, is_container=False, now=self.mesh.now)
+            lambda allocator: allocator.allocate(
+                PendingAllocation(number, ident, wanted, is_container=False), self.mesh.now
+            )
         )
         return number
 
@@ -192,7 +194,7 @@ class FakePeer:
             self._owners[number] = ident
         self.do(
             lambda allocator: allocator.claim(
-                number, ident, cidr, no_error_on_unknown=early, is_container=False, now=self.mesh.now
+                PendingClaim(number, ident, cidr, is_in_use=early, is_container=False), self.mesh.now
             )
         )
         return number

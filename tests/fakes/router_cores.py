@@ -27,7 +27,7 @@ from weave_cli.router.ipam.founding import Founding
 from weave_cli.router.ipam.merge_messages import CHANNEL as MERGING
 from weave_cli.router.ipam.merging import Merging
 from weave_cli.router.ipam.messages import CHANNEL as ADDRESSES
-from weave_cli.router.ipam.operations import Cancelled, Refused, Succeeded
+from weave_cli.router.ipam.operations import Cancelled, PendingAllocation, PendingClaim, Refused, Succeeded
 from weave_cli.router.ipam.reserves import Reserves
 from weave_cli.router.mesh.node import MERGING_FEATURE, MeshNode
 
@@ -91,7 +91,9 @@ class RouterNetwork(FakeNetwork):
         self.hosts[number].waiting[request] = ident
         wanted = subnet or self.whole
         core = self.cores[number]
-        core.allocator.allocate(request, ident, wanted, is_container=True, now=self.time_at(number))
+        core.allocator.allocate(
+            PendingAllocation(request, ident, wanted, is_container=True), self.time_at(number)
+        )
         self.drain(self.stations[number])
         return ident
 
@@ -247,12 +249,8 @@ class RouterNetwork(FakeNetwork):
 
     def _claim(self, number: int, request: int, ident: str, cidr: Cidr, *, blocking: bool) -> None:
         self.cores[number].allocator.claim(
-            request,
-            ident,
-            cidr,
-            no_error_on_unknown=not blocking,
-            is_container=True,
-            now=self.time_at(number),
+            PendingClaim(request, ident, cidr, is_in_use=not blocking, is_container=True),
+            self.time_at(number),
         )
 
     def _close(self, end: ConnectionEnd, reason: str, *, notify_node: bool) -> None:

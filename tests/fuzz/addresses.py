@@ -8,6 +8,7 @@ from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.router.ipam.messages import UnicastKind, decode_state, encode_reserve_request
+from weave_cli.router.ipam.operations import PendingAllocation
 from weave_cli.router.ipam.reserve_policy import Demand
 from weave_cli.router.ipam.reserves import Reserves
 
@@ -41,7 +42,9 @@ def check(data: bytes) -> None:
                 peer.allocator.on_unicast(_THEIRS, data[1:], mesh.now)
     except RemoteProtocolError:
         pass
-    peer.allocator.allocate(99, "c2", parse_cidr("10.32.0.0/12"), is_container=True, now=mesh.now)
+    peer.allocator.allocate(
+        PendingAllocation(99, "c2", parse_cidr("10.32.0.0/12"), is_container=True), mesh.now
+    )
     peer.allocator.on_wake(mesh.now + 60)
     while peer.allocator.next_event():
         pass

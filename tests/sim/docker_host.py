@@ -311,7 +311,7 @@ class Plugin:
                 if await service.claim(
                     call.owner,
                     call.cidr,
-                    no_error_on_unknown=call.is_in_use,
+                    is_in_use=call.is_in_use,
                     is_container=call.is_container,
                     is_local_only=call.is_local_only,
                 ):

@@ -12,6 +12,7 @@ from tests.fakes.router_disk import DiskCopy
 from tests.sim.lease_network import EXPIRY_S, LEASE_S, LeaseNetwork
 from weave_cli.base.errors import RouterError
 from weave_cli.net.addresses import Cidr
+from weave_cli.router.ipam.operations import PendingClaim
 
 pytestmark = pytest.mark.sim
 
@@ -117,7 +118,7 @@ def test_a_restarted_host_uses_no_address_before_it_has_heard_from_the_others() 
     network.restart_with(3)
     allocator = network.cores[3].allocator
     network.hosts[3].waiting[0] = "restarted"
-    allocator.claim(0, ident, cidr, no_error_on_unknown=False, is_container=True, now=network.now)
+    allocator.claim(PendingClaim(0, ident, cidr, is_in_use=False, is_container=True), network.now)
     assert not network.allocates(3) and "restarted" not in network.hosts[3].containers
     allocator.cancel(0)
     settle(network)

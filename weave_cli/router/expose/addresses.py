@@ -48,9 +48,7 @@ class HostAddresses:
                 if preferred and preferred.subnet == read_subnet(definition.subnet):
                     allocated = shift(preferred, -_find_offset(definition))
                     with suppress(RequestRefusedError):
-                        await self._allocator.claim(
-                            owner, allocated, no_error_on_unknown=False, is_container=False
-                        )
+                        await self._allocator.claim(owner, allocated, is_in_use=False, is_container=False)
                 await self._allocator.allocate(owner, definition.reserved, is_container=False)
         if cidr := self.find(name, definition):
             return cidr

@@ -77,7 +77,7 @@ class AddressRoutes:
         claimed = await self._addresses.claim(
             request.match_info["id"],
             cidr,
-            no_error_on_unknown=read_flag(form, "noErrorOnUnknown"),
+            is_in_use=read_flag(form, "noErrorOnUnknown"),
             is_container=read_flag(form, "check-alive"),
             is_local_only=read_flag(form, "local-only"),
         )

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import copy
 import logging
-from collections.abc import Callable, Container, Iterable, Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final, Protocol
 
@@ -17,13 +17,11 @@ from weave_cli.base.names import ANONYMOUS_OWNER, UNKNOWN_PEER, PeerName
 from weave_cli.net.addresses import Cidr, Range, format_address
 from weave_cli.router.ipam.fixed_addresses import FixedAddresses
 from weave_cli.router.ipam.free_space import FreeSpace, subtract_ranges
+from weave_cli.router.ipam.operations import FindUnsafe, PendingAllocation
 from weave_cli.router.ipam.ring import Ring, as_cidr, single_address
 from weave_cli.router.ipam.ring_merge import address_conflict, merge_rings
 
 log = logging.getLogger(__name__)
-
-#: Given a free address, returns the addresses around it that must be skipped; None if it may be used.
-FindUnsafe = Callable[[int], Range | None]
 
 
 @dataclass(slots=True)
@@ -140,7 +138,7 @@ class AddressPool:
     """This host's share of the range, and the ring that records who owns the rest."""
 
     def __init__(self, us: PeerName, whole: Range, journal: Journal, saved: SavedState) -> None:
-        self._us = us
+        self.us = us
         self.whole = whole
         self._journal = journal
         self.ring = Ring(whole)
@@ -162,21 +160,13 @@ class AddressPool:
 
     # Allocate and release
 
-    def use_next_free(
-        self,
-        ident: str,
-        subnet: Cidr,
-        *,
-        is_container: bool,
-        is_last_resort: bool = False,
-        offset: int = 0,
-        find_unsafe: FindUnsafe | None = None,
-    ) -> Cidr | None:
+    def use_next_free(self, request: PendingAllocation, *, is_last_resort: bool = False) -> Cidr | None:
         """Allocate a free local address in a subnet; None if there is none.
 
         is_last_resort: may use an address that is reserved for a smaller subnet, or else a fixed one.
-        offset: container address minus allocated address; an anonymous owner is named after the former.
         """
+        subnet = request.subnet
+        find_unsafe = request.find_unsafe
         automatic = [self.find_automatic(subnet)]
         reserved = [part for part in self.network_parts if part.size < subnet.network.size]
         address = self._find_free(subtract_ranges(automatic, reserved), self._fixed, find_unsafe)
@@ -187,7 +177,7 @@ class AddressPool:
         if address is None:
             return None
         cidr = Cidr(address, subnet.prefix_len)
-        self.use(owner_name(ident, address + offset), cidr, is_container=is_container)
+        self.use(owner_name(request.ident, address + request.offset), cidr, is_container=request.is_container)
         return cidr
 
     def _find_free(
@@ -230,10 +220,17 @@ class AddressPool:
             self._journal.save_ring(self.ring)
         self.allocations.add(ident, cidr, is_container)
 
+    def release_address(self, ident: str, address: int) -> bool:
+        """Take an address back if this owner has it, and return whether it did."""
+        cidrs = self.allocations.find(ident, single_address(address))
+        for cidr in cidrs:
+            self.release(ident, cidr)
+        return bool(cidrs)
+
     def release(self, ident: str, cidr: Cidr, *, reuse_last: bool = False) -> None:
         """Take an address back from its owner. reuse_last: allocate all other free addresses first."""
         self.allocations.remove(ident, cidr)
-        if self.ring.owner_of(cidr.address) == self._us:
+        if self.ring.owner_of(cidr.address) == self.us:
             self._space.give_back(single_address(cidr.address), reuse_last=reuse_last)
             self.ring.count_use(cidr.address, +1)
             self._journal.save_ring(self.ring)
@@ -242,7 +239,7 @@ class AddressPool:
 
     def divide(self, names: Iterable[PeerName]) -> None:
         self.ring.seed(names)
-        self._space = FreeSpace(self.ring.owned_by(self._us))
+        self._space = FreeSpace(self.ring.owned_by(self.us))
         self._journal.save_ring(self.ring)
         log.info("range %s divided; seed peers: %d", as_cidr(self.whole), len(self.ring.seeds))
 
@@ -293,17 +290,17 @@ class AddressPool:
         """Merge a received ring into ours. On a conflict, raise RemoteProtocolError and change nothing."""
         if theirs == self.ring:
             return NO_CHANGE
-        merged = merge_rings(self.ring, theirs, self._us, self.has_allocations, accepts_loss=True)
+        merged = merge_rings(self.ring, theirs, self.us, self.has_allocations, accepts_loss=True)
         if merged.ring == self.ring:
             return NO_CHANGE
-        before = self.ring.owned_by(self._us)
-        after = merged.ring.owned_by(self._us)
+        before = self.ring.owned_by(self.us)
+        after = merged.ring.owned_by(self.us)
         lost = subtract_ranges(before, after)
         gained = subtract_ranges(after, before)
         if used := tuple(filter(self.has_allocations, lost)):
             self._takeover = Takeover(theirs, merged.ring.owner_of(used[0].start) or UNKNOWN_PEER, used)
             # Raises with the Go routers' message if they would have detected this conflict.
-            merge_rings(self.ring, theirs, self._us, self.has_allocations)
+            merge_rings(self.ring, theirs, self.us, self.has_allocations)
             raise address_conflict(f"incoming ring takes {used[0]} away, where addresses are in use")
         self.ring = merged.ring
         for part in lost:
@@ -330,7 +327,7 @@ class AddressPool:
         """
         if (takeover := self._takeover) is None:
             return []
-        merged = merge_rings(self.ring, takeover.ring, self._us, self.has_allocations, accepts_loss=True)
+        merged = merge_rings(self.ring, takeover.ring, self.us, self.has_allocations, accepts_loss=True)
         return self.replace_ring(merged.ring)
 
     def replace_ring(self, ring: Ring) -> list[tuple[str, Cidr, bool]]:
@@ -344,14 +341,14 @@ class AddressPool:
                     lost.append((ident, cidr, self.allocations.is_container(ident)))
                     self.allocations.remove(ident, cidr)
         self._space = FreeSpace()
-        for part in self.ring.owned_by(self._us):
+        for part in self.ring.owned_by(self.us):
             self._gain(part)
         self.count_and_save()
         return lost
 
     def take_over(self, peer: PeerName) -> int:
         """Make everything that a dead peer owns ours; returns the number of addresses gained."""
-        gained = self.ring.transfer(peer, self._us)
+        gained = self.ring.transfer(peer, self.us)
         for part in gained:
             self._gain(part)
         if gained:
@@ -360,7 +357,7 @@ class AddressPool:
 
     def hand_over(self, heir: PeerName | None) -> None:
         """Transfer all our ranges to the heir. Without one they have no owner, and nothing is saved."""
-        self.ring.transfer(self._us, UNKNOWN_PEER if heir is None else heir)
+        self.ring.transfer(self.us, UNKNOWN_PEER if heir is None else heir)
         self._space = FreeSpace()
         if heir is not None:
             self._journal.save_ring(self.ring)
@@ -386,13 +383,13 @@ class AddressPool:
                 kept[ident] = OwnedAddresses(holding.is_container, cidrs)
             self._forget(ident, [cidr for cidr in holding.cidrs if cidr not in cidrs])
         self.allocations = Allocations(self._journal, kept)
-        for part in self.ring.owned_by(self._us):
+        for part in self.ring.owned_by(self.us):
             self._gain(part)
-        if self.ring.report_free(self._us, self._space.count_free):
+        if self.ring.report_free(self.us, self._space.count_free):
             self._journal.save_ring(self.ring)
 
     def _may_be_used(self, address: int) -> bool:
-        return address not in self.whole or self.ring.owner_of(address) == self._us
+        return address not in self.whole or self.ring.owner_of(address) == self.us
 
     def _forget(self, ident: str, cidrs: Iterable[Cidr]) -> None:
         for cidr in cidrs:
@@ -407,5 +404,5 @@ class AddressPool:
 
     def count_and_save(self) -> None:
         """Update the free counts of our entries, and queue the ring for the journal."""
-        self.ring.report_free(self._us, self._space.count_free)
+        self.ring.report_free(self.us, self._space.count_free)
         self._journal.save_ring(self.ring)

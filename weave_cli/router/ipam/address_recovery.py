@@ -22,6 +22,7 @@ from weave_cli.host.devices.fdb import read_fdb
 from weave_cli.net.addresses import format_address
 from weave_cli.net.networks import AUTOMATIC
 from weave_cli.router.ipam.allocator import Allocator
+from weave_cli.router.ipam.operations import PendingClaim
 from weave_cli.router_api.report.address_use import RECOVERED_OWNER
 
 log = logging.getLogger(__name__)
@@ -104,14 +105,9 @@ class AddressRecovery:
         address = entry.cidr.address
         user = f"the container at {entry.port}" if entry.port else "this host"
         log.warning("%s is in use by %s, but not recorded: reserving it", format_address(address), user)
-        self._allocator.claim(
-            _NO_REQUEST,
-            RECOVERED_OWNER if entry.port else EXPOSE_OWNER,
-            entry.cidr,
-            no_error_on_unknown=True,
-            is_container=False,
-            now=self._clock(),
-        )
+        owner = RECOVERED_OWNER if entry.port else EXPOSE_OWNER
+        claim = PendingClaim(_NO_REQUEST, owner, entry.cidr, is_container=False, is_in_use=True)
+        self._allocator.claim(claim, self._clock())
         if entry.port:
             self._held[address] = entry
             self._schedule_check()

@@ -1,7 +1,7 @@
 """The IP address allocator: allocates, claims and releases addresses in this host's share of the range.
 
-No I/O: the router passes in the time. `AddressPool` holds the addresses, `Operations` the pending requests,
-and `RingPeer` exchanges messages with other peers. Seen from one host, each address is in one of four states:
+No I/O. `AddressPool` holds the addresses, `OperationQueue` the pending requests, and `RingPeer` exchanges
+messages with other peers. Seen from one host, each address is in one of four states:
 
     foreign   Another host owns it. It becomes free here through that host's grant, or through a takeover.
     free      This host owns it, and can allocate it or grant it to another host. Reserves are free addresses.
@@ -30,9 +30,9 @@ from dataclasses import dataclass
 from weave_cli.base.errors import RouterError
 from weave_cli.base.names import UNKNOWN_PEER, PeerName
 from weave_cli.net.addresses import Cidr, Range, format_address
-from weave_cli.router.ipam.address_pool import AddressPool, FindUnsafe, owner_name
+from weave_cli.router.ipam.address_pool import owner_name
 from weave_cli.router.ipam.messages import UnicastKind, encode_reserve_request
-from weave_cli.router.ipam.operations import Outcome, PendingAllocation, PendingClaim
+from weave_cli.router.ipam.operations import Cancelled, Outcome, PendingAllocation, PendingClaim, Refused
 from weave_cli.router.ipam.reserve_policy import Demand
 from weave_cli.router.ipam.ring import Ring, join_ranges
 from weave_cli.router.ipam.ring_peer import RingPeer
@@ -76,77 +76,54 @@ class Allocator(RingPeer):
     Each operation with a `request` number produces one outcome in `next_event`, unless it is cancelled.
     """
 
-    def allocate(
-        self,
-        request: int,
-        ident: str,
-        subnet: Cidr,
-        *,
-        is_container: bool,
-        now: float,
-        offset: int = 0,
-        find_unsafe: FindUnsafe | None = None,
-    ) -> None:
-        """Allocate an address in the subnet: the one that the owner already has, or a free one.
-
-        offset: container address minus allocated address.
-        """
-        if self._has_left:
-            self._operations.abort(request)
-        elif self._admit(
-            request, not (self._pool.allocations.find(ident, subnet.network) and self.may_allocate())
-        ):
-            pending = PendingAllocation(request, ident, subnet, is_container, offset, find_unsafe)
+    def allocate(self, pending: PendingAllocation, now: float) -> None:
+        """Allocate an address in the subnet: the one that the owner already has, or a free one."""
+        existing = self.pool.allocations.find(pending.ident, pending.subnet.network)
+        if self._admit(pending.request, needs_address=not (existing and self.may_allocate())):
             self._operations.allocate(pending, now)
             self._schedule_retry(now)
 
-    def claim(
-        self,
-        request: int,
-        ident: str,
-        cidr: Cidr,
-        *,
-        no_error_on_unknown: bool,
-        is_container: bool,
-        now: float,
-        is_local_only: bool = False,
-    ) -> None:
+    def claim(self, claim: PendingClaim, now: float) -> None:
         """Allocate this address to an owner."""
-        pending = PendingClaim(request, ident, cidr, is_container, no_error_on_unknown, is_local_only)
-        is_new = self._pool.allocations.owner_of(cidr.address) is None
+        assert claim.request is not None
+        needs_address = self.owner_of(claim.cidr.address) is None
         if not self.may_allocate():
             # Even an address that is recorded here may have been given away.
-            is_new = cidr.address in self._pool.whole and (
-                pending.starts_use or (is_new and not no_error_on_unknown)
-            )
-        if self._has_left:
-            self._operations.abort(request)
-        elif self._admit(request, is_new):
-            self._operations.claim(pending, now)
+            is_new = claim.starts_use or (needs_address and not claim.is_in_use)
+            needs_address = is_new and claim.cidr.address in self.pool.whole
+        if self._admit(claim.request, needs_address=needs_address):
+            self._operations.claims.add(claim, now)
             self._schedule_retry(now)
 
     def wait_for_ring(self, request: int, now: float) -> None:
         """Start an operation that succeeds once the range is divided."""
-        if self._has_left:
-            self._operations.abort(request)
-        else:
+        if self._admit(request, needs_address=False):
             self._operations.wait_for_ring(request, now)
             self._schedule_retry(now)
 
+    def _admit(self, request: int, *, needs_address: bool) -> bool:
+        """End a request and return False if this host has left, or is blocked and would have to allocate."""
+        if self._has_left:
+            self._operations.outcomes.append(Cancelled(request))
+            return False
+        reason = self.blocked_reason() if needs_address else None
+        if reason is not None:
+            self._operations.outcomes.append(Refused(request, reason))
+        return reason is None
+
     def drop_claim(self, ident: str, address: int) -> None:
         """Undo a claim, granted or pending, without offering the address to pending requests."""
-        self._operations.drop_claim(ident, address)
-        for cidr in self._pool.allocations.find(ident, Range(address, address + 1)):
-            self._pool.release(ident, cidr)
+        self._operations.claims.drop(lambda claim: claim.ident == ident and claim.cidr.address == address)
+        self.pool.release_address(ident, address)
 
     def list_pending_claims(self) -> list[PendingClaim]:
-        return list(self._operations.claims)
+        return list(self._operations.claims.pending)
 
     def owner_of(self, address: int) -> str | None:
-        return self._pool.allocations.owner_of(address)
+        return self.pool.allocations.owner_of(address)
 
     def cidrs_of(self, ident: str) -> list[Cidr]:
-        return self._pool.allocations.cidrs_of(ident)
+        return self.pool.allocations.cidrs_of(ident)
 
     def set_network_parts(
         self, parts: Iterable[Range], now: float, ip_ranges: Mapping[Cidr, Cidr] | None = None
@@ -155,8 +132,8 @@ class Allocator(RingPeer):
 
         ip_ranges: where in a part the automatic addresses and the reserves come from, if not from all of it.
         """
-        self._pool.set_ip_ranges(ip_ranges or {})
-        self._pool.network_parts = tuple(sorted(parts))
+        self.pool.set_ip_ranges(ip_ranges or {})
+        self.pool.network_parts = tuple(sorted(parts))
         if self.reserves:
             self.reserves.networks_changed(now)
 
@@ -165,20 +142,17 @@ class Allocator(RingPeer):
         self._operations.cancel(request)
 
     def lookup(self, ident: str, subnet: Cidr) -> list[Cidr]:
-        return self._pool.allocations.find(ident, subnet.usable)
+        return self.pool.allocations.find(ident, subnet.usable)
 
     def owned(self) -> dict[str, list[Cidr]]:
-        return self._pool.allocations.all()
+        return self.pool.allocations.all()
 
     def free(self, ident: str, address: int, now: float) -> None:
         """Release one address; raises RouterError if it is not the owner's."""
-        owner = owner_name(ident, address)
-        cidrs = self._pool.allocations.find(owner, Range(address, address + 1))
-        if not cidrs:
+        if not self.pool.release_address(owner_name(ident, address), address):
             raise RouterError(
                 f"Unable to free: Free: address {format_address(address)} not found for {ident}"
             )
-        self._pool.release(owner, cidrs[0])
         self._refuse_pending_if_blocked()
         self._operations.retry(now)
 
@@ -187,19 +161,19 @@ class Allocator(RingPeer):
 
         reuse_last: allocate all other free addresses first.
         """
-        cidrs = self._pool.allocations.cidrs_of(ident)
+        cidrs = self.pool.allocations.cidrs_of(ident)
         if not cidrs:
             raise RouterError(f"Delete: no addresses for {ident}")
         for cidr in cidrs:
-            self._pool.release(ident, cidr, reuse_last=reuse_last)
+            self.pool.release(ident, cidr, reuse_last=reuse_last)
         self._refuse_pending_if_blocked()
         self._operations.retry(now)
 
     def rejoin(self, now: float) -> bool:
         """Accept that other peers took over our addresses; False if there was no takeover."""
-        if self._pool.takeover is None:
+        if self.pool.takeover is None:
             return False
-        self._pool.accept_takeover()
+        self.pool.accept_takeover()
         self._operations.retry(now)
         return True
 
@@ -231,7 +205,7 @@ class Allocator(RingPeer):
         peer = self._nicknames.find(name_or_nickname, self._directory.is_known)
         if peer is None or peer == self._us or self._has_left:
             return 0
-        if self._directory.is_known(peer) and self._pool.ring.owned_by(peer):
+        if self._directory.is_known(peer) and self.ring.owned_by(peer):
             raise RouterError(
                 f"{self.label(peer)} is in the mesh, and its addresses may be in use: "
                 "reset or stop it first, and wait until 'weave status peers' no longer lists it"
@@ -243,9 +217,9 @@ class Allocator(RingPeer):
             )
         if self.lease and self.lease.remove(peer, now):
             return 0
-        gained = self._pool.take_over(peer)
+        gained = self.pool.take_over(peer)
         if gained:
-            self._broadcast()
+            self.announce_ring()
             self._operations.on_gained(now)
         return gained
 
@@ -255,19 +229,19 @@ class Allocator(RingPeer):
         """The change to the ring that serves these space requests. Those that it cannot serve are denied."""
         if self.is_merging:
             return None
-        change, denied = self._pool.plan_donations(requests, jump)
+        change, denied = self.pool.plan_donations(requests, jump)
         for requester, wanted in denied:
-            if not self._pool.has_free(wanted):  # otherwise it asks again, and the new owner decides
+            if not self.pool.has_free(wanted):  # otherwise it asks again, and the new owner decides
                 self.respond(requester, [wanted], now)
         return change
 
     def plan_handover(self, jump: int) -> Ring | None:
-        heir = self._nicknames.choose_heir(self._pool.ring.owners(), self._directory.is_known)
+        heir = self._choose_heir()
         return None if heir is None or self.is_merging else self.ring.plan_transfer(self._us, heir, jump)
 
     def apply_change(self, change: Ring, now: float) -> None:
         self.merge(change, now)
-        self._broadcast()
+        self.announce_ring()
 
     def resume(self, now: float) -> None:
         """Retry the requests that waited for the voters."""
@@ -276,22 +250,18 @@ class Allocator(RingPeer):
 
     def request_share(self) -> None:
         """Ask for space although no address is needed."""
-        donors = self._pool.ring.donors_for(self._pool.whole, self._us)
+        donors = self.ring.donors_for(self.pool.whole, self._us)
         reachable = [donor for donor in donors if self._directory.is_known(donor)]
         if reachable and not self._has_left:
             (donor,) = self._rng.choices(reachable, [donors[donor] for donor in reachable])
-            if self.ask_for_space(donor, self._pool.whole) and self.reserves:
+            if self.ask_for_space(donor, self.pool.whole) and self.reserves:
                 self.reserves.expect_share(donor)
 
     # For reserves.py
 
-    @property
-    def pool(self) -> AddressPool:
-        return self._pool
-
     def may_move_space(self) -> bool:
         """Whether the allocator is ready, so that it may request or grant space that is not needed yet."""
-        is_paused = self._operations.is_paused or not self.may_allocate()
+        is_paused = self.is_waiting_for_peer or not self.may_allocate()
         return not is_paused and not self._has_left and self.blocked_reason() is None
 
     def may_grant_reserves(self, now: float) -> bool:
@@ -305,23 +275,20 @@ class Allocator(RingPeer):
 
     def is_unused(self) -> bool:
         """Whether it is certain that no address of the range is in use here, or being given to a peer."""
-        unrecorded = (claim.cidr.address for claim in self._operations.claims if claim.no_error_on_unknown)
-        addresses = (*self._pool.allocations.addresses(), *unrecorded)
+        unrecorded = (claim.cidr.address for claim in self.list_pending_claims() if claim.is_in_use)
+        addresses = (*self.pool.allocations.addresses(), *unrecorded)
         return not (
-            any(address in self._pool.whole for address in addresses)
-            or self._operations.is_paused
+            any(address in self.pool.whole for address in addresses)
+            or self.is_waiting_for_peer
             or (self.count_owned() and self.lease and not self.lease.may_allocate())
         )
-
-    def announce_ring(self) -> None:
-        self._broadcast()
 
     def repeat_space_requests(self, now: float) -> None:
         self._operations.on_gained(now)
 
     def replace_ring(self, ring: Ring, now: float) -> None:
         """Adopt the ring of another mesh. Addresses that were reported in use during the vote are claimed."""
-        self._operations.reclaim(self._pool.replace_ring(ring))
+        self._operations.claims.reclaim(self.pool.replace_ring(ring))
         if self.lease:
             self.lease.ring_replaced(now)
         self._operations.on_gained(now)
@@ -330,14 +297,15 @@ class Allocator(RingPeer):
     # Results
 
     def next_event(self) -> Outcome | None:
-        return self._operations.next_event()
+        outcomes = self._operations.outcomes
+        return outcomes.popleft() if outcomes else None
 
     def count_owned(self) -> int:
-        return sum(part.size for part in self._pool.ring.owned_by(self._us))
+        return sum(part.size for part in self.ring.owned_by(self._us))
 
     def other_owners(self) -> set[PeerName]:
         """The other peers that own addresses, except those that left without an heir."""
-        return {*self._pool.ring.owners()} - {self._us, UNKNOWN_PEER}
+        return {*self.ring.owners()} - {self._us, UNKNOWN_PEER}
 
     def is_owner_away(self) -> bool:
         """Whether any peer that owns addresses is currently not in the mesh."""
@@ -345,8 +313,8 @@ class Allocator(RingPeer):
 
     def list_available(self) -> list[Range]:
         """The ranges that reachable hosts own, including this one, and that are probably free."""
-        ring = self._pool.ring
-        available = self._pool.list_free([ring.whole])
+        ring = self.ring
+        available = self.pool.list_free([ring.whole])
         for entry, part in ring.split(ring.whole):
             if entry.free and entry.peer != self._us and self.is_reachable(entry.peer):
                 # Hosts allocate their lowest addresses first.
@@ -361,11 +329,11 @@ class Allocator(RingPeer):
         """
         if not self.may_move_space():
             return []
-        ring = self._pool.ring
-        automatic = self._pool.find_automatic(subnet)
+        ring = self.ring
+        automatic = self.pool.find_automatic(subnet)
         if subnet.network.size == 1:
             owners = [entry.peer for entry, _ in ring.split(subnet.network) if entry.peer != UNKNOWN_PEER]
-        elif self._pool.has_free(automatic):
+        elif self.pool.has_free(automatic):
             owners = []
         else:
             holdings = ring.survey([automatic])
@@ -374,7 +342,7 @@ class Allocator(RingPeer):
 
     def view(self) -> AllocatorView:
         """A snapshot of the state for reports."""
-        pool = self._pool
+        pool = self.pool
         election = self._election
         entries = tuple(
             RingEntryView(
@@ -395,16 +363,9 @@ class Allocator(RingPeer):
             entries=entries,
             is_electing=election.is_running,
             is_voter=election.is_voter,
-            is_waiting_for_peer=self._operations.is_paused,
+            is_waiting_for_peer=self.is_waiting_for_peer,
             quorum=election.quorum,
             known_nodes=election.known_nodes,
-            pending_claims=tuple(self._operations.claims),
+            pending_claims=tuple(self._operations.claims.pending),
             pending_allocations=tuple(self._operations.allocations),
         )
-
-    def _admit(self, request: int, is_new: bool) -> bool:
-        """Refuse a request for a new address and return False while allocation is blocked."""
-        reason = self.blocked_reason() if is_new else None
-        if reason is not None:
-            self._operations.refuse(request, reason)
-        return reason is None

@@ -1,6 +1,7 @@
 """The gossip channel `leases`: one Paxos register per ephemeral host (docs/protocol/leases.md).
 
-No I/O. This module runs the rounds, as proposer and as voter; `Leases` decides when, and what to propose.
+No I/O. This module runs the rounds, as proposer and as voter; leases.py and lease_watcher.py decide
+when, and what to propose.
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ import logging
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
+from typing import Final
 
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName
@@ -27,6 +29,10 @@ from weave_cli.router.ipam.lease_table import LeaseStore, LeaseTable
 from weave_cli.router.mesh.gossip import Gossiper
 
 log = logging.getLogger(__name__)
+
+TICK_S: Final = 1.0
+#: A request is repeated with each tick, but not at the other times that the leases are checked.
+_RESEND_S: Final = TICK_S / 2
 
 
 @dataclass(slots=True, kw_only=True)
@@ -59,16 +65,17 @@ class LeasePeer(Gossiper, ABC):
         uptime: Callable[[], float],
         is_reachable: Callable[[PeerName], bool],
     ) -> None:
-        self._us = us
-        self._allocator = allocator
-        self._uptime = uptime
-        self._is_reachable = is_reachable
-        self._table = LeaseTable(us, store, uptime, lambda: allocator.ring, is_reachable)
-        self._rounds: dict[PeerName, Round] = {}
+        self.us = us
+        self.allocator = allocator
+        self.uptime = uptime
+        self.is_reachable = is_reachable
+        self.table = LeaseTable(us, store, uptime, lambda: allocator.ring, is_reachable)
+        self.rounds: dict[PeerName, Round] = {}
         #: The uptime until which our own lease lets us allocate.
         self._valid_until = float("-inf")
         #: Hosts that `weave rmpeer` is removing: voters do not wait for their leases to expire.
-        self._forced: set[PeerName] = set()
+        self.forced: set[PeerName] = set()
+        self.is_leaving = False
         #: Hosts that have offered to vote on our lease.
         self._permanent: set[PeerName] = set()
 
@@ -92,14 +99,14 @@ class LeasePeer(Gossiper, ABC):
         request = decode_message(data)
         if request.kind not in (Kind.PREPARE, Kind.ACCEPT):
             raise RemoteProtocolError("lease response sent as a broadcast")
-        if request.host != self._us:  # otherwise the voters' next responses show what became of it
+        if request.host != self.us:  # otherwise the voters' next responses show what became of it
             self._vote(source, request, now)
         return Requests({request.host: data})
 
     def on_unicast(self, source: PeerName, data: bytes, now: float) -> None:
         response = decode_message(data)
         host = response.host
-        current = self._rounds.get(response.host)
+        current = self.rounds.get(host)
         if response.kind is Kind.REJECT:
             self._on_rejected(response, now)
             return
@@ -108,14 +115,14 @@ class LeasePeer(Gossiper, ABC):
         if response.kind is not (Kind.ACCEPTED if current.is_prepared else Kind.PROMISE):
             return
         if response.ring is not None:
-            self._allocator.merge(response.ring, now)
+            self.allocator.merge(response.ring, now)
         if not current.is_prepared and response.accepted > current.accepted:
             current.accepted = response.accepted
             current.lease = response.lease
         if response.offers_vote and source not in self._permanent:
             self._permanent.add(source)
             self.wake(now)
-        sent_at = min(response.stamp_ms / 1000, self._uptime())
+        sent_at = min(response.stamp_ms / 1000, self.uptime())
         current.votes[source] = max(sent_at, current.votes.get(source, sent_at))
         self._count(host, current, sent_at, now)
 
@@ -123,16 +130,16 @@ class LeasePeer(Gossiper, ABC):
 
     def _vote(self, source: PeerName, request: Message, now: float) -> None:
         host = request.host
-        table = self._table
+        table = self.table
         if request.ring is not None:
-            self._allocator.merge(request.ring, now)
+            self.allocator.merge(request.ring, now)
         record = table.open(host, request.lease)
-        record.busy_at = self._uptime()
+        record.busy_at = self.uptime()
         if source == host:
             record.heard_at = record.busy_at
         voters = request.lease.voters | request.lease.former | record.lease.voters
-        is_voter = self._us in voters
-        has_expired = record.remaining_s(self._uptime()) <= 0
+        is_voter = self.us in voters
+        has_expired = record.remaining_s(self.uptime()) <= 0
         may_prepare = source == host or request.is_forced or has_expired
         if request.kind is Kind.ACCEPT:
             if request.ballot != record.accepted or record.is_closed:
@@ -146,36 +153,36 @@ class LeasePeer(Gossiper, ABC):
             # A host that continues from its own proposal already has all changes to its ranges.
             is_informed = source == host == record.accepted.proposer and request.accepted == record.accepted
             response = replace(
-                record.to_message(Kind.PROMISE, host), ring=None if is_informed else self._allocator.ring
+                record.to_message(Kind.PROMISE, host), ring=None if is_informed else self.allocator.ring
             )
         else:
             return
         if not is_granted:
-            self._reject(source, host)
+            self.reject(source, host)
         elif is_voter or response.offers_vote:
             self.channel.unicast(source, encode_message(replace(response, stamp_ms=request.stamp_ms)))
 
-    def _reject(self, destination: PeerName, host: PeerName) -> None:
+    def reject(self, destination: PeerName, host: PeerName) -> None:
         self.channel.unicast(
-            destination, encode_message(self._table.records[host].to_message(Kind.REJECT, host))
+            destination, encode_message(self.table.records[host].to_message(Kind.REJECT, host))
         )
 
     # Proposer
 
-    def _begin(self, host: PeerName, now: float) -> None:
-        record = self._table.open(host, Lease())
-        ballot = Ballot(min(record.promised.round + 1, MAX_ROUND), self._us)
-        self._table.promise(host, ballot)
-        self._rounds[host] = Round(ballot=ballot, lease=record.lease, accepted=record.accepted)
+    def begin(self, host: PeerName, now: float) -> None:
+        record = self.table.open(host, Lease())
+        ballot = Ballot(min(record.promised.round + 1, MAX_ROUND), self.us)
+        self.table.promise(host, ballot)
+        self.rounds[host] = Round(ballot=ballot, lease=record.lease, accepted=record.accepted)
         self._send(host, now)
 
     def _send(self, host: PeerName, now: float) -> None:
         """Broadcast the round's request, so that hosts without a vote know the lease as well."""
-        current = self._rounds[host]
-        if self._table.records[host].promised > current.ballot:
-            del self._rounds[host]
+        current = self.rounds[host]
+        if self.table.records[host].promised > current.ballot:
+            del self.rounds[host]
             return
-        current.sent_at = current.votes[self._us] = int(1000 * self._uptime()) / 1000
+        current.sent_at = current.votes[self.us] = int(1000 * self.uptime()) / 1000
         request = Message(
             kind=Kind.ACCEPT if current.is_prepared else Kind.PREPARE,
             host=host,
@@ -184,54 +191,54 @@ class LeasePeer(Gossiper, ABC):
             accepted=current.accepted,
             stamp_ms=round(1000 * current.sent_at),
             # It has the changes of earlier leases, which this one replaces.
-            ring=self._allocator.ring if current.is_prepared and not current.is_chosen else None,
-            is_forced=host in self._forced,
+            ring=self.allocator.ring if current.is_prepared and not current.is_chosen else None,
+            is_forced=host in self.forced,
         )
         self.channel.broadcast(Requests({host: encode_message(request)}))
         self._count(host, current, current.sent_at, now)
 
+    def resend(self, host: PeerName, now: float) -> None:
+        if self.uptime() - self.rounds[host].sent_at >= _RESEND_S:
+            self._send(host, now)
+
     def _count(self, host: PeerName, current: Round, sent_at: float, now: float) -> None:
         votes = {voter for voter, time in current.votes.items() if time >= sent_at}
-        if not self._is_decided(host, current, votes):
+        # If most voters are destroyed, `weave rmpeer` needs only those that are left.
+        is_forced = host in self.forced and votes >= self.table.list_reachable(current.lease)
+        if not is_forced and not self.table.is_quorum(host, current.lease, votes):
             return
         if current.is_prepared:
-            if current.lease.change is not None and self._is_pending(current.lease):
+            if current.lease.change is not None and self.table.is_pending(current.lease):
                 try:
-                    self._allocator.apply_change(current.lease.change, now)
+                    self.allocator.apply_change(current.lease.change, now)
                 except RemoteProtocolError as error:
-                    log.warning("invalid change in the lease of %s: %s", self._allocator.label(host), error)
-                    del self._rounds[host]
+                    log.warning("invalid change in the lease of %s: %s", self.allocator.label(host), error)
+                    del self.rounds[host]
                     return
             self._on_chosen(host, current, sent_at, now)
             return
         # A change that is missing from the ring may have been chosen, so it is proposed again.
-        if not self._is_pending(current.lease):
+        if not self.table.is_pending(current.lease):
             current.lease = self._propose(host, current, now)
         current.is_prepared = True
         current.votes = {}
-        self._table.accept(host, current.ballot, current.lease)
+        self.table.accept(host, current.ballot, current.lease)
         self._send(host, now)
-
-    def _is_decided(self, host: PeerName, current: Round, votes: set[PeerName]) -> bool:
-        return self._table.is_quorum(host, current.lease, votes)
-
-    def _is_pending(self, lease: Lease) -> bool:
-        return lease.change is not None and self._allocator.ring.lacks(lease.change)
 
     def _on_rejected(self, response: Message, now: float) -> None:
         """Learn a higher ballot. Voters also send this to a host that has stopped renewing its lease."""
         host = response.host
-        current = self._rounds.get(response.host)
-        if (current.ballot >= response.ballot) if current else host != self._us:
+        current = self.rounds.get(host)
+        if (current.ballot >= response.ballot) if current else host != self.us:
             return
-        record = self._table.open(host, Lease())
-        record.busy_at = self._uptime()
+        record = self.table.open(host, Lease())
+        record.busy_at = self.uptime()
         if is_newer := response.accepted > record.accepted:
-            self._table.accept(host, response.accepted, response.lease)
-        self._table.promise(host, response.ballot)
-        self._rounds.pop(host, None)
-        if host == self._us:
+            self.table.accept(host, response.accepted, response.lease)
+        self.table.promise(host, response.ballot)
+        self.rounds.pop(host, None)
+        if host == self.us:
             if is_newer:
                 self._valid_until = float("-inf")  # our renewals were for a lease that is not the latest
-            self._begin(host, now)
+            self.begin(host, now)
             self.wake(now)

@@ -44,6 +44,11 @@ class Record:
     is_closed: bool = False
     """Whether the lease has ended: its host was removed or, if it is this host, has become permanent."""
 
+    @property
+    def is_member(self) -> bool:
+        """Whether the host is ephemeral or has left, and was not removed yet."""
+        return not self.is_closed and (self.lease.seconds > 0 or self.lease.has_left)
+
     def remaining_s(self, uptime: float) -> float:
         """The time until the lease expires. The host may have been reachable until its next renewal."""
         return self.heard_at + renewal_gap_s(self.lease) + self.lease.seconds - uptime
@@ -119,6 +124,10 @@ class LeaseTable:
     def is_ephemeral(self, host: PeerName) -> bool:
         return host in self.records and self.records[host].lease.seconds > 0
 
+    def is_pending(self, lease: Lease) -> bool:
+        """Whether the lease has a change that is not in the ring yet."""
+        return lease.change is not None and self._read_ring().lacks(lease.change)
+
     def owners(self) -> set[PeerName]:
         return {entry.peer for entry in self._read_ring().entries} - {UNKNOWN_PEER}
 
@@ -143,6 +152,14 @@ class LeaseTable:
         margin = 0 if host == self._us else 1
         groups = (self.count_voters(lease.voters), *filter(None, [self.count_voters(lease.former)]))
         return all(2 * len(group & votes) >= len(group) + margin for group in groups)
+
+    def list_reachable(self, lease: Lease) -> set[PeerName]:
+        return set(filter(self._is_reachable, lease.voters | lease.former))
+
+    def has_quorum(self, host: PeerName) -> bool:
+        """Whether enough voters are reachable to decide on a host's lease."""
+        lease = self.records[host].lease
+        return self.is_quorum(host, lease, self.list_reachable(lease))
 
     def sees_majority(self) -> bool:
         """Whether most permanent owners are reachable, including those that cannot vote, such as Go routers.

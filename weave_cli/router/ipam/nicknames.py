@@ -36,11 +36,10 @@ class Nicknames:
     def of(self, name: PeerName) -> str:
         return self._nicknames.get(name, "")
 
-    def label(self, name: PeerName | None) -> str:
+    def label(self, name: PeerName) -> str:
         """Format a peer for messages, as `name (nickname)` or `name` alone."""
-        known = UNKNOWN_PEER if name is None else name
-        nickname = f" ({self._nicknames[known]})" if known in self._nicknames else ""
-        return f"{format_peer_name(known)}{nickname}"
+        nickname = f" ({self._nicknames[name]})" if name in self._nicknames else ""
+        return f"{format_peer_name(name)}{nickname}"
 
     def identify(self, name: PeerName) -> str:
         """The nickname, or the peer name if the nickname is ambiguous or unsafe in a command."""

@@ -24,7 +24,14 @@ from weave_cli.net.network_definition import Definition
 from weave_cli.router.ipam.address_pool import owner_name
 from weave_cli.router.ipam.address_recovery import AddressRecovery
 from weave_cli.router.ipam.allocator import Allocator
-from weave_cli.router.ipam.operations import Cancelled, Refused, Succeeded, is_anonymous_owner
+from weave_cli.router.ipam.operations import (
+    Cancelled,
+    PendingAllocation,
+    PendingClaim,
+    Refused,
+    Succeeded,
+    is_anonymous_owner,
+)
 from weave_cli.router.ipam.ring import single_address
 from weave_cli.router.networks.hazards import Hazard
 from weave_cli.router.networks.placement import SubnetOffsets, shift
@@ -78,17 +85,15 @@ class AllocatorService:
         offset = self._find_offset(ident, subnet.network)
         if _is_anonymous(ident) and not offset:
             self._check_overlap(subnet)
-        outcome = await self._submit(
-            lambda request: self._allocator.allocate(
-                request,
-                ident,
-                shift(subnet, -offset),
-                is_container=is_container,
-                now=self._clock(),
-                offset=offset,
-                find_unsafe=partial(self._find_unsafe, offset) if offset else None,
-            )
+        pending = PendingAllocation(
+            next(self._request_numbers),
+            ident,
+            shift(subnet, -offset),
+            is_container=is_container,
+            offset=offset,
+            find_unsafe=partial(self._find_unsafe, offset) if offset else None,
         )
+        outcome = await self._submit(pending.request, partial(self._allocator.allocate, pending))
         if not isinstance(outcome, Succeeded) or outcome.cidr is None:
             return None
         if self._find_offset(ident, subnet.network) != offset:  # the subnet moved while the request waited
@@ -98,36 +103,29 @@ class AllocatorService:
         return shift(outcome.cidr, offset)
 
     async def claim(
-        self,
-        ident: str,
-        cidr: Cidr,
-        *,
-        no_error_on_unknown: bool,
-        is_container: bool,
-        is_local_only: bool = False,
+        self, ident: str, cidr: Cidr, *, is_in_use: bool, is_container: bool, is_local_only: bool = False
     ) -> bool:
         """Claim this address; False if the router cancelled the operation."""
         offset = self._find_offset(ident, single_address(cidr.address))
         allocated = shift(cidr, -offset)
         owner = format_address(cidr.address) if offset else ident
         try:
-            if _is_anonymous(ident) and not no_error_on_unknown:
+            if _is_anonymous(ident) and not is_in_use:
                 self._check_safe(allocated, offset)
-            self.recovery.before_claim(cidr.address, is_in_use=no_error_on_unknown)
-            outcome = await self._submit(
-                lambda request: self._allocator.claim(
-                    request,
-                    owner,
-                    allocated,
-                    no_error_on_unknown=no_error_on_unknown,
-                    is_local_only=is_local_only,
-                    is_container=is_container,
-                    now=self._clock(),
-                )
+            self.recovery.before_claim(cidr.address, is_in_use=is_in_use)
+            request = next(self._request_numbers)
+            claim = PendingClaim(
+                request,
+                owner,
+                allocated,
+                is_container=is_container,
+                is_in_use=is_in_use,
+                is_local_only=is_local_only,
             )
+            outcome = await self._submit(request, partial(self._allocator.claim, claim))
         except RequestRefusedError as error:
-            is_in_use = no_error_on_unknown and not is_container
-            if is_anonymous_owner(owner) and error.reason is not Reason.OTHER and not is_in_use:
+            is_running = is_in_use and not is_container
+            if is_anonymous_owner(owner) and error.reason is not Reason.OTHER and not is_running:
                 self._drop_records(owner)  # the plugin forgets the address, and never releases it
             if not offset:
                 raise
@@ -137,16 +135,13 @@ class AllocatorService:
         has_moved = self._find_offset(ident, single_address(cidr.address)) != offset
         if isinstance(outcome, Succeeded) and has_moved:
             return await self.claim(
-                ident,
-                cidr,
-                no_error_on_unknown=no_error_on_unknown,
-                is_container=is_container,
-                is_local_only=is_local_only,
+                ident, cidr, is_in_use=is_in_use, is_container=is_container, is_local_only=is_local_only
             )
         return isinstance(outcome, Succeeded)
 
     async def wait_for_ring(self) -> bool:
-        outcome = await self._submit(lambda request: self._allocator.wait_for_ring(request, self._clock()))
+        request = next(self._request_numbers)
+        outcome = await self._submit(request, partial(self._allocator.wait_for_ring, request))
         return isinstance(outcome, Succeeded)
 
     def lookup(self, ident: str, subnet: Cidr) -> Sequence[Cidr]:
@@ -200,9 +195,8 @@ class AllocatorService:
             if cidr is not None:
                 request = next(self._request_numbers)
                 self._late_claims[request] = ident
-                self._allocator.claim(
-                    request, ident, cidr, no_error_on_unknown=True, is_container=False, now=self._clock()
-                )
+                claim = PendingClaim(request, ident, cidr, is_container=False, is_in_use=True)
+                self._allocator.claim(claim, self._clock())
 
     def take_over(self, peer: str) -> int:
         """Take over the ranges of a dead peer; returns the number of addresses gained."""
@@ -327,12 +321,11 @@ class AllocatorService:
             self._allocator.drop_claim(format_address(address), counterpart)
         return bool(former)
 
-    async def _submit(self, start_operation: Callable[[int], None]) -> Succeeded | Cancelled:
-        request = next(self._request_numbers)
+    async def _submit(self, request: int, start_operation: Callable[[float], None]) -> Succeeded | Cancelled:
         future: asyncio.Future[Succeeded | Cancelled] = asyncio.get_running_loop().create_future()
         self._waiting[request] = future
         try:
-            start_operation(request)
+            start_operation(self._clock())
             self._pump()
             return await future
         except BaseException:

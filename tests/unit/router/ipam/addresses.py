@@ -42,7 +42,7 @@ class Addresses:
 
     def claim(self, cidr: str, ident: str = "_") -> None:
         wanted = parse_cidr(cidr)
-        claim = self.service.claim(ident, wanted, no_error_on_unknown=False, is_container=False)
+        claim = self.service.claim(ident, wanted, is_in_use=False, is_container=False)
         assert asyncio.run(claim)
 
     def owned(self) -> dict[str, list[str]]:

@@ -10,7 +10,8 @@ from tests.fakes.allocators import FakeJournal
 from weave_cli.base.names import PeerName, parse_peer_name
 from weave_cli.net.addresses import Cidr, Range, parse_address, parse_cidr
 from weave_cli.router.ipam.address_pool import AddressPool, SavedState
-from weave_cli.router.ipam.operations import Operations, PendingAllocation, PendingClaim
+from weave_cli.router.ipam.operation_queue import OperationQueue
+from weave_cli.router.ipam.operations import PendingAllocation, PendingClaim
 from weave_cli.router.ipam.ring import Entry, Ring
 
 US, BIG, SMALL = PeerName(1), PeerName(2), PeerName(3)
@@ -25,15 +26,14 @@ class FakeMessenger:
     unreachable: set[PeerName] = field(default_factory=set)
     asked: list[tuple[PeerName, Range]] = field(default_factory=list)
     elections: int = 0
+    is_waiting_for_peer: bool = False
+    lease: Any = None
 
     def may_allocate(self) -> bool:
         return True
 
     def is_reachable(self, peer: PeerName) -> bool:
         return peer not in self.unreachable
-
-    def on_address_lost(self, owner: str, cidr: Cidr) -> None:
-        pass
 
     def begin_election(self, now: float) -> None:
         self.elections += 1
@@ -44,7 +44,7 @@ class FakeMessenger:
         self.asked.append((owner, wanted))
         return True
 
-    def label(self, peer: PeerName | None) -> str:
+    def label(self, peer: PeerName) -> str:
         return f"peer {peer}"
 
 
@@ -64,23 +64,27 @@ class Host:
     def __init__(self, ring: Ring | None) -> None:
         self.pool = AddressPool(US, WHOLE, FakeJournal(), SavedState(ring))
         self.messenger = FakeMessenger()
-        self.operations = Operations(US, self.pool, cast(Any, self.messenger), random.Random(1))
+        self.operations = OperationQueue(self.pool, cast(Any, self.messenger), random.Random(1))
         self.count = 0
 
     def allocate(self, subnet: Cidr = SUBNET) -> int:
         self.count += 1
-        pending = PendingAllocation(self.count, f"c{self.count}", subnet, False)
+        pending = PendingAllocation(self.count, f"c{self.count}", subnet, is_container=False)
         self.operations.allocate(pending, 0.0)
         return self.count
 
     def claim(self, text: str, *, early: bool = False) -> int:
         self.count += 1
-        pending = PendingClaim(self.count, f"c{self.count}", parse_cidr(text), False, early)
-        self.operations.claim(pending, 0.0)
+        pending = PendingClaim(
+            self.count, f"c{self.count}", parse_cidr(text), is_container=False, is_in_use=early
+        )
+        self.operations.claims.add(pending, 0.0)
         return self.count
 
     def events(self) -> list[object]:
-        return list(iter(self.operations.next_event, None))
+        events: list[object] = list(self.operations.outcomes)
+        self.operations.outcomes.clear()
+        return events
 
 
 def entries(raw: list[dict[str, Any]]) -> list[Entry]:

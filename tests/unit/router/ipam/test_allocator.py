@@ -10,6 +10,7 @@ from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import Cidr, Range, parse_address, parse_cidr
 from weave_cli.net.ipam_init import IpamInit
 from weave_cli.router.ipam.address_pool import SavedState
+from weave_cli.router.ipam.operations import PendingClaim
 
 
 def one_peer(whole: str = "10.32.0.0/12") -> tuple[FakeAllocatorMesh, FakePeer]:
@@ -240,7 +241,7 @@ def test_unreachable_owners_are_named_only_if_they_keep_a_request_waiting() -> N
 def test_another_host_can_claim_the_address_of_a_stopped_container() -> None:
     mesh, host1, host2 = two_peers()
     cidr = parse_cidr("10.32.0.5/26")
-    host1.allocator.claim(0, "10.32.0.5", cidr, no_error_on_unknown=False, is_container=True, now=mesh.now)
+    host1.allocator.claim(PendingClaim(0, "10.32.0.5", cidr, is_in_use=False, is_container=True), mesh.now)
     request = host2.claim("c2", str(cidr))
     mesh.deliver()
     assert (host2.answers[request], host1.allocator.owned()) == (cidr, {})

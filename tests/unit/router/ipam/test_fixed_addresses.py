@@ -1,13 +1,18 @@
 """Addresses that were used as fixed ones stay free for their next use."""
 
 from contextlib import closing
+from unittest.mock import Mock
 
 import pytest
 
 from tests.fakes.router_disk import JournalStore
+from tests.unit.router.ipam.builders import BIG, US, WHOLE, Host
 from tests.unit.router.ipam.reserve_mesh import ReserveMesh
 from weave_cli.net.addresses import Range, parse_address, parse_cidr
-from weave_cli.router.ipam.fixed_addresses import MAX_FIXED, FixedAddresses, RepeatedRequests
+from weave_cli.router.ipam.fixed_addresses import MAX_FIXED, FixedAddresses
+from weave_cli.router.ipam.operations import PendingClaim
+from weave_cli.router.ipam.ring import Entry, Ring
+from weave_cli.router.ipam.space_requests import Donor
 
 
 @pytest.mark.parametrize(("subnet", "fixed"), [("10.32.9.0/28", 13), ("10.32.9.0/24", 180)])
@@ -56,12 +61,16 @@ def test_another_host_gets_a_fixed_address_by_asking_for_it():
     assert all(mesh.run_and_remove(peer, 2) for peer in (one, two, one))
 
 
-@pytest.mark.parametrize("flag", ["is_local_only", "no_error_on_unknown"])
+@pytest.mark.parametrize("flag", ["is_local_only", "is_in_use"])
 def test_claim_of_an_automatic_address_does_not_make_it_a_fixed_one(flag):
     mesh = ReserveMesh("10.32.9.0/28")
     one = mesh.join()
-    flags = {"no_error_on_unknown": False, "is_container": False, flag: True}
-    one.do(lambda allocator: allocator.claim(0, "web", parse_cidr("10.32.9.1/28"), now=mesh.now, **flags))
+    flags = {"is_in_use": False, "is_container": False, flag: True}
+    one.do(
+        lambda allocator: allocator.claim(
+            PendingClaim(0, "web", parse_cidr("10.32.9.1/28"), **flags), mesh.now
+        )
+    )
     one.delete("web")
     assert mesh.run(one) == 1
 
@@ -87,5 +96,16 @@ def test_stored_format(tmp_path):
 
 
 def test_only_a_prompt_second_request_counts_as_a_repetition():
-    requests = RepeatedRequests()
-    assert [requests.is_repeat(1, Range(0, 8), now) for now in (0, 12, 23, 24)] == [False, False, True, False]
+    pool = Host(Ring(WHOLE, [Entry(token=WHOLE.start, peer=US, free=WHOLE.size)])).pool
+    wanted = Range(WHOLE.start + 1, WHOLE.start + 3)
+    for address in range(wanted.start, wanted.end):
+        pool.remember_fixed(address)
+    messenger = Mock()  # an ephemeral host, which passes the request to its lease and keeps the addresses
+    donor = Donor(pool, messenger)
+
+    def is_served(now):
+        messenger.reset_mock()
+        donor.serve(wanted, BIG, now, is_for_reserve=False)
+        return messenger.lease.request_grant.called
+
+    assert [is_served(now) for now in (0, 12, 23, 24)] == [False, False, True, False]

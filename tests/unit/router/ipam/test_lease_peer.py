@@ -11,7 +11,7 @@ from weave_cli.base.names import PeerName
 from weave_cli.net.ipam_init import IpamInit
 from weave_cli.router.ipam.lease_messages import Ballot, Kind, Lease, Message, decode_message, encode_message
 from weave_cli.router.ipam.leases import Leases, LeaseView
-from weave_cli.router.ipam.operations import Refused, Succeeded
+from weave_cli.router.ipam.operations import PendingAllocation, PendingClaim, Refused, Succeeded
 
 A, B, C, EPHEMERAL, STRANGER = (PeerName(0x7A0000000000 + number) for number in range(1, 6))
 _LEASE = Lease(seconds=40, voters=frozenset({A, B, C}))
@@ -340,7 +340,7 @@ def test_requests_wait_for_the_voters_after_a_start_before_they_are_refused():
 
 def test_a_waiting_request_continues_when_the_lease_is_confirmed():
     host = Host(EPHEMERAL)
-    host.allocator.allocate(1, "web", host.allocator.default_subnet, is_container=True, now=0)
+    host.allocator.allocate(PendingAllocation(1, "web", host.allocator.default_subnet, is_container=True), 0)
     (prepare,) = host.hear(A, Kind.REJECT, accepted=_FIRST)
     (accept,) = host.agree(prepare, A, B)
     assert host.allocator.next_event() is None
@@ -351,10 +351,10 @@ def test_a_waiting_request_continues_when_the_lease_is_confirmed():
 @pytest.mark.parametrize(("is_in_use", "outcome"), [(False, Refused), (True, Succeeded)])
 def test_after_a_lapse_a_recorded_address_is_confirmed_only_if_it_is_in_use(is_in_use, outcome):
     host = start_ephemeral()
-    host.allocator.allocate(1, "web", host.allocator.default_subnet, is_container=True, now=0)
+    host.allocator.allocate(PendingAllocation(1, "web", host.allocator.default_subnet, is_container=True), 0)
     cidr = host.allocator.next_event().cidr
     host.wait(20)
-    host.allocator.claim(2, "web", cidr, no_error_on_unknown=is_in_use, is_container=True, now=host.now)
+    host.allocator.claim(PendingClaim(2, "web", cidr, is_in_use=is_in_use, is_container=True), host.now)
     assert isinstance(host.allocator.next_event(), outcome)
 
 

@@ -6,7 +6,8 @@ import pytest
 
 from tests.unit.router.ipam.builders import BIG, SMALL, US, WHOLE, Host, others_own_all
 from weave_cli.net.addresses import Range, parse_address, parse_cidr
-from weave_cli.router.ipam.operations import MAX_CLAIM_ATTEMPTS, PendingClaim, Refused, Succeeded
+from weave_cli.router.ipam.claim_queue import MAX_CLAIM_ATTEMPTS
+from weave_cli.router.ipam.operations import PendingClaim, Refused, Succeeded
 from weave_cli.router.ipam.ring import Entry, Ring
 from weave_cli.router_api.error_reasons import Reason
 
@@ -86,7 +87,7 @@ def test_claim_makes_one_attempt_per_tick() -> None:
         host.operations.retry(0.0)
         host.operations.retry(0.0)
         assert host.events() == []
-        assert host.operations.claims[0].failed_attempts == attempt
+        assert host.operations.claims.pending[0].unreachable_attempts == attempt
         host.operations.tick(0.0)
     assert host.events() == [
         Refused(
@@ -121,10 +122,12 @@ def test_repeated_non_blocking_claims_are_merged() -> None:
     host = Host(others_own_all())
     host.messenger.unreachable = {BIG}
     for number in range(3):
-        pending = PendingClaim(number, "10.0.0.10", parse_cidr("10.0.0.10/24"), False, True)
-        host.operations.claim(pending, 0.0)
+        pending = PendingClaim(
+            number, "10.0.0.10", parse_cidr("10.0.0.10/24"), is_container=False, is_in_use=True
+        )
+        host.operations.claims.add(pending, 0.0)
     assert len(host.events()) == 3
-    assert len(host.operations.claims) == 1
+    assert len(host.operations.claims.pending) == 1
 
 
 def test_waits_end_in_the_order_ring_claims_allocations() -> None:
@@ -147,23 +150,23 @@ def test_address_of_a_stopped_container_is_released_for_an_exact_request() -> No
     only = Range(address, address + 1)
 
     def claim(owner: str, *, has_stopped: bool = False) -> object:
-        host.operations.claim(
-            PendingClaim(1, owner, parse_cidr("10.0.0.7/24"), has_stopped, no_error_on_unknown=False), 0.0
+        host.operations.claims.add(
+            PendingClaim(1, owner, parse_cidr("10.0.0.7/24"), is_container=has_stopped, is_in_use=False), 0.0
         )
-        return type(host.operations.next_event())
+        return type(host.operations.outcomes.popleft())
 
     for _ in range(2):  # it starts, stops, and starts again
         assert claim("10.0.0.7") is Succeeded
-        host.operations.release_spare(only)
+        host.operations.claims.release_spare(only)
         assert claim("another") is Refused
         assert claim("10.0.0.7", has_stopped=True) is Succeeded
-    host.operations.release_spare(WHOLE)
+    host.operations.claims.release_spare(WHOLE)
     assert not host.pool.has_free(Range(address, address + 1)), "any other address can be granted instead"
-    host.operations.release_spare(only)
+    host.operations.claims.release_spare(only)
     assert host.pool.has_free(Range(address, address + 1))
     assert claim("10.0.0.7", has_stopped=True) is Succeeded
     assert claim("another") is Succeeded
-    host.operations.release_spare(only)
+    host.operations.claims.release_spare(only)
     assert host.pool.allocations.owner_of(address) == "another"
 
 
@@ -172,14 +175,14 @@ def test_released_address_is_no_longer_spare() -> None:
     cidr = parse_cidr("10.0.0.7/24")
 
     def claim(owner: str) -> object:
-        host.operations.claim(PendingClaim(1, owner, cidr, True, False), 0.0)
+        host.operations.claims.add(PendingClaim(1, owner, cidr, is_container=True, is_in_use=False), 0.0)
         return type(host.events()[0])
 
     assert claim("10.0.0.7") is Succeeded
     host.pool.release("10.0.0.7", cidr)
     assert claim("attached") is Succeeded
     assert claim("another") is Refused
-    host.operations.release_spare(Range(cidr.address, cidr.address + 1))
+    host.operations.claims.release_spare(Range(cidr.address, cidr.address + 1))
     assert host.pool.allocations.owner_of(cidr.address) == "attached"
 
 
@@ -202,8 +205,10 @@ def test_refusal_of_an_address_in_use_has_a_code(holder: str, address: str, code
 
 def test_local_claim_does_not_ask_the_owner() -> None:
     host = Host(others_own_all())
-    claim = PendingClaim(1, "c1", parse_cidr("10.0.0.5/24"), False, False, is_local_only=True)
-    host.operations.claim(claim, 0.0)
+    claim = PendingClaim(
+        1, "c1", parse_cidr("10.0.0.5/24"), is_container=False, is_in_use=False, is_local_only=True
+    )
+    host.operations.claims.add(claim, 0.0)
     (event,) = host.events()
     assert isinstance(event, Refused) and event.code is Reason.OWNED_BY_PEER
     assert host.messenger.asked == []
@@ -211,19 +216,19 @@ def test_local_claim_does_not_ask_the_owner() -> None:
 
 def test_only_the_asked_owner_can_deny_an_address_in_use_and_its_loss_is_reported() -> None:
     host = Host(others_own_all())
-    host.messenger.on_address_lost = Mock()
+    host.messenger.lease = Mock(was_ephemeral=True)
     host.claim("10.0.0.5/24", early=True)
     (_, wanted) = host.messenger.asked[0]
     for peer, count in ((SMALL, 0), (BIG, 1)):
         host.operations.on_denied(wanted, peer)
         host.operations.on_ring_update(peer, 0.0)
-        assert host.messenger.on_address_lost.call_count == count
+        assert host.messenger.lease.listener.on_address_lost.call_count == count
 
 
 @pytest.mark.parametrize("is_in_use", [True, False])
 def test_during_a_pause_only_an_address_in_use_is_recorded(is_in_use: bool) -> None:
     host = Host(Ring(WHOLE, [Entry(token=WHOLE.start, peer=US)]))
-    host.operations.is_paused = True
+    host.messenger.is_waiting_for_peer = True
     host.claim("10.0.0.5/24", early=is_in_use)
     host.allocate()
     host.operations.tick(5.0)
