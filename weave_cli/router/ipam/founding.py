@@ -17,7 +17,7 @@ from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import Range
 from weave_cli.net.ipam_init import IpamInit
 from weave_cli.router.ipam.allocator import Allocator
-from weave_cli.router.mesh.gossip import Gossiper
+from weave_cli.router.mesh.gossip import GossipData, Gossiper
 from weave_cli.router.mesh.node import MeshNode
 
 CHANNEL: Final = "founding"
@@ -44,10 +44,10 @@ class TextStore(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class Announcements:
+class Announcements(GossipData):
     """The flags that routers announce before the range is divided.
 
-    Implements GossipData. flags: by the UID of each router that had no ring.
+    flags: by the UID of each router that had no ring.
     """
 
     whole: Range
@@ -56,9 +56,6 @@ class Announcements:
     def merge(self, other: Self) -> Self:
         merged = {uid: flags | self.flags.get(uid, 0) for uid, flags in other.flags.items()}
         return type(self)(self.whole, {**self.flags, **merged})
-
-    def split(self) -> Sequence[Self]:
-        return (self,)
 
     def encode(self, now: float) -> bytes:
         entries = (_ENTRY.pack(*entry) for entry in self.flags.items())

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import IntEnum
-from typing import Any, Final, Self
+from typing import Any, Final
 
 from weave_cli.base.durations import MAX_LEASE_S, MIN_LEASE_S
 from weave_cli.base.errors import RemoteProtocolError
@@ -147,20 +146,3 @@ def _decode_entries(value: dict[str, Any] | None) -> Ring | None:
     ring = decode_ring(value)
     ring.check()
     return ring
-
-
-@dataclass(frozen=True, slots=True)
-class Requests:
-    """Implements GossipData: one proposer's latest encoded request for each host."""
-
-    by_host: Mapping[PeerName, bytes]
-
-    def merge(self, other: Self) -> Self:
-        return type(self)({**self.by_host, **other.by_host})
-
-    def split(self) -> list[Self]:
-        return [type(self)({host: data}) for host, data in self.by_host.items()]
-
-    def encode(self, now: float) -> bytes:
-        (data,) = self.by_host.values()
-        return data

@@ -21,12 +21,11 @@ from weave_cli.router.ipam.lease_messages import (
     Kind,
     Lease,
     Message,
-    Requests,
     decode_message,
     encode_message,
 )
 from weave_cli.router.ipam.lease_table import LeaseStore, LeaseTable
-from weave_cli.router.mesh.gossip import Gossiper
+from weave_cli.router.mesh.gossip import Gossiper, Latest
 
 log = logging.getLogger(__name__)
 
@@ -95,13 +94,13 @@ class LeasePeer(Gossiper, ABC):
     def wake(self, now: float) -> None:
         """Schedule a check of the leases for pending work."""
 
-    def on_broadcast(self, source: PeerName, data: bytes, now: float) -> Requests:
+    def on_broadcast(self, source: PeerName, data: bytes, now: float) -> Latest:
         request = decode_message(data)
         if request.kind not in (Kind.PREPARE, Kind.ACCEPT):
             raise RemoteProtocolError("lease response sent as a broadcast")
         if request.host != self.us:  # otherwise the voters' next responses show what became of it
             self._vote(source, request, now)
-        return Requests({request.host: data})
+        return Latest({request.host: data})
 
     def on_unicast(self, source: PeerName, data: bytes, now: float) -> None:
         response = decode_message(data)
@@ -194,7 +193,7 @@ class LeasePeer(Gossiper, ABC):
             ring=self.allocator.ring if current.is_prepared and not current.is_chosen else None,
             is_forced=host in self.forced,
         )
-        self.channel.broadcast(Requests({host: encode_message(request)}))
+        self.channel.broadcast(Latest({host: encode_message(request)}))
         self._count(host, current, current.sent_at, now)
 
     def resend(self, host: PeerName, now: float) -> None:

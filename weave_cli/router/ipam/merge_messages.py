@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import IntEnum
-from typing import Any, Final, Self
+from typing import Any, Final
 
 from weave_cli.base.connection_failures import MergeObstacle
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import UNKNOWN_PEER, PeerName
 from weave_cli.router.ipam.messages import RING, decode_peer, decode_ring, encode_ring
 from weave_cli.router.ipam.ring import Ring
+from weave_cli.router.mesh.gossip import Latest
 from weave_cli.router.wire.gob_decode import decode_stream
 from weave_cli.router.wire.gob_encode import encode_stream
 from weave_cli.router.wire.gob_types import BOOL, STRING, UINT, SliceOf, StructOf
@@ -100,22 +100,6 @@ def check_complete(ring: Ring) -> Ring:
     return ring
 
 
-@dataclass(frozen=True, slots=True)
-class Latest:
-    """Implements GossipData: one host's latest encoded message of each kind."""
-
-    by_kind: Mapping[Kind, bytes]
-
-    @classmethod
-    def of(cls, message: Message) -> Self:
-        return cls({message.kind: encode_message(message)})
-
-    def merge(self, other: Self) -> Self:
-        return type(self)({**self.by_kind, **other.by_kind})
-
-    def split(self) -> list[Self]:
-        return [type(self)({kind: data}) for kind, data in self.by_kind.items()]
-
-    def encode(self, now: float) -> bytes:
-        (data,) = self.by_kind.values()
-        return data
+def as_gossip(message: Message) -> Latest:
+    """Queued messages of one kind replace each other."""
+    return Latest({message.kind: encode_message(message)})

@@ -37,8 +37,8 @@ from weave_cli.router.ipam.founding import TextStore
 from weave_cli.router.ipam.merge_messages import (
     MAX_LEVEL,
     Kind,
-    Latest,
     Message,
+    as_gossip,
     decode_message,
     encode_message,
 )
@@ -101,18 +101,14 @@ class MergeVote:
         self._rng = rng
         self._get_channel = get_channel
         self._before_adoption = before_adoption
-        self._level = 0
+        self.level = 0
         self._promise: _Promise | None = None
         self._round: _Round | None = None
         with suppress(ValueError, TypeError, KeyError):
             saved = json.loads(store.find_text(_KEY) or "")
             if tuple(saved["seeds"]) == self._seeds:
-                self._level = int(saved["level"])
+                self.level = int(saved["level"])
                 self._promise = _Promise(*saved["promise"]) if saved["promise"] else None
-
-    @property
-    def level(self) -> int:
-        return self._level
 
     @property
     def promised_to(self) -> PeerName | None:
@@ -179,7 +175,7 @@ class MergeVote:
 
     def is_outranked(self, other: OtherMesh) -> bool:
         """Rings are replaced only by higher-ranking ones, so two meshes cannot swap theirs."""
-        return (other.level, other.ring.seeds) > (self._level, self._seeds)
+        return (other.level, other.ring.seeds) > (self.level, self._seeds)
 
     def outrank(self, other: OtherMesh) -> None:
         """Keep our ring, and let the other mesh vote at the next attempt to connect."""
@@ -188,13 +184,13 @@ class MergeVote:
         self.announce()
 
     def raise_level(self, level: int) -> None:
-        if level > self._level and self._promise is None:  # the leader relies on the promised level
-            self._level = level
+        if level > self.level and self._promise is None:  # the leader relies on the promised level
+            self.level = level
             self._save()
 
     def announce(self) -> None:
         self._get_channel().broadcast(
-            Latest.of(Message(kind=Kind.STATUS, seeds=self._seeds, level=self._level))
+            as_gossip(Message(kind=Kind.STATUS, seeds=self._seeds, level=self.level))
         )
 
     # The vote
@@ -244,7 +240,7 @@ class MergeVote:
     def adopt(self, other: OtherMesh, now: float) -> None:
         log.info("no address is in use here: adopting another mesh's division of the range")
         self._before_adoption(now)
-        self._level = other.level
+        self.level = other.level
         self._promise = None
         self._round = None
         self._allocator.replace_ring(other.ring, now)
@@ -252,10 +248,10 @@ class MergeVote:
 
     def _send(self, recipients: Iterable[PeerName], kind: Kind, number: int) -> None:
         ring = None if kind is Kind.ABORT else self._allocator.ring
-        message = Message(kind=kind, seeds=self._seeds, level=self._level, round=number, ring=ring)
+        message = Message(kind=kind, seeds=self._seeds, level=self.level, round=number, ring=ring)
         for name in sorted(recipients):
             self._get_channel().unicast(name, encode_message(message))
 
     def _save(self) -> None:
-        saved = {"seeds": self._seeds, "level": self._level, "promise": self._promise}
+        saved = {"seeds": self._seeds, "level": self.level, "promise": self._promise}
         self._store.save_text(_KEY, json.dumps(saved))

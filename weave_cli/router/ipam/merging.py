@@ -32,15 +32,15 @@ from weave_cli.router.ipam.founding import TextStore
 from weave_cli.router.ipam.merge_messages import (
     MAX_LEVEL,
     Kind,
-    Latest,
     Message,
+    as_gossip,
     check_complete,
     decode_message,
 )
 from weave_cli.router.ipam.merge_vote import MergeVote, OtherMesh
 from weave_cli.router.ipam.ring import Ring
 from weave_cli.router.ipam.ring_merge import seed_mismatch
-from weave_cli.router.mesh.gossip import Gossiper
+from weave_cli.router.mesh.gossip import Gossiper, Latest
 from weave_cli.router.mesh.node import MeshNode
 
 _MAX_MESHES: Final = 16
@@ -106,7 +106,7 @@ class Merging(Gossiper):
             is_offered=not self.is_voting and self._find_leader(frozenset()) is not None,
             obstacle=self._find_obstacle(frozenset()),
         )
-        return Latest.of(status)
+        return as_gossip(status)
 
     def periodic_state(self, neighbour: PeerName, now: float) -> None:
         if self._orphaned_at is not None and self._find_leader(frozenset()) is not None:
@@ -217,7 +217,7 @@ class Merging(Gossiper):
         # Even if this host is orphaned: the other one may have missed a commit, and wait for its leader here.
         if not self._vote.has_older_neighbour():
             sighting = Message(kind=Kind.SIGHTING, seeds=self._seeds, **other._asdict())
-            self.channel.broadcast(Latest.of(sighting))
+            self.channel.broadcast(as_gossip(sighting))
         if self._vote.promised_to is None and self._find_leader(other.members) is None:
             self._on_orphaned(other, now)
         else:

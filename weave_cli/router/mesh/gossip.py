@@ -6,7 +6,8 @@ never sees connections or routes. `now` is the time of the steady clock (base/cl
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from typing import Protocol, Self
 
 from weave_cli.base.names import PeerName
@@ -28,6 +29,23 @@ class GossipData(Protocol):
 
     def encode(self, now: float) -> bytes:
         """Return the payload as of `now`."""
+
+
+@dataclass(frozen=True, slots=True)
+class Latest(GossipData):
+    """Encoded messages, each of which replaces a queued one with the same key."""
+
+    by_key: Mapping[int, bytes]
+
+    def merge(self, other: Self) -> Self:
+        return type(self)({**self.by_key, **other.by_key})
+
+    def split(self) -> list[Self]:
+        return [type(self)({key: data}) for key, data in self.by_key.items()]
+
+    def encode(self, now: float) -> bytes:
+        (data,) = self.by_key.values()
+        return data
 
 
 class Channel(Protocol):
