@@ -99,7 +99,7 @@ def report_node(
     options = parse_options(["--nickname=host1"])
     context: Any = SimpleNamespace(name=US, options=options, node=node, clock=lambda: now, to_unix=float)
     peers: Any = SimpleNamespace(
-        targets=SimpleNamespace(wanted=lambda: list(node.direct_targets())),
+        targets=SimpleNamespace(wanted=lambda: list(node.direct.texts())),
         finder=SimpleNamespace(list_departed=set, nat=SimpleNamespace(report=list)),
         contacts=SimpleNamespace(unreachable=lambda: unreachable, list_silent=list, list_refused=list),
         monitor=SimpleNamespace(outages=SimpleNamespace(report=lambda now: None)),

@@ -204,7 +204,7 @@ class RouterNetwork(FakeNetwork):
             directory=node,
             rng=random.Random(self.rng.random()),
             refusal=lambda: None,
-            list_targets=node.direct_targets,
+            list_targets=node.direct.texts,
             count_hosts=node.count_hosts,
             count_voters=lambda: founding.count_voters(),
         )
@@ -214,7 +214,7 @@ class RouterNetwork(FakeNetwork):
             host.store,
             setup=host.setup,
             is_ephemeral=False,
-            list_targets=node.direct_targets,
+            list_targets=node.direct.texts,
         )
         merging = Merging(node, allocator, host.store, random.Random(station.uid))
         if MERGING_FEATURE in node.features():

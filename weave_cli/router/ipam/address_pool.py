@@ -56,9 +56,6 @@ class Allocations:
             cidr.address: ident for ident, holding in self._holdings.items() for cidr in holding.cidrs
         }
 
-    def __len__(self) -> int:
-        return len(self._owner_of)
-
     def addresses(self) -> Iterable[int]:
         return self._owner_of.keys()
 
@@ -368,20 +365,23 @@ class AddressPool:
 
     def _load(self, saved: SavedState) -> None:
         """Restore the saved state if it divided the same range; otherwise start empty."""
-        is_other_range = saved.ring is not None and saved.ring.whole != self.whole
-        if is_other_range and saved.ring is not None:
-            log.warning("discarding the stored ring, which is for range %s", as_cidr(saved.ring.whole))
+        stored = saved.ring or self.ring
+        is_same_range = stored.whole == self.whole
+        if is_same_range:
+            self.ring = stored
+        else:
+            log.warning("discarding the stored ring, which is for range %s", as_cidr(stored.whole))
             self._journal.save_ring(self.ring)
-        elif saved.ring is not None:
-            self.ring = saved.ring
         kept: dict[str, OwnedAddresses] = {}
         for ident, holding in saved.holdings.items():
-            cidrs = (
-                [] if is_other_range else [cidr for cidr in holding.cidrs if self._may_be_used(cidr.address)]
-            )
-            if cidrs:
-                kept[ident] = OwnedAddresses(holding.is_container, cidrs)
-            self._forget(ident, [cidr for cidr in holding.cidrs if cidr not in cidrs])
+            for cidr in holding.cidrs:
+                if is_same_range and self._may_be_used(cidr.address):
+                    kept.setdefault(ident, OwnedAddresses(holding.is_container)).cidrs.append(cidr)
+                else:
+                    log.warning(
+                        "this peer no longer owns %s, used by %s", format_address(cidr.address), ident
+                    )
+                    self._journal.remove_owned(cidr)
         self.allocations = Allocations(self._journal, kept)
         for part in self.ring.owned_by(self.us):
             self._gain(part)
@@ -390,11 +390,6 @@ class AddressPool:
 
     def _may_be_used(self, address: int) -> bool:
         return address not in self.whole or self.ring.owner_of(address) == self.us
-
-    def _forget(self, ident: str, cidrs: Iterable[Cidr]) -> None:
-        for cidr in cidrs:
-            log.warning("this peer no longer owns %s, used by %s", format_address(cidr.address), ident)
-            self._journal.remove_owned(cidr)
 
     def _gain(self, part: Range) -> None:
         """Add a range to the free space, except for addresses that are already in use here."""

@@ -239,10 +239,6 @@ class Allocator(RingPeer):
         heir = self._choose_heir()
         return None if heir is None or self.is_merging else self.ring.plan_transfer(self._us, heir, jump)
 
-    def apply_change(self, change: Ring, now: float) -> None:
-        self.merge(change, now)
-        self.announce_ring()
-
     def resume(self, now: float) -> None:
         """Retry the requests that waited for the voters."""
         self._operations.retry(now)

@@ -65,7 +65,7 @@ class LeaseEffects:
 
     def _forget(self, host: PeerName, address: str) -> None:
         self._peers.contacts.forgotten([host])
-        self._peers.targets.forget(self._node.unconnected_targets(host, address))
+        self._peers.targets.forget(self._node.direct.unconnected(host, address))
 
     async def _dial(self, addresses: list[str]) -> None:
         await self._peers.targets.connect(addresses, replace=False)

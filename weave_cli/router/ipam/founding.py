@@ -260,8 +260,8 @@ class Founding(Gossiper):
             and not self._allocator.has_lost_data
             and self._allocator.blocked_reason() is None
             and all(name in self._reached and self._flags_of(name) is not None for name in hosts)
-            and {*self._list_targets()} <= {*node.direct_targets()}  # otherwise some are unresolved
-            and not node.unconnected_targets()
+            and {*self._list_targets()} <= {*node.direct.texts()}  # otherwise some are unresolved
+            and not node.direct.unconnected()
         )
 
     def _rank_voters(self) -> list[PeerName]:

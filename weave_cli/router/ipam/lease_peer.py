@@ -209,7 +209,8 @@ class LeasePeer(Gossiper, ABC):
         if current.is_prepared:
             if current.lease.change is not None and self.table.is_pending(current.lease):
                 try:
-                    self.allocator.apply_change(current.lease.change, now)
+                    self.allocator.merge(current.lease.change, now)
+                    self.allocator.announce_ring()
                 except RemoteProtocolError as error:
                     log.warning("invalid change in the lease of %s: %s", self.allocator.label(host), error)
                     del self.rounds[host]

@@ -135,9 +135,3 @@ class LeaseWatcher:
             return lease
         log.warning("ephemeral host %s has expired: taking over its addresses", peer.allocator.label(host))
         return replace(lease, change=change)
-
-    def on_chosen(self, host: PeerName, lease: Lease, now: float) -> None:
-        del self._peer.rounds[host]
-        if lease.has_left:
-            self._peer.forced.discard(host)
-        self._peer.wake(now)

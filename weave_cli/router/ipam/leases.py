@@ -288,10 +288,13 @@ class Leases(LeasePeer):
         return replace(lease, change=self.allocator.plan_grants(requests, VERSION_JUMP, now))
 
     def _on_chosen(self, host: PeerName, current: Round, sent_at: float, now: float) -> None:
-        if host != self.us:
-            self._watcher.on_chosen(host, current.lease, now)
-            return
         lease = current.lease
+        if host != self.us:
+            del self.rounds[host]
+            if lease.has_left:
+                self.forced.discard(host)
+            self.wake(now)
+            return
         is_new = not current.is_chosen
         current.is_chosen = True
         was_valid = self._is_valid()

@@ -106,7 +106,7 @@ class MergeVote:
         self._round: _Round | None = None
         with suppress(ValueError, TypeError, KeyError):
             saved = json.loads(store.find_text(_KEY) or "")
-            if tuple(saved["seeds"]) == self._seeds:
+            if tuple(saved["seeds"]) == self.seeds:
                 self.level = int(saved["level"])
                 self._promise = _Promise(*saved["promise"]) if saved["promise"] else None
 
@@ -131,7 +131,7 @@ class MergeVote:
         message = decode_message(data)
         ring = message.ring
         current = self._round
-        if self._seeds and message.seeds != self._seeds:
+        if self.seeds and message.seeds != self.seeds:
             return
         if message.kind is Kind.COMMIT:
             if ring and self._allocator.ring.is_rival(ring) and (self._promise or self.is_bystander()):
@@ -139,7 +139,7 @@ class MergeVote:
             return
         if ring is not None:  # it has all of the sender's grants, so no owner is overlooked
             self._allocator.merge(ring, now)
-        if message.seeds != self._seeds:
+        if message.seeds != self.seeds:
             return
         self.raise_level(message.level)
         match message.kind:
@@ -170,12 +170,12 @@ class MergeVote:
     # Ranks
 
     @property
-    def _seeds(self) -> tuple[PeerName, ...]:
+    def seeds(self) -> tuple[PeerName, ...]:
         return self._allocator.ring.seeds
 
     def is_outranked(self, other: OtherMesh) -> bool:
         """Rings are replaced only by higher-ranking ones, so two meshes cannot swap theirs."""
-        return (other.level, other.ring.seeds) > (self.level, self._seeds)
+        return (other.level, other.ring.seeds) > (self.level, self.seeds)
 
     def outrank(self, other: OtherMesh) -> None:
         """Keep our ring, and let the other mesh vote at the next attempt to connect."""
@@ -190,7 +190,7 @@ class MergeVote:
 
     def announce(self) -> None:
         self._get_channel().broadcast(
-            as_gossip(Message(kind=Kind.STATUS, seeds=self._seeds, level=self.level))
+            as_gossip(Message(kind=Kind.STATUS, seeds=self.seeds, level=self.level))
         )
 
     # The vote
@@ -230,9 +230,7 @@ class MergeVote:
 
     def commit(self, other: OtherMesh, recipients: Iterable[PeerName], now: float) -> None:
         """Adopt the ring. Each neighbour gets the result before that ring, so it stays connected."""
-        data = encode_message(
-            Message(kind=Kind.COMMIT, seeds=self._seeds, level=other.level, ring=other.ring)
-        )
+        data = encode_message(Message(kind=Kind.COMMIT, seeds=self.seeds, level=other.level, ring=other.ring))
         for name in sorted({*recipients, *self._node.local_peer.linked}):
             self._get_channel().unicast(name, data)
         self.adopt(other, now)
@@ -248,10 +246,10 @@ class MergeVote:
 
     def _send(self, recipients: Iterable[PeerName], kind: Kind, number: int) -> None:
         ring = None if kind is Kind.ABORT else self._allocator.ring
-        message = Message(kind=kind, seeds=self._seeds, level=self.level, round=number, ring=ring)
+        message = Message(kind=kind, seeds=self.seeds, level=self.level, round=number, ring=ring)
         for name in sorted(recipients):
             self._get_channel().unicast(name, encode_message(message))
 
     def _save(self) -> None:
-        saved = {"seeds": self._seeds, "level": self.level, "promise": self._promise}
+        saved = {"seeds": self.seeds, "level": self.level, "promise": self._promise}
         self._store.save_text(_KEY, json.dumps(saved))

@@ -85,14 +85,10 @@ class Merging(Gossiper):
         self._is_redial_due = False
         self._wake_at = 0.0 if self.is_voting else None
 
-    @property
-    def _seeds(self) -> tuple[PeerName, ...]:
-        return self._allocator.ring.seeds
-
     # Gossip
 
     def complete_state(self, now: float) -> Latest | None:
-        if not self._seeds:
+        if not self._vote.seeds:
             return None
         if self._allocator.ring.count_used()[self._us]:
             self._vote.raise_level(1)  # so that a new mesh adopts this ring at the first attempt
@@ -100,7 +96,7 @@ class Merging(Gossiper):
         self._members = {name: uid for name, uid in self._members.items() if node.uid_of(name) == uid}
         status = Message(
             kind=Kind.STATUS,
-            seeds=self._seeds,
+            seeds=self._vote.seeds,
             level=self._vote.level,
             members=frozenset({self._us, *(self._members.keys() & node.frame_routes.keys())}),
             is_offered=not self.is_voting and self._find_leader(frozenset()) is not None,
@@ -114,15 +110,15 @@ class Merging(Gossiper):
 
     def on_gossip(self, data: bytes, now: float) -> None:
         status = decode_message(data)
-        if status.seeds == self._seeds:
+        if status.seeds == self._vote.seeds:
             self._vote.raise_level(status.level)
         else:
             self._open_contact(status.seeds).status = status
 
     def on_broadcast(self, source: PeerName, data: bytes, now: float) -> Latest | None:
         message = decode_message(data)
-        if message.seeds != self._seeds:
-            return None if self._seeds else Latest({message.kind: data})
+        if message.seeds != self._vote.seeds:
+            return None if self._vote.seeds else Latest({message.kind: data})
         if message.kind is Kind.STATUS:
             self._vote.raise_level(message.level)
             if uid := self._node.uid_of(source):
@@ -197,7 +193,7 @@ class Merging(Gossiper):
             other = OtherMesh(ring, 0, is_offered=False)
             obstacle = MergeObstacle.NONE
         self._on_contact(other, now)
-        if ring.seeds == self._seeds:
+        if ring.seeds == self._vote.seeds:
             return
         contact.attempts += 1
         if contact.attempts <= _QUICK_REDIALS:
@@ -216,7 +212,7 @@ class Merging(Gossiper):
         """Handle this host's own connection to another mesh."""
         # Even if this host is orphaned: the other one may have missed a commit, and wait for its leader here.
         if not self._vote.has_older_neighbour():
-            sighting = Message(kind=Kind.SIGHTING, seeds=self._seeds, **other._asdict())
+            sighting = Message(kind=Kind.SIGHTING, seeds=self._vote.seeds, **other._asdict())
             self.channel.broadcast(as_gossip(sighting))
         if self._vote.promised_to is None and self._find_leader(other.members) is None:
             self._on_orphaned(other, now)
@@ -258,7 +254,7 @@ class Merging(Gossiper):
 
     def _leave_ring(self, now: float) -> None:
         """Discard the state of the ring that is about to be replaced, and reconnect to the other mesh."""
-        self._former.add(self._seeds)
+        self._former.add(self._vote.seeds)
         self._adopted_at = now
         self._members.clear()
         self._orphaned_at = None

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Mapping
 
 from weave_cli.base.errors import UsageError
 from weave_cli.base.escaping import is_plain_word
@@ -15,9 +15,6 @@ class Nicknames:
     def __init__(self, us: PeerName, nickname: str) -> None:
         self._us = us
         self._nicknames: dict[PeerName, str] = {us: nickname}
-
-    def __iter__(self) -> Iterator[PeerName]:
-        return iter(self._nicknames)
 
     def as_dict(self) -> dict[PeerName, str]:
         return dict(self._nicknames)

@@ -188,7 +188,8 @@ class Reserves:
         used = sorted(self._pool.allocations.addresses())
         for subnet, area in self._areas.items():
             is_used = any(bisect_left(used, part.start) < bisect_left(used, part.end) for part in area)
-            demand = size_reserve(subnet, hosts).find_demand(self._count_unfixed(area), is_used=is_used)
+            unfixed = sum(part.size for part in self._pool.list_unfixed(area))
+            demand = size_reserve(subnet, hosts).find_demand(unfixed, is_used=is_used)
             if demand is None:
                 self._empty_windows.pop(subnet, None)
             elif donors := self._find_donors(subnet, demand.keep):
@@ -295,6 +296,3 @@ class Reserves:
 
     def _count_hosts(self) -> int:
         return max(self._count_peers(), len(self._allocator.other_owners()) + 1)
-
-    def _count_unfixed(self, area: list[Range]) -> int:
-        return sum(part.size for part in self._pool.list_unfixed(area))

@@ -67,8 +67,6 @@ class Ring:
             return NotImplemented
         return (self.whole, self.entries, self.seeds) == (other.whole, other.entries, other.seeds)
 
-    __hash__ = None  # type: ignore[assignment]
-
     # Queries
 
     @property
@@ -89,13 +87,7 @@ class Ring:
 
     def owned_by(self, peer: PeerName) -> list[Range]:
         """All ranges of a peer, ascending, adjacent ones joined."""
-        parts = sorted(
-            part
-            for index, entry in enumerate(self.entries)
-            if entry.peer == peer
-            for part in self.ranges_of(index)
-        )
-        return join_ranges(parts)
+        return join_ranges(sorted(part for index in self._indexes_of(peer) for part in self.ranges_of(index)))
 
     def owner_of(self, address: int) -> PeerName | None:
         """Return the peer that owns an address; None for an empty ring or an address outside the range."""
@@ -208,7 +200,7 @@ class Ring:
 
     def transfer(self, giver: PeerName, heir: PeerName) -> list[Range]:
         """Transfer all entries of a peer to another peer; returns their ranges."""
-        moved = [index for index, entry in enumerate(self.entries) if entry.peer == giver]
+        moved = self._indexes_of(giver)
         ranges = sorted(part for index in moved for part in self.ranges_of(index))
         for index in moved:
             self._change(index, peer=heir, free=self.entries[index].free, jump=TAKEOVER_VERSION_JUMP)
@@ -226,12 +218,11 @@ class Ring:
     def report_free(self, us: PeerName, count_free: Callable[[Range], int]) -> bool:
         """Update the number of free addresses in our own entries; True if anything changed."""
         changed = False
-        for index, entry in enumerate(self.entries):
-            if entry.peer == us:
-                free = sum(count_free(part) for part in self.ranges_of(index))
-                if free != entry.free:
-                    self._change(index, free=free)
-                    changed = True
+        for index in self._indexes_of(us):
+            free = sum(map(count_free, self.ranges_of(index)))
+            if free != self.entries[index].free:
+                self._change(index, free=free)
+                changed = True
         return changed
 
     def count_use(self, address: int, change: int) -> None:
@@ -244,6 +235,9 @@ class Ring:
         index = bisect_right(self.entries, entry.token, key=lambda other: other.token)
         self.entries.insert(index, entry)
         return index
+
+    def _indexes_of(self, peer: PeerName) -> list[int]:
+        return [index for index, entry in enumerate(self.entries) if entry.peer == peer]
 
     def _index_at(self, address: int) -> int:
         """The entry that owns an address; the last one also owns what precedes the first token."""

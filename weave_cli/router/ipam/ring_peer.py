@@ -9,6 +9,7 @@ from __future__ import annotations
 import logging
 import random
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from itertools import filterfalse
 from typing import Final
 
 from weave_cli.base.clock import ToUnix, same_time
@@ -99,7 +100,7 @@ class RingPeer(Gossiper):
         if setup.seeds and not self.pool.has_ring:
             self.pool.divide(setup.seeds)
 
-    # Whether this host may allocate
+    # State
 
     @property
     def ring(self) -> Ring:
@@ -254,7 +255,7 @@ class RingPeer(Gossiper):
             self._election.end()
             if self.lease:
                 self.lease.wake(now)
-            self.peers_forgotten([name for name in self._nicknames if not self._directory.is_known(name)])
+            self.peers_forgotten(filterfalse(self._directory.is_known, self._nicknames.as_dict()))
         if change.gained:
             self._operations.on_gained(now)
         elif change.updated:

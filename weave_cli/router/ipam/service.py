@@ -67,6 +67,7 @@ class AllocatorService:
         self._find_hazard = find_hazard
         self._list_networks = list_networks
         self._allocator = allocator
+        self.default_subnet = allocator.default_subnet
         self._clock = clock
         self._pump = pump
         self.recovery = AddressRecovery(allocator, clock, pump)
@@ -75,10 +76,6 @@ class AllocatorService:
         self._late_claims: dict[int, str] = {}
         """Owners of addresses that were already in use when they were claimed, by request number."""
         self._read_networks()
-
-    @property
-    def default_subnet(self) -> Cidr:
-        return self._allocator.default_subnet
 
     async def allocate(self, ident: str, subnet: Cidr, *, is_container: bool) -> Cidr | None:
         """Allocate an address in the subnet; None if the router cancelled the operation."""

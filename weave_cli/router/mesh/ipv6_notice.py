@@ -7,22 +7,15 @@ Only then do hosts add their IPv6 VXLAN devices, and dial IPv6 addresses when IP
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final, Self
+from typing import Final
 
 from weave_cli.base.names import PeerName
-from weave_cli.router.mesh.gossip import GossipData, Gossiper
+from weave_cli.router.mesh.gossip import Gossiper, Latest
 
 CHANNEL: Final = "ipv6"
 
 _IN_USE: Final = b"\x01"
-
-
-class _InUse(GossipData):
-    def merge(self, other: Self) -> Self:
-        return self
-
-    def encode(self, now: float) -> bytes:
-        return _IN_USE
+_NOTICE: Final = Latest({0: _IN_USE})
 
 
 class Ipv6Notice(Gossiper):
@@ -40,16 +33,16 @@ class Ipv6Notice(Gossiper):
         if update := self._learn(_IN_USE):
             self.channel.broadcast(update)
 
-    def on_broadcast(self, source: PeerName, data: bytes, now: float) -> _InUse | None:
+    def on_broadcast(self, source: PeerName, data: bytes, now: float) -> Latest | None:
         return self._learn(data)
 
-    def on_gossip(self, data: bytes, now: float) -> _InUse | None:
+    def on_gossip(self, data: bytes, now: float) -> Latest | None:
         return self._learn(data)
 
-    def complete_state(self, now: float) -> _InUse | None:
-        return _InUse() if self.is_in_use else None
+    def complete_state(self, now: float) -> Latest | None:
+        return _NOTICE if self.is_in_use else None
 
-    def _learn(self, data: bytes) -> _InUse | None:
+    def _learn(self, data: bytes) -> Latest | None:
         """Apply a received notice, and return it if it was new.
 
         Bytes after the first are reserved for later versions.
@@ -58,4 +51,4 @@ class Ipv6Notice(Gossiper):
             return None
         self.is_in_use = True
         self._on_first_use()
-        return _InUse()
+        return _NOTICE

@@ -51,13 +51,10 @@ class LocalConnection:
     def __post_init__(self) -> None:
         self.link = TopologyLink(self.remote, self.address, self.outbound, self.established)
 
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Decision:
-    """The existing connection to close, if any, and the reason to reject the new one, if any."""
-
-    loser: LocalConnection | None = None
-    refusal: str | None = None
+    @property
+    def rank(self) -> tuple[bool, int]:
+        """Of duplicates, both ends keep the lower: a user-specified address first, then the lowest UID."""
+        return not self.is_named, self.uid
 
 
 class LocalPeer:
@@ -85,31 +82,11 @@ class LocalPeer:
     def connection_to(self, remote: PeerName) -> LocalConnection | None:
         return self._by_remote.get(remote)
 
-    def is_connected_to(self, remote: PeerName) -> bool:
-        return remote in self._by_remote
-
     def limit_error(self) -> str | None:
         """Why a further connection would be rejected; None below the limit. A limit of 0 means none."""
         if 0 < self._limit <= len(self._by_id):
             return f"Connection limit reached ({self._limit})"
         return None
-
-    def decide(self, candidate: LocalConnection, remote: Peer, *, is_old_silent: bool = False) -> Decision:
-        """Decide which of two connections to a peer stays (docs/protocol/mesh.md#duplicate-connections).
-
-        Both ends use the same rule: a user-specified address beats a discovered one, then the lowest UID
-        wins. The old connection always loses if it is unresponsive or the remote has restarted.
-        """
-        old = self._by_remote.get(candidate.remote)
-        if old is None:
-            return Decision(refusal=self.limit_error())
-        reason = f"Multiple connections to {remote} added to {self.peer}"
-        new_rank, old_rank = ((not connection.is_named, connection.uid) for connection in (candidate, old))
-        if is_old_silent or candidate.remote_uid != old.remote_uid or new_rank < old_rank:
-            return Decision(loser=old)
-        if new_rank == old_rank:
-            return Decision(loser=old, refusal=reason)
-        return Decision(refusal=reason)
 
     def add(self, connection: LocalConnection) -> None:
         self._by_id[connection.conn_id] = connection

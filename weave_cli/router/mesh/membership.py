@@ -11,7 +11,7 @@ from weave_cli.router.mesh import rejections, topology
 from weave_cli.router.mesh.channels import Channels
 from weave_cli.router.mesh.connection_maker import ConnectionMaker
 from weave_cli.router.mesh.events import MeshEvent, PeersForgotten, RoutesChanged
-from weave_cli.router.mesh.local_peer import LocalPeer
+from weave_cli.router.mesh.local_peer import LocalConnection, LocalPeer
 from weave_cli.router.mesh.peers import PeerTable, UpdateResult
 from weave_cli.router.mesh.rate_limit import RateLimiter, earliest
 from weave_cli.router.mesh.routes import Routes
@@ -63,8 +63,15 @@ class Membership:
         self.rejections.topology_changed(now)
         self._maker.refresh(now)
 
-    def shortcut_changed(self, remote: PeerName, now: float) -> None:
-        """Handle a new or established connection of ours that only shortens routes."""
+    def connection_changed(
+        self, connection: LocalConnection, now: float, *, is_new_peer: bool = False
+    ) -> None:
+        """Announce a new or established connection of ours; later, if it only shortens routes."""
+        remote = connection.remote
+        if not connection.is_shortcut:
+            self.topology_changed(now)
+            self.updates.announce({remote} if is_new_peer else (), now)
+            return
         if self._local_peer.name in self._peers[remote].established:
             self.topology_changed(now)
         else:  # frames take only connections that both ends list

@@ -1,4 +1,4 @@
-"""A mesh node without I/O: peers, routes, gossip and dial targets.
+"""A mesh node without I/O: admits connections, passes on their messages, and says which addresses to dial.
 
 The runtime owns the sockets and the clock. It reports what happened (`add_connection`, `receive`,
 `connection_ended`, `dial_failed`, ...), acts on `next_event`, sends what `send_pending` returns, and calls
@@ -26,20 +26,20 @@ from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.host_port import host_of
 from weave_cli.base.names import UNKNOWN_PEER, PeerName, format_peer_name
 from weave_cli.router.mesh import topology
-from weave_cli.router.mesh.candidates import Candidates
+from weave_cli.router.mesh.candidates import FOREIGN_ROUTER, Candidates
 from weave_cli.router.mesh.channels import GOSSIP_INTERVAL_S, Channels
 from weave_cli.router.mesh.connection_maker import ConnectionMaker
 from weave_cli.router.mesh.dial_schedule import DirectTarget, TargetStatus
 from weave_cli.router.mesh.events import CloseConnection, DataPending, Dial, MeshEvent
 from weave_cli.router.mesh.gossip import Gossiper
-from weave_cli.router.mesh.local_peer import LocalConnection, LocalPeer
+from weave_cli.router.mesh.local_peer import LocalConnection
 from weave_cli.router.mesh.membership import Membership
 from weave_cli.router.mesh.name_conflicts import read_since
 from weave_cli.router.mesh.outbox import Outbox
-from weave_cli.router.mesh.peers import Peer, PeerTable
+from weave_cli.router.mesh.peers import Peer
 from weave_cli.router.mesh.rejections import PROBATION_S, Rejections, explain_address_conflict
-from weave_cli.router.mesh.routes import Routes
 from weave_cli.router.mesh.topology import are_well_connected, sends_to_all, topology_features
+from weave_cli.router.mesh.view import MeshView
 from weave_cli.router.wire.intro import Features
 
 _log = logging.getLogger(__name__)
@@ -58,7 +58,7 @@ MERGING_FEATURE = "Merging"
 _REPLACED = Failure("it had stalled, and a new connection replaces it")
 
 
-class MeshNode:
+class MeshNode(MeshView):
     """One router's part of the mesh. `port` is the default for addresses without one."""
 
     def __init__(
@@ -75,14 +75,13 @@ class MeshNode:
         now: float,
         to_unix: ToUnix = same_time,
     ) -> None:
+        us = Peer(name=name, nickname=nickname, uid=uid, short_id=short_id)
+        super().__init__(us, connection_limit, rng)
         self._to_unix = to_unix
-        local_peer = Peer(name=name, nickname=nickname, uid=uid, short_id=short_id)
-        self._peers = PeerTable(local_peer)
-        self._local_peer = LocalPeer(local_peer, self._peers, connection_limit=connection_limit, rng=rng)
-        self._routes = Routes(name, self._peers)
         self._channels = Channels(self._local_peer, self._routes, rng)
         self._maker = ConnectionMaker(self._local_peer, self._peers, port=port, discovery=discovery, rng=rng)
         self._schedule = self._maker.schedule
+        self.direct = self._maker.direct
         self._events: deque[MeshEvent] = deque()
         self._membership = Membership(
             self._local_peer, self._peers, self._routes, self._channels, self._maker, rng, self._events.append
@@ -92,55 +91,9 @@ class MeshNode:
         # Randomized, so that routers that start together do not gossip at the same time.
         self._next_gossip = now + rng.uniform(0, GOSSIP_INTERVAL_S)
 
-    # Gossip channels
-
     def open_channel(self, name: str, gossiper: Gossiper) -> None:
         """Register `gossiper` for a channel's messages, and give it the Channel to send with."""
         self._channels.open(name, gossiper)
-
-    def is_neighbour_of(self, name: PeerName) -> bool:
-        """Whether that peer's description, which may have been relayed, lists a connection to us."""
-        peer = self._peers.get(name)
-        return peer is not None and self._local_peer.name in peer.linked
-
-    def has_closed(self, conn_id: int) -> bool:
-        """Whether the remote no longer lists the connection, as opposed to not listing it yet."""
-        connection = self._local_peer.connection(conn_id)
-        if connection is None or self.is_neighbour_of(connection.remote):
-            return False
-        return connection.was_announced or not connection.is_shortcut
-
-    def is_known(self, name: PeerName) -> bool:
-        """Whether a peer is the local one or is in the topology."""
-        return name in self._peers
-
-    def nickname_of(self, name: PeerName) -> str:
-        """The peer's nickname; empty if the peer is unknown."""
-        peer = self._peers.get(name)
-        return "" if peer is None else peer.nickname
-
-    def uid_of(self, name: PeerName) -> int:
-        """The peer's UID; 0 if the peer is unknown or has not been described yet."""
-        peer = self._peers.get(name)
-        return 0 if peer is None else peer.uid
-
-    def count_peers(self) -> int:
-        """The size of the mesh, including this host."""
-        return len(self._peers)
-
-    def map_uids(self) -> dict[PeerName, int]:
-        """The UIDs of all peers that have been described."""
-        return {peer.name: peer.uid for peer in self._peers if peer.uid}
-
-    @property
-    def topology_changes(self) -> int:
-        """A counter that changes whenever any peer's description does."""
-        return self._peers.changes
-
-    @property
-    def uid_changes(self) -> int:
-        """A counter that changes whenever a peer joins, restarts or is forgotten."""
-        return self._peers.uid_changes
 
     # Connections
 
@@ -150,7 +103,7 @@ class MeshNode:
 
     def connection_features(self, dialled: str | None, now: float) -> Mapping[str, str]:
         """Additional features for one connection; `dialled` is its address if it is outbound."""
-        is_named = dialled is not None and self._maker.is_direct(dialled)
+        is_named = dialled in self.direct.addresses()
         replaced = (str(old.uid) for old in self._local_peer.connections if old.redialled_at == dialled)
         return {
             _NAMED_FEATURE: "true" if is_named else "false",
@@ -196,8 +149,9 @@ class MeshNode:
         means that an existing connection to the peer is unresponsive. `sent` is what `connection_features`
         returned for this connection.
         """
-        named = [(sent or {}).get(_NAMED_FEATURE), features.extra.get(_NAMED_FEATURE)]
-        replaced = [(sent or {}).get(_REPLACES_FEATURE), features.extra.get(_REPLACES_FEATURE)]
+        both_ends = (sent or {}, features.extra)
+        named = [end.get(_NAMED_FEATURE) for end in both_ends]
+        replaced = [end.get(_REPLACES_FEATURE) for end in both_ends]
         if (old := self._local_peer.connection_to(features.name)) and None not in replaced:
             # The ends recover from a stall at different times. If they disagreed, both connections would end.
             is_old_silent |= str(old.uid) in replaced
@@ -225,7 +179,8 @@ class MeshNode:
             failure = Failure.from_error(error)
             self._events.append(CloseConnection(conn_id, failure))
             if outbound:
-                self._maker.refused(address, features.name, failure, now)
+                self._schedule.refused(address, features.name, failure, now)
+                self._maker.refresh(now)
         self._do_due_work(now)
 
     def _admit(
@@ -234,14 +189,10 @@ class MeshNode:
         described = Peer(
             name=features.name, nickname=features.nickname, uid=features.uid, short_id=features.short_id
         )
-        decision = self._local_peer.decide(candidate, described, is_old_silent=is_old_silent)
-        if decision.loser is not None:
-            reason = f"Multiple connections to {described} added to {self._local_peer.peer}"
-            self._close(decision.loser, _REPLACED if is_old_silent else Failure(reason), now)
-        if decision.refusal is not None:
-            if decision.loser is not None:
-                self._membership.collect(now)
-            raise RemoteProtocolError(decision.refusal)
+        if old := self._local_peer.connection_to(features.name):
+            self._resolve_duplicate(old, candidate, described, now, is_old_silent=is_old_silent)
+        elif error := self._local_peer.limit_error():
+            raise RemoteProtocolError(error)
         known = self._peers.get(features.name)
         is_undescribed = known is None or known.uid == 0
         has_restarted = known is not None and known.uid not in (0, features.uid)
@@ -259,27 +210,33 @@ class MeshNode:
         self._local_peer.add(candidate)
         if candidate.outbound:
             self._schedule.connected(candidate.address, candidate.remote, now)
-        if candidate.is_shortcut:
-            self._membership.shortcut_changed(candidate.remote, now)
-        else:
-            self._membership.topology_changed(now)
-            self._membership.updates.announce(() if is_reached else {candidate.remote}, now)
+        self._membership.connection_changed(candidate, now, is_new_peer=not is_reached)
         if needs_state:
             # A peer that gossip already reaches gets topology updates anyway. Sending the whole topology on
             # each new connection would be most of the traffic while a mesh forms.
             without = {topology.CHANNEL} if is_reached else frozenset[str]()
             self._channels.send_complete_states(candidate, now, without=without)
 
+    def _resolve_duplicate(
+        self, old: LocalConnection, new: LocalConnection, remote: Peer, now: float, *, is_old_silent: bool
+    ) -> None:
+        """Close the old one, or raise for the new one (docs/protocol/mesh.md#duplicate-connections)."""
+        reason = f"Multiple connections to {remote} added to {self._local_peer.peer}"
+        has_restarted = new.remote_uid != old.remote_uid
+        if is_old_silent or has_restarted or new.rank < old.rank:
+            self._close(old, _REPLACED if is_old_silent else Failure(reason), now)
+            return
+        if new.rank == old.rank:  # the ends could not agree on one, so both are closed
+            self._close(old, Failure(reason), now)
+            self._membership.collect(now)
+        raise RemoteProtocolError(reason)
+
     def connection_established(self, conn_id: int, now: float) -> None:
         """Record that one of the connection's overlays works in both directions."""
         connection = self._local_peer.connection(conn_id)
         if connection is not None and not connection.established:
             self._local_peer.establish(connection)
-            if connection.is_shortcut:
-                self._membership.shortcut_changed(connection.remote, now)
-            else:
-                self._membership.topology_changed(now)
-                self._membership.updates.announce((), now)
+            self._membership.connection_changed(connection, now)
         self._do_due_work(now)
 
     def receive(self, conn_id: int, tag: int, payload: bytes, now: float) -> None:
@@ -299,17 +256,18 @@ class MeshNode:
         """Remove a connection that has ended; unknown ones are ignored."""
         connection = self._local_peer.connection(conn_id)
         if connection is not None:
-            # Only the receiver of DNS entries checks the clocks, and it closes without giving a reason.
-            is_brief = now - connection.introduced_at < PROBATION_S
-            if is_brief and abs(connection.clock_skew_s) > CLOCK_SKEW_LIMIT_S:
-                failure = Failure.clock_skew(connection.clock_skew_s)
-            elif is_brief:
-                failure = (
-                    self.rejections.find_explanation(connection.remote, connection.introduced_at) or failure
-                )
-            self._remove(connection, failure, now)
+            self._remove(connection, self._find_cause(connection, now) or failure, now)
             self._membership.collect(now)
         self._do_due_work(now)
+
+    def _find_cause(self, connection: LocalConnection, now: float) -> Failure | None:
+        """Why the peer has probably closed a connection that has only just begun."""
+        if now - connection.introduced_at >= PROBATION_S:
+            return None
+        # Only the receiver of DNS entries checks the clocks, and it closes without giving a reason.
+        if abs(connection.clock_skew_s) > CLOCK_SKEW_LIMIT_S:
+            return Failure.clock_skew(connection.clock_skew_s)
+        return self.rejections.find_explanation(connection.remote, connection.introduced_at)
 
     def _close(self, connection: LocalConnection, failure: Failure, now: float) -> None:
         must_rejoin = failure.code is FailureCode.ADDRESS_CONFLICT
@@ -340,29 +298,30 @@ class MeshNode:
 
     def connect(self, targets: Sequence[DirectTarget], *, replace: bool, now: float) -> None:
         """Add direct targets, or replace the current ones with them."""
-        self._maker.connect(targets, replace=replace, now=now)
-        self._do_due_work(now)
+        self.direct.add(targets, replace=replace, now=now)
+        self._targets_changed(now)
 
     def retry(self, now: float) -> None:
         """Dial all unconnected direct targets now."""
-        self._maker.retry(now)
-        self._do_due_work(now)
+        self._schedule.try_now(self.direct.addresses(), now)
+        self._targets_changed(now)
 
     def forget(self, texts: Iterable[str], now: float) -> None:
         """Remove direct targets by the text given to `connect`; unknown ones are ignored."""
-        self._maker.forget(texts, now)
-        self._do_due_work(now)
+        self.direct.forget(texts)
+        self._targets_changed(now)
 
     def update_addresses(self, targets: Iterable[DirectTarget], now: float) -> None:
         """Apply newly resolved addresses of direct targets; unknown ones are ignored."""
-        for target in self._maker.update_addresses(targets, now):
+        for target in filter(self.direct.update_addresses, targets):
             _log.info("Peer %s now resolves to %s", target.text, " or ".join(target.addresses))
+            self._maker.refresh(now)
         self._do_due_work(now)
 
     def fail_over(self, silent: frozenset[PeerName], now: float) -> None:
         """Dial these unresponsive neighbours at their addresses in the other address family."""
-        self._maker.fail_over(silent, now)
-        self._do_due_work(now)
+        self._maker.silent = silent
+        self._targets_changed(now)
 
     def expect_hosts(self, count: int) -> None:
         """Record that the mesh has at least this many hosts, although they may be absent."""
@@ -370,8 +329,7 @@ class MeshNode:
 
     def list_redial_addresses(self, conn_id: int) -> list[str]:
         """The addresses that may be dialled beside a silent connection."""
-        connection = self._local_peer.connection(conn_id)
-        return [] if connection is None else self._maker.list_redial_addresses(connection)
+        return self._maker.list_redial_addresses(conn_id)
 
     def redial(self, conn_id: int, address: str) -> None:
         """Dial a replacement for a connection, which stays open until the new one is introduced."""
@@ -380,7 +338,9 @@ class MeshNode:
             self._events.append(Dial(address))
 
     def set_candidates(self, candidates: Candidates, now: float) -> None:
-        self._maker.set_candidates(candidates, now)
+        if candidates != self._maker.candidates:
+            self._maker.candidates = candidates
+            self._maker.refresh(now)
         self._do_due_work(now)
 
     def find_expectation(self, address: str) -> Callable[[Features], bool] | None:
@@ -393,7 +353,13 @@ class MeshNode:
 
     def dial_failed(self, address: str, failure: Failure, now: float) -> None:
         """Record that a Dial failed before `add_connection`."""
-        self._maker.dial_failed(address, failure, now)
+        if failure.code in FOREIGN_ROUTER and self.find_expectation(address):
+            self._schedule.give_up(address, None, failure)
+        self._schedule.failed(address, failure, now)
+        self._targets_changed(now)
+
+    def _targets_changed(self, now: float) -> None:
+        self._maker.refresh(now)
         self._do_due_work(now)
 
     # Time and events
@@ -425,45 +391,12 @@ class MeshNode:
     def rejections(self) -> Rejections:
         return self._membership.rejections
 
-    @property
-    def local_peer(self) -> Peer:
-        return self._local_peer.peer
-
-    def peers(self) -> tuple[Peer, ...]:
-        """Every known peer: the local one first, then by name."""
-        us = self._local_peer.name
-        return tuple(sorted(self._peers, key=lambda peer: (peer.name != us, peer.name)))
-
-    def connections(self) -> tuple[LocalConnection, ...]:
-        """The local connections, oldest first."""
-        return tuple(self._local_peer.connections)
-
     def targets(self) -> tuple[TargetStatus, ...]:
         """Addresses that are being dialled or waiting for an attempt, except candidates."""
         return tuple(
             target for target in self._schedule.statuses() if not self.find_expectation(target.address)
         )
 
-    def identify_targets(self) -> dict[str, tuple[str, PeerName]]:
-        """Map direct targets to the address and name of the peer that was last seen there."""
-        return self._maker.identify_targets()
-
-    def direct_targets(self) -> tuple[str, ...]:
-        return self._maker.direct_targets()
-
-    def unconnected_targets(self, *hosts: PeerName | str) -> tuple[str, ...]:
-        """Direct targets without a connection, except this host. hosts: filter by peer name or IP."""
-        return self._maker.unconnected_targets(hosts)
-
     def count_hosts(self, texts: Iterable[str]) -> int:
         """Count the other hosts among these direct targets, as far as they are identified."""
-        return self._maker.count_hosts(texts)
-
-    @property
-    def frame_routes(self) -> Mapping[PeerName, PeerName]:
-        """Next hops of frames by destination; UNKNOWN_PEER for the local peer."""
-        return self._routes.frames.unicast
-
-    def frame_broadcast(self, source: PeerName) -> tuple[PeerName, ...]:
-        """The neighbours to which we relay a frame that `source` broadcast."""
-        return self._routes.frames.broadcast(source)
+        return self.direct.count_hosts(texts)

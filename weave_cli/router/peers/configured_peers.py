@@ -158,7 +158,7 @@ class ConfiguredPeers:
 
     def wanted(self) -> list[str]:
         """All targets as the user spelled them, including unresolved ones."""
-        return [*self._node.direct_targets(), *self._unresolved]
+        return [*self._node.direct.texts(), *self._unresolved]
 
     def stop(self) -> None:
         if self._task:
@@ -195,7 +195,7 @@ class ConfiguredPeers:
             if self._unresolved:
                 await self._resolve_pending()
                 self._pump()
-            if unconnected := [text for text in self._node.unconnected_targets() if has_name(text)]:
+            if unconnected := [text for text in self._node.direct.unconnected() if has_name(text)]:
                 # A name that no longer resolves keeps its last address: the name server may be down.
                 targets, _ = await self.resolve(unconnected)
                 self._node.update_addresses(targets, self._clock())

@@ -78,7 +78,7 @@ class PeerFinder:
 
     def settle(self) -> None:
         now = self._context.clock()
-        state = (self._node.topology_changes, self.channel.changes, self._node.direct_targets())
+        state = (self._node.topology_changes, self.channel.changes, self._node.direct.texts())
         if state != self._seen:
             self._seen = state
             self._reviews.request(now)
@@ -136,7 +136,7 @@ class PeerFinder:
     def _review_targets(self, now: float) -> None:
         book = self._book
         wanted = set(self._targets.wanted())
-        for text, (address, name) in self._node.identify_targets().items():
+        for text, (address, name) in self._node.direct.identify().items():
             if (uid := self._node.uid_of(name)) and (
                 text not in book.targets or book.targets[text].uid != uid
             ):

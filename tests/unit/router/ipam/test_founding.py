@@ -32,8 +32,7 @@ class Host:
             peers=lambda: [SimpleNamespace(name=name) for name in self.uids],
             connections=lambda: [SimpleNamespace(remote=SECOND, established=False)],
             count_hosts=len,
-            direct_targets=lambda: targets,
-            unconnected_targets=list,
+            direct=Mock(texts=lambda: targets, unconnected=list),
         )
         self.allocator = Mock(
             ring=Ring(_WHOLE), has_lost_data=False, is_electing=False, blocked_reason=lambda: None
@@ -145,7 +144,8 @@ def test_the_second_voter_takes_a_share_only_from_a_sole_founder(owners, request
 
 def test_a_new_connection_stores_its_voter_at_once_but_only_a_new_peer_causes_gossip():
     host = Host(targets=["unconnected"])
-    host.node.configure_mock(topology_changes=1, uid_changes=1, unconnected_targets=lambda: ["unconnected"])
+    host.node.configure_mock(topology_changes=1, uid_changes=1)
+    host.node.direct.unconnected = lambda: ["unconnected"]
     host.founding.settle(host.now)
     host.uids[SECOND] = SECOND
     host.founding.on_gossip(Announcements(_WHOLE, {SECOND: 0}).encode(0), host.now)

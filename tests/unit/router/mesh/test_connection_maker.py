@@ -61,7 +61,7 @@ def test_count_hosts_excludes_ourselves(node: MeshNode) -> None:
     assert node.count_hosts(TEXTS) == 3, "our own address is not identified yet"
     reach_our_name(node, "10.0.0.1:6783", UID)
     assert node.count_hosts(TEXTS) == 2
-    assert node.unconnected_targets() == ("host2", "host3")
+    assert node.direct.unconnected() == ("host2", "host3")
 
 
 def test_peer_with_our_name_counts_as_another_host(node: MeshNode) -> None:
@@ -121,13 +121,13 @@ def test_all_addresses_of_a_name_are_tried(node: MeshNode) -> None:
     connect_to_host2(node, 1, "10.0.1.2:6783")
     node.dial_failed("10.0.0.2:6783", Failure("refused", FailureCode.CONNECTION_REFUSED), 5)
     assert dials(node, 200) == []
-    assert node.unconnected_targets() == () and node.targets() == ()
+    assert node.direct.unconnected() == () and node.targets() == ()
 
 
 def test_host_connected_from_any_of_its_addresses_is_not_dialled(node: MeshNode) -> None:
     connect_to_host2(node, 1, "10.0.1.2:40000", outbound=False)
     connect(node, DirectTarget("h", "10.0.0.2", ("10.0.1.2",)))
-    assert dials(node) == [] and node.unconnected_targets() == ()
+    assert dials(node) == [] and node.direct.unconnected() == ()
 
 
 def test_newly_resolved_address_is_dialled(node: MeshNode) -> None:
@@ -137,9 +137,9 @@ def test_newly_resolved_address_is_dialled(node: MeshNode) -> None:
     node.update_addresses([DirectTarget("h", "10.0.0.7"), DirectTarget("unknown", "10.0.0.8")], 1)
     assert dials(node, 1) == ["10.0.0.7:6783"]
     assert dials(node, 200) == [], "neither the old address, nor the new one twice"
-    assert node.direct_targets() == ("h",)
+    assert node.direct.texts() == ("h",)
     node.forget(["h"], 201)
-    assert node.direct_targets() == ()
+    assert node.direct.texts() == ()
 
 
 def test_reordered_addresses_are_not_a_change(node: MeshNode) -> None:

@@ -7,9 +7,10 @@ import pytest
 
 from weave_cli.base.connection_failures import SELF_CONNECTION, Failure, FailureCode
 from weave_cli.base.names import PeerName
-from weave_cli.router.mesh.connection_maker import Discovery, find_unconnected
+from weave_cli.router.mesh.connection_maker import Discovery
 from weave_cli.router.mesh.dial_schedule import DirectTarget, Targets
-from weave_cli.router.mesh.local_peer import LocalConnection
+from weave_cli.router.mesh.direct_targets import DirectTargets
+from weave_cli.router.mesh.local_peer import LocalConnection, LocalPeer
 from weave_cli.router.mesh.outbox import Outbox
 from weave_cli.router.mesh.peers import Peer, PeerTable, TopologyLink
 
@@ -221,7 +222,14 @@ def test_direct_peer_without_port_is_not_dialled_while_connected_inbound() -> No
         local(3, "10.0.0.2:40000", outbound=False),
         local(4, "10.0.0.3:6783", outbound=True),
     ]
-    assert [target.text for target in find_unconnected(direct, connections, 6783)] == ["b"]
+    us = Peer(name=PeerName(1))
+    peers = PeerTable(us)
+    local_peer = LocalPeer(us, peers, connection_limit=0, rng=random.Random(1))
+    for connection in connections:
+        local_peer.add(connection)
+    targets = DirectTargets(local_peer, peers, Targets(random.Random(1)), 6783)
+    targets.add(direct, replace=False, now=0)
+    assert targets.unconnected() == ("b",)
 
 
 def discover(links: list[TopologyLink], *, connected: tuple[int, ...] = ()) -> list[tuple[str, int]]:

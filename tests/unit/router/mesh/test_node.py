@@ -261,7 +261,7 @@ def test_status_shows_connections_targets_and_routes(node: MeshNode) -> None:
     node.receive(1, Tag.GOSSIP, topology_message(2, make_peer(2, 10)), 0)
     listed = [(entry.conn_id, entry.address, entry.remote, entry.established) for entry in node.connections()]
     assert listed == [(1, "10.0.0.2:40000", 2, True), (2, "10.0.0.3:40000", 3, False)]
-    assert node.direct_targets() == ("b", "a")
+    assert node.direct.texts() == ("b", "a")
     assert {status.address: status.state for status in node.targets()} == {
         "10.0.0.8:6783": "connecting",
         "10.0.0.9:1": "connecting",
@@ -274,9 +274,9 @@ def test_status_shows_connections_targets_and_routes(node: MeshNode) -> None:
 def test_forget_and_replace_update_direct_targets(node: MeshNode) -> None:
     node.connect([DirectTarget("a", "10.0.0.8"), DirectTarget("b", "10.0.0.9")], replace=False, now=0)
     node.forget(["a", "unknown"], 1)
-    assert node.direct_targets() == ("b",)
+    assert node.direct.texts() == ("b",)
     node.connect([DirectTarget("c", "10.0.0.7")], replace=True, now=2)
-    assert node.direct_targets() == ("c",)
+    assert node.direct.texts() == ("c",)
     node.dial_failed("10.0.0.8:6783", Failure("refused", FailureCode.CONNECTION_REFUSED), 3)
     node.dial_failed("10.0.0.9:6783", Failure("refused", FailureCode.CONNECTION_REFUSED), 3.2)
     node.on_wake(3.4)

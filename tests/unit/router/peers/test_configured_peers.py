@@ -19,6 +19,7 @@ class FakeNode:
     def __init__(self) -> None:
         self.wanted: dict[str, str] = {}
         self.connected: set[str] = set()
+        self.direct = self
 
     def connect(self, targets: Sequence[DirectTarget], *, replace: bool, now: float) -> None:
         if replace:
@@ -32,10 +33,10 @@ class FakeNode:
     def update_addresses(self, targets: Iterable[DirectTarget], now: float) -> None:
         self.wanted.update({target.text: target.address for target in targets if target.text in self.wanted})
 
-    def direct_targets(self) -> tuple[str, ...]:
+    def texts(self) -> tuple[str, ...]:
         return tuple(self.wanted)
 
-    def unconnected_targets(self) -> tuple[str, ...]:
+    def unconnected(self) -> tuple[str, ...]:
         return tuple(text for text in self.wanted if text not in self.connected)
 
 
