@@ -220,7 +220,7 @@ def _open_vote(store: Store) -> merge_vote.MergeVote:
 
 def _save_vote(store: Store, value: Any) -> None:
     vote = _open_vote(store)
-    vote._level, vote._promise = value
+    vote.level, vote._promise = value
     vote._save()
 
 

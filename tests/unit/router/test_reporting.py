@@ -24,7 +24,7 @@ def _router() -> Router:
     )
     node = SimpleNamespace(
         peers=list,
-        direct_targets=tuple,
+        direct=SimpleNamespace(texts=tuple),
         frame_routes={},
         nickname_of=lambda _: "host\n2",
         connections=lambda: [connection],
