@@ -357,7 +357,7 @@ class Attacher:
         log.warning("cannot attach %s, killing it: %s", container_id[:12], reason)
         if self.is_awaited(container_id):
             try:
-                return await self._docker.call(_kill_container, container_id)
+                return await self._docker.call(kill_container, container_id)
             except DockerError as error:
                 log.warning("killing the process of %s directly: %s", container_id[:12], error)
         if container is not None and container.pid:
@@ -389,7 +389,3 @@ def attach_blocking(
         wants_dns=options.wants_dns,
     )
     attach(client, settings, container.id, attachment.specs, attach_options, LogReporter(), attempt=attempt)
-
-
-def _kill_container(client: Docker, container_id: str) -> None:
-    kill_container(client, container_id)

@@ -95,7 +95,6 @@ class MergeVote:
         before_adoption: Callable[[float], None],
     ) -> None:
         self._node = node
-        self._us = node.local_peer.name
         self._allocator = allocator
         self._store = store
         self._rng = rng

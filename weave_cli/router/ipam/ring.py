@@ -45,12 +45,10 @@ class Entry:
 class Holding:
     """What one peer has in a part of the range, counting only its entries with free addresses.
 
-    reported_free: the free addresses of these entries, which may extend beyond that part.
-    max_free: how many of them can be inside it.
+    max_free: how many of their free addresses can be inside that part; the entries may extend beyond it.
     """
 
     parts: list[Range] = field(default_factory=list)
-    reported_free: int = 0
     max_free: int = 0
 
 
@@ -129,7 +127,6 @@ class Ring:
                     overlaps[entry] += overlap.size
                     holdings[entry.peer].parts.append(overlap)
         for entry, size in overlaps.items():
-            holdings[entry.peer].reported_free += entry.free
             holdings[entry.peer].max_free += min(entry.free, size)
         return holdings
 
