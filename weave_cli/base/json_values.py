@@ -1,4 +1,4 @@
-"""Validates decoded JSON, and returns values whose types mypy knows. No I/O.
+"""Encodes JSON messages. Validates decoded JSON, and returns values whose types mypy knows. No I/O.
 
     host = Json.parse(data)["host"]
     Host(name=host["name"].text(max_length=255), port=host.get("port", 6783).integer(range(1 << 16)))
@@ -153,3 +153,7 @@ class Json:
     def _check_size(self, size: int, limit: int | None) -> None:
         if limit is not None and size > limit:
             raise JsonError(f"{self.key} has more than {limit} items")
+
+
+def encode_compact(value: object) -> bytes:
+    return json.dumps(value, separators=(",", ":")).encode()

@@ -6,14 +6,13 @@ is stored or retransmitted: on a host that misses a message the entries expire, 
 
 from __future__ import annotations
 
-import json
 import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, Self
 
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.json_values import Json, JsonError, JsonSyntaxError
+from weave_cli.base.json_values import Json, JsonError, JsonSyntaxError, encode_compact
 from weave_cli.base.names import PeerName
 from weave_cli.router.mesh.gossip import Gossiper
 
@@ -53,7 +52,7 @@ class Withdrawal:
 
     def encode(self, now: float) -> bytes:
         macs = {f"{vni:06x}": sorted(mac.hex() for mac in macs) for vni, macs in sorted(self.macs.items())}
-        return json.dumps({"macs": macs}, separators=(",", ":")).encode()
+        return encode_compact({"macs": macs})
 
 
 def decode_withdrawal(data: bytes) -> Withdrawal:

@@ -9,7 +9,7 @@ from functools import cached_property
 from typing import Any, Final, NamedTuple
 
 from weave_cli.base.errors import RemoteProtocolError, UsageError
-from weave_cli.base.json_values import Json
+from weave_cli.base.json_values import Json, encode_compact
 from weave_cli.router_api.container_records import (
     MAX_TEXT_LENGTH,
     ContainerRecord,
@@ -132,4 +132,4 @@ def _read_text(value: object) -> str:
 
 def _encode(topic: Topic, **fields: object) -> bytes:
     message = {"network": topic.network_id, "prefixes": topic.prefixes, **fields}
-    return json.dumps(message, separators=(",", ":")).encode()
+    return encode_compact(message)

@@ -7,15 +7,9 @@ from aiohttp import web
 from weave_cli.base.errors import UsageError, WeaveError
 from weave_cli.base.json_values import Json, JsonError
 from weave_cli.net.addresses import Cidr, parse_cidr
-from weave_cli.router.http.parameters import (
-    FALSE_VALUES,
-    TRUE_VALUES,
-    cidr_text,
-    json_response,
-    read_flag,
-    read_form,
-    text_response,
-)
+from weave_cli.net.network_config import TRUE_VALUES
+from weave_cli.net.networks import FALSE_VALUES
+from weave_cli.router.http.parameters import cidr_text, json_response, read_flag, read_form, text_response
 from weave_cli.router.http.roles import RouterService
 from weave_cli.router.networks.definitions import is_valid_name
 from weave_cli.router_api.network_copies import decode_copy

@@ -10,11 +10,10 @@ from aiohttp import web
 from multidict import MultiDict, MultiMapping
 
 from weave_cli.base.errors import RouterError
+from weave_cli.net.network_config import TRUE_VALUES
 from weave_cli.router_api.error_reasons import ERROR_HEADER, Reason, format_error_header
 
 _FORM_TIMEOUT_S: Final = 10.0
-TRUE_VALUES: Final = frozenset({"1", "t", "T", "TRUE", "true", "True"})
-FALSE_VALUES: Final = frozenset({"0", "f", "F", "FALSE", "false", "False"})
 
 
 def text_response(text: str, status: int = 200) -> web.Response:

@@ -9,11 +9,12 @@ from typing import Any, Final
 from weave_cli.base.durations import MAX_LEASE_S, MIN_LEASE_S
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import UNKNOWN_PEER, PeerName
-from weave_cli.router.ipam.messages import RING, decode_peer, decode_ring, encode_ring
+from weave_cli.router.ipam.messages import RING, decode_ring, encode_ring
 from weave_cli.router.ipam.ring import Ring
 from weave_cli.router.wire.gob_decode import decode_stream
 from weave_cli.router.wire.gob_encode import encode_stream
 from weave_cli.router.wire.gob_types import BOOL, UINT, SliceOf, StructOf
+from weave_cli.router.wire.messages import decode_peer
 
 CHANNEL: Final = "leases"
 MAX_ROUND: Final = (1 << 62) - 1

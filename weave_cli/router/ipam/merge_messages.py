@@ -9,12 +9,13 @@ from typing import Any, Final
 from weave_cli.base.connection_failures import MergeObstacle
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import UNKNOWN_PEER, PeerName
-from weave_cli.router.ipam.messages import RING, decode_peer, decode_ring, encode_ring
+from weave_cli.router.ipam.messages import RING, decode_ring, encode_ring
 from weave_cli.router.ipam.ring import Ring
 from weave_cli.router.mesh.gossip import Latest
 from weave_cli.router.wire.gob_decode import decode_stream
 from weave_cli.router.wire.gob_encode import encode_stream
 from weave_cli.router.wire.gob_types import BOOL, STRING, UINT, SliceOf, StructOf
+from weave_cli.router.wire.messages import decode_peer
 
 CHANNEL: Final = "merging"
 MAX_LEVEL: Final = (1 << 62) - 1

@@ -16,6 +16,7 @@ from weave_cli.router.ipam.ring import Entry, Ring
 from weave_cli.router.wire.gob_decode import decode_stream
 from weave_cli.router.wire.gob_encode import encode_stream
 from weave_cli.router.wire.gob_types import INT, STRING, UINT, MapOf, SliceOf, StructOf
+from weave_cli.router.wire.messages import decode_peer
 
 CHANNEL: Final = "IPallocation"
 
@@ -191,12 +192,6 @@ def _decode_claims(value: dict[str, Any]) -> Claims:
         frozenset(map(decode_peer, accepted["Value"])),
         _decode_proposal(accepted["Origin"]),
     )
-
-
-def decode_peer(number: int) -> PeerName:
-    if number >= 1 << 48:
-        raise RemoteProtocolError(f"peer name of more than 6 bytes: {number:#x}")
-    return PeerName(number)
 
 
 def _decode_address(number: int) -> int:

@@ -14,7 +14,7 @@ from typing import Final, Self
 
 from weave_cli.base.clock import ToUnix, same_time
 from weave_cli.base.errors import RemoteProtocolError, UsageError
-from weave_cli.base.json_values import Json, JsonError
+from weave_cli.base.json_values import Json, JsonError, encode_compact
 from weave_cli.base.names import PeerName, format_peer_name, parse_peer_name
 from weave_cli.net.network_definition import MAX_VERSION
 from weave_cli.router.mesh.gossip import GossipData, Gossiper
@@ -80,7 +80,7 @@ class ReportUpdate(GossipData):
         rows = {
             format_peer_name(name): [report.version, report.text] for name, report in self.reports.items()
         }
-        return json.dumps({"hosts": rows}, separators=(",", ":")).encode()
+        return encode_compact({"hosts": rows})
 
 
 class HostReports(Gossiper):

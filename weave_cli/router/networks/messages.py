@@ -9,7 +9,6 @@ are ignored, because later versions may add some.
 
 from __future__ import annotations
 
-import json
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -17,7 +16,7 @@ from itertools import zip_longest
 from typing import Any, Final, Self
 
 from weave_cli.base.errors import RemoteProtocolError, UsageError
-from weave_cli.base.json_values import Json, JsonError, JsonSyntaxError
+from weave_cli.base.json_values import Json, JsonError, JsonSyntaxError, encode_compact
 from weave_cli.base.names import UNKNOWN_PEER, PeerName
 from weave_cli.net.network_definition import MAX_NETWORKS, MAX_VERSION, Definition
 from weave_cli.router.mesh.gossip import GossipData
@@ -79,7 +78,7 @@ class NetworkUpdate(GossipData):
         }
         message: dict[str, Any] = {"peers": rows} if rows else {}
         message.update(encode_tables(self.networks))
-        return json.dumps(message, separators=(",", ":")).encode()
+        return encode_compact(message)
 
 
 def decode_update(data: bytes) -> NetworkUpdate:

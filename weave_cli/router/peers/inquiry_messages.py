@@ -6,14 +6,13 @@ but never respond.
 
 from __future__ import annotations
 
-import json
 import math
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.json_values import Json, JsonError, JsonSyntaxError
+from weave_cli.base.json_values import Json, JsonError, JsonSyntaxError, encode_compact
 
 CHANNEL: Final = "weave-inquiry"
 
@@ -49,11 +48,11 @@ class InquiryResponse:
 def encode_message(message: InquiryRequest | InquiryResponse) -> bytes:
     if isinstance(message, InquiryRequest):
         about = {"about": message.about} if message.about else {}
-        return _encode({"ask": message.number, "want": message.want, **about})
-    data = _encode({"answer": message.number, "content": dict(message.content)})
+        return encode_compact({"ask": message.number, "want": message.want, **about})
+    data = encode_compact({"answer": message.number, "content": dict(message.content)})
     if len(data) <= _MAX_BYTES:
         return data
-    return _encode({"answer": message.number, "content": {"problem": "the response is too large"}})
+    return encode_compact({"answer": message.number, "content": {"problem": "the response is too large"}})
 
 
 def decode_message(data: bytes) -> InquiryRequest | InquiryResponse:
@@ -85,7 +84,3 @@ def _read_number(text: str) -> float:
     if not math.isfinite(number):
         raise ValueError(text)
     return number
-
-
-def _encode(message: Mapping[str, Any]) -> bytes:
-    return json.dumps(message, separators=(",", ":")).encode()

@@ -63,7 +63,7 @@ def encode_gossip(message: Gossip) -> bytes:
 def decode_gossip(payload: bytes) -> Gossip:
     """Decode the payload of GOSSIP or BROADCAST. Raises RemoteProtocolError."""
     channel, source, data = decode_stream(payload, STRING, UINT, BYTES)
-    return Gossip(channel, _peer(source), data)
+    return Gossip(channel, decode_peer(source), data)
 
 
 def encode_unicast(message: Unicast) -> bytes:
@@ -76,7 +76,7 @@ def encode_unicast(message: Unicast) -> bytes:
 def decode_unicast(payload: bytes) -> Unicast:
     """Decode the payload of UNICAST. Raises RemoteProtocolError."""
     channel, source, destination, data = decode_stream(payload, STRING, UINT, UINT, BYTES)
-    return Unicast(channel, _peer(source), _peer(destination), data)
+    return Unicast(channel, decode_peer(source), decode_peer(destination), data)
 
 
 def encode_overlay_control(control: OverlayControl) -> bytes:
@@ -91,7 +91,7 @@ def decode_overlay_control(payload: bytes) -> OverlayControl:
     return OverlayControl(payload[0], payload[1], payload[2:])
 
 
-def _peer(number: int) -> PeerName:
+def decode_peer(number: int) -> PeerName:
     if number >= 1 << 48:
         raise RemoteProtocolError(f"peer name of more than 6 bytes: {number:#x}")
     return PeerName(number)

@@ -5,13 +5,12 @@ Entries are keyed by UID, so they never apply to a later run of a router.
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from typing import Final, NamedTuple, Self
 
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.json_values import Json, JsonError
+from weave_cli.base.json_values import Json, JsonError, encode_compact
 from weave_cli.base.names import PeerName
 from weave_cli.router.mesh.gossip import GossipData, Gossiper
 
@@ -52,7 +51,7 @@ class _Update(GossipData):
 
     def encode(self, now: float) -> bytes:
         hosts = [_encode_host(uid, entry) for uid, entry in self.entries.items()]
-        return json.dumps({"hosts": hosts}, separators=(",", ":")).encode()
+        return encode_compact({"hosts": hosts})
 
 
 def _encode_host(uid: int, entry: _Entry) -> dict[str, int]:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -10,7 +9,7 @@ from functools import cached_property
 from typing import Final, NamedTuple
 
 from weave_cli.base.errors import RemoteProtocolError, UsageError
-from weave_cli.base.json_values import Json, JsonError, JsonSyntaxError
+from weave_cli.base.json_values import Json, JsonError, JsonSyntaxError, encode_compact
 from weave_cli.base.names import PeerName
 from weave_cli.router.mesh.gossip import GossipData
 from weave_cli.router.mesh.peers import MAX_PEERS, MAX_VERSION
@@ -70,7 +69,7 @@ class Update(GossipData):
     @cached_property
     def _encoded(self) -> bytes:
         services = {} if self.services is None else {"services": format_services(self.services)}
-        return _encode(
+        return encode_compact(
             {
                 "stamp": _encode_stamp(self.stamp),
                 "since": self.since,
@@ -91,7 +90,9 @@ class Digest(GossipData):
         return other
 
     def encode(self, now: float) -> bytes:
-        return _encode({"digest": [(origin, *_encode_stamp(stamp)) for origin, stamp in self.stamps.items()]})
+        return encode_compact(
+            {"digest": [(origin, *_encode_stamp(stamp)) for origin, stamp in self.stamps.items()]}
+        )
 
 
 class RecordRequest(NamedTuple):
@@ -100,7 +101,7 @@ class RecordRequest(NamedTuple):
     have: Stamp
 
     def encode(self) -> bytes:
-        return _encode({"have": _encode_stamp(self.have)})
+        return encode_compact({"have": _encode_stamp(self.have)})
 
 
 def shared_part(record: ContainerRecord) -> ContainerRecord:
@@ -115,7 +116,7 @@ def shared_services(services: Iterable[ComposeService]) -> frozenset[ComposeServ
 
 
 def measure(record: ContainerRecord) -> int:
-    return len(_encode(format_record(record)))
+    return len(encode_compact(format_record(record)))
 
 
 def decode_message(data: bytes) -> Update | Digest | RecordRequest | None:
@@ -182,10 +183,6 @@ def _read_numbers(value: Json, count: int) -> list[int]:
         if len(numbers) == count:
             return [number.integer(_NUMBERS) for number in numbers]
     raise _malformed(f"expected {count} unsigned integers")
-
-
-def _encode(fields: object) -> bytes:
-    return json.dumps(fields, separators=(",", ":")).encode()
 
 
 def _malformed(reason: str) -> RemoteProtocolError:
