@@ -54,11 +54,11 @@ NDA_DST = 1
 NDA_LLADDR = 2
 NDA_CACHEINFO = 3
 _NDA_IFINDEX = 8
-_NDA_MASTER = 9
+NDA_MASTER = 9
 _NTF_SELF = 0x02
 _NTF_MASTER = 0x04
 _NTF_EXT_LEARNED = 0x10
-_NUD_REACHABLE = 0x02
+NUD_REACHABLE = 0x02
 _NUD_NOARP = 0x40
 _NUD_PERMANENT = 0x80
 _RTNLGRP_NEIGH: Final = 3
@@ -277,7 +277,7 @@ class TapEntries:
         self._socket.close()
 
     def _change(self, macs: Iterable[bytes], kind: int, flags: int, *, ignored_errno: int) -> None:
-        bodies = [_encode(self._index, _NUD_REACHABLE, _NTF_MASTER | _NTF_EXT_LEARNED, mac) for mac in macs]
+        bodies = [_encode(self._index, NUD_REACHABLE, _NTF_MASTER | _NTF_EXT_LEARNED, mac) for mac in macs]
         for start in range(0, len(bodies), _BATCH):
             self._socket.send(
                 b"".join(encode_request(kind, body, flags) for body in bodies[start : start + _BATCH])
@@ -301,9 +301,9 @@ def read_removed(datagram: bytes) -> list[RemovedEntry]:
     messages = split_messages(datagram)
     bodies = (body for kind, _, body in messages if kind == DELNEIGH and body[0] == socket.AF_BRIDGE)
     return [
-        RemovedEntry(read_number(attributes[_NDA_MASTER]), port, attributes[NDA_LLADDR])
+        RemovedEntry(read_number(attributes[NDA_MASTER]), port, attributes[NDA_LLADDR])
         for port, state, attributes in map(_decode, bodies)
-        if not state & _NUD_PERMANENT and _NDA_MASTER in attributes and NDA_LLADDR in attributes
+        if not state & _NUD_PERMANENT and NDA_MASTER in attributes and NDA_LLADDR in attributes
     ]
 
 

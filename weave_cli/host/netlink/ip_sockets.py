@@ -22,7 +22,7 @@ _RESOLUTION_DELAY_S: Final = 0.5
 PMTUDISC_DONT = 0
 PMTUDISC_DO = 2
 PMTUDISC_PROBE = 3
-_IP_FREEBIND: Final = 15
+IP_FREEBIND: Final = 15
 _MTU_DISCOVER: Final = {False: (socket.IPPROTO_IP, 10), True: (socket.IPPROTO_IPV6, 23)}
 _MTU: Final = {False: (socket.IPPROTO_IP, 14), True: (socket.IPPROTO_IPV6, 24)}
 
@@ -67,7 +67,7 @@ def make_socket_address(ip: str, port: int) -> tuple[Any, ...]:
 
 def allow_missing_address(sock: socket.socket) -> None:
     """Let a socket of either family bind an address that this host does not have yet."""
-    sock.setsockopt(socket.IPPROTO_IP, _IP_FREEBIND, 1)
+    sock.setsockopt(socket.IPPROTO_IP, IP_FREEBIND, 1)
 
 
 def bind_missing_address(ip: str, port: int) -> socket.socket:

@@ -6,16 +6,15 @@ import socket
 from pathlib import Path
 from typing import Final
 
-from weave_cli.host.netlink.routes import list_routes
-from weave_cli.net.addresses import parse_address, parse_cidr
+from weave_cli.host.netlink.routes import RESERVED, list_routes
+from weave_cli.net.addresses import parse_address
 
 _FIRST_GROUP: Final = parse_address("224.0.0.0")
-_RESERVED: Final = parse_cidr("240.0.0.0/4")
 
 
 def uses_reserved_addresses() -> bool:
     """Whether the host has subnets, such as Docker's bridges, that a route for 224.0.0.0/3 would cut off."""
-    return any(route.address in _RESERVED.network for route, _ in list_routes())
+    return any(route.address in RESERVED.network for route, _ in list_routes())
 
 
 def read_multicast_prefixes(pid: int) -> set[int]:

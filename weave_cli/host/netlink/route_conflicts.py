@@ -20,19 +20,15 @@ from weave_cli.host.netlink.netlink_socket import (
     read_number,
     request,
 )
-from weave_cli.host.netlink.routes import is_default_route
+from weave_cli.host.netlink.routes import LOCAL_TABLE, MAIN_TABLE, RTA_OIF, RTA_TABLE, is_default_route
 from weave_cli.net.addresses import Cidr, Cidr6
 
 # From linux/rtnetlink.h.
 _RTA_DST: Final = 1
-_RTA_OIF: Final = 4
-_RTA_TABLE: Final = 15
 _RTPROT_KERNEL: Final = 2
 _RTN_THROW: Final = 9
 _RTM_F_CLONED: Final = 0x200
 _RTM_F_LOOKUP_TABLE: Final = 0x1000
-_MAIN_TABLE: Final = 254
-_LOCAL_TABLE: Final = 255
 #: rtmsg: family, prefix length, protocol, type, flags.
 _RTMSG: Final = struct.Struct("=BBxxxBxBI")
 #: How a lookup fails at an unreachable, prohibit or blackhole route.
@@ -67,7 +63,7 @@ def check_routes(own: Cidr, device: str) -> None:
     """
     inner = [route for route in _list_overlaps(own, device) if route.destination.prefix_len >= own.prefix_len]
     for route in inner:
-        if route.table == _MAIN_TABLE:
+        if route.table == MAIN_TABLE:
             raise _overlap_error(own, route)
     if (link := find_link(device)) is None or not link.is_up:
         return
@@ -78,7 +74,7 @@ def check_routes(own: Cidr, device: str) -> None:
         if address is None:
             continue
         chosen = _look_up(type(own)(address, own.BITS))
-        if chosen is None or (chosen.device != device and chosen.table not in (_MAIN_TABLE, _LOCAL_TABLE)):
+        if chosen is None or (chosen.device != device and chosen.table not in (MAIN_TABLE, LOCAL_TABLE)):
             raise _diversion_error(own, chosen)
 
 
@@ -116,7 +112,7 @@ def _list_overlaps(own: Cidr, device: str) -> Iterator[Route]:
         if family != _family(own) or kind == _RTN_THROW or flags & _RTM_F_CLONED:
             continue
         route = _parse_route(message)
-        is_foreign = route.table != _LOCAL_TABLE and route.device not in (device, BRIDGE)
+        is_foreign = route.table != LOCAL_TABLE and route.device not in (device, BRIDGE)
         if is_foreign and route.destination.network.overlaps(own.network):
             yield route
 
@@ -137,11 +133,11 @@ def _parse_route(message: bytes) -> Route:
     cidr_type = Cidr6 if family == socket.AF_INET6 else Cidr
     device = ""
     with suppress(OSError):
-        device = socket.if_indextoname(read_number(attributes.get(_RTA_OIF)))
+        device = socket.if_indextoname(read_number(attributes.get(RTA_OIF)))
     return Route(
         destination=cidr_type(int.from_bytes(attributes.get(_RTA_DST, b"")), prefix_len),
         device=device,
-        table=read_number(attributes.get(_RTA_TABLE)),
+        table=read_number(attributes.get(RTA_TABLE)),
         is_connected=protocol == _RTPROT_KERNEL,
     )
 

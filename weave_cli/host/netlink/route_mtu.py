@@ -16,7 +16,7 @@ from weave_cli.host.netlink.ip_sockets import (
 from weave_cli.net.addresses import is_ipv6
 from weave_cli.net.overlays import IPV6_OVERHEAD
 
-_IP_AND_UDP_HEADERS: Final = 28
+IP_AND_UDP_HEADERS: Final = 28
 
 
 def read_route_mtu(address: str, udp_port: int, *, source: str | None, probes: bool) -> int | None:
@@ -33,7 +33,7 @@ def read_route_mtu(address: str, udp_port: int, *, source: str | None, probes: b
             sock.connect(make_socket_address(address, udp_port))
             mtu = read_path_mtu(sock)
             if probes:
-                headers = _IP_AND_UDP_HEADERS + (IPV6_OVERHEAD if is_ipv6(address) else 0)
+                headers = IP_AND_UDP_HEADERS + (IPV6_OVERHEAD if is_ipv6(address) else 0)
                 with suppress(OSError):  # VXLAN and WireGuard discard a datagram of zeros
                     sock.send(bytes(mtu - headers))
             return mtu

@@ -38,13 +38,13 @@ _MASK = 7
 
 # From linux/rtnetlink.h.
 _DEFAULT_TABLE: Final = 253
-_MAIN_TABLE: Final = 254
-_LOCAL_TABLE: Final = 255
+MAIN_TABLE: Final = 254
+LOCAL_TABLE: Final = 255
 
 _DEFAULT_MTU: Final = 1500
 _MIN_SUBNET_PREFIX_LEN: Final = 8
 #: Not routed on the internet, so a route into it leads to a local subnet.
-_RESERVED: Final = parse_cidr("240.0.0.0/4")
+RESERVED: Final = parse_cidr("240.0.0.0/4")
 
 #: Devices that lead to containers. Docker's user-defined bridges start with `br-`.
 _CONTAINER_DEVICES: Final = (
@@ -55,15 +55,15 @@ _CONTAINER_DEVICES: Final = (
     DOCKER_BRIDGE,
     DOCKER_GATEWAY_BRIDGE,
 )
-_RTA_OIF: Final = 4
+RTA_OIF: Final = 4
 _RTA_GATEWAY: Final = 5
-_RTA_TABLE: Final = 15
+RTA_TABLE: Final = 15
 _CONTAINER_PREFIXES: Final = ("br-", "veth", "docker", BRIDGE_PREFIX, EXPOSURE_PREFIX)
 
 
 def is_default_route(destination: Cidr) -> bool:
     """Whether the route is a default route or a part of one, like OpenVPN's 0.0.0.0/1 and 128.0.0.0/1."""
-    return destination.prefix_len < _MIN_SUBNET_PREFIX_LEN and destination.address not in _RESERVED.network
+    return destination.prefix_len < _MIN_SUBNET_PREFIX_LEN and destination.address not in RESERVED.network
 
 
 def list_routes() -> list[tuple[Cidr, str]]:
@@ -104,14 +104,14 @@ def list_routing_rules() -> list[bytes]:
 
 def list_table(table: int) -> list[bytes]:
     """Return the undecoded IPv4 routes of one table. Raises OSError if it has never existed."""
-    query = ROUTE.pack(socket.AF_INET, 0, 0, 0, 0, 0) + encode_attributes({_RTA_TABLE: table})
+    query = ROUTE.pack(socket.AF_INET, 0, 0, 0, 0, 0) + encode_attributes({RTA_TABLE: table})
     return list_objects(GETROUTE, query, is_strict=True)
 
 
 def has_next_hop_on(device: str) -> bool:
     """Whether an IPv4 route of any table leads to a router on this device; False if that is unknown."""
     try:
-        index = encode_attributes({_RTA_OIF: socket.if_nametoindex(device)})
+        index = encode_attributes({RTA_OIF: socket.if_nametoindex(device)})
         routes = list_objects(GETROUTE, ROUTE.pack(socket.AF_INET, 0, 0, 0, 0, 0) + index, is_strict=True)
     except OSError:
         return False
@@ -124,7 +124,7 @@ def uses_custom_tables() -> bool:
     with kernel_errors("read the routing rules", {errno.EOPNOTSUPP: None}):
         rules = list_routing_rules()
     tables = {table for _, _, table, *_ in map(ROUTE.unpack_from, rules)}
-    return not tables <= {_DEFAULT_TABLE, _MAIN_TABLE, _LOCAL_TABLE}
+    return not tables <= {_DEFAULT_TABLE, MAIN_TABLE, LOCAL_TABLE}
 
 
 def _default_devices(family: int) -> set[int]:
@@ -132,7 +132,7 @@ def _default_devices(family: int) -> set[int]:
     with kernel_errors("read the routes"):
         routes = dump_iproute(lambda netlink: netlink.get_default_routes(family=family))
     # pyroute2 returns the routes of all tables, and a kernel without IPv6 those of all families.
-    defaults = [route for route in routes if (route["family"], route["table"]) == (family, _MAIN_TABLE)]
+    defaults = [route for route in routes if (route["family"], route["table"]) == (family, MAIN_TABLE)]
     if not defaults:
         return set()
     best = min(defaults, key=lambda route: route.get_attr("RTA_PRIORITY") or 0)

@@ -28,6 +28,7 @@ from weave_cli.host.netlink.ip_sockets import (
 from weave_cli.host.netlink.iproute import call_iproute
 from weave_cli.host.netlink.links import kernel_errors
 from weave_cli.host.netlink.netns import call_in_namespace, read_interfaces
+from weave_cli.host.netlink.route_mtu import IP_AND_UDP_HEADERS
 from weave_cli.net.addresses import format_address, is_ipv6
 from weave_cli.net.overlays import IPV6_OVERHEAD
 from weave_cli.net.packets import internet_checksum
@@ -40,8 +41,6 @@ _DNS_TIMEOUT_S: Final = 4.0
 _PINGS: Final = 20
 _PING_INTERVAL_S: Final = 0.075
 _MAX_LOST_PINGS: Final = 5
-
-_IP_AND_UDP_HEADERS: Final = 28
 
 
 class Prober:
@@ -134,7 +133,7 @@ class Prober:
         return replace(result, detail=f"{result.detail}, {size} bytes: the path MTU is lower than {mtu}")
 
     def _send_datagrams(self, probe: Probe, address: str, *, size: int) -> ProbeResult:
-        padding = b"x" * (size - _IP_AND_UDP_HEADERS - (IPV6_OVERHEAD if self._is_ipv6 else 0))
+        padding = b"x" * (size - IP_AND_UDP_HEADERS - (IPV6_OVERHEAD if self._is_ipv6 else 0))
         with self._socket(socket.SOCK_DGRAM) as sock:
             set_fragmentation(sock, address, PMTUDISC_DO)
             return _run_probe(

@@ -14,9 +14,9 @@ from contextlib import suppress
 from typing import Final, NamedTuple
 
 from weave_cli.base.clock import read_steady
-from weave_cli.base.names import HOST_LINK_PREFIX
+from weave_cli.host.devices.fdb import NDA_LLADDR, NDA_MASTER, NUD_REACHABLE
 from weave_cli.host.devices.port_guard import ISOLATED, has_flag, is_guarded
-from weave_cli.host.devices.port_mtus import read_network_mtu
+from weave_cli.host.devices.port_mtus import is_container_port, read_network_mtu
 from weave_cli.host.devices.shortcut import add_flow, choose_handle, clear_port, prepare_port, remove_flow
 from weave_cli.host.netlink.links import parse_link
 from weave_cli.host.netlink.netlink_socket import (
@@ -35,12 +35,7 @@ from weave_cli.host.netlink.netlink_socket import (
 #: After this, a flow passes the bridge again, which would otherwise forget its source after 300 s.
 LIFETIME_S: Final = 100.0
 
-#: The ports of the plugin and of `weave attach`. Other ports may lead to switches or have their own filters.
-_CONTAINER_PORTS: Final = ("vethwl", HOST_LINK_PREFIX)
-# From linux/neighbour.h, if_link.h and if_bridge.h.
-_NDA_LLADDR = 2
-_NDA_MASTER = 9
-_NUD_REACHABLE = 2
+# From linux/if_link.h and if_bridge.h.
 _PORT_STATE = 1
 _FORWARDING = b"\3"
 
@@ -114,8 +109,8 @@ class FlowCache:
         for kind, _, body in (message for datagram in datagrams for message in split_messages(datagram)):
             if kind in (NEWLINK, DELLINK):
                 links.add(LINK.unpack_from(body)[2])
-            elif _NDA_MASTER in (attributes := read_attributes(body[NEIGHBOUR.size :])):
-                macs.add(attributes.get(_NDA_LLADDR))
+            elif NDA_MASTER in (attributes := read_attributes(body[NEIGHBOUR.size :])):
+                macs.add(attributes.get(NDA_LLADDR))
         # Many link events change nothing. A bridge sends one for each port 15 s after it has come up.
         links &= {index for flow in self._flows.values() for index in flow.devices}
         current: dict[int, _Device | None] = dict.fromkeys(links)
@@ -139,7 +134,8 @@ class FlowCache:
         local = target if port == vxlan else port
         container = _read_device(local)
         bridge = _read_device(uplink.master)
-        if not container.name.startswith(_CONTAINER_PORTS) or container.is_isolated or bridge.is_promiscuous:
+        # Ports other than those of containers may lead to switches or have their own filters.
+        if not is_container_port(container.name) or container.is_isolated or bridge.is_promiscuous:
             return
         mtu = read_network_mtu(bridge.mtu)
         if not all(device.forwards and device.mtu >= mtu for device in (container, uplink)):
@@ -187,10 +183,10 @@ def _read_device(index: int) -> _Device:
 
 def _find_port(bridge: int, mac: bytes) -> int | None:
     """Return the port on which the bridge has learned the address, like `bridge fdb get` (Linux 5.0)."""
-    attributes = encode_attributes({_NDA_LLADDR: mac, _NDA_MASTER: bridge})
+    attributes = encode_attributes({NDA_LLADDR: mac, NDA_MASTER: bridge})
     try:
         entry = request(GETNEIGH, NEIGHBOUR.pack(socket.AF_BRIDGE, 0, 0, 0, 0) + attributes)
     except FileNotFoundError:
         return None
     _, port, state, _, _ = NEIGHBOUR.unpack_from(entry)
-    return port if state == _NUD_REACHABLE else None
+    return port if state == NUD_REACHABLE else None

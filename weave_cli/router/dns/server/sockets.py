@@ -18,7 +18,7 @@ from weave_cli.base.errors import HostError, UsageError
 from weave_cli.base.host_port import join_host_port, parse_listener
 from weave_cli.base.names import DOCKER_BRIDGE
 from weave_cli.host.netlink.interfaces import find_dns_address
-from weave_cli.host.netlink.ip_sockets import family_of, has_ipv6, make_socket_address
+from weave_cli.host.netlink.ip_sockets import IP_FREEBIND, family_of, has_ipv6, make_socket_address
 from weave_cli.host.netlink.links import dump_interfaces
 from weave_cli.host.system.listeners import find_listener
 from weave_cli.host.system.socket_handover import collect_socket, is_handover_served, leave_socket
@@ -31,7 +31,6 @@ _FREE_PORT_RETRIES: Final = 10
 
 # linux/in.h; Python has no names for them
 _IP_PKTINFO: Final = 8
-_IP_FREEBIND: Final = 15
 _PKTINFO: Final = struct.Struct("=I4s4s")  # interface, our address, address in the header
 _PKTINFO6: Final = struct.Struct("=16sI")  # our address, interface
 
@@ -106,7 +105,7 @@ def _bind_sockets(address: str, port: int, *, freebind: bool) -> Sockets:
         # port that the kernel chooses is more likely to be free for UDP too.
         tcp.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         for opened in (tcp, udp):
-            opened.setsockopt(socket.IPPROTO_IP, _IP_FREEBIND, int(freebind))
+            opened.setsockopt(socket.IPPROTO_IP, IP_FREEBIND, int(freebind))
             if family == socket.AF_INET6:  # [::] must also serve containers that have only IPv4
                 opened.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
         tcp.bind(make_socket_address(address, port))
