@@ -10,7 +10,7 @@ from typing import Final
 from weave_cli.base.clock import read_steady
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import RouterError, UsageError
-from weave_cli.base.names import BRIDGE, EXPOSE_OWNER, GLOBAL_DRIVER, MESH_DRIVER
+from weave_cli.base.names import BRIDGE, EXPOSE_OWNER, PLUGIN_DRIVERS
 from weave_cli.base.reporter import Reporter
 from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker
@@ -51,8 +51,7 @@ def list_assigned_by_docker(client: Docker) -> Iterator[UsedAddress]:
     names = {
         row["Id"]: row["Name"]
         for row in lookup.list_network_rows(client)
-        if (row.get("IPAM") or {}).get("Driver") in (MESH_DRIVER, GLOBAL_DRIVER)
-        and row.get("Scope") != "swarm"
+        if (row.get("IPAM") or {}).get("Driver") in PLUGIN_DRIVERS and row.get("Scope") != "swarm"
     }
     for row in lookup.list_container_rows(client):
         for entry in read_networks(row).values():

@@ -14,13 +14,12 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from weave_cli.base.errors import DockerError, RouterError
 from weave_cli.base.names import (
-    GLOBAL_DRIVER,
+    ALL_DRIVERS,
     HOST_LINK_PREFIX,
     ISOLATED_OPTION,
     MESH_DRIVER,
     MESH_NETWORK,
     SHARED_KEY_OPTION,
-    SWARM_DRIVER,
     host_link,
 )
 from weave_cli.deploy.plugin_sockets import is_plugin_listening, is_swarm_plugin_listening
@@ -58,7 +57,6 @@ from weave_cli.router_api.sync import RouterClient
 if TYPE_CHECKING:
     from weave_cli.engine.client import Docker
 
-_DRIVERS: Final = (MESH_DRIVER, GLOBAL_DRIVER, SWARM_DRIVER)
 _MAX_RECORD_BYTES: Final = 60_000
 #: A container can expose a range of thousands of ports.
 _MAX_PORTS: Final = 128
@@ -86,12 +84,14 @@ class NameScope(NamedTuple):
 
 def list_name_scopes(client: Docker) -> dict[str, NameScope]:
     """Return weave's networks by Docker's network ID. Raises DockerError."""
-    return {row["Id"]: _read_scope(row) for row in list_network_rows(client) if row["Driver"] in _DRIVERS}
+    return {row["Id"]: _read_scope(row) for row in list_network_rows(client) if row["Driver"] in ALL_DRIVERS}
 
 
 def map_shared_network_ids(client: Docker) -> dict[str, str]:
     """Return the IDs that records have for the networks that span hosts, by name. Raises DockerError."""
-    scopes = {row["Name"]: _read_scope(row) for row in list_network_rows(client) if row["Driver"] in _DRIVERS}
+    scopes = {
+        row["Name"]: _read_scope(row) for row in list_network_rows(client) if row["Driver"] in ALL_DRIVERS
+    }
     shared = {name: scope.id for name, scope in scopes.items() if not scope.is_host_only}
     return {MESH_NETWORK: f"name:{MESH_NETWORK}", **shared}  # `weave attach` needs no Docker network
 

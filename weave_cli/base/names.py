@@ -101,6 +101,9 @@ MESH_DRIVER: Final = "weavemesh"
 GLOBAL_DRIVER: Final = "weave"
 #: The managed plugin, and therefore the driver of swarm networks. Docker refers to both by name and tag.
 SWARM_DRIVER: Final = "weave:swarm"
+#: The drivers of the plugin that is not managed.
+PLUGIN_DRIVERS: Final = (MESH_DRIVER, GLOBAL_DRIVER)
+ALL_DRIVERS: Final = (*PLUGIN_DRIVERS, SWARM_DRIVER)
 MESH_NETWORK: Final = "weave"
 #: Our own addition to Docker's plugin protocol, used by `weave status`.
 LEAKS_CALL: Final = "Weave.Leaks"

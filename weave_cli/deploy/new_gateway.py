@@ -8,7 +8,7 @@ from ipaddress import IPv4Network
 
 from docker.types import IPAMPool
 
-from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, GLOBAL_DRIVER, MESH_DRIVER
+from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, PLUGIN_DRIVERS
 from weave_cli.deploy.address_pools import list_next_subnets
 from weave_cli.engine import gateway_network, lookup, networks
 from weave_cli.engine.client import Docker, read_engine_facts, read_info
@@ -56,7 +56,7 @@ def leave_mesh_subnets(
     if bridge is None or (needed is not None and not overlaps(list_subnets([bridge]), needed)):
         return None
     rows = lookup.list_network_rows(client)
-    of_mesh = list_subnets(row for row in rows if row["Driver"] in (MESH_DRIVER, GLOBAL_DRIVER))
+    of_mesh = list_subnets(row for row in rows if row["Driver"] in PLUGIN_DRIVERS)
     if not overlaps(list_subnets([bridge]), of_mesh) or not gateway_network.is_replaceable(client, bridge):
         return None
     subnet = _find_free_subnet(client)

@@ -18,7 +18,7 @@ from typing import Final
 
 from weave_cli.base.atomic_files import replace_file
 from weave_cli.base.host_files import on_host
-from weave_cli.base.names import ABSENCE_FILE, GLOBAL_DRIVER, MESH_DRIVER, PLUGIN_SOCKET_DIRECTORY
+from weave_cli.base.names import ABSENCE_FILE, PLUGIN_DRIVERS, PLUGIN_SOCKET_DIRECTORY
 from weave_cli.base.reporter import Reporter
 from weave_cli.deploy.plugin_sockets import DIRECTORY, has_listener
 
@@ -33,7 +33,7 @@ def install_failfast_spec(reporter: Reporter) -> None:
     directory = on_host(_SPEC_DIRECTORY)
     try:
         directory.mkdir(parents=True, exist_ok=True)
-        for driver in (MESH_DRIVER, GLOBAL_DRIVER):
+        for driver in PLUGIN_DRIVERS:
             path = directory / f"{driver}.json"
             if not path.exists():
                 replace_file(path, _format_spec(driver).encode(), mode=0o644)
@@ -46,7 +46,7 @@ def install_failfast_spec(reporter: Reporter) -> None:
 
 def list_missing_specs() -> list[str]:
     """Return the files that `install_failfast_spec` would write."""
-    paths = (_SPEC_DIRECTORY / f"{driver}.json" for driver in (MESH_DRIVER, GLOBAL_DRIVER))
+    paths = (_SPEC_DIRECTORY / f"{driver}.json" for driver in PLUGIN_DRIVERS)
     return [str(path) for path in paths if not on_host(path).exists()]
 
 
@@ -57,7 +57,7 @@ def remove_failfast_spec() -> None:
 
 def list_failfast_specs() -> list[Path]:
     """Return the spec files that weave wrote."""
-    paths = [on_host(_SPEC_DIRECTORY) / f"{driver}.json" for driver in (MESH_DRIVER, GLOBAL_DRIVER)]
+    paths = [on_host(_SPEC_DIRECTORY) / f"{driver}.json" for driver in PLUGIN_DRIVERS]
     return [path for path in paths if path.is_file() and path.read_text() == _format_spec(path.stem)]
 
 
@@ -84,7 +84,7 @@ def serve_fallback(*, directory: Path = DIRECTORY) -> Iterator[None]:
     """Respond in place of a stopped plugin, so that Docker can delete networks and endpoints."""
     directory.mkdir(parents=True, exist_ok=True)
     with ExitStack() as stack:
-        for driver in (MESH_DRIVER, GLOBAL_DRIVER):
+        for driver in PLUGIN_DRIVERS:
             path = directory / f"{driver}.sock"
             if not has_listener(path):
                 stack.enter_context(serve_fallback_at(path))

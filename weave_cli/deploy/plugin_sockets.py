@@ -19,10 +19,10 @@ import requests
 from weave_cli.base.host_files import resolve_plugin_socket
 from weave_cli.base.http_session import open_session
 from weave_cli.base.names import (
-    GLOBAL_DRIVER,
     HOST_PROC_MOUNT,
     LEAKS_CALL,
     MESH_DRIVER,
+    PLUGIN_DRIVERS,
     PLUGIN_SOCKET_DIRECTORY,
     SWARM_SOCKET,
 )
@@ -75,7 +75,7 @@ def _connect(path: Path) -> socket.socket:
 
 def list_sockets(*, directory: Path = DIRECTORY) -> list[Path]:
     """Return the sockets of our drivers, with or without a listener, and dangling links."""
-    paths = (directory / f"{driver}.sock" for driver in (MESH_DRIVER, GLOBAL_DRIVER))
+    paths = (directory / f"{driver}.sock" for driver in PLUGIN_DRIVERS)
     return [path for path in paths if path.is_socket() or path.is_symlink()]
 
 

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from docker.errors import APIError, NotFound
 
-from weave_cli.base.names import GLOBAL_DRIVER, MESH_DRIVER, SWARM_DRIVER
+from weave_cli.base.names import PLUGIN_DRIVERS, SWARM_DRIVER
 from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker, docker_errors
 from weave_cli.engine.docker_network import DockerNetwork, encode_network
@@ -64,7 +64,7 @@ def inspect_network(client: Docker, name_or_id: str) -> dict[str, Any] | None:
 
 def list_our_networks(client: Docker) -> Sequence[WeaveNetwork]:
     """All networks of weave's drivers, except those of a swarm, which this host must not remove."""
-    return _list_networks(client, (MESH_DRIVER, GLOBAL_DRIVER))
+    return _list_networks(client, PLUGIN_DRIVERS)
 
 
 def list_swarm_networks(client: Docker) -> Sequence[WeaveNetwork]:
@@ -80,7 +80,7 @@ def _list_networks(client: Docker, drivers: Collection[str]) -> Sequence[WeaveNe
 
 def find_our_network(client: Docker, name_or_id: str) -> WeaveNetwork | None:
     """Return a network of weave; None if it does not exist or uses another driver."""
-    return _find_network(client, name_or_id, (MESH_DRIVER, GLOBAL_DRIVER))
+    return _find_network(client, name_or_id, PLUGIN_DRIVERS)
 
 
 def _find_network(client: Docker, name_or_id: str, drivers: Collection[str]) -> WeaveNetwork | None:

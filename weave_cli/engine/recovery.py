@@ -23,10 +23,10 @@ from docker.errors import NotFound
 from weave_cli.base.escaping import quote_argument, quote_word
 from weave_cli.base.names import (
     ABSENCE_FILE,
+    ALL_DRIVERS,
     GLOBAL_DRIVER,
     MESH_DRIVER,
     PLUGIN_SOCKET_DIRECTORY,
-    SWARM_DRIVER,
     SWARM_SOCKET,
 )
 from weave_cli.base.settings import is_older
@@ -35,7 +35,7 @@ from weave_cli.engine.facts import MAC_OPTION, STOPPED_STATUSES, Facts, read_net
 from weave_cli.engine.lookup import inspect_container, inspect_listed, list_container_rows, list_network_rows
 from weave_cli.engine.sdk import send_request
 
-_DRIVERS: Final = "|".join((MESH_DRIVER, GLOBAL_DRIVER, SWARM_DRIVER))
+_DRIVERS: Final = "|".join(ALL_DRIVERS)
 #: A managed plugin's socket is in a directory named after its ID.
 _SOCKETS: Final = rf"(({MESH_DRIVER}|{GLOBAL_DRIVER})\.sock|[0-9a-f]{{64}}/{re.escape(SWARM_SOCKET)})"
 _CALL: Final = r"\b(NetworkDriver|IpamDriver)\.\w+: "

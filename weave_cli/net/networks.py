@@ -16,7 +16,7 @@ from weave_cli.base.names import (
     BRIDGE,
     GLOBAL_DRIVER,
     ISOLATED_OPTION,
-    MESH_DRIVER,
+    PLUGIN_DRIVERS,
     SHARED_KEY_OPTION,
     TAP_DEVICE,
     VXLAN6_DEVICE,
@@ -147,7 +147,7 @@ def list_uncoordinated_subnets(network: Mapping[str, Any]) -> tuple[Cidr, ...]:
     """
     ipam = network.get("IPAM") or {}
     if (
-        network["Driver"] not in (MESH_DRIVER, GLOBAL_DRIVER)
+        network["Driver"] not in PLUGIN_DRIVERS
         or network.get("Scope") != "local"
         or ipam.get("Driver") != "default"
         or is_host_only(network)

@@ -7,7 +7,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Final
 
-from weave_cli.base.names import GLOBAL_DRIVER, MESH_DRIVER
+from weave_cli.base.names import PLUGIN_DRIVERS
 from weave_cli.engine.client import Docker
 from weave_cli.engine.facts import Facts, read_networks, uses_other_namespace
 from weave_cli.engine.lan_networks import LAN_DRIVERS, is_lan
@@ -26,9 +26,7 @@ def list_cut_off(docker: Docker, containers: Iterable[Facts], address: str) -> l
     networks = list_network_rows(docker)
     lans = {row["Name"] for row in networks if is_lan(row)}
     without_gateway = {
-        row["Name"]
-        for row in networks
-        if row.get("Internal") or row["Driver"] in (GLOBAL_DRIVER, MESH_DRIVER)
+        row["Name"] for row in networks if row.get("Internal") or row["Driver"] in PLUGIN_DRIVERS
     }
     return sorted(
         details["Name"].removeprefix("/")

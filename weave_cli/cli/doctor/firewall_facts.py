@@ -10,7 +10,7 @@ from dataclasses import replace
 from weave_cli.attach.bridge import firewall_facts
 from weave_cli.base.errors import DockerError, HostError, WeaveError
 from weave_cli.base.host_port import host_of
-from weave_cli.base.names import DEFAULT_RANGE, DOCKER_GATEWAY_BRIDGE, GLOBAL_DRIVER, MESH_DRIVER
+from weave_cli.base.names import DEFAULT_RANGE, DOCKER_GATEWAY_BRIDGE, PLUGIN_DRIVERS
 from weave_cli.base.settings import Settings
 from weave_cli.cli.doctor.checks.firewall import FirewallState, check_firewall
 from weave_cli.cli.doctor.context import CheckContext
@@ -120,7 +120,7 @@ def _has_ipv6_networks(context: CheckContext) -> bool:
         return False
     with suppress(DockerError):
         networks = list_driver_networks(context.client)
-        return any(network.subnet6 and network.driver in (MESH_DRIVER, GLOBAL_DRIVER) for network in networks)
+        return any(network.subnet6 and network.driver in PLUGIN_DRIVERS for network in networks)
     return False
 
 

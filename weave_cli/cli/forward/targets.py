@@ -8,7 +8,7 @@ from typing import Any, Final, NamedTuple
 
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import UsageError
-from weave_cli.base.names import GLOBAL_DRIVER, MESH_DRIVER, SWARM_DRIVER
+from weave_cli.base.names import ALL_DRIVERS
 from weave_cli.cli.forward.frames import Destination
 from weave_cli.net.addresses import is_in_subnets, is_ipv6, normalize_ip, parse_any_address, parse_any_cidr
 from weave_cli.net.networks import is_host_only
@@ -17,7 +17,6 @@ from weave_cli.router_api.report.dns import Dns
 
 Row = Mapping[str, Any]
 
-_DRIVERS: Final = (MESH_DRIVER, GLOBAL_DRIVER, SWARM_DRIVER)
 _NOT_SERVING: Final = frozenset(health.value for health in Health if not health.is_serving)
 _SHORT_ID_LENGTH: Final = 12
 
@@ -83,7 +82,7 @@ def _look_up(name: str, dns: Dns, directory: Directory) -> list[_Candidate]:
     suffix = "." + dns["Domain"].lower().strip(".")
     short = name.removesuffix(suffix)
     shared = [row for row in directory.networks if _spans_hosts(row)]
-    ours = [row for row in directory.networks if row["Driver"] in _DRIVERS]
+    ours = [row for row in directory.networks if row["Driver"] in ALL_DRIVERS]
 
     def find_network(origin: str, address: str) -> str:
         return _find_network(address, ours if origin == directory.own_peer else shared)
@@ -161,7 +160,7 @@ def _not_found(name: str, network: str, elsewhere: Sequence[_Candidate]) -> Usag
 
 
 def _spans_hosts(row: Row) -> bool:
-    return row["Driver"] in _DRIVERS and not is_host_only(row)
+    return row["Driver"] in ALL_DRIVERS and not is_host_only(row)
 
 
 def _find_network(address: str, rows: Sequence[Row]) -> str:

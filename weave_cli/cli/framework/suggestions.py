@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 import click
 
 from weave_cli.base.escaping import escape_line, is_plain_word
-from weave_cli.base.names import EXPOSE_OWNER, GLOBAL_DRIVER, MESH_DRIVER, MESH_PORT
+from weave_cli.base.names import EXPOSE_OWNER, MESH_PORT, PLUGIN_DRIVERS
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli.registry import COMMANDS
 from weave_cli.net.addresses import split_address_specs, split_addresses
@@ -112,7 +112,7 @@ def weave_networks(settings: Settings) -> Iterator[Suggestion]:
     from weave_cli.cli.framework.completion_queries import query_docker
 
     for row in query_docker(settings, "/networks"):
-        if row["Driver"] in (MESH_DRIVER, GLOBAL_DRIVER):
+        if row["Driver"] in PLUGIN_DRIVERS:
             yield row["Name"], f"{row['Driver']} network"
 
 

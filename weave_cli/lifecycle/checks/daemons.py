@@ -10,7 +10,7 @@ from typing import Any, Final
 from weave_cli.base.control_socket import TcpChanges
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import DockerError, HostError, UsageError
-from weave_cli.base.names import GLOBAL_DRIVER, MESH_DRIVER, PLUGIN_CONTAINER, PROXY_CONTAINER, SWARM_DRIVER
+from weave_cli.base.names import PLUGIN_CONTAINER, PLUGIN_DRIVERS, PROXY_CONTAINER, SWARM_DRIVER
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings, is_older
 from weave_cli.daemon.options import Option
@@ -219,11 +219,7 @@ def allow_older_clients(client: Docker, router: Daemon, reporter: Reporter) -> D
 def _check_network(client: Docker, name: str) -> None:
     """Refuse a network name that another driver uses: the plugin would wait for it forever."""
     network = lookup.inspect_network(client, name) if name else None
-    if (
-        network is not None
-        and network["Name"] == name
-        and network["Driver"] not in (MESH_DRIVER, GLOBAL_DRIVER)
-    ):
+    if network is not None and network["Name"] == name and network["Driver"] not in PLUGIN_DRIVERS:
         raise own_containers.NameInUseError(
             f"cannot launch the plugin: a network named {name} already exists (driver {network['Driver']})",
             hint=f"Choose another name with --mesh-network-name. If it is unused: docker network rm {name}",

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from weave_cli.base.errors import UsageError
-from weave_cli.base.names import GLOBAL_DRIVER, MESH_DRIVER, MESH_NETWORK, SHARED_KEY_OPTION, SWARM_DRIVER
+from weave_cli.base.names import ALL_DRIVERS, MESH_NETWORK, SHARED_KEY_OPTION
 from weave_cli.engine.attachments import list_attachments, list_driver_networks
 from weave_cli.engine.client import Docker
 from weave_cli.host.devices.bridge import read_exposed
@@ -31,7 +31,7 @@ def _list_container_uses(client: Docker, listed: Sequence[str]) -> Iterator[str]
     for network in list_driver_networks(client):
         is_isolated = "automatic network" in list_restrictions(network.options, is_internal=False)
         is_listed = is_isolated and network.options.get(SHARED_KEY_OPTION) in keys
-        if network.driver in (MESH_DRIVER, GLOBAL_DRIVER, SWARM_DRIVER) and not is_listed:
+        if network.driver in ALL_DRIVERS and not is_listed:
             if names := sorted(each.container_name for each in running if each.network == network.name):
                 yield f"network {network.name} has {', '.join(names)}"
 

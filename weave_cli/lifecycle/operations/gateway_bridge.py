@@ -16,7 +16,7 @@ from weave_cli import __version__
 from weave_cli.base.docker_service import find_docker_service
 from weave_cli.base.errors import DockerError, HostError
 from weave_cli.base.interrupts import uninterruptible
-from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, GLOBAL_DRIVER, LABEL, MESH_DRIVER
+from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, LABEL, PLUGIN_DRIVERS
 from weave_cli.base.plan import PlannedAction, removal
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import is_older
@@ -103,7 +103,7 @@ def needs_ipv6(client: Docker) -> bool:
     rows = lookup.list_network_rows(client)
     with_ipv6 = [row for row in rows if row.get("EnableIPv6") and not row.get("Internal")]
     return (
-        any(row["Driver"] in (MESH_DRIVER, GLOBAL_DRIVER) for row in with_ipv6)
+        any(row["Driver"] in PLUGIN_DRIVERS for row in with_ipv6)
         and not any(row["Name"] == DOCKER_GATEWAY_BRIDGE for row in with_ipv6)
         and bool(list_external_ipv6())
     )

@@ -11,7 +11,7 @@ from typing import Final
 from urllib.parse import unquote
 
 from weave_cli.base.errors import DockerError, UsageError, WeaveError
-from weave_cli.base.names import GLOBAL_DRIVER, MESH_DRIVER
+from weave_cli.base.names import PLUGIN_DRIVERS
 from weave_cli.base.settings import DOCKER_SOCKET
 from weave_cli.daemon.proxy_options import RewritingOptions
 from weave_cli.daemon.tasks import in_thread
@@ -48,7 +48,6 @@ log = logging.getLogger(__name__)
 #: How long `docker exec` and `inspect` wait for the network. By then the cause of a delay is known.
 _EXEC_TIMEOUT_S: Final = 15.0
 
-_WEAVE_DRIVERS: Final = frozenset({MESH_DRIVER, GLOBAL_DRIVER})
 _SILENCE_HINT: Final = f"('-e {VARIABLE}={NONE}' silences this warning)"
 
 
@@ -112,7 +111,7 @@ class Create(Exchange):
         text = documents.find_variable(creation.environment, VARIABLE)
         drivers = {} if text == NONE else await self._find_drivers(creation)
         for network, driver in drivers.items():
-            if driver in _WEAVE_DRIVERS:
+            if driver in PLUGIN_DRIVERS:
                 self._warn(
                     f"network {network} is served by weave's network plugin: the proxy does not attach the"
                     f" container, and {VARIABLE} is ignored {_SILENCE_HINT}"

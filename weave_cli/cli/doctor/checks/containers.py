@@ -11,14 +11,7 @@ from typing import Final
 from weave_cli.attach.address_use import list_unrecorded, list_used, sort_owners_first
 from weave_cli.base.docker_service import find_docker_service
 from weave_cli.base.escaping import quote_word
-from weave_cli.base.names import (
-    GLOBAL_DRIVER,
-    GUEST_LINK,
-    MESH_DRIVER,
-    WAIT_PROGRAM,
-    WAIT_TIMEOUT_S,
-    host_link,
-)
+from weave_cli.base.names import GUEST_LINK, PLUGIN_DRIVERS, WAIT_PROGRAM, WAIT_TIMEOUT_S, host_link
 from weave_cli.base.plurals import format_count
 from weave_cli.cli.doctor.checks.docker_answers import check_docker_answers
 from weave_cli.cli.doctor.checks.duplicates import check_docker_ipam, check_duplicates
@@ -181,7 +174,7 @@ def _check_endpoints(
     client: Docker, containers: Sequence[RunningContainer], problems: Sequence[NetworkProblem]
 ) -> Iterator[Finding]:
     """Find containers that Docker lists on one of our networks, although their interface is gone."""
-    ours = {net.id for net in list_driver_networks(client) if net.driver in (MESH_DRIVER, GLOBAL_DRIVER)}
+    ours = {net.id for net in list_driver_networks(client) if net.driver in PLUGIN_DRIVERS}
     for container in containers:
         for endpoint in container.endpoints:
             if endpoint.network_id not in ours or is_link_present(host_link(endpoint.id)):
@@ -207,7 +200,7 @@ def _check_endpoints(
 def _check_networks(client: Docker) -> Iterator[Finding]:
     """Check all containers on plugin networks for overlapping subnets, which the plugin cannot prevent."""
     networks = {net.id: net for net in list_driver_networks(client) if "." in net.subnet}
-    plugin_networks = [net for net in networks.values() if net.driver in (MESH_DRIVER, GLOBAL_DRIVER)]
+    plugin_networks = [net for net in networks.values() if net.driver in PLUGIN_DRIVERS]
     members = {
         net.name: (inspect_network(client, net.id) or {}).get("Containers") or () for net in plugin_networks
     }

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from weave_cli.base.escaping import quote_argument, quote_word
-from weave_cli.base.names import GLOBAL_DRIVER, MESH_DRIVER, PLUGIN_CONTAINER
+from weave_cli.base.names import GLOBAL_DRIVER, MESH_DRIVER, PLUGIN_CONTAINER, PLUGIN_DRIVERS
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.daemon_commands import format_restart, format_start
 from weave_cli.cli.doctor.findings import Finding, failure, note, ok, warning
@@ -104,7 +104,7 @@ def _can_correct_hosts_files(client: Docker, plugin: OurContainer) -> bool:
 
 def _check_failed_starts(client: Docker) -> Iterator[Finding]:
     """Name the containers whose failed start the plugin does not repeat."""
-    network_ids = [network.id for network in list_networks_using(client, (MESH_DRIVER, GLOBAL_DRIVER))]
+    network_ids = [network.id for network in list_networks_using(client, PLUGIN_DRIVERS)]
     failed = [container for container in list_failed(client, network_ids) if not container.has_restart_policy]
     candidates = list(list_failed_dependents(client))
     dependents = select_dependents(candidates, list_keys(failed))

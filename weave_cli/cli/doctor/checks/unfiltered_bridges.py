@@ -10,7 +10,7 @@ from typing import Final
 
 from weave_cli.base.errors import DockerError, HostError
 from weave_cli.base.escaping import escape_line
-from weave_cli.base.names import GLOBAL_DRIVER, MESH_DRIVER, MODULES_FILE
+from weave_cli.base.names import MODULES_FILE, PLUGIN_DRIVERS
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, note
 from weave_cli.engine.attachments import list_driver_networks
@@ -62,7 +62,7 @@ def _list_subnets(context: CheckContext) -> list[Subnet]:
     texts = [context.ipam["Range"]] if context.ipam else []
     with suppress(DockerError):
         for network in list_driver_networks(context.client) if context.client else ():
-            if network.driver in (MESH_DRIVER, GLOBAL_DRIVER):
+            if network.driver in PLUGIN_DRIVERS:
                 texts += filter(None, (network.subnet, network.subnet6))
     return [ip_network(text, strict=False) for text in dict.fromkeys(texts)]
 
