@@ -121,7 +121,7 @@ async def drain_endpoints(
 
 
 async def outlast_stopping_containers(
-    journal: Journal, is_stop_in_progress: Callable[[], Awaitable[bool]], *, limit_s: float = _LIMIT_S
+    journal: Journal, is_stop_in_progress: Callable[[], Awaitable[bool]]
 ) -> None:
     """If other containers are being stopped with the plugin, wait until none of them needs it."""
     loop = asyncio.get_running_loop()
@@ -129,7 +129,7 @@ async def outlast_stopping_containers(
     try:
         if not journal.list_endpoints(is_gone=False):
             return
-        async with asyncio.timeout(limit_s):
+        async with asyncio.timeout(_LIMIT_S):
             while journal.list_endpoints(is_gone=False):
                 if not await is_stop_in_progress() and loop.time() > signalled_by:
                     return

@@ -175,12 +175,9 @@ class RecursionPolicy:
     the address's real owner.
     """
 
-    def __init__(
-        self, allowed: Sequence[Cidr], docker_bridge: str, clock: Callable[[], float] = read_steady
-    ) -> None:
+    def __init__(self, allowed: Sequence[Cidr], docker_bridge: str) -> None:
         self._allowed = allowed
         self._docker_bridge = docker_bridge
-        self._clock = clock
         self._local: Sequence[Cidr] = ()
         self._read_at = float("-inf")
         self._has_logged = False
@@ -190,12 +187,12 @@ class RecursionPolicy:
         if is_in_subnets(address, self._allowed):
             return True
         max_age_s = _MAX_AGE_TO_ALLOW_S if self._is_local(address) else _MAX_AGE_TO_REFUSE_S
-        if self._clock() - self._read_at > max_age_s:
+        if read_steady() - self._read_at > max_age_s:
             try:
                 self._local = list_local_clients(self._docker_bridge)
             except OSError as error:
                 log.debug("cannot list this host's subnets: %s", error)
-            self._read_at = self._clock()
+            self._read_at = read_steady()
         if self._is_local(address):
             return True
         if not self._has_logged:
