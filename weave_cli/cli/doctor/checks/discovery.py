@@ -50,7 +50,7 @@ def check_discovery(context: CheckContext) -> Iterator[Finding]:
     enabled = [status["network"] for status in networks]
     for row in list_container_rows(context.client) if context.client else ():
         yield from check_mounts(row, enabled)
-        if _mounts_discovery(row) and (details := inspect_listed(context.docker, row["Id"])):
+        if mounts_from(row, DISCOVERY_DIRECTORY) and (details := inspect_listed(context.docker, row["Id"])):
             yield from check_selinux_label(details, is_enforcing=_is_selinux_enforcing())
 
 
@@ -140,9 +140,9 @@ def check_selinux_label(details: Facts, *, is_enforcing: bool) -> Iterator[Findi
         )
 
 
-def _mounts_discovery(row: Facts) -> bool:
+def mounts_from(row: Facts, directory: str) -> bool:
     sources = (PurePosixPath(mount.get("Source") or "") for mount in row.get("Mounts") or ())
-    return any(source.is_relative_to(DISCOVERY_DIRECTORY) for source in sources)
+    return any(source.is_relative_to(directory) for source in sources)
 
 
 def _is_selinux_enforcing() -> bool:

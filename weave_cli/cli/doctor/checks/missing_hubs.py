@@ -8,13 +8,13 @@ from __future__ import annotations
 import shlex
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from pathlib import PurePosixPath
 from typing import Final
 
 from weave_cli.attach.records import list_name_scopes
 from weave_cli.base.errors import RouterError
 from weave_cli.base.escaping import escape_line
 from weave_cli.base.names import DISCOVERY_DIRECTORY
+from weave_cli.cli.doctor.checks.discovery import mounts_from
 from weave_cli.cli.doctor.checks.docker_dns import format_names
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, note, warning
@@ -64,7 +64,7 @@ def find_missing_hub(
     hub_may_be_offline = any(host["state"] == CopyState.OFFLINE for host in hosts)
     is_reported = False
     for name, endpoint, row in spokes:
-        reads_discovery = _reads_discovery(row, network)
+        reads_discovery = mounts_from(row, f"{DISCOVERY_DIRECTORY}/{network}")
         fix = f"# If {name} is meant to be a hub, run: {_format_reconnect(name, endpoint)}"
         is_proxy = reads_discovery or (_serves_web(row, is_internal=is_internal) and not hub_may_be_offline)
         if has_no_hub and is_proxy:
@@ -109,11 +109,6 @@ def _serves_web(row: Facts, *, is_internal: bool) -> bool:
         port["PublicPort"] in _WEB_PORTS or (is_internal and port["PrivatePort"] in _WEB_PORTS)
         for port in published
     )
-
-
-def _reads_discovery(row: Facts, network: str) -> bool:
-    sources = (PurePosixPath(mount.get("Source") or "") for mount in row.get("Mounts") or ())
-    return any(source.is_relative_to(f"{DISCOVERY_DIRECTORY}/{network}") for source in sources)
 
 
 def _format_reconnect(name: str, endpoint: NetworkEndpoint) -> str:
