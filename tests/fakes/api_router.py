@@ -35,11 +35,13 @@ from weave_cli.router.dns.records.replication import RecordReplicator
 from weave_cli.router.dns.registry.recovery import RecoveringNames
 from weave_cli.router.dns.registry.registry import NameRegistry
 from weave_cli.router.dns.registry.stored_names import PersistentNames
+from weave_cli.router.dns.reporting import report_names
 from weave_cli.router.dns.service import NameRecordService
 from weave_cli.router.http.discovery_server import DiscoveryServer
 from weave_cli.router.http.server import ApiServer
 from weave_cli.router.ipam.allocator import Allocator
 from weave_cli.router.ipam.journal import SqliteJournal
+from weave_cli.router.ipam.reporting import report_addresses
 from weave_cli.router.ipam.service import AllocatorService
 from weave_cli.router.mesh.events import Dial
 from weave_cli.router.mesh.name_conflicts import NameConflicts
@@ -52,7 +54,7 @@ from weave_cli.router.networks.status import NetworkStatus
 from weave_cli.router.options import parse_options
 from weave_cli.router.peers.configured_peers import resolve_targets
 from weave_cli.router.peers.peer_contacts import UnreachablePeer
-from weave_cli.router.reporting import make_report, report_addresses, report_names
+from weave_cli.router.reporting import make_report
 from weave_cli.router.store.database import Store
 from weave_cli.router.wire.intro import Features
 from weave_cli.router.wire.messages import Gossip, Tag, encode_gossip
@@ -198,7 +200,10 @@ class ApiRouter:
         )
         pump = SimpleNamespace(run=self.pump, run_for_caller=self.pump)
         context: Any = SimpleNamespace(name=US, node=self.node, store=self.store, pump=pump)
-        self.discovery = DiscoverySubsystem(context, lambda name: DiscoveryServer(name, path.parent / "d"))
+        reachability: Any = SimpleNamespace(silent=frozenset(), revoked=frozenset(), list_owners=tuple)
+        self.discovery = DiscoverySubsystem(
+            context, reachability, lambda name: DiscoveryServer(name, path.parent / "d")
+        )
         self.node.open_channel("discovery", self.discovery)
         self.exposed: tuple[Exposure, ...] = ()
         """The addresses that the bridge should have."""
@@ -227,9 +232,8 @@ class ApiRouter:
             on_applied=lambda: None,
             on_sync=lambda: None,
         )
-        self.network_status = NetworkStatus(
-            self.node, channel, monitor, ask=lambda *_: asyncio.sleep(0, {}), count_free=lambda _: 0
-        )
+        inquiries: Any = SimpleNamespace(ask_all=lambda *_: asyncio.sleep(0, {}))
+        self.network_status = NetworkStatus(self.node, channel, monitor, inquiries, count_free=lambda _: 0)
         self.networks = NetworkDirectory(
             channel,
             self.store,

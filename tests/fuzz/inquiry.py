@@ -9,6 +9,7 @@ import random
 from collections.abc import Mapping
 from typing import Any
 
+from tests.fakes.inquiry_service import make_inquiry_service
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName
 from weave_cli.router.peers.inquiries import InquiryService
@@ -75,7 +76,7 @@ def check(data: bytes) -> None:
 
 async def _check(data: bytes) -> None:
     channel = _Channel()
-    service = InquiryService({FACTS: _facts}, lambda: [_THEM], lambda: 1_450_000_000.0, lambda: None)
+    service = make_inquiry_service({FACTS: _facts}, [_THEM], unix_time=1_450_000_000.0)
     service.channel = channel
     service._rng = _FixedRandom()
     pending = asyncio.ensure_future(service.ask_all(FACTS))

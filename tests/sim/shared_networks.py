@@ -16,14 +16,17 @@ from weave_cli.base.clock import same_time
 from weave_cli.base.errors import WeaveError
 from weave_cli.net.addresses import parse_address
 from weave_cli.net.ipam_init import IpamInit
+from weave_cli.net.network_limit import NetworkLimit
 from weave_cli.router import assembly
-from weave_cli.router.context import RouterContext
+from weave_cli.router.context import RouterContext, Subsystem
 from weave_cli.router.dns.records.messages import CHANNEL as RECORDS
 from weave_cli.router.dns.records.replication import RecordReplicator
 from weave_cli.router.ipam import subsystem as ipam
 from weave_cli.router.networks import channel, host_reports
+from weave_cli.router.networks import subsystem as networks
 from weave_cli.router.networks.placement import SubnetSurvey, list_blocks
 from weave_cli.router.options import parse_options
+from weave_cli.router.peers.inquiries import InquiryService
 from weave_cli.router.peers.inquiry_messages import CHANNEL as INQUIRIES
 from weave_cli.router_api.report.duplicate_addresses import make_key
 from weave_cli.router_api.shared_networks import NetworkRequest
@@ -50,6 +53,10 @@ class _Stub:
         return _Stub()
 
 
+class _StubSubsystem(_Stub, Subsystem):
+    """A subsystem that brings nothing but the given attributes."""
+
+
 class Router(assembly.Router):
     """One run of the real assembly around the simulated cores, without data path, connections and API."""
 
@@ -65,16 +72,28 @@ class Router(assembly.Router):
             upkeep=_Stub(find_mtu=lambda: None),
             report_isolated_networks_to=partial(setattr, self, "_announce"),
         )
-        peers = _Stub(contacts=_Stub(find_refusal=lambda peer: "", nicknames=dict))
+        self._context = self._build_context()
+        inquiries = InquiryService(self._context)
+        peers = _StubSubsystem(
+            guard=_StubSubsystem(),
+            contacts=_Stub(find_refusal=lambda peer: "", nicknames=dict),
+            inquiries=inquiries,
+            channels={INQUIRIES: inquiries},
+        )
         subsystems = _replace(
             assembly,
             Store=None,
             SqliteJournal=_Stub(),
-            DataPathSubsystem=_Stub(core=datapath),
-            DnsSubsystem=_Stub(registry=core.registry, records=self.records),
+            DataPathSubsystem=_StubSubsystem(core=datapath, mac_withdrawal=_StubSubsystem()),
+            DnsSubsystem=_StubSubsystem(
+                registry=core.registry,
+                records=self.records,
+                channels={RECORDS: self.records},
+                peers_forgotten=lambda names: core.registry.peers_forgotten(names, self._clock()),
+            ),
             PeersSubsystem=peers,
-            DiscoverySubsystem=_Stub(),
-            ExposeSubsystem=_Stub(),
+            DiscoverySubsystem=_StubSubsystem(),
+            ExposeSubsystem=_StubSubsystem(),
             ApiSubsystem=_Stub(),
         )
         cores = _replace(
@@ -88,11 +107,12 @@ class Router(assembly.Router):
         with (
             subsystems,
             cores,
-            patch.object(assembly, "report_in_use", self._report_in_use),
+            patch.object(networks, "report_in_use", self._report_in_use),
             patch.object(core.node, "open_channel", partial(self._open_channel, core.node.open_channel)),
         ):
             super().__init__(_OPTIONS)
         self.shared = self._shared_networks
+        self.addresses.networks_changed = partial(self._networks_changed, self.addresses.networks_changed)
         if host.is_old:
             self.shared.monitor.arbiter.update = lambda now: False
 
@@ -129,9 +149,12 @@ class Router(assembly.Router):
         if self._host.router is self:
             self._host.mesh.drain(self._host.mesh.stations[self._host.number])
 
-    def _make_context(self, options, _store, _journal) -> RouterContext:
+    def _make_context(self, _options, _store, _journal) -> RouterContext:
+        return self._context
+
+    def _build_context(self) -> RouterContext:
         return RouterContext(
-            options=options,
+            options=_OPTIONS,
             name=self.node.local_peer.name,
             uid=self.node.local_peer.uid,
             resumes=False,
@@ -140,14 +163,15 @@ class Router(assembly.Router):
             store=self._host.mesh.hosts[self._host.number].store,
             node=self.node,
             pump=_Stub(run=self._pump, run_for_caller=self._pump),
+            limit=NetworkLimit(),
         )
 
     def _open_channel(self, open_channel, name: str, gossiper) -> None:
         if name in _CHANNELS and not (self._host.is_old and name == host_reports.CHANNEL):
             open_channel(name, gossiper)
 
-    def _on_network_defined(self) -> None:
-        super()._on_network_defined()
+    def _networks_changed(self, update_addresses) -> None:
+        update_addresses()
         self._host.mesh.on_defined(self._host)
 
     async def _report_in_use(self, keys):
@@ -296,7 +320,7 @@ class Mesh(LeaseNetwork):
         self._loop = self._stack.enter_context(SimulatedLoop(lambda: self.now, self._later))
         self._stack.enter_context(patch("weave_cli.router.networks.subsystem.InternalDnsSockets", _Stub()))
         self._stack.enter_context(
-            patch.multiple(assembly, survey_blocks=_survey_blocks, report_facts=_report_facts)
+            patch.multiple(networks, survey_blocks=_survey_blocks, report_facts=_report_facts)
         )
         super().__init__(seed, kinds, whole=_RANGE, discovery=discovery)
         self.spread = 20
@@ -365,7 +389,7 @@ class Mesh(LeaseNetwork):
         host.docker.plugin.attach(host.router)
 
     def _on_forgotten(self, number: int, names) -> None:
-        self.machines[number - 1].router._on_forgotten(names)
+        self.machines[number - 1].router.peers_forgotten(names)
 
     def _process_outcomes(self, number: int) -> None:
         host = self.machines[number - 1]

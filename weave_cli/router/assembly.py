@@ -11,66 +11,38 @@ import asyncio
 import contextlib
 import logging
 import random
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from weave_cli.base.clock import read_steady, steady_to_unix
 from weave_cli.base.errors import StoreError, UsageError
 from weave_cli.base.names import PeerName, format_peer_name
+from weave_cli.base.password_file import read_password_file, split_passwords
 from weave_cli.daemon.router_options import RouterOptions
 from weave_cli.net.addresses import split_target
-from weave_cli.net.ipv6 import Ipv6Subnets
-from weave_cli.router.context import RouterContext
-from weave_cli.router.datapath.mtu.channel import CHANNEL as MTU_CHANNEL
+from weave_cli.net.network_limit import NetworkLimit
+from weave_cli.router.context import RouterContext, Subsystem
 from weave_cli.router.datapath.subsystem import DataPathSubsystem
-from weave_cli.router.datapath.withdrawals import CHANNEL as WITHDRAWAL_CHANNEL
-from weave_cli.router.discovery.messages import CHANNEL as DISCOVERY_CHANNEL
 from weave_cli.router.discovery.subsystem import DiscoverySubsystem
-from weave_cli.router.dns.records.messages import CHANNEL as RECORD_CHANNEL
-from weave_cli.router.dns.registry.registry import CHANNEL as NAME_CHANNEL
-from weave_cli.router.dns.registry.registry import CHANNEL6 as NAME_CHANNEL6
 from weave_cli.router.dns.server.sockets import SENTINEL
 from weave_cli.router.dns.subsystem import DnsSubsystem
-from weave_cli.router.echo.responder import Responder, responder_label
+from weave_cli.router.echo.responder import Responder
 from weave_cli.router.expose.subsystem import ExposeSubsystem
 from weave_cli.router.http.discovery_server import DiscoveryServer
 from weave_cli.router.http.subsystem import ApiSubsystem
 from weave_cli.router.identity import choose_name, keep_shared_range
-from weave_cli.router.ipam.founding import CHANNEL as FOUNDING_CHANNEL
 from weave_cli.router.ipam.journal import SqliteJournal
-from weave_cli.router.ipam.lease_messages import CHANNEL as LEASE_CHANNEL
-from weave_cli.router.ipam.merge_messages import CHANNEL as MERGE_CHANNEL
-from weave_cli.router.ipam.messages import CHANNEL as ADDRESS_CHANNEL
 from weave_cli.router.ipam.subsystem import IpamSubsystem
-from weave_cli.router.mesh.ipv6_notice import CHANNEL as IPV6_CHANNEL
-from weave_cli.router.mesh.name_conflicts import CHANNEL as CONFLICT_CHANNEL
 from weave_cli.router.mesh.node import MeshNode
-from weave_cli.router.mesh.whereabouts import CHANNEL as WHEREABOUTS_CHANNEL
-from weave_cli.router.networks.channel import CHANNEL as NETWORK_CHANNEL
-from weave_cli.router.networks.host_reports import CHANNEL as NETWORK_HOST_CHANNEL
-from weave_cli.router.networks.status import NETWORK_STATE
-from weave_cli.router.networks.subsystem import (
-    FREE_BLOCKS,
-    NetworksSubsystem,
-    report_free_blocks,
-    survey_blocks,
-)
-from weave_cli.router.peers.inquiries import InquiryService, report_facts, report_in_use
-from weave_cli.router.peers.inquiry_messages import CHANNEL as INQUIRY_CHANNEL
-from weave_cli.router.peers.inquiry_messages import FACTS, RESPONDER, RESPONDER_DONE, SEEN
+from weave_cli.router.networks.subsystem import AddressSpace, NetworksSubsystem
 from weave_cli.router.peers.name_history import replace_name
-from weave_cli.router.peers.subsystem import PeersSubsystem, make_introduction
+from weave_cli.router.peers.subsystem import PeersSubsystem
 from weave_cli.router.pump import Pump
-from weave_cli.router.reporting import add_leases, make_report, report_addresses, report_names
+from weave_cli.router.reporting import make_report
 from weave_cli.router.store.database import Store
-from weave_cli.router_api.exposures import EXPOSED
-from weave_cli.router_api.report.duplicate_addresses import IN_USE
 from weave_cli.router_api.report.reports import Report
 from weave_cli.router_api.responses import RejoinResult
-
-if TYPE_CHECKING:
-    from weave_cli.router.members.subsystem import MembersSubsystem
 
 log = logging.getLogger(__name__)
 
@@ -81,94 +53,57 @@ _LAST_GOSSIP_S: Final = 0.3
 class Router:
     """The router, assembled from its subsystems. Implements the API's RouterService.
 
-    A subsystem's constructor takes the subsystems that it depends on. Calls in the other direction go through
-    this class's callbacks, none of which runs during construction.
+    A subsystem's constructor takes the subsystems that it depends on. For calls in the other direction,
+    this class implements PeerListener and MtuUsers.
     """
 
     def __init__(self, options: RouterOptions) -> None:
         # First, so that a bad password file is reported before the database is changed.
-        introduction = make_introduction(options, lambda remote_ip: self._peers.make_features(remote_ip))
+        file = options.password_file
+        passwords = None if file is None else split_passwords(read_password_file(file))
         store = Store(Path(options.state_directory) / "weave.db")
         journal = SqliteJournal(store)
         self._context = context = self._make_context(options, store, journal)
         options = context.options
         self.is_ready = False
-        self.ipv6_subnets = Ipv6Subnets(
-            is_on=options.ipv6 or options.ipv6_subnet is not None,
-            default=options.default_subnet,
-            chosen=options.ipv6_subnet,
-        )
 
-        self._datapath = DataPathSubsystem(context, self.ipv6_subnets)
-        datapath = self._datapath.core
+        self._datapath = datapath = DataPathSubsystem(context, self)
+        self.ipv6_subnets = datapath.ipv6_subnets
+        self.exposures = datapath.exposures
+        self.isolated_networks = datapath.core.isolated_networks
+
         self._dns: DnsSubsystem | None = None
         if options.dns_listen is not None:
-            self._dns = DnsSubsystem(context, options.dns_listen, redirect=datapath.upkeep.redirect_dns)
-        self._peers: PeersSubsystem = PeersSubsystem(
-            context,
-            introduction,
-            self._datapath,
-            list_owners=lambda: self._ipam.list_watched() if self._ipam else (),
-            is_invited=self._is_invited,
-            on_forgotten=self._on_forgotten,
-            on_silence_change=self._on_silence_change,
-        )
-        self._shared_networks = NetworksSubsystem(
-            context,
-            datapath,
-            self._dns,
-            survey=lambda: survey_blocks(self._inquiries, options.address_range, context.node.nickname_of),
-            list_available=lambda: self._ipam.allocator.list_available() if self._ipam else [],
-            ask=lambda want, about, peers: self._inquiries.ask_all(want, about, peers),
-            ask_self=lambda want, about: self._inquiries.respond(want, about),
-            find_owner=lambda address: self._ipam.allocator.ring.owner_of(address) if self._ipam else None,
-            count_free=lambda part: self._ipam.service.count_free(part) if self._ipam else 0,
-            is_owner_away=lambda: self._ipam is not None and self._ipam.allocator.is_owner_away(),
-            list_owners=lambda: self._ipam.allocator.other_owners() if self._ipam else (),
-            is_reachable=lambda peer: self._ipam is not None and self._ipam.allocator.is_reachable(peer),
-            label=lambda peer: self._ipam.allocator.name_of(peer) if self._ipam else "",
-            on_defined=self._on_network_defined,
-        )
-        self._ipam: IpamSubsystem | None = None
-        if options.address_range is not None and options.default_subnet is not None:
-            channel = self._shared_networks.channel
-            self._ipam = IpamSubsystem(
-                context,
-                journal,
-                self._peers,
-                exposures=self._datapath.exposures,
-                names=self._dns.service if self._dns else None,
-                list_networks=lambda: channel.networks.values(),
-                find_hazard=self._shared_networks.hazards.find,
-            )
-
-        #: What these channels say must hold after a power failure, so it never precedes the commit.
-        self._stored_channels = {ADDRESS_CHANNEL, FOUNDING_CHANNEL, LEASE_CHANNEL, MERGE_CHANNEL}
-        self.members = self._make_members()
-        self.addresses = self._ipam.service if self._ipam else None
+            self._dns = DnsSubsystem(context, options.dns_listen, redirect=datapath.core.upkeep.redirect_dns)
         self.names = self._dns.service if self._dns else None
-        self.discovery = DiscoverySubsystem(context, DiscoveryServer)
-        self.exposures = self._datapath.exposures
-        self.expose = ExposeSubsystem(
-            context, self._datapath, self._shared_networks.channel, self.addresses, self._dns
-        )
-        self.isolated_networks = datapath.isolated_networks
-        self.networks = self._shared_networks.directory
-        self.network_status = self._shared_networks.status
-        self.expose.on_change = self._shared_networks.monitor.set_exposures
 
-        label = responder_label(context.name, options.nickname)
-        self._responder = Responder(
-            self.addresses,
-            self.names,
-            label,
-            self.ipv6_subnets,
-            self.isolated_networks,
-            lambda: [network.key for network in self.networks.networks()],
-        )
-        self._inquiries: InquiryService = self._make_inquiries()
+        self._peers = peers = PeersSubsystem(context, passwords, datapath, self)
+        self._ipam: IpamSubsystem | None = None
+        if options.address_range is not None:
+            self._ipam = IpamSubsystem(context, journal, peers, self.exposures, self.names)
+        address_space = self._ipam.address_space if self._ipam else AddressSpace()
+        networks = NetworksSubsystem(context, datapath, self._dns, peers.inquiries, address_space)
+        self._shared_networks = networks
+        self.networks = networks.directory
+        self.network_status = networks.status
+        self.addresses = self._ipam.create_service(networks) if self._ipam else None
+
+        self.members = None
+        if passwords is not None:
+            from weave_cli.router.members.subsystem import MembersSubsystem  # loads the cryptography library
+
+            self.members = MembersSubsystem(context, passwords, peers, datapath, self._ipam)
+        self.discovery = DiscoverySubsystem(context, peers.monitor, DiscoveryServer)
+        self.expose = ExposeSubsystem(context, datapath, networks, self.addresses, self._dns)
+        self._responder = Responder(context, datapath, self.networks, self.addresses, self.names)
         self._api = ApiSubsystem(options, self)
-        self._link_subsystems()
+
+        self._subsystems = self._list_subsystems()
+        for subsystem in self._subsystems:
+            self._register(subsystem)
+        peers.contacts.restore()  # it needs the owners of addresses
+        if self._ipam:
+            self._ipam.allocator.learn_nicknames(peers.contacts.nicknames())
 
     def _make_context(self, options: RouterOptions, store: Store, journal: SqliteJournal) -> RouterContext:
         rng = random.SystemRandom()
@@ -199,73 +134,35 @@ class Router:
             store=store,
             node=node,
             pump=Pump([node], read_steady, self._settle),
+            limit=NetworkLimit(options.only_networks),
         )
 
-    def _make_members(self) -> MembersSubsystem | None:
-        if self._context.options.password_file is None:
-            return None
-        # These load the cryptography library.
-        from weave_cli.router.members.channel import CHANNEL as MEMBER_CHANNEL
-        from weave_cli.router.members.subsystem import MembersSubsystem
+    def _list_subsystems(self) -> list[Subsystem]:
+        """The subsystems that are on, in the order of their channels, timers and keys in the report.
 
-        self._stored_channels.add(MEMBER_CHANNEL)
-        return MembersSubsystem(self._context, self._peers, self._datapath, self._ipam)
-
-    def _make_inquiries(self) -> InquiryService:
-        context = self._context
-        whole = self._context.options.address_range
-        return InquiryService(
-            {
-                FACTS: lambda _: report_facts([*filter(None, [whole]), *self.networks.subnets()]),
-                RESPONDER: self._responder.offer,
-                RESPONDER_DONE: self._responder.leave,
-                SEEN: lambda _: self._responder.seen(),
-                FREE_BLOCKS: lambda _: report_free_blocks(whole),
-                EXPOSED: self.expose.respond,
-                NETWORK_STATE: self.network_status.respond,
-                IN_USE: report_in_use,
-            },
-            lambda: [peer.name for peer in context.node.peers() if peer.name != context.name],
-            context.unix_time,
-            context.pump.run,
+        Two parts are listed on their own, because their channels are not next to those of their subsystems.
+        """
+        subsystems = (
+            self._peers.guard,
+            self._ipam,
+            self._dns,
+            self.discovery if self._dns else None,
+            self.expose,
+            self._responder,
+            self._datapath,
+            self._shared_networks,
+            self._datapath.mac_withdrawal,
+            self.members,
+            self._peers,  # after the allocator, which takes the nicknames of forgotten peers from it
         )
+        return [subsystem for subsystem in subsystems if subsystem]
 
-    def _link_subsystems(self) -> None:
-        """Register gossip channels and timers, and restore the state that spans subsystems."""
-        node = self._context.node
-        pump = self._context.pump
-        contacts = self._peers.contacts
-        contacts.restore()
-        node.open_channel(CONFLICT_CHANNEL, self._peers.guard.conflicts)
-        if self._ipam:
-            self._ipam.allocator.learn_nicknames(contacts.nicknames())
-            node.open_channel(MERGE_CHANNEL, self._ipam.merging)  # its status must precede the ring
-            node.open_channel(ADDRESS_CHANNEL, self._ipam.allocator)
-            node.open_channel(LEASE_CHANNEL, self._ipam.leases)
-            node.open_channel(FOUNDING_CHANNEL, self._ipam.founding)
-            pump.add_timer_source(self._ipam.founding)
-            pump.add_timer_source(self._ipam.merging)
-            pump.add_timer_source(self._ipam.allocator)
-            pump.add_timer_source(self._ipam.leases)
-        if self._dns:
-            node.open_channel(NAME_CHANNEL, self._dns.registry)
-            node.open_channel(NAME_CHANNEL6, self._dns.registry.ipv6)
-            node.open_channel(RECORD_CHANNEL, self._dns.records)
-            node.open_channel(DISCOVERY_CHANNEL, self.discovery)
-            self.discovery.use_monitor(self._peers.monitor)
-            pump.add_timer_source(self._dns.registry)
-            pump.add_timer_source(self._dns.records)
-        node.open_channel(IPV6_CHANNEL, self._datapath.ipv6)
-        node.open_channel(MTU_CHANNEL, self._datapath.mtu.channel)
-        self._datapath.mtu.list_owners = lambda: self._ipam.list_watched() if self._ipam else ()
-        self._datapath.mtu.has_proxy = self._api.clients.has_proxy
-        node.open_channel(NETWORK_HOST_CHANNEL, self._shared_networks.monitor.reports)
-        node.open_channel(NETWORK_CHANNEL, self._shared_networks.channel)
-        node.open_channel(WITHDRAWAL_CHANNEL, self._datapath.mac_withdrawal.channel)
-        node.open_channel(INQUIRY_CHANNEL, self._inquiries)
-        node.open_channel(WHEREABOUTS_CHANNEL, self._peers.finder.channel)
-        pump.add_timer_source(contacts)
-        pump.add_timer_source(self._peers.finder)
+    def _register(self, subsystem: Subsystem) -> None:
+        for name, gossiper in subsystem.channels.items():
+            self._context.node.open_channel(name, gossiper)
+        for source in subsystem.timers:
+            self._context.pump.add_timer_source(source)
+        self._peers.inquiries.handlers.update(subsystem.inquiry_topics)
 
     # Lifecycle
 
@@ -342,22 +239,10 @@ class Router:
 
     def report(self) -> Report:
         report = make_report(self._context, self._peers, self._datapath, is_ready=self.is_ready)
-        if self._ipam:
-            report["IPAM"] = report_addresses(self._ipam.allocator)
-            add_leases(report["IPAM"], self._ipam.leases)
-            if reserves := self._ipam.report_reserves(self._shared_networks.channel.networks):
-                report["IPAM"]["Reserves"] = reserves
-        if self._dns:
-            report["DNS"] = report_names(self._dns.registry, self._dns.server, self._dns.records.table)
-        if exposures := self.expose.report():
-            report["Exposures"] = exposures
-        self._shared_networks.add_to(report)
-        if mtu := self._datapath.mtu.report():
-            report["Router"]["Mtu"] = mtu
+        for subsystem in self._subsystems:
+            subsystem.add_to(report)
         if storage := self._context.store.find_warning():
             report["Storage"] = storage
-        if self.members:
-            self.members.add_to(report)
         return report
 
     async def connect(self, peers: Sequence[str], *, replace: bool) -> Sequence[str]:
@@ -372,7 +257,7 @@ class Router:
                 self._datapath.core.connections.expel_host(split_target(peer)[0])
 
     async def inquire(self, want: str, about: Sequence[str] = ()) -> list[Mapping[str, Any]]:
-        responses = await self._inquiries.ask_all(want, about)
+        responses = await self._peers.inquiries.ask_all(want, about)
         node = self._context.node
         return [
             {"name": format_peer_name(name), "nickname": node.nickname_of(name), "content": content}
@@ -403,7 +288,7 @@ class Router:
             await self._ipam.service.leave()
             await asyncio.sleep(_LAST_GOSSIP_S)
 
-    # Callbacks of the subsystems
+    # The pump's step
 
     def _settle(self) -> None:
         """Process events, commit the journal, then send responses and messages. Raises StoreError."""
@@ -430,41 +315,24 @@ class Router:
         take us for a router without an allocator, and divide the range again.
         """
         peers = self._ipam.allocator.other_owners() if self._ipam else self._context.node.local_peer.linked
-        self._peers.runner.send_some(peers, withheld=self._stored_channels)
+        withheld = {name for subsystem in self._subsystems for name in subsystem.stored_channels}
+        self._peers.runner.send_some(peers, withheld=withheld)
 
-    def _is_invited(self) -> bool:
-        members = self.report()["Router"].get("Members", ()) if self.members else ()
-        name = format_peer_name(self._context.name)
-        return any(member["Name"] == name and member["InvitedBy"] for member in members)
+    # PeerListener and MtuUsers
 
-    def _on_forgotten(self, names: Iterable[PeerName]) -> None:
-        forgotten = frozenset(names)
-        if self._ipam:
-            nicknames = self._peers.contacts.nicknames()
-            self._ipam.allocator.learn_nicknames(
-                {name: nicknames[name] for name in forgotten if name in nicknames}
-            )
-            self._ipam.allocator.peers_forgotten(forgotten)
-        if self._dns:
-            self._dns.registry.peers_forgotten(forgotten, self._context.clock())
-        self._shared_networks.peers_forgotten(forgotten)
-        self._peers.contacts.forgotten(forgotten)
+    def list_watched(self) -> Collection[PeerName]:
+        return self._ipam.list_watched() if self._ipam else ()
 
-    def _on_silence_change(self, silent: frozenset[PeerName]) -> None:
-        self._peers.contacts.set_silent(silent)
-        self._datapath.announcer.set_silent(silent)
-        self.discovery.set_silent(silent)
-        if self.members:
-            self.members.silent = silent
-        if self._ipam:
-            self._ipam.allocator.silent = silent
-        if self._dns:
-            self._dns.registry.set_silent(silent)
-        if self._datapath.ipv6.is_in_use:  # otherwise a short outage could move an IPv4 mesh to IPv6
-            self._context.node.fail_over(silent, self._context.clock())
-            asyncio.get_running_loop().call_soon(self._context.pump.run)
+    def is_invited(self) -> bool:
+        return self.members is not None and self.members.is_invited()
 
-    def _on_network_defined(self) -> None:
-        self._datapath.mtu.update_soon()  # IPv6 needs a minimum
-        if self._ipam:
-            self._ipam.service.networks_changed()
+    def has_proxy(self) -> bool:
+        return self._api.clients.has_proxy()
+
+    def peers_forgotten(self, names: frozenset[PeerName]) -> None:
+        for subsystem in self._subsystems:
+            subsystem.peers_forgotten(names)
+
+    def set_silent(self, silent: frozenset[PeerName]) -> None:
+        for subsystem in self._subsystems:
+            subsystem.set_silent(silent)

@@ -1,17 +1,23 @@
-"""The state that all subsystems of a router share."""
+"""What all subsystems of a router have in common: their shared state, and their base class."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from dataclasses import dataclass, field
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
 
 from weave_cli.base.clock import ToUnix
 from weave_cli.base.names import PeerName
 from weave_cli.daemon.router_options import RouterOptions
 from weave_cli.net.network_limit import NetworkLimit
+from weave_cli.router.mesh.gossip import Gossiper
 from weave_cli.router.mesh.node import MeshNode
-from weave_cli.router.pump import Pump
+from weave_cli.router.pump import Pump, TimerSource
 from weave_cli.router.store.database import Store
+from weave_cli.router_api.report.reports import Report
+
+#: Computes the response to an inquiry, given its arguments.
+InquiryHandler = Callable[[Sequence[str]], Awaitable[Mapping[str, Any]]]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -31,10 +37,26 @@ class RouterContext:
     node: MeshNode
     pump: Pump
     #: What `--only-networks` lets other hosts reach.
-    limit: NetworkLimit = field(init=False)
-
-    def __post_init__(self) -> None:
-        object.__setattr__(self, "limit", NetworkLimit(self.options.only_networks))
+    limit: NetworkLimit
 
     def unix_time(self) -> float:
         return self.to_unix(self.clock())
+
+
+class Subsystem:
+    """What a subsystem brings to the router. Subclasses set or override the parts that they have."""
+
+    channels: Mapping[str, Gossiper] = {}
+    #: What these channels say must hold after a power failure, so it never precedes the commit.
+    stored_channels: Collection[str] = ()
+    timers: Sequence[TimerSource] = ()
+    inquiry_topics: Mapping[str, InquiryHandler] = {}
+
+    def add_to(self, report: Report) -> None:
+        """Add this subsystem's fields to the report. Text that peers control must be escaped."""
+
+    def peers_forgotten(self, names: frozenset[PeerName]) -> None:
+        """Called when these peers have left the mesh."""
+
+    def set_silent(self, silent: frozenset[PeerName]) -> None:
+        """Called with all hosts that cannot be reached, whenever they change."""

@@ -1,4 +1,4 @@
-"""Builds the router's report from the state of its components.
+"""Builds the part of the report that describes the mesh. Each subsystem adds its own fields to it.
 
 Text that peers control is escaped here, because it ends up in status pages, logs and shells.
 """
@@ -14,26 +14,15 @@ from weave_cli.base.clock import ToUnix
 from weave_cli.base.connection_failures import INCOMPATIBILITIES, PASSWORD_MISMATCHES
 from weave_cli.base.escaping import escape_line
 from weave_cli.base.names import TAP_DEVICE, VXLAN_DEVICE, PeerName, format_peer_name
-from weave_cli.net.addresses import format_address
 from weave_cli.router.context import RouterContext
 from weave_cli.router.datapath.overlay_connections import OverlayConnections
 from weave_cli.router.datapath.subsystem import DataPathSubsystem
-from weave_cli.router.dns.records.own_service import list_hidden_containers
-from weave_cli.router.dns.records.table import RecordTable
-from weave_cli.router.dns.registry.registry import NameRegistry
-from weave_cli.router.dns.server.server import DnsServer
-from weave_cli.router.ipam.allocator import Allocator
-from weave_cli.router.ipam.leases import Leases
-from weave_cli.router.ipam.ring import as_cidr
 from weave_cli.router.mesh.dial_schedule import TargetStatus
 from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.peers.mesh_runner import MeshRunner
 from weave_cli.router.peers.subsystem import PeersSubsystem
 from weave_cli.router.wire.intro import MAX_PROTOCOL_VERSION
-from weave_cli.router_api.container_records import ContainerRecord, format_record
 from weave_cli.router_api.report.connections import format_failure
-from weave_cli.router_api.report.dns import Dns
-from weave_cli.router_api.report.ipam import Ipam, PauseCode
 from weave_cli.router_api.report.mesh import ROUND_TRIP, LocalConnection, PeerLabel, Router
 from weave_cli.router_api.report.reports import NO_VERSION_CHECK, Report
 
@@ -41,7 +30,6 @@ from weave_cli.router_api.report.reports import NO_VERSION_CHECK, Report
 def make_report(
     context: RouterContext, peers: PeersSubsystem, datapath: DataPathSubsystem, *, is_ready: bool
 ) -> Report:
-    """Build the report without the sections that not every router has."""
     return {
         "Ready": is_ready,
         "Version": __version__,
@@ -228,128 +216,3 @@ def _format_time(when: float | None, to_unix: ToUnix) -> str:
     if when is None:
         return "never"
     return f"{datetime.fromtimestamp(to_unix(when), UTC):%Y-%m-%d %H:%M:%S.%f} +0000 UTC"
-
-
-def report_addresses(allocator: Allocator) -> Ipam:
-    """Build the allocator's section of the report."""
-    view = allocator.view()
-    report: Ipam = {
-        "Paxos": {"Elector": view.is_voter, "KnownNodes": view.known_nodes, "Quorum": view.quorum}
-        if view.is_electing
-        else None,
-        "Range": as_cidr(view.whole),
-        "RangeNumIPs": view.whole.size,
-        "ActiveIPs": view.active,
-        "DefaultSubnet": str(view.default_subnet),
-        "Entries": [
-            {
-                "Token": format_address(entry.token),
-                "Size": entry.size,
-                "Peer": format_peer_name(entry.peer),
-                "Nickname": escape_line(entry.nickname),
-                "IsKnownPeer": entry.is_known,
-                "Version": entry.version,
-            }
-            for entry in view.entries
-        ]
-        or None,
-        "PendingClaims": [
-            {
-                "Ident": claim.ident,
-                "CIDR": {"Addr": format_address(claim.cidr.address), "PrefixLen": claim.cidr.prefix_len},
-            }
-            for claim in view.pending_claims
-        ]
-        or None,
-        "PendingAllocates": [f"{request.ident} {request.subnet}" for request in view.pending_allocations]
-        or None,
-    }
-    if (refusal := allocator.blocked_reason()) is not None:
-        report["Refusal"] = escape_line(refusal)
-    elif view.is_waiting_for_peer:
-        report["Pause"] = PauseCode.INCOMPLETE_RECORDS.value
-    elif allocator.merging and allocator.merging.is_voting:
-        if allocator.merging.is_leader_away:  # otherwise the vote ends within seconds
-            report["Pause"] = PauseCode.INTERRUPTED_MERGE.value
-    elif view.entries and view.pending_allocations and not allocator.may_allocate():
-        report["Pause"] = PauseCode.UNCONFIRMED_LEASE.value
-    return report
-
-
-def add_leases(report: Ipam, leases: Leases) -> None:
-    if views := leases.view():
-        report["Leases"] = [
-            {
-                "Name": format_peer_name(view.host),
-                "Seconds": view.seconds,
-                "RemainingSeconds": view.remaining_s,
-                "HasMajority": view.has_majority,
-            }
-            for view in views
-        ]
-    if (refusal := leases.refusal()) and report.get("Refusal") == escape_line(refusal):
-        report["HasLapsed"] = True
-
-
-def report_names(registry: NameRegistry, server: DnsServer, records: RecordTable) -> Dns:
-    """Build weaveDNS's section of the report."""
-    current = sorted((s for s in records if not s.is_former), key=lambda s: (s.origin, s.record.name))
-    return {
-        "Domain": registry.domain,
-        "Upstream": list(server.upstream_servers()),
-        "Address": server.endpoint,
-        "TTL": server.ttl,
-        "Entries": [
-            {
-                "Hostname": escape_line(entry.hostname),
-                "Origin": format_peer_name(entry.origin),
-                "ContainerID": escape_line(entry.container_id),
-                "Address": format_address(entry.address),
-                "Version": entry.version,
-                "Tombstone": entry.tombstone,
-            }
-            for entry in registry.entries()
-        ],
-        "Containers": [
-            {
-                **format_record(_escape_record(stored.record)),
-                "Health": stored.record.health.value,
-                "Origin": format_peer_name(stored.origin),
-            }
-            for stored in current
-        ],
-        "Services": [
-            {
-                "Origin": format_peer_name(origin),
-                "Project": escape_line(service.project),
-                "Service": escape_line(service.name),
-                "Networks": list(map(escape_line, service.networks)),
-            }
-            for origin, services in sorted(records.services.by_host.items())
-            for service in sorted(services)
-        ],
-        "HiddenContainers": [
-            {
-                "Client": escape_line(client.name),
-                "Service": escape_line(name),
-                "Container": escape_line(container.name),
-                "Project": escape_line(container.project),
-            }
-            for client, name, container in list_hidden_containers(records, registry.domain)
-        ],
-    }
-
-
-def _escape_record(record: ContainerRecord) -> ContainerRecord:
-    endpoints = tuple(
-        endpoint._replace(
-            network_id=escape_line(endpoint.network_id),
-            network_name=escape_line(endpoint.network_name),
-            names=tuple(map(escape_line, endpoint.names)),
-            interface=escape_line(endpoint.interface),
-            links=tuple((escape_line(alias), escape_line(target)) for alias, target in endpoint.links),
-        )
-        for endpoint in record.endpoints
-    )
-    container, name, service = map(escape_line, (record.id, record.name, record.service))
-    return ContainerRecord(container, name, service, record.health, endpoints, escape_line(record.project))

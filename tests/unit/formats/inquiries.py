@@ -99,8 +99,10 @@ def _read_exposed(sample: Any) -> str:
 
 
 def _open_responder() -> Responder:
-    networks = MagicMock(limit=NetworkLimit())
-    responder = with_mocks(Responder, isolated_networks=networks, list_keys=lambda: ["name:shop"])
+    context = Mock(options=Mock(nickname="host1"))
+    context.name = TWO
+    datapath = Mock(core=Mock(isolated_networks=MagicMock(limit=NetworkLimit())))
+    responder = with_mocks(Responder, context, datapath, Mock(networks=lambda: [Mock(key="name:shop")]))
     host = EchoHost(bytes(6), _ADDRESS.address, 1400)
     host._count(_ADDRESS.address + 1, "arp")
     cidrs = [_ADDRESS, parse_any_cidr("fd00::5/64")]
@@ -124,7 +126,7 @@ def _open_status() -> status.NetworkStatus:
         running=(Member(name="db", address="10.32.8.2", is_hub=True),),
     )
     channel = Mock(networks=NETWORKS, latest=NETWORKS)
-    return status.NetworkStatus(Mock(nickname_of=str), channel, monitor, ask=Mock(), count_free=lambda _: 250)
+    return status.NetworkStatus(Mock(nickname_of=str), channel, monitor, Mock(), count_free=lambda _: 250)
 
 
 def _read_state(sample: Any) -> Any:

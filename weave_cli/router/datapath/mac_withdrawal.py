@@ -18,7 +18,8 @@ from weave_cli.host.changes import receive_event, receive_pending
 from weave_cli.host.devices.fdb import RemovedEntry, open_fdb_events, read_removed
 from weave_cli.host.netlink.interfaces import is_running
 from weave_cli.net.networks import find_network
-from weave_cli.router.datapath.withdrawals import MacsByVni, WithdrawalChannel
+from weave_cli.router.context import Subsystem
+from weave_cli.router.datapath.withdrawals import CHANNEL, MacsByVni, WithdrawalChannel
 
 log = logging.getLogger(__name__)
 
@@ -28,7 +29,7 @@ _COLLECT_S: Final = 0.02
 _MAX_EVENTS: Final = 256
 
 
-class MacWithdrawal:
+class MacWithdrawal(Subsystem):
     """Announces the MAC addresses that leave this host, and applies the announcements of peers.
 
     `forget(peer, macs)` removes a peer's MAC addresses from this host. `flush` sends queued messages.
@@ -41,6 +42,7 @@ class MacWithdrawal:
         self._forget = forget
         self._flush = flush
         self.channel = WithdrawalChannel(forget)
+        self.channels = {CHANNEL: self.channel}
         self._running: asyncio.Task[None] | None = None
 
     def start(self) -> None:

@@ -6,33 +6,36 @@ import asyncio
 import random
 from typing import Final
 
+from weave_cli.base.names import PeerName
 from weave_cli.daemon.supervision import supervise
 from weave_cli.daemon.tasks import cancel
 from weave_cli.host.system.own_addresses import list_external_addresses
 from weave_cli.net.addresses import is_ipv6
 from weave_cli.net.ipv6 import Ipv6Subnets
-from weave_cli.router.context import RouterContext
+from weave_cli.router.context import RouterContext, Subsystem
 from weave_cli.router.datapath.announcer import Announcer
 from weave_cli.router.datapath.datapath import DataPath
 from weave_cli.router.datapath.exposures import ExposureManager
 from weave_cli.router.datapath.mac_withdrawal import MacWithdrawal
-from weave_cli.router.datapath.mtu.service import MtuService
+from weave_cli.router.datapath.mtu.channel import CHANNEL as MTU_CHANNEL
+from weave_cli.router.datapath.mtu.service import MtuService, MtuUsers
 from weave_cli.router.datapath.settings import DataPathSettings
 from weave_cli.router.datapath.shortcut.service import Shortcut
-from weave_cli.router.mesh.ipv6_notice import Ipv6Notice
+from weave_cli.router.mesh import ipv6_notice
+from weave_cli.router_api.report.reports import Report
 
 #: Stored, so that the IPv6 devices exist from the start after a reboot.
 _USES_IPV6_KEY: Final = "uses_ipv6"
 
 
-class DataPathSubsystem:
+class DataPathSubsystem(Subsystem):
     """The host's network devices, the overlays, and the addresses of `weave expose`."""
 
-    def __init__(self, context: RouterContext, ipv6_subnets: Ipv6Subnets) -> None:
+    def __init__(self, context: RouterContext, mtu_users: MtuUsers) -> None:
         options = context.options
         pump = context.pump
         self._store = context.store
-        self.ipv6 = Ipv6Notice(is_in_use=self._detect_ipv6(context), on_first_use=self._use_ipv6)
+        self.ipv6 = ipv6_notice.Ipv6Notice(is_in_use=self._detect_ipv6(context), on_first_use=self._use_ipv6)
         settings = DataPathSettings(
             name=context.name,
             mesh_port=options.port,
@@ -47,15 +50,28 @@ class DataPathSubsystem:
             limit=context.limit,
         )
         self.core = DataPath(settings, rng=random.Random(context.uid + 1))
-        self.mtu = MtuService(context, self.core, expects_ipv6=self.ipv6.is_in_use)
+        self.mtu = MtuService(context, self.core, mtu_users, expects_ipv6=self.ipv6.is_in_use)
         self._mtu_task: asyncio.Task[None] | None = None
         self.mac_withdrawal = MacWithdrawal(context.name, self.core.forget_macs, pump.run)
         self.announcer = Announcer(context.clock)
         self.core.connections.on_routes = self.announcer.set_routed
         self.shortcut = Shortcut(is_enabled=options.wants_shortcut)
-        self.exposures = ExposureManager(
-            context.store, self.core.upkeep.set_exposures, pump.run_for_caller, ipv6_subnets
+        self.ipv6_subnets = Ipv6Subnets(
+            is_on=options.ipv6 or options.ipv6_subnet is not None,
+            default=options.default_subnet,
+            chosen=options.ipv6_subnet,
         )
+        self.exposures = ExposureManager(
+            context.store, self.core.upkeep.set_exposures, pump.run_for_caller, self.ipv6_subnets
+        )
+        self.channels = {ipv6_notice.CHANNEL: self.ipv6, MTU_CHANNEL: self.mtu.channel}
+
+    def add_to(self, report: Report) -> None:
+        if mtu := self.mtu.report():
+            report["Router"]["Mtu"] = mtu
+
+    def set_silent(self, silent: frozenset[PeerName]) -> None:
+        self.announcer.set_silent(silent)
 
     async def start(self) -> None:
         await self.core.prepare(await self.mtu.choose_initial())

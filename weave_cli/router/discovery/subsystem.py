@@ -22,9 +22,9 @@ from weave_cli.daemon.tasks import cancel, time_to_tick, wait_for_event
 from weave_cli.host.devices.veth import is_link_present
 from weave_cli.host.system.discovery_directory import find_settings_directory
 from weave_cli.host.system.socket_handover import is_handover_served
-from weave_cli.router.context import RouterContext
+from weave_cli.router.context import RouterContext, Subsystem
 from weave_cli.router.discovery.catalog import Container, merge_listings, qualify_name
-from weave_cli.router.discovery.messages import Listing, Message, Subscribe, Topic, decode_message
+from weave_cli.router.discovery.messages import CHANNEL, Listing, Message, Subscribe, Topic, decode_message
 from weave_cli.router.discovery.publisher import MAX_NETWORKS, Publisher
 from weave_cli.router.discovery.storage import Storage
 from weave_cli.router.discovery.subscription import Subscription
@@ -69,19 +69,21 @@ class _Network:
     """The nicknames of the hosts that sent a listing. The mesh forgets that of a stopped router."""
 
 
-class DiscoverySubsystem(Gossiper):
+class DiscoverySubsystem(Subsystem, Gossiper):
     """Publishes this host's containers, and serves the networks for which discovery is enabled here."""
 
-    def __init__(self, context: RouterContext, make_server: Callable[[str], Server]) -> None:
+    def __init__(
+        self, context: RouterContext, monitor: ReachabilityMonitor, make_server: Callable[[str], Server]
+    ) -> None:
         self._context = context
+        self._monitor = monitor
         self._make_server = make_server
+        self.channels = {CHANNEL: self}
         interfaces = [name for _, name in socket.if_nameindex()]
         self._publisher = Publisher(interfaces, is_link_present, read_steady())
         self._has_booted = BRIDGE not in interfaces
         self._networks: dict[str, _Network] = {}
-        self._silent: frozenset[PeerName] = frozenset()
         self._absent_owners: set[PeerName] = set()
-        self._monitor: ReachabilityMonitor | None = None
         self._storage = Storage(context.store, find_settings_directory())
         self._wake = asyncio.Event()
         self._lock = asyncio.Lock()
@@ -122,11 +124,7 @@ class DiscoverySubsystem(Gossiper):
             while self._publisher.has_stopping and read_steady() < deadline:  # noqa: ASYNC110
                 await asyncio.sleep(_DEBOUNCE_S)
 
-    def use_monitor(self, monitor: ReachabilityMonitor) -> None:
-        self._monitor = monitor
-
     def set_silent(self, silent: frozenset[PeerName]) -> None:
-        self._silent = silent
         self._wake.set()
 
     # For the HTTP API
@@ -251,38 +249,37 @@ class DiscoverySubsystem(Gossiper):
 
     def _step(self) -> None:
         now = read_steady()
-        uids = {peer: uid for peer, uid in self._context.node.map_uids().items() if peer not in self._silent}
+        silent = self._monitor.silent
+        uids = {peer: uid for peer, uid in self._context.node.map_uids().items() if peer not in silent}
         for network in self._networks.values():
             for peer, request in network.subscription.take_requests(uids, now):
                 self._send(peer, request)
         for peer, message in self._publisher.take_messages(now):
             self._send(peer, message)
-        if self._monitor:
-            self._forget_removed(self._monitor, uids.keys())
+        self._forget_removed(uids.keys())
         for network in self._networks.values():
-            network.subscription.settle(self._silent, now)
+            network.subscription.settle(silent, now)
             self._serve(network)
-        if self._monitor:
-            self._follow_hosts(self._monitor)
+        self._follow_hosts()
         self._save()
 
-    def _forget_removed(self, monitor: ReachabilityMonitor, responsive: Set[PeerName]) -> None:
+    def _forget_removed(self, responsive: Set[PeerName]) -> None:
         """Drop the listings of absent hosts that were revoked, or whose addresses were taken over."""
         subscriptions = [network.subscription for network in self._networks.values()]
         absent = {peer for entry in subscriptions for peer in (*entry.listings, *entry.held)} - responsive
-        owners = set(monitor.list_owners()) if absent else set()
-        removed = absent & ((self._absent_owners - owners) | monitor.revoked)
+        owners = set(self._monitor.list_owners()) if absent else set()
+        removed = absent & ((self._absent_owners - owners) | self._monitor.revoked)
         self._absent_owners = absent & owners
         for subscription in subscriptions:
             subscription.forget(removed)
 
-    def _follow_hosts(self, monitor: ReachabilityMonitor) -> None:
+    def _follow_hosts(self) -> None:
         """Have the hosts with containers watched, and forget stopped ones that have left for good."""
         subscriptions = [network.subscription for network in self._networks.values()]
-        monitor.followed = {peer for subscription in subscriptions for peer in subscription.expected}
+        self._monitor.followed = {peer for entry in subscriptions for peer in entry.expected}
         for subscription in subscriptions:
             if subscription.stopped:
-                subscription.stopped &= {*subscription.listings, *monitor.list_owners()}
+                subscription.stopped &= {*subscription.listings, *self._monitor.list_owners()}
 
     def _serve(self, network: _Network) -> None:
         subscription = network.subscription

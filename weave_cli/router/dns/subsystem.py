@@ -7,26 +7,29 @@ import socket
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 
-from weave_cli.base.names import HOST_LINK_PREFIX, host_link
+from weave_cli.base.names import HOST_LINK_PREFIX, PeerName, host_link
 from weave_cli.host.devices.veth import is_link_present
 from weave_cli.host.system.host_names import follow_replaced_servers
-from weave_cli.router.context import RouterContext
+from weave_cli.router.context import RouterContext, Subsystem
 from weave_cli.router.dns.late_addresses import may_come_later
 from weave_cli.router.dns.records.limited_resolver import LimitedResolver
+from weave_cli.router.dns.records.messages import CHANNEL as RECORD_CHANNEL
 from weave_cli.router.dns.records.replication import RecordReplicator
 from weave_cli.router.dns.records.resolver import NameResolver
 from weave_cli.router.dns.records.snapshot import save_record_snapshot, take_record_snapshot
 from weave_cli.router.dns.records.stored_services import StoredServices
 from weave_cli.router.dns.registry.recovery import RecoveringNames
-from weave_cli.router.dns.registry.registry import NameRegistry
+from weave_cli.router.dns.registry.registry import CHANNEL, CHANNEL6, NameRegistry
 from weave_cli.router.dns.registry.stored_names import PersistentNames, save_name_snapshot, take_name_snapshot
+from weave_cli.router.dns.reporting import report_names
 from weave_cli.router.dns.server.address import DnsAddressFollower
 from weave_cli.router.dns.server.clients import RecursionPolicy
 from weave_cli.router.dns.server.server import DnsServer
 from weave_cli.router.dns.service import NameRecordService
+from weave_cli.router_api.report.reports import Report
 
 
-class DnsSubsystem:
+class DnsSubsystem(Subsystem):
     """The name registry, the container records, the DNS server and the API's service for names."""
 
     def __init__(
@@ -86,6 +89,17 @@ class DnsSubsystem:
         self.service = NameRecordService(
             self.registry, self.server, clock, context.pump.run, PersistentNames(store), names, records
         )
+        self.channels = {CHANNEL: self.registry, CHANNEL6: self.registry.ipv6, RECORD_CHANNEL: records}
+        self.timers = (self.registry, records)
+
+    def add_to(self, report: Report) -> None:
+        report["DNS"] = report_names(self.registry, self.server, self.records.table)
+
+    def peers_forgotten(self, names: frozenset[PeerName]) -> None:
+        self.registry.peers_forgotten(names, self._context.clock())
+
+    def set_silent(self, silent: frozenset[PeerName]) -> None:
+        self.registry.set_silent(silent)
 
     async def start(self) -> None:
         """Start serving. Raises HostError if weaveDNS cannot listen."""

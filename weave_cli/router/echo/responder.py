@@ -12,7 +12,7 @@ import logging
 import os
 import random
 import re
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Final
@@ -24,14 +24,17 @@ from weave_cli.host.devices.tap import ensure_tap_port, open_tap
 from weave_cli.host.netlink.links import get_link
 from weave_cli.host.system.sysctls import set_sysctls
 from weave_cli.net.addresses import Address, Cidr
-from weave_cli.net.ipv6 import Ipv6Subnets, derive_address6
+from weave_cli.net.ipv6 import derive_address6
 from weave_cli.net.networks import AUTOMATIC, Network
+from weave_cli.router.context import RouterContext, Subsystem
 from weave_cli.router.datapath.forwarder.tap import Tap
-from weave_cli.router.datapath.isolated_networks import IsolatedNetworkManager
+from weave_cli.router.datapath.subsystem import DataPathSubsystem
 from weave_cli.router.dns.service import NameRecordService
 from weave_cli.router.echo.echo_host import EchoHost
 from weave_cli.router.echo.echo_host6 import EchoHost6
 from weave_cli.router.ipam.service import AllocatorService
+from weave_cli.router.networks.directory import NetworkDirectory
+from weave_cli.router.peers.inquiry_messages import RESPONDER, RESPONDER_DONE, SEEN
 
 log = logging.getLogger(__name__)
 
@@ -52,13 +55,13 @@ class _Endpoint:
     timer: asyncio.TimerHandle
 
 
-def responder_label(name: PeerName, nickname: str) -> str:
+def _make_label(name: PeerName, nickname: str) -> str:
     """The DNS label of this host's responder."""
     label = re.sub(r"[^a-z0-9]+", "-", nickname.lower()).strip("-")[:40]
     return f"weave-test-{label or 'host'}-{format_peer_name(name).replace(':', '')}"
 
 
-class Responder:
+class Responder(Subsystem):
     """The endpoint on this host's bridge that responds to `weave connectivity test`.
 
     Stays open as long as `offer` is called repeatedly; `close` closes it at once.
@@ -66,25 +69,22 @@ class Responder:
 
     def __init__(
         self,
+        context: RouterContext,
+        datapath: DataPathSubsystem,
+        networks: NetworkDirectory,
         addresses: AllocatorService | None,
         names: NameRecordService | None,
-        label: str,
-        ipv6_subnets: Ipv6Subnets,
-        isolated_networks: IsolatedNetworkManager,
-        list_keys: Callable[[], Collection[str]],
     ) -> None:
-        """Create a responder, which stays closed until `offer` is called.
-
-        label: the first label of its name in weaveDNS. list_keys: returns the keys of the shared networks.
-        """
+        """Create a responder, which stays closed until `offer` is called."""
         self._addresses = addresses
         self._names = names
-        self._label = label
-        self._ipv6_subnets = ipv6_subnets
-        self._isolated_networks = isolated_networks
-        self._list_keys = list_keys
+        self._label = _make_label(context.name, context.options.nickname)
+        self._ipv6_subnets = datapath.ipv6_subnets
+        self._isolated_networks = datapath.core.isolated_networks
+        self._networks = networks
         self._endpoint: _Endpoint | None = None
         self._lock = asyncio.Lock()
+        self.inquiry_topics = {RESPONDER: self.offer, RESPONDER_DONE: self.leave, SEEN: lambda _: self.seen()}
 
     async def offer(self, keys: Sequence[str]) -> dict[str, Any]:
         """Respond to tests for another minute, also on those of the networks `keys` that this host knows.
@@ -100,7 +100,7 @@ class Responder:
             endpoint.timer.cancel()
             endpoint.timer = asyncio.get_running_loop().call_later(_IDLE_TIMEOUT_S, self.close)
             await self._add_port(endpoint, AUTOMATIC)
-            known = sorted(set(keys).intersection(self._list_keys()))
+            known = sorted(set(keys).intersection(network.key for network in self._networks.networks()))
             for key in known:
                 async with self._isolated_networks.hold(key) as network:
                     await self._add_port(endpoint, network)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import Any, Final
@@ -23,7 +23,7 @@ from weave_cli.net.ip_ranges import find_ip_range
 from weave_cli.net.ipv6 import derive_address6, parse_subnet6
 from weave_cli.net.network_definition import Definition
 from weave_cli.net.networks import Network, derive_isolated_network
-from weave_cli.router.context import RouterContext
+from weave_cli.router.context import RouterContext, Subsystem
 from weave_cli.router.datapath.overlay.device_macs import exposure_mac
 from weave_cli.router.datapath.subsystem import DataPathSubsystem
 from weave_cli.router.dns.subsystem import DnsSubsystem
@@ -31,10 +31,11 @@ from weave_cli.router.expose.addresses import HostAddresses
 from weave_cli.router.expose.dns_listeners import DnsListeners
 from weave_cli.router.expose.stored import StoredExposure, decode_stored, encode_stored
 from weave_cli.router.ipam.service import AllocatorService
-from weave_cli.router.networks.channel import NetworkChannel
 from weave_cli.router.networks.definitions import network_key
+from weave_cli.router.networks.subsystem import NetworksSubsystem
 from weave_cli.router_api.exposures import EXPOSED
 from weave_cli.router_api.report.exposures import ExposureStatus
+from weave_cli.router_api.report.reports import Report
 
 log = logging.getLogger(__name__)
 
@@ -45,14 +46,14 @@ _CHECK_INTERVAL_S: Final = 2.0
 _REPAIR_INTERVAL_S: Final = 20.0
 
 
-class ExposeSubsystem:
+class ExposeSubsystem(Subsystem):
     """The host's exposures on isolated networks, and the status and DNS listeners of all exposures."""
 
     def __init__(
         self,
         context: RouterContext,
         datapath: DataPathSubsystem,
-        networks: NetworkChannel,
+        networks: NetworksSubsystem,
         allocator: AllocatorService | None,
         dns: DnsSubsystem | None,
     ) -> None:
@@ -71,7 +72,7 @@ class ExposeSubsystem:
         self._listening = asyncio.Lock()
         self._is_started = asyncio.Event()
         self._is_used = asyncio.Event()
-        self.on_change: Callable[[list[ExposureStatus]], None] = lambda _: None
+        self.inquiry_topics = {EXPOSED: self.respond}
         self._task: asyncio.Task[None] | None = None
 
     async def recall(self) -> None:
@@ -144,6 +145,10 @@ class ExposeSubsystem:
         await self._is_started.wait()
         return self.report()
 
+    def add_to(self, report: Report) -> None:
+        if exposures := self.report():
+            report["Exposures"] = exposures
+
     def report(self) -> list[ExposureStatus]:
         cidrs = self._automatic.cidrs()
         rows = [self._describe(BRIDGE, cidrs, wants_dns=self._automatic.wants_dns)] if cidrs else []
@@ -186,7 +191,7 @@ class ExposeSubsystem:
         return definition
 
     def _find_definition(self, name: str) -> Definition | None:
-        definition = self._networks.networks.get(name)
+        definition = self._networks.channel.networks.get(name)
         return None if definition is None or definition.is_removed else definition
 
     def _derive(self, name: str) -> Network:
@@ -313,7 +318,7 @@ class ExposeSubsystem:
         )
 
     async def _update_listeners(self) -> None:
-        self.on_change(self.report())
+        self._networks.monitor.set_exposures(self.report())
         if self._listeners:
             async with self._listening:
                 named = (name for name, exposure in self._stored.items() if exposure.wants_dns)

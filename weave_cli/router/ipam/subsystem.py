@@ -3,45 +3,48 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 
 from weave_cli.base.names import MESH_NETWORK, PeerName
-from weave_cli.net.network_definition import Definition
-from weave_cli.router.context import RouterContext
+from weave_cli.router.context import RouterContext, Subsystem
 from weave_cli.router.datapath.exposures import ExposureManager
 from weave_cli.router.dns.service import NameRecordService
+from weave_cli.router.ipam import founding, lease_messages, merge_messages, messages
 from weave_cli.router.ipam.allocator import Allocator
 from weave_cli.router.ipam.ephemeral import LeaseEffects
 from weave_cli.router.ipam.founding import Founding
 from weave_cli.router.ipam.journal import SqliteJournal
 from weave_cli.router.ipam.leases import Leases
 from weave_cli.router.ipam.merging import Merging
+from weave_cli.router.ipam.reporting import add_leases, report_addresses
 from weave_cli.router.ipam.reserves import Reserves
 from weave_cli.router.ipam.service import AllocatorService
-from weave_cli.router.networks.hazards import Hazard
+from weave_cli.router.networks.subsystem import AddressSpace, NetworksSubsystem
 from weave_cli.router.peers.name_history import joins_existing_mesh
 from weave_cli.router.peers.subsystem import PeersSubsystem
 from weave_cli.router_api.report.ipam import Reserve
+from weave_cli.router_api.report.reports import Report
 
 
-class IpamSubsystem:
-    """The allocator and the API's service for addresses. Requires an address range in the options."""
+class IpamSubsystem(Subsystem):
+    """The allocator and the API's service for addresses. Requires an address range in the options.
+
+    Built in two steps, because the networks need the allocator, and the service needs the networks.
+    """
 
     def __init__(
         self,
         context: RouterContext,
         journal: SqliteJournal,
         peers: PeersSubsystem,
-        *,
         exposures: ExposureManager,
         names: NameRecordService | None,
-        list_networks: Callable[[], Iterable[Definition]],
-        find_hazard: Callable[[int, int], Hazard | None],
     ) -> None:
         options = context.options
         assert options.address_range is not None and options.default_subnet is not None
+        self._context = context
         self._journal = journal
+        self._contacts = peers.contacts
         setup = options.first_ring
         if joins_existing_mesh(context.store):
             setup = replace(setup, seeds=(), is_observer=True)
@@ -92,25 +95,61 @@ class IpamSubsystem:
         self.allocator.merging = self.merging
         self.allocator.reserves = self._reserves
         self.allocator.lease = self.leases
-        self.service = AllocatorService(
-            self.allocator,
-            context.clock,
-            context.pump.run_for_caller,
-            list_networks=list_networks,
-            find_hazard=find_hazard,
-            find_refusal=peers.contacts.find_refusal,
+        self.channels = {
+            merge_messages.CHANNEL: self.merging,  # its status must precede the ring
+            messages.CHANNEL: self.allocator,
+            lease_messages.CHANNEL: self.leases,
+            founding.CHANNEL: self.founding,
+        }
+        self.stored_channels = self.channels.keys()
+        self.timers = (self.founding, self.merging, self.allocator, self.leases)
+        self.address_space = AddressSpace(
+            list_available=self.allocator.list_available,
+            count_free=lambda part: self.service.count_free(part),
+            find_owner=lambda address: self.allocator.ring.owner_of(address),
+            list_owners=self.allocator.other_owners,
+            is_owner_away=self.allocator.is_owner_away,
+            is_reachable=self.allocator.is_reachable,
+            label=self.allocator.name_of,
+            networks_changed=lambda: self.service.networks_changed(),
         )
+
+    def create_service(self, networks: NetworksSubsystem) -> AllocatorService:
+        self._networks = networks.channel
+        self.service: AllocatorService = AllocatorService(
+            self.allocator,
+            self._context.clock,
+            self._context.pump.run_for_caller,
+            list_networks=lambda: networks.channel.networks.values(),
+            find_hazard=networks.hazards.find,
+            find_refusal=self._contacts.find_refusal,
+        )
+        return self.service
 
     def list_watched(self) -> set[PeerName]:
         """The peers that are reported while they are unreachable."""
         return self.allocator.other_owners() | self.leases.hosts()
 
-    def report_reserves(self, networks: Mapping[str, Definition]) -> list[Reserve]:
-        """This host's reserves on the automatic network and on these ones."""
+    def peers_forgotten(self, names: frozenset[PeerName]) -> None:
+        nicknames = self._contacts.nicknames()
+        self.allocator.learn_nicknames({name: nicknames[name] for name in names if name in nicknames})
+        self.allocator.peers_forgotten(names)
+
+    def set_silent(self, silent: frozenset[PeerName]) -> None:
+        self.allocator.silent = silent
+
+    def add_to(self, report: Report) -> None:
+        report["IPAM"] = report_addresses(self.allocator)
+        add_leases(report["IPAM"], self.leases)
+        if reserves := self._list_reserves():
+            report["IPAM"]["Reserves"] = reserves
+
+    def _list_reserves(self) -> list[Reserve]:
+        """This host's reserves on the automatic network and on the shared ones."""
         views = self._reserves.view()
         default = self.allocator.default_subnet.subnet
         rows = [(MESH_NETWORK, str(default), default)]
-        for name, network in sorted(networks.items()):
+        for name, network in sorted(self._networks.networks.items()):
             if not network.is_removed:
                 rows.append((name, network.subnet, network.reserved_range or network.reserved))
         return [

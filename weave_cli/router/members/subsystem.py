@@ -13,14 +13,13 @@ from typing import Any, Final
 from weave_cli.base.errors import RouterError, StoreError, UsageError
 from weave_cli.base.escaping import escape_line
 from weave_cli.base.host_port import host_of, join_host_port
-from weave_cli.base.names import PeerName, format_peer_name
-from weave_cli.base.password_file import read_password_file, split_passwords
+from weave_cli.base.names import format_peer_name
 from weave_cli.base.secret_files import MEMBERS_FILE
 from weave_cli.host.system.own_addresses import find_default_source, list_external_ipv4, list_external_ipv6
 from weave_cli.net import join_token
 from weave_cli.net.addresses import split_target
 from weave_cli.net.join_messages import BUSY, UNREADABLE, JoinRequest, Refusal, open_request, seal_response
-from weave_cli.router.context import RouterContext
+from weave_cli.router.context import RouterContext, Subsystem
 from weave_cli.router.datapath.subsystem import DataPathSubsystem
 from weave_cli.router.ipam.subsystem import IpamSubsystem
 from weave_cli.router.members.channel import CHANNEL, MemberChannel
@@ -35,7 +34,7 @@ from weave_cli.router.members.storage import MemberFile
 from weave_cli.router.members.upkeep import Upkeep
 from weave_cli.router.peers.subsystem import PeersSubsystem
 from weave_cli.router_api.members import InvitationData, RevocationPlan, check_dial_options
-from weave_cli.router_api.report.mesh import REVOKED
+from weave_cli.router_api.report.mesh import REVOKED, Member
 from weave_cli.router_api.report.reports import Report
 
 log = logging.getLogger(__name__)
@@ -46,27 +45,29 @@ _LAST_EXPIRY: Final = (1 << 32) - 1
 _ADDRESS_CHECK_S: Final = 60.0
 
 
-class MembersSubsystem:
+class MembersSubsystem(Subsystem):
     """Manages the host keys, invitations and revocations of an encrypted mesh.
 
     Requires a password. Call `settle` before the peers' own.
     """
 
+    stored_channels = (CHANNEL,)
+
     def __init__(
         self,
         context: RouterContext,
+        passwords: tuple[bytes, bytes | None],
         peers: PeersSubsystem,
         datapath: DataPathSubsystem,
         ipam: IpamSubsystem | None,
     ) -> None:
         options = context.options
-        assert options.password_file is not None
         self._context = context
         self._peers = peers
         self._datapath = datapath
         self._allocator = allocator = ipam.allocator if ipam else None
         self._founding = ipam.founding if ipam else None
-        self._passwords = [*filter(None, split_passwords(read_password_file(options.password_file)))]
+        self._passwords = [*filter(None, passwords)]
         path = Path(options.state_directory) / MEMBERS_FILE
         self._file = file = MemberFile(
             path, self._passwords, context.name, options.nickname, context.unix_time()
@@ -75,7 +76,7 @@ class MembersSubsystem:
         self._roster = file.roster
         self._invitations = file.invitations
         self._channel = MemberChannel(context.name, self._roster)
-        context.node.open_channel(CHANNEL, self._channel)
+        context.node.open_channel(CHANNEL, self._channel)  # at once, because this constructor publishes
         self._upkeep = Upkeep(context, self._roster, peers, allocator)
         peers.runner.gate = self._gate = MemberGate(
             self._roster,
@@ -99,8 +100,6 @@ class MembersSubsystem:
         self._addresses = _list_own_addresses(options.host)
         self._addresses_checked_at = context.clock()
         self._has_left = False
-        self.silent: frozenset[PeerName] = frozenset()
-        """The neighbours that do not respond."""
         self._seen_changes = (-1, -1, -1, False)
         self._seen_revocations = len(self._roster.revocations)
         self._describe_self()
@@ -145,10 +144,17 @@ class MembersSubsystem:
         self._upkeep.stop()
         self._dialler.stop()
 
+    def is_invited(self) -> bool:
+        """Whether this host joined with a token."""
+        name = format_peer_name(self._context.name)
+        return any(member["Name"] == name and member["InvitedBy"] for member in self._list_members())
+
+    def _list_members(self) -> list[Member]:
+        present = self._upkeep.list_present()
+        return list_members(self._roster, self._context.node, present, self._gate.list_keys())
+
     def add_to(self, report: Report) -> None:
-        report["Router"]["Members"] = list_members(
-            self._roster, self._context.node, self._upkeep.list_present(), self._gate.list_keys()
-        )
+        report["Router"]["Members"] = self._list_members()
         report["Router"]["IsAdmitted"] = self._roster.is_member
 
     # Invitations
@@ -283,7 +289,7 @@ class MembersSubsystem:
             self._upkeep.list_awaited(),
             present,
             connected=self._gate.list_keys(),
-            responding=[peer for peer in node.peers() if peer.name not in self.silent],
+            responding=[peer for peer in node.peers() if peer.name not in self._peers.monitor.silent],
         )
         if not dry_run and (force or not plan["cutOff"]):
             revised = self._roster.copy()

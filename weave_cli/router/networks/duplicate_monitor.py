@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any, Final
 
 from weave_cli.base.escaping import escape_line
@@ -20,8 +20,8 @@ from weave_cli.net.addresses import Range, format_address
 from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.networks.channel import NetworkChannel
 from weave_cli.router.networks.duplicates import Use, list_duplicates, list_overlaps
-from weave_cli.router.networks.peer_versions import Ask
 from weave_cli.router.networks.placement import SubnetOffsets
+from weave_cli.router.peers.inquiries import InquiryService
 from weave_cli.router_api.report.address_conflicts import AddressUser, DuplicateAddress, describe_duplicate
 from weave_cli.router_api.report.duplicate_addresses import IN_USE, MAX_ADDRESSES, make_key, read_keys_in_use
 from weave_cli.router_api.report.reports import Report
@@ -40,20 +40,18 @@ class DuplicateMonitor:
         self,
         node: MeshNode,
         channel: NetworkChannel,
+        inquiries: InquiryService,
         *,
         list_suspects: Callable[[], set[Use]],
         find_owner: Callable[[int], PeerName | None],
-        ask: Ask,
-        ask_self: Callable[[str, Sequence[str]], Awaitable[Mapping[str, Any]]],
     ) -> None:
-        """find_owner: the host that owns an address of the address range. ask_self: a local inquiry."""
+        """find_owner: the host that owns an address of the address range."""
         self._node = node
         self._us = node.local_peer.name
         self._channel = channel
         self._list_suspects = list_suspects
         self._find_owner = find_owner
-        self._ask = ask
-        self._ask_self = ask_self
+        self._inquiries = inquiries
         self._denied: set[Use] = set()
         self._logged: set[str] = set()
         self._wake = asyncio.Event()
@@ -141,5 +139,5 @@ class DuplicateMonitor:
 
     async def _inquire(self, host: PeerName, keys: Collection[str]) -> Mapping[str, Any] | None:
         if host == self._us:
-            return await self._ask_self(IN_USE, list(keys))
-        return (await self._ask(IN_USE, list(keys), [host]))[host]
+            return await self._inquiries.respond(IN_USE, list(keys))
+        return (await self._inquiries.ask_all(IN_USE, list(keys), [host]))[host]

@@ -4,22 +4,17 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import suppress
-from typing import Any, Final
+from typing import Final
 
 from weave_cli.base.json_values import Json, JsonError
 from weave_cli.base.names import PeerName
 from weave_cli.daemon.supervision import supervise
 from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.networks.host_reports import HostReports
+from weave_cli.router.peers.inquiries import InquiryService
 from weave_cli.router.peers.inquiry_messages import FACTS
 from weave_cli.router_api.network_copies import decode_text
-
-#: Sends an inquiry with its arguments to these peers.
-Ask = Callable[
-    [str, Sequence[str], Collection[PeerName]], Awaitable[Mapping[PeerName, Mapping[str, Any] | None]]
-]
 
 #: Time for a new peer's report to arrive.
 _DELAY_S: Final = 2.0
@@ -30,10 +25,10 @@ _MAX_ATTEMPTS: Final = 3
 
 
 class PeerVersions:
-    def __init__(self, node: MeshNode, reports: HostReports, ask: Ask) -> None:
+    def __init__(self, node: MeshNode, reports: HostReports, inquiries: InquiryService) -> None:
         self._node = node
         self._reports = reports
-        self._ask = ask
+        self._inquiries = inquiries
         # Both by UID, which changes when a router restarts.
         self._versions: dict[int, str] = {}
         self._attempts: Counter[int] = Counter()
@@ -79,6 +74,6 @@ class PeerVersions:
             self._versions.pop(uid, None)
         missing = self._list_missing()
         self._attempts.update(missing.values())
-        for name, content in (await self._ask(FACTS, (), missing)).items():
+        for name, content in (await self._inquiries.ask_all(FACTS, (), missing)).items():
             with suppress(JsonError):
                 self._versions[missing[name]] = decode_text(Json(content)["version"].text())

@@ -17,7 +17,8 @@ from weave_cli.net.addresses import Cidr
 from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.networks.channel import NetworkChannel
 from weave_cli.router.networks.monitor import NetworkMonitor
-from weave_cli.router.networks.peer_versions import Ask, PeerVersions
+from weave_cli.router.networks.peer_versions import PeerVersions
+from weave_cli.router.peers.inquiries import InquiryService
 from weave_cli.router_api.network_copies import Copy, CopyState, decode_copy, encode_copy
 from weave_cli.router_api.report.host_states import list_hosts, natural_key
 from weave_cli.router_api.report.networks import HostCopy, HostExposure, NetworkProblem, to_problem
@@ -38,8 +39,7 @@ class NetworkStatus:
         node: MeshNode,
         channel: NetworkChannel,
         monitor: NetworkMonitor,
-        *,
-        ask: Ask,
+        inquiries: InquiryService,
         count_free: Callable[[Cidr], int],
     ) -> None:
         """count_free: the number of this host's free addresses in a part of the range."""
@@ -48,11 +48,11 @@ class NetworkStatus:
         self._channel = channel
         self._arbiter = monitor.arbiter
         self._reports = monitor.reports
-        self._ask = ask
+        self._inquiries = inquiries
         self._count_free = count_free
         self._asking = asyncio.Semaphore(_MAX_CONCURRENT_INQUIRIES)
         self.feed = monitor.feed
-        self.versions = PeerVersions(node, monitor.reports, ask)
+        self.versions = PeerVersions(node, monitor.reports, inquiries)
 
     def add_to(self, report: Report) -> None:
         versions = self.versions.list_known()
@@ -99,7 +99,7 @@ class NetworkStatus:
         async with self._asking:
             for peer in peers:  # a broadcast can get lost while routes change
                 self._channel.send_to(peer, name)
-            responses = await self._ask(NETWORK_STATE, [name], peers)
+            responses = await self._inquiries.ask_all(NETWORK_STATE, [name], peers)
         rows = [self._read_response(name, peer, content) for peer, content in responses.items()]
         asked = set(map(format_peer_name, peers))
         rows += [

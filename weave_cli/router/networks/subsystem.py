@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import dataclass
 from typing import Any, Final
 
 from weave_cli.base.json_values import Json
 from weave_cli.base.names import PeerName, format_peer_name
 from weave_cli.host.netlink.routes import list_routes
 from weave_cli.net.addresses import Cidr, Range
-from weave_cli.router.context import RouterContext
-from weave_cli.router.datapath.datapath import DataPath
+from weave_cli.router.context import RouterContext, Subsystem
+from weave_cli.router.datapath.subsystem import DataPathSubsystem
 from weave_cli.router.dns.subsystem import DnsSubsystem
-from weave_cli.router.networks.channel import NetworkChannel
+from weave_cli.router.networks import host_reports
+from weave_cli.router.networks.channel import CHANNEL, NetworkChannel
 from weave_cli.router.networks.directory import NetworkDirectory
 from weave_cli.router.networks.duplicate_monitor import DuplicateMonitor
 from weave_cli.router.networks.duplicates import Use, list_suspects
@@ -21,72 +23,73 @@ from weave_cli.router.networks.former_blocks import FormerBlocks
 from weave_cli.router.networks.hazards import AddressHazards
 from weave_cli.router.networks.internal_dns_sockets import InternalDnsSockets
 from weave_cli.router.networks.monitor import NetworkMonitor
-from weave_cli.router.networks.peer_versions import Ask
 from weave_cli.router.networks.placement import SubnetSurvey, list_blocks, overlaps_any
-from weave_cli.router.networks.status import NetworkStatus
-from weave_cli.router.peers.inquiries import InquiryService
+from weave_cli.router.networks.status import NETWORK_STATE, NetworkStatus
+from weave_cli.router.peers.inquiries import InquiryService, report_facts, report_in_use
+from weave_cli.router.peers.inquiry_messages import FACTS
+from weave_cli.router_api.report.duplicate_addresses import IN_USE
 from weave_cli.router_api.report.reports import Report
 
 #: The inquiry topic. weave 0.2.0 and earlier respond with an error; Go routers do not respond.
 FREE_BLOCKS: Final = "free-blocks"
 
 
-class NetworksSubsystem:
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AddressSpace:
+    """What the networks need from the allocator. The defaults stand in for a router that has none."""
+
+    list_available: Callable[[], list[Range]] = list
+    count_free: Callable[[Cidr], int] = lambda part: 0
+    find_owner: Callable[[int], PeerName | None] = lambda address: None
+    #: The other hosts that own addresses.
+    list_owners: Callable[[], Collection[PeerName]] = tuple
+    is_owner_away: Callable[[], bool] = lambda: False
+    is_reachable: Callable[[PeerName], bool] = lambda peer: False
+    label: Callable[[PeerName], str] = lambda peer: ""
+    networks_changed: Callable[[], None] = lambda: None
+
+
+class NetworksSubsystem(Subsystem):
     """Keeps the store, the data path and weaveDNS up to date with the networks."""
 
     def __init__(
         self,
         context: RouterContext,
-        datapath: DataPath,
+        datapath: DataPathSubsystem,
         dns: DnsSubsystem | None,
-        *,
-        survey: Callable[[], Awaitable[SubnetSurvey]],
-        list_available: Callable[[], list[Range]],
-        ask: Ask,
-        ask_self: Callable[[str, Sequence[str]], Awaitable[Mapping[str, Any]]],
-        find_owner: Callable[[int], PeerName | None],
-        count_free: Callable[[Cidr], int],
-        is_owner_away: Callable[[], bool],
-        list_owners: Callable[[], Collection[PeerName]],
-        is_reachable: Callable[[PeerName], bool],
-        label: Callable[[PeerName], str],
-        on_defined: Callable[[], None],
+        inquiries: InquiryService,
+        addresses: AddressSpace,
     ) -> None:
-        """Build the network channel and directory, and connect them to the data path.
-
-        dns: None without weaveDNS. list_owners: the other hosts that own addresses. For the other callbacks,
-        see NetworkChannel, NetworkDirectory, AddressHazards, DuplicateMonitor and NetworkStatus.
-        """
         options = context.options
+        whole = options.address_range
         self._context = context
         self._datapath = datapath
+        self._addresses = addresses
         self._registry = dns.registry if dns else None
         self._records = dns.records.table if dns else None
-        self._is_reachable = is_reachable
         self._internal_dns = InternalDnsSockets(context.name, dns, ttl=options.dns_ttl) if dns else None
-        self._on_defined = on_defined
         self.channel: NetworkChannel = NetworkChannel(
             context.name,
             context.node,
             on_change=self._members_changed,
             on_defined=lambda: self.monitor.definitions_changed(),
-            is_owner_away=is_owner_away,
+            is_owner_away=addresses.is_owner_away,
             only_networks=options.only_networks,
             to_unix=context.to_unix,
         )
-        former = FormerBlocks(list_owners, self._is_following)
+        former = FormerBlocks(addresses.list_owners, self._is_following)
         self.directory = NetworkDirectory(
             self.channel,
             context.store,
             former,
-            whole=options.address_range,
+            whole=whole,
             default=options.default_subnet,
             nickname_of=context.node.nickname_of,
             clock=context.clock,
             pump=context.pump.run_for_caller,
-            survey=survey,
-            list_available=list_available,
-            find_mtu=datapath.upkeep.find_mtu,
+            survey=lambda: survey_blocks(inquiries, whole, context.node.nickname_of),
+            list_available=addresses.list_available,
+            find_mtu=datapath.core.upkeep.find_mtu,
         )
         self.directory.restore()
         self.monitor: NetworkMonitor = NetworkMonitor(
@@ -103,27 +106,33 @@ class NetworksSubsystem:
             former,
             list_users=self._list_users,
             uses_latest=self.monitor.arbiter.uses_latest,
-            label=label,
+            label=addresses.label,
             clock=context.clock,
         )
         self.duplicates = DuplicateMonitor(
             context.node,
             self.channel,
+            inquiries,
             list_suspects=self._list_suspects,
-            find_owner=find_owner,
-            ask=ask,
-            ask_self=ask_self,
+            find_owner=addresses.find_owner,
         )
         if self._records is not None:
             self._records.on_repeated.append(self.duplicates.check_soon)
         self.status: NetworkStatus = NetworkStatus(
-            context.node, self.channel, self.monitor, ask=ask, count_free=count_free
+            context.node, self.channel, self.monitor, inquiries, count_free=addresses.count_free
         )
         self._update_registry()
-        datapath.upkeep.has_ipv6_networks = lambda: (
-            options.ipv6 or bool(options.ipv6_subnet) or self.directory.has_ipv6()
+        datapath.core.upkeep.has_ipv6_networks = lambda: (
+            datapath.ipv6_subnets.is_on or self.directory.has_ipv6()
         )
-        datapath.report_isolated_networks_to(self._announce)
+        datapath.core.report_isolated_networks_to(self._announce)
+        self.channels = {host_reports.CHANNEL: self.monitor.reports, CHANNEL: self.channel}
+        self.inquiry_topics = {
+            FACTS: lambda _: report_facts([*filter(None, [whole]), *self.directory.subnets()]),
+            FREE_BLOCKS: lambda _: report_free_blocks(whole),
+            NETWORK_STATE: self.status.respond,
+            IN_USE: report_in_use,
+        }
 
     def start(self) -> None:
         self.monitor.start()
@@ -150,7 +159,7 @@ class NetworksSubsystem:
         self.directory.review_former()
 
     def _is_following(self, peer: PeerName) -> bool:
-        return self._is_reachable(peer) and self.monitor.arbiter.uses_latest(peer)
+        return self._addresses.is_reachable(peer) and self.monitor.arbiter.uses_latest(peer)
 
     def _list_users(self, address: int) -> set[PeerName]:
         members = self._records.find_address(address) if self._records is not None else ()
@@ -164,7 +173,7 @@ class NetworksSubsystem:
         return {use for use in uses if use.host not in silent}
 
     def _members_changed(self) -> None:
-        self._datapath.set_isolated_members(self.channel.members())
+        self._datapath.core.set_isolated_members(self.channel.members())
         if any(network.is_removed for network in self.channel.latest.values()):
             self.monitor.update_soon()
 
@@ -172,7 +181,8 @@ class NetworksSubsystem:
         self.directory.save()
         self._update_registry()
         self._update_internal_dns()
-        self._on_defined()
+        self._datapath.mtu.update_soon()  # IPv6 needs a minimum
+        self._addresses.networks_changed()
 
     def _update_internal_dns(self) -> None:
         if self._internal_dns:

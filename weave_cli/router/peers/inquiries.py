@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import random
-from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
@@ -20,6 +20,7 @@ from weave_cli.host.netlink.links import kernel_errors
 from weave_cli.host.netlink.routes import list_routes
 from weave_cli.host.system.own_addresses import list_external_ipv4, list_external_ipv6
 from weave_cli.net.addresses import Cidr
+from weave_cli.router.context import InquiryHandler, RouterContext
 from weave_cli.router.mesh.gossip import Gossiper
 from weave_cli.router.peers.inquiry_messages import (
     InquiryRequest,
@@ -41,9 +42,6 @@ _MAX_ROUTES: Final = 50
 #: The year 9999 in Unix seconds. NaN and infinity also fail a comparison with it.
 _MAX_TIMESTAMP: Final = 253_402_300_800
 
-#: Computes the response to a request, given its arguments.
-Handler = Callable[[Sequence[str]], Awaitable[Mapping[str, Any]]]
-
 
 @dataclass(slots=True)
 class _Inquiry:
@@ -54,26 +52,15 @@ class _Inquiry:
 
 
 class InquiryService(Gossiper):
-    """Sends inquiries to peers, and responds to theirs.
+    """Sends inquiries to peers, and responds to theirs."""
 
-    `handlers` maps each topic (`want`) to the function that computes the response.
-    """
-
-    def __init__(
-        self,
-        handlers: Mapping[str, Handler],
-        list_peers: Callable[[], Iterable[PeerName]],
-        clock: Callable[[], float],
-        pump: Callable[[], None],
-    ) -> None:
-        """Start with no pending inquiries.
-
-        list_peers: returns the peers to send requests to. clock: Unix time, which hosts compare.
-        """
-        self._handlers = handlers
-        self._list_peers = list_peers
-        self._clock = clock
-        self._pump = pump
+    def __init__(self, context: RouterContext) -> None:
+        #: The function that computes the response, by topic (`want`).
+        self.handlers: dict[str, InquiryHandler] = {}
+        self._node = context.node
+        self._us = context.name
+        self._clock = context.unix_time  # hosts compare it
+        self._pump = context.pump.run
         self._rng = random.SystemRandom()
         self._inquiries: dict[int, _Inquiry] = {}
         self._tasks = Tasks("cannot respond to a peer's inquiry")
@@ -86,11 +73,11 @@ class InquiryService(Gossiper):
 
         only: the peers to ask instead of all. Raises UsageError for an unknown topic.
         """
-        if want not in self._handlers:
+        if want not in self.handlers:
             raise UsageError(f"unknown inquiry {want!r}")
         number = self._rng.randrange(1 << 52)
         data = encode_message(InquiryRequest(number=number, want=want, about=tuple(about)))
-        peers = list(self._list_peers() if only is None else only)
+        peers = self._list_others() if only is None else list(only)
         reached = {peer for peer in peers if self.channel.unicast(peer, data)}
         inquiry = _Inquiry(reached, self._clock())
         if reached:
@@ -104,7 +91,7 @@ class InquiryService(Gossiper):
 
     async def respond(self, want: str, about: Sequence[str] = ()) -> Mapping[str, Any]:
         """Compute this host's response to an inquiry. On failure it has only the key `problem`."""
-        handler = self._handlers.get(want)
+        handler = self.handlers.get(want)
         if handler is None:
             return {"problem": f"this router does not support the inquiry {want!r}"}
         try:
@@ -121,6 +108,9 @@ class InquiryService(Gossiper):
         else:
             self._active_requests += 1
             self._tasks.start(self._handle_request(source, message))
+
+    def _list_others(self) -> list[PeerName]:
+        return [peer.name for peer in self._node.peers() if peer.name != self._us]
 
     def _on_response(self, source: PeerName, response: InquiryResponse) -> None:
         inquiry = self._inquiries.get(response.number)

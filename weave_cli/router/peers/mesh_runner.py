@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Container, Iterable, Mapping
+from collections.abc import Callable, Container, Mapping
 from typing import Final
 
 from weave_cli.base.connection_failures import Failure, FailureCode
@@ -58,7 +58,7 @@ class MeshRunner:
         clock: Callable[[], float],
         pump: Callable[[], None],
         trusts: Callable[[str], bool],
-        on_forgotten: Callable[[Iterable[PeerName]], None],
+        on_forgotten: Callable[[frozenset[PeerName]], None],
         on_ipv6: Callable[[], None],
     ) -> None:
         """Create the runner for a mesh node, with no links yet.

@@ -21,7 +21,9 @@ from weave_cli.base.names import PeerName
 from weave_cli.daemon.supervision import supervise
 from weave_cli.daemon.tasks import time_to_tick, wait_for_event
 from weave_cli.host.system.own_addresses import find_source, is_own_address, list_external_addresses
+from weave_cli.router.context import Subsystem
 from weave_cli.router.mesh.name_conflicts import (
+    CHANNEL,
     DuplicateNameDetector,
     EarlierConnection,
     NameConflict,
@@ -43,7 +45,7 @@ _PROBE_INTERVAL_S: Final = 10.0
 Dial = Callable[[str, Callable[[str, Failure], None]], None]
 
 
-class NameGuard:
+class NameGuard(Subsystem):
     """Detects hosts that share a peer name, and keeps the copy out of the mesh.
 
     Consulted for each new connection and before each address allocation.
@@ -57,6 +59,7 @@ class NameGuard:
         self._clock = clock
         self._history = NameHistory(store, list_external_addresses(), to_unix(clock()))
         self.conflicts = NameConflicts(name, uid, self._history.since)
+        self.channels = {CHANNEL: self.conflicts}
         self._duplicates = DuplicateNameDetector()
         #: `ip:port` of hosts that may know whether the original still runs.
         self._informed_hosts: set[str] = set()

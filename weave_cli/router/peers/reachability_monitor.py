@@ -58,7 +58,8 @@ class ReachabilityMonitor:
         )
         self._core = Reachability(self._node, self._read, random.Random())
         self._node.open_channel(witnesses.CHANNEL, self._core.witnesses)
-        self._reported: frozenset[PeerName] = frozenset()
+        self.silent: frozenset[PeerName] = frozenset()
+        """The hosts that cannot be reached."""
         self._connections: dict[PeerName, LocalConnection] = {}
         self._version = -1
         self._tasks = Tasks("cannot probe a disconnected host")
@@ -77,7 +78,7 @@ class ReachabilityMonitor:
         self._connections = {entry.remote: entry for entry in self._node.connections()}
         for name in self._probes.keys() & self._connections.keys():
             self._probes.pop(name).cancel()
-        for name in (before.keys() & self.followed) - self._connections.keys() - self._reported:
+        for name in (before.keys() & self.followed) - self._connections.keys() - self.silent:
             self._probes[name] = self._tasks.start(self._probe(before[name]))
         self._start_timer()
 
@@ -123,11 +124,11 @@ class ReachabilityMonitor:
         self._context.pump.run()
 
     def _report(self) -> None:
-        before = self._reported
-        self._reported = self._core.unreachable
-        if self._reported != before:
-            self._on_change(self._reported)
-        if lost := self._reported - before:
+        before = self.silent
+        self.silent = self._core.unreachable
+        if self.silent != before:
+            self._on_change(self.silent)
+        if lost := self.silent - before:
             hosts = ", ".join(
                 f"{format_peer_name(name)}({self._node.nickname_of(name)})" for name in sorted(lost)
             )
@@ -135,11 +136,11 @@ class ReachabilityMonitor:
             self._datapath.forget_all_macs(lost)
 
     def _record_outages(self) -> None:
-        state = (self._node.topology_changes, self._reported)
+        state = (self._node.topology_changes, self.silent)
         if state != self._outages_seen:
             self._outages_seen = state
             _, *others = self._node.peers()
-            self.outages.update(others, self._reported, self._context.clock())
+            self.outages.update(others, self.silent, self._context.clock())
 
     def _redial_stalled(self) -> None:
         samples = {
@@ -147,7 +148,7 @@ class ReachabilityMonitor:
         }
         self._redialer.update(
             {conn_id: sample.silence_s for conn_id, sample in samples.items()},
-            {conn_id for conn_id, sample in samples.items() if sample.name in self._reported},
+            {conn_id for conn_id, sample in samples.items() if sample.name in self.silent},
         )
 
     async def _accepts(self, address: str) -> bool:

@@ -5,20 +5,23 @@ from __future__ import annotations
 import asyncio
 import os
 import random
-from collections.abc import Callable, Iterable, Mapping, Set
+from collections.abc import Collection, Mapping, Set
+from dataclasses import replace
+from typing import Protocol
 
 from weave_cli.base.host_port import join_host_port
 from weave_cli.base.names import PeerName
-from weave_cli.base.password_file import read_password_file, split_passwords
-from weave_cli.daemon.router_options import RouterOptions
 from weave_cli.daemon.tasks import run_until
 from weave_cli.host.system.host_names import refresh_copies
 from weave_cli.host.system.own_addresses import find_default_source
 from weave_cli.net.addresses import is_in_subnets, is_ipv6
-from weave_cli.router.context import RouterContext
+from weave_cli.router.context import RouterContext, Subsystem
 from weave_cli.router.datapath.subsystem import DataPathSubsystem
+from weave_cli.router.mesh import whereabouts
 from weave_cli.router.mesh.node import OTHER_ADDRESS_FEATURE
+from weave_cli.router.peers import inquiry_messages
 from weave_cli.router.peers.configured_peers import ConfiguredPeers
+from weave_cli.router.peers.inquiries import InquiryService
 from weave_cli.router.peers.listen_address import ListenAddress
 from weave_cli.router.peers.mesh_runner import MeshRunner
 from weave_cli.router.peers.name_guard import NameGuard
@@ -30,27 +33,16 @@ from weave_cli.router.peers.reachability_monitor import ReachabilityMonitor
 from weave_cli.router.wire.intro import Features
 
 
-def make_introduction(options: RouterOptions, features: Callable[[str], Features]) -> Introduction:
-    """Build the settings with which this router introduces itself to peers.
+class PeerListener(Protocol):
+    """What the connections need from the rest of the router. Router implements it."""
 
-    With a password, each connection gets its own key pair. Raises UsageError for a bad password file.
-    """
-    lowest = options.lowest_protocol_version
-    if options.password_file is None:
-        return Introduction(features=features, host=options.host, lowest_version=lowest)
-    from weave_cli.router.wire.session_keys import KEY_SIZE, Secret
-
-    password, old_password = split_passwords(read_password_file(options.password_file))
-    return Introduction(
-        features=features,
-        host=options.host,
-        make_secret=lambda: Secret(password, os.urandom(KEY_SIZE), old_password),
-        has_old_password=old_password is not None,
-        lowest_version=lowest,
-    )
+    def list_watched(self) -> Collection[PeerName]: ...
+    def is_invited(self) -> bool: ...
+    def peers_forgotten(self, names: frozenset[PeerName]) -> None: ...
+    def set_silent(self, silent: frozenset[PeerName]) -> None: ...
 
 
-class PeersSubsystem:
+class PeersSubsystem(Subsystem):
     """Builds, starts and stops the connections to other routers.
 
     Starts in three steps, between which the router starts other subsystems: `check_name`,
@@ -60,17 +52,11 @@ class PeersSubsystem:
     def __init__(
         self,
         context: RouterContext,
-        introduction: Introduction,
+        passwords: tuple[bytes, bytes | None] | None,
         datapath: DataPathSubsystem,
-        *,
-        list_owners: Callable[[], Iterable[PeerName]],
-        is_invited: Callable[[], bool],
-        on_forgotten: Callable[[Iterable[PeerName]], None],
-        on_silence_change: Callable[[frozenset[PeerName]], None],
+        router: PeerListener,
     ) -> None:
-        """list_owners: the other peers that own addresses. on_forgotten: peers have left the mesh.
-        on_silence_change: called with all hosts that cannot be reached. is_invited: see PeerFinder.
-        """
+        """passwords: the new one, and the old one during a change; None without encryption."""
         options = context.options
         node = context.node
         store = context.store
@@ -82,7 +68,7 @@ class PeersSubsystem:
         follow_port_change(store, options)
         self.guard = NameGuard(context.name, context.uid, store, clock, context.to_unix)
         self.contacts = PeerContacts(
-            store, clock, node.is_known, list_owners, node.rejections.current, context.to_unix
+            store, clock, node.is_known, router.list_watched, node.rejections.current, context.to_unix
         )
         self.listen_address = ListenAddress(options.host, self._dial_again)
         self.targets = ConfiguredPeers(
@@ -92,18 +78,18 @@ class PeersSubsystem:
             context.pump.run,
             refresh_resolver=refresh_copies if options.follows_host_names else None,
         )
-        self.finder = PeerFinder(context, self.targets, is_invited)
+        self.finder = PeerFinder(context, self.targets, router.is_invited)
         self.runner = MeshRunner(
             node,
             datapath.core.connections,
-            introduction=introduction,
+            introduction=self._make_introduction(passwords),
             port=options.port,
             guard=self.guard,
             contacts=self.contacts,
             clock=clock,
             pump=context.pump.run,
             trusts=self.trusts,
-            on_forgotten=on_forgotten,
+            on_forgotten=router.peers_forgotten,
             on_ipv6=datapath.ipv6.announce,
         )
         datapath.core.connections.report_to(
@@ -112,8 +98,11 @@ class PeersSubsystem:
             send_control=self.runner.send_control,
         )
         self.monitor = ReachabilityMonitor(
-            context, self.runner, datapath.core, list_owners=list_owners, on_change=on_silence_change
+            context, self.runner, datapath.core, list_owners=router.list_watched, on_change=router.set_silent
         )
+        self.inquiries = InquiryService(context)
+        self.channels = {inquiry_messages.CHANNEL: self.inquiries, whereabouts.CHANNEL: self.finder.channel}
+        self.timers = (self.contacts, self.finder)
 
     async def check_name(self, stopping: asyncio.Event) -> None:
         """Load the targets, and find out whether this host is a copy of another one."""
@@ -155,6 +144,15 @@ class PeersSubsystem:
             self.monitor.watch()
         self.contacts.settle()
 
+    def peers_forgotten(self, names: frozenset[PeerName]) -> None:
+        self.contacts.forgotten(names)
+
+    def set_silent(self, silent: frozenset[PeerName]) -> None:
+        self.contacts.set_silent(silent)
+        if self._datapath.ipv6.is_in_use:  # otherwise a short outage could move an IPv4 mesh to IPv6
+            self._context.node.fail_over(silent, self._context.clock())
+            asyncio.get_running_loop().call_soon(self._context.pump.run)
+
     def set_revoked(self, names: Set[PeerName]) -> None:
         """Stop expecting these hosts to return."""
         self.monitor.revoked = names
@@ -164,7 +162,24 @@ class PeersSubsystem:
     def trusts(self, remote_ip: str) -> bool:
         return is_in_subnets(remote_ip, self._context.options.trusted_subnets)
 
-    def make_features(self, remote_ip: str) -> Features:
+    def _make_introduction(self, passwords: tuple[bytes, bytes | None] | None) -> Introduction:
+        """With a password, each connection gets its own key pair."""
+        options = self._context.options
+        plain = Introduction(
+            features=self._make_features, host=options.host, lowest_version=options.lowest_protocol_version
+        )
+        if passwords is None:
+            return plain
+        from weave_cli.router.wire.session_keys import KEY_SIZE, Secret
+
+        password, old_password = passwords
+        return replace(
+            plain,
+            make_secret=lambda: Secret(password, os.urandom(KEY_SIZE), old_password),
+            has_old_password=old_password is not None,
+        )
+
+    def _make_features(self, remote_ip: str) -> Features:
         """Our introduction for a new connection."""
         context = self._context
         datapath = self._datapath.core

@@ -6,7 +6,6 @@ import pytest
 
 from tests.unit.router.assembled.hosts import ApiError, eventually, settle
 from weave_cli.net.join_messages import Refusal
-from weave_cli.router.assembly import Router
 from weave_cli.router.members import subsystem
 
 
@@ -149,7 +148,7 @@ async def test_revocation_that_would_cut_off_a_host_without_a_key_needs_force(me
     (old,) = mesh.add_hosts(1)
     old.use_password()
     with pytest.MonkeyPatch.context() as patches:
-        patches.setattr(Router, "_make_members", lambda _: None)
+        patches.setattr(subsystem, "MembersSubsystem", lambda *_: None)
         await old.start(server.address)
     await eventually(lambda: server.knows(old))
     plan = await server.call("POST", "/revoke", host=revoked.nickname)

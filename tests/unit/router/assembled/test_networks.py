@@ -59,7 +59,7 @@ async def test_larger_subnet_that_was_defined_apart_is_refused_with_the_reason(m
 
 async def test_host_of_an_early_release_keeps_a_new_subnet_inside_the_range(mesh):
     host, old = await mesh.launch(2)
-    del old.router._inquiries._handlers[FREE_BLOCKS]
+    del old.router._peers.inquiries.handlers[FREE_BLOCKS]
     assert "upgrade host2, then create shop again" in await host.call("PUT", "/network/shop")
 
 

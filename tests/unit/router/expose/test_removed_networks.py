@@ -18,7 +18,7 @@ async def test_an_exposure_ends_with_its_network_but_not_for_lack_of_an_address(
     context = Mock()
     context.store.find_text.return_value = encode_stored({"shop": exposure, "blog": exposure})
     datapath = Mock(core=AsyncMock(), exposures=Mock(wants_dns=False, cidrs=tuple))
-    networks = Mock(networks={"shop": REMOVED, "blog": OURS})
+    networks = Mock(channel=Mock(networks={"shop": REMOVED, "blog": OURS}))
     subsystem = ExposeSubsystem(context, datapath, networks, allocator=None, dns=None)
     await subsystem.start()
     try:

@@ -13,7 +13,7 @@ from tests.vectors.load import load
 from weave_cli.base.names import format_peer_name
 from weave_cli.net.ipam_init import IpamInit
 from weave_cli.router.http import status_text
-from weave_cli.router.reporting import report_addresses
+from weave_cli.router.ipam.reporting import report_addresses
 from weave_cli.router_api.report.reports import Report
 
 SITUATIONS: list[dict[str, Any]] = load("http-samples-situations")["vectors"]

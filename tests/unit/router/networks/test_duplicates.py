@@ -33,10 +33,9 @@ class Host:
         self.monitor = duplicate_monitor.DuplicateMonitor(
             SimpleNamespace(local_peer=SimpleNamespace(name=US), nickname_of={US: "host1", A: "host2"}.get),
             SimpleNamespace(latest={"shop": SHOP}),
+            SimpleNamespace(ask_all=self._ask, respond=lambda _, keys: asyncio.sleep(0, {"inUse": keys})),
             list_suspects=lambda: list_suspects(self.records, self.exposures, parse_cidr("10.32.0.0/12")),
             find_owner=self.owners.get,
-            ask=self._ask,
-            ask_self=lambda _, keys: asyncio.sleep(0, {"inUse": keys}),
         )
         self.records.on_repeated.append(self.monitor.check_soon)
 

@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from tests.fakes.inquiry_service import make_inquiry_service
 from weave_cli.base.errors import HostError, RemoteProtocolError, UsageError
 from weave_cli.base.names import PeerName
 from weave_cli.router.mesh.gossip import GossipData
@@ -52,7 +53,7 @@ def make_services(
     handlers = {"facts": _facts, "responder": _refusal}
     services: dict[PeerName, InquiryService] = {}
     for name, lead_s in ((_US, 0.0), (_THEM, ahead_s)):
-        service = InquiryService(handlers, lambda: peers, lambda lead_s=lead_s: clock + lead_s, lambda: None)  # type: ignore[misc]
+        service = make_inquiry_service(handlers, peers, unix_time=clock + lead_s)
         service.channel = FakeChannel(name, services)
         services[name] = service
     return services[_US], services[_THEM]

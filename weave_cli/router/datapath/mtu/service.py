@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
-from collections.abc import Callable, Collection
-from typing import Final
+from collections.abc import Collection
+from typing import Final, Protocol
 
 from weave_cli.base.errors import HostError
 from weave_cli.base.escaping import escape_line
@@ -42,15 +42,21 @@ _ROUTES_LIFETIME_PER_PAIR_S: Final = 0.01
 _MAX_ROUTES_LIFETIME_S: Final = 15.0
 
 
+class MtuUsers(Protocol):
+    """Who depends on the MTU: the other hosts that are expected to return, and the proxy."""
+
+    def list_watched(self) -> Collection[PeerName]: ...
+    def has_proxy(self) -> bool: ...
+
+
 class MtuService:
     """Keeps the data path at the MTU that the hosts agree on."""
 
-    # Required before `run`. There are no defaults, so that missing wiring fails.
-    list_owners: Callable[[], Collection[PeerName]]
-    has_proxy: Callable[[], bool]
-
-    def __init__(self, context: RouterContext, datapath: DataPath, *, expects_ipv6: bool) -> None:
+    def __init__(
+        self, context: RouterContext, datapath: DataPath, users: MtuUsers, *, expects_ipv6: bool
+    ) -> None:
         """expects_ipv6: the first connection will probably be by IPv6, whose headers are longer."""
+        self._users = users
         self._context = context
         self._datapath = datapath
         self._changed = asyncio.Event()
@@ -135,7 +141,7 @@ class MtuService:
 
     async def _update(self) -> None:
         # Listing many containers is slow, and the proxy keeps them right once it has lowered them.
-        if not self.has_proxy() or self._container_mtu > self._datapath.mtu:
+        if not self._users.has_proxy() or self._container_mtu > self._datapath.mtu:
             self._container_mtu = await asyncio.to_thread(find_container_mtu, 0)
         seen = self._decide(self._datapath.upkeep.network.underlay_mtu, self._datapath.mtu)
         self._save(seen)
@@ -174,13 +180,13 @@ class MtuService:
             has_ipv6=upkeep.has_ipv6_networks(),
             current=current,
             containers=self._container_mtu,
-            has_proxy=self.has_proxy(),
+            has_proxy=self._users.has_proxy(),
             hosts={
                 name: self.channel.find(uid)
                 for name, uid in node.map_uids().items()
                 if name != self._context.name
             },
-            owners=self.list_owners(),
+            owners=self._users.list_watched(),
             paths=self._measure_paths(),
             heard=self._datapath.connections.vxlan.list_peer_mtus(),
         )

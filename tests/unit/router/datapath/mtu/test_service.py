@@ -23,7 +23,7 @@ class Host:
             SimpleNamespace(conn_id=number, name=number, address="192.0.2.1", udp_port=number)
             for number in self.routes
         ]
-        self.service = MtuService(context, datapath, expects_ipv6=False)
+        self.service = MtuService(context, datapath, Mock(), expects_ipv6=False)
         self.measure = self.service._measure_paths
 
 
