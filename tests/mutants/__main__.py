@@ -23,7 +23,19 @@ from tests.mutants.forked_tests import end_with_parent
 from tests.mutants.judge import BaselineError, Judge, Verdict
 from tests.mutants.removals import ARGUMENT, ROOT, STATEMENT, Mutant, list_mutants
 
-_WIRING = ("weave_cli/plugin/wiring.py", "weave_cli/router/assembly.py", "weave_cli/**/subsystem.py")
+#: Glob patterns below weave_cli. The tests of a file are in the folder `assembled` of its program.
+_WIRING = (
+    "plugin/wiring.py",
+    "router/assembly.py",
+    "router/*/subsystem.py",
+)
+#: In these files, only the constructors are wiring.
+_CONSTRUCTORS = (
+    "router/datapath/mac_withdrawal.py",
+    "router/echo/responder.py",
+    "router/peers/inquiries.py",
+    "router/peers/name_guard.py",
+)
 _MIN_PERCENT = 90
 #: The judge limits the time of a test, and nothing may be written to the working tree.
 _PYTEST_OPTIONS = ("-qq", "-s", "--tb=native", "--timeout=0", "-p", "no:cacheprovider", "-m", "not night")
@@ -63,7 +75,7 @@ class _Session:
 
 def main() -> int:
     options = _parse_options()
-    population = [mutant for path in options.files for mutant in list_mutants(path)]
+    population = [mutant for path in options.files for mutant in _list_wiring_mutants(path)]
     sample = random.Random(options.seed).sample(population, min(options.count, len(population)))
     sample.sort(key=population.index)
     _show(f"{len(sample)} of {len(population)} mutants, seed {options.seed}")
@@ -78,7 +90,7 @@ def main() -> int:
 
 
 def _parse_options() -> argparse.Namespace:
-    wiring = sorted(str(path.relative_to(ROOT)) for pattern in _WIRING for path in ROOT.glob(pattern))
+    wiring = _find_files(*_WIRING, *_CONSTRUCTORS)
     parser = argparse.ArgumentParser(prog="python -m tests.mutants", description=__doc__)
     parser.add_argument("--seed", type=int, default=1, help="seed of the sample (default: 1)")
     parser.add_argument("--count", type=int, default=100, help="size of the sample (default: 100)")
@@ -93,6 +105,21 @@ def _parse_options() -> argparse.Namespace:
     if min(options.count, options.jobs) < 1:
         parser.error("--count and --jobs must be positive")
     return options
+
+
+def _list_wiring_mutants(path: str) -> list[Mutant]:
+    is_whole = path in _find_files(*_WIRING)
+    return [mutant for mutant in list_mutants(path) if is_whole or mutant.function == "__init__"]
+
+
+def _find_files(*patterns: str) -> list[str]:
+    """Exits if a pattern matches nothing, so that a moved file does not silently leave the sample."""
+    paths = set()
+    for pattern in patterns:
+        if not (matches := set(ROOT.glob(f"weave_cli/{pattern}"))):
+            sys.exit(f"no wiring matches weave_cli/{pattern}")
+        paths |= matches
+    return sorted(str(path.relative_to(ROOT)) for path in paths)
 
 
 def _find_tests(mutant: Mutant) -> str:
