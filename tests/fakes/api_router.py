@@ -199,7 +199,15 @@ class ApiRouter:
             containers=self.records,
         )
         pump = SimpleNamespace(run=self.pump, run_for_caller=self.pump)
-        context: Any = SimpleNamespace(name=US, node=self.node, store=self.store, pump=pump)
+        context: Any = SimpleNamespace(
+            name=US,
+            node=self.node,
+            store=self.store,
+            pump=pump,
+            clock=self.clock,
+            unix_time=self.clock,
+            to_unix=float,
+        )
         reachability: Any = SimpleNamespace(silent=frozenset(), revoked=frozenset(), list_owners=tuple)
         self.discovery = DiscoverySubsystem(
             context, reachability, lambda name: DiscoveryServer(name, path.parent / "d")
@@ -224,14 +232,7 @@ class ApiRouter:
             US, self.node, on_change=lambda: None, on_defined=lambda: None, is_owner_away=lambda: False
         )
         self.node.open_channel("networks", channel)
-        monitor = NetworkMonitor(
-            self.node,
-            channel,
-            clock=self.clock,
-            pump=self.pump,
-            on_applied=lambda: None,
-            on_sync=lambda: None,
-        )
+        monitor = NetworkMonitor(context, channel, on_applied=lambda: None, on_sync=lambda: None)
         inquiries: Any = SimpleNamespace(ask_all=lambda *_: asyncio.sleep(0, {}))
         self.network_status = NetworkStatus(self.node, channel, monitor, inquiries, count_free=lambda _: 0)
         self.networks = NetworkDirectory(

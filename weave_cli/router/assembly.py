@@ -35,7 +35,7 @@ from weave_cli.router.identity import choose_name, keep_shared_range
 from weave_cli.router.ipam.journal import SqliteJournal
 from weave_cli.router.ipam.subsystem import IpamSubsystem
 from weave_cli.router.mesh.node import MeshNode
-from weave_cli.router.networks.subsystem import AddressSpace, NetworksSubsystem
+from weave_cli.router.networks.subsystem import NO_ADDRESS_SPACE, NetworksSubsystem
 from weave_cli.router.peers.name_history import replace_name
 from weave_cli.router.peers.subsystem import PeersSubsystem
 from weave_cli.router.pump import Pump
@@ -81,7 +81,7 @@ class Router:
         self._ipam: IpamSubsystem | None = None
         if options.address_range is not None:
             self._ipam = IpamSubsystem(context, journal, peers, self.exposures, self.names)
-        address_space = self._ipam.address_space if self._ipam else AddressSpace()
+        address_space = self._ipam.address_space if self._ipam else NO_ADDRESS_SPACE
         networks = NetworksSubsystem(context, datapath, self._dns, peers.inquiries, address_space)
         self._shared_networks = networks
         self.networks = networks.directory

@@ -18,7 +18,7 @@ from weave_cli.host.changes import receive_event, receive_pending
 from weave_cli.host.devices.fdb import RemovedEntry, open_fdb_events, read_removed
 from weave_cli.host.netlink.interfaces import is_running
 from weave_cli.net.networks import find_network
-from weave_cli.router.context import Subsystem
+from weave_cli.router.context import RouterContext, Subsystem
 from weave_cli.router.datapath.withdrawals import CHANNEL, MacsByVni, WithdrawalChannel
 
 log = logging.getLogger(__name__)
@@ -32,15 +32,13 @@ _MAX_EVENTS: Final = 256
 class MacWithdrawal(Subsystem):
     """Announces the MAC addresses that leave this host, and applies the announcements of peers.
 
-    `forget(peer, macs)` removes a peer's MAC addresses from this host. `flush` sends queued messages.
+    `forget(peer, macs)` removes a peer's MAC addresses from this host.
     """
 
-    def __init__(
-        self, us: PeerName, forget: Callable[[PeerName, MacsByVni], None], flush: Callable[[], None]
-    ) -> None:
-        self._us = us
+    def __init__(self, context: RouterContext, forget: Callable[[PeerName, MacsByVni], None]) -> None:
+        self._us = context.name
         self._forget = forget
-        self._flush = flush
+        self._flush = context.pump.run
         self.channel = WithdrawalChannel(forget)
         self.channels = {CHANNEL: self.channel}
         self._running: asyncio.Task[None] | None = None

@@ -33,7 +33,6 @@ class DataPathSubsystem(Subsystem):
 
     def __init__(self, context: RouterContext, mtu_users: MtuUsers) -> None:
         options = context.options
-        pump = context.pump
         self._store = context.store
         self.ipv6 = ipv6_notice.Ipv6Notice(is_in_use=self._detect_ipv6(context), on_first_use=self._use_ipv6)
         settings = DataPathSettings(
@@ -52,7 +51,7 @@ class DataPathSubsystem(Subsystem):
         self.core = DataPath(settings, rng=random.Random(context.uid + 1))
         self.mtu = MtuService(context, self.core, mtu_users, expects_ipv6=self.ipv6.is_in_use)
         self._mtu_task: asyncio.Task[None] | None = None
-        self.mac_withdrawal = MacWithdrawal(context.name, self.core.forget_macs, pump.run)
+        self.mac_withdrawal = MacWithdrawal(context, self.core.forget_macs)
         self.announcer = Announcer(context.clock)
         self.core.connections.on_routes = self.announcer.set_routed
         self.shortcut = Shortcut(is_enabled=options.wants_shortcut)
@@ -62,7 +61,7 @@ class DataPathSubsystem(Subsystem):
             chosen=options.ipv6_subnet,
         )
         self.exposures = ExposureManager(
-            context.store, self.core.upkeep.set_exposures, pump.run_for_caller, self.ipv6_subnets
+            context.store, self.core.upkeep.set_exposures, context.pump.run_for_caller, self.ipv6_subnets
         )
         self.channels = {ipv6_notice.CHANNEL: self.ipv6, MTU_CHANNEL: self.mtu.channel}
 

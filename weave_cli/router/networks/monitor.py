@@ -6,10 +6,9 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Final
 
 from weave_cli import __version__
-from weave_cli.base.clock import ToUnix, same_time
 from weave_cli.base.names import MESH_NETWORK
 from weave_cli.daemon.timers import Timer
-from weave_cli.router.mesh.node import MeshNode
+from weave_cli.router.context import RouterContext
 from weave_cli.router.networks.arbiter import NetworkArbiter
 from weave_cli.router.networks.channel import NetworkChannel
 from weave_cli.router.networks.definitions import next_version
@@ -24,29 +23,27 @@ _TICK_S: Final = 0.5
 class NetworkMonitor:
     def __init__(
         self,
-        node: MeshNode,
+        context: RouterContext,
         channel: NetworkChannel,
         *,
-        clock: Callable[[], float],
-        pump: Callable[[], None],
         on_applied: Callable[[], None],
         on_sync: Callable[[], None],
-        to_unix: ToUnix = same_time,
     ) -> None:
         """Create the monitor, after the channel has loaded its definitions.
 
         on_applied: the definitions changed, and have to be stored. on_sync: see HostReports.
         """
+        node = context.node
         us = node.local_peer
-        self._clock = clock
-        self._pump = pump
+        self._clock = context.clock
+        self._pump = context.pump.run
         self._on_applied = on_applied
         self._timer = Timer("review of networks", self._update)
         self._is_started = False
-        first = HostReport(version=next_version(to_unix(clock()), 0), uid=us.uid, release=__version__)
-        self.reports = HostReports(us.name, first, node.uid_of, on_sync, to_unix)
+        first = HostReport(version=next_version(context.unix_time(), 0), uid=us.uid, release=__version__)
+        self.reports = HostReports(us.name, first, node.uid_of, on_sync, context.to_unix)
         self.arbiter = NetworkArbiter(
-            us.name, channel, self.reports, lambda: [peer.name for peer in node.peers()], clock()
+            us.name, channel, self.reports, lambda: [peer.name for peer in node.peers()], context.clock()
         )
         self.feed = PluginFeed(self._set_copies)
 

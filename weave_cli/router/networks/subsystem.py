@@ -36,17 +36,30 @@ FREE_BLOCKS: Final = "free-blocks"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AddressSpace:
-    """What the networks need from the allocator. The defaults stand in for a router that has none."""
+    """What the networks need from the allocator."""
 
-    list_available: Callable[[], list[Range]] = list
-    count_free: Callable[[Cidr], int] = lambda part: 0
-    find_owner: Callable[[int], PeerName | None] = lambda address: None
+    list_available: Callable[[], list[Range]]
+    count_free: Callable[[Cidr], int]
+    find_owner: Callable[[int], PeerName | None]
     #: The other hosts that own addresses.
-    list_owners: Callable[[], Collection[PeerName]] = tuple
-    is_owner_away: Callable[[], bool] = lambda: False
-    is_reachable: Callable[[PeerName], bool] = lambda peer: False
-    label: Callable[[PeerName], str] = lambda peer: ""
-    networks_changed: Callable[[], None] = lambda: None
+    list_owners: Callable[[], Collection[PeerName]]
+    is_owner_away: Callable[[], bool]
+    is_reachable: Callable[[PeerName], bool]
+    label: Callable[[PeerName], str]
+    networks_changed: Callable[[], None]
+
+
+#: The stand-in for a router without an allocator.
+NO_ADDRESS_SPACE: Final = AddressSpace(
+    list_available=list,
+    count_free=lambda part: 0,
+    find_owner=lambda address: None,
+    list_owners=tuple,
+    is_owner_away=lambda: False,
+    is_reachable=lambda peer: False,
+    label=format_peer_name,
+    networks_changed=lambda: None,
+)
 
 
 class NetworksSubsystem(Subsystem):
@@ -62,6 +75,7 @@ class NetworksSubsystem(Subsystem):
     ) -> None:
         options = context.options
         whole = options.address_range
+        upkeep = datapath.core.upkeep
         self._context = context
         self._datapath = datapath
         self._addresses = addresses
@@ -89,17 +103,11 @@ class NetworksSubsystem(Subsystem):
             pump=context.pump.run_for_caller,
             survey=lambda: survey_blocks(inquiries, whole, context.node.nickname_of),
             list_available=addresses.list_available,
-            find_mtu=datapath.core.upkeep.find_mtu,
+            find_mtu=upkeep.find_mtu,
         )
         self.directory.restore()
         self.monitor: NetworkMonitor = NetworkMonitor(
-            context.node,
-            self.channel,
-            clock=context.clock,
-            pump=context.pump.run,
-            on_applied=self._definitions_changed,
-            on_sync=self._on_sync,
-            to_unix=context.to_unix,
+            context, self.channel, on_applied=self._definitions_changed, on_sync=self._on_sync
         )
         self.hazards = AddressHazards(
             self.channel,
@@ -122,9 +130,7 @@ class NetworksSubsystem(Subsystem):
             context.node, self.channel, self.monitor, inquiries, count_free=addresses.count_free
         )
         self._update_registry()
-        datapath.core.upkeep.has_ipv6_networks = lambda: (
-            datapath.ipv6_subnets.is_on or self.directory.has_ipv6()
-        )
+        upkeep.has_ipv6_networks = lambda: datapath.ipv6_subnets.is_on or self.directory.has_ipv6()
         datapath.core.report_isolated_networks_to(self._announce)
         self.channels = {host_reports.CHANNEL: self.monitor.reports, CHANNEL: self.channel}
         self.inquiry_topics = {
