@@ -5,8 +5,10 @@ import asyncio
 import pytest
 
 from tests.unit.router.assembled.hosts import eventually, settle
+from weave_cli.base.clock import read_steady
 from weave_cli.base.errors import UsageError
 from weave_cli.router.ipam import address_recovery
+from weave_cli.router.ipam.messages import decode_state
 
 
 async def assert_waits(request, seconds=3):
@@ -183,3 +185,37 @@ async def test_observer_fetches_no_reserve(mesh):
     await observer.start("--ipalloc-init=observer", host.address)
     await asyncio.sleep(10)
     assert observer.list_owners() == {host.name}
+
+
+async def test_nickname_of_a_host_that_left_without_addresses_is_forgotten(mesh):
+    (host,) = await mesh.launch(1)
+    (observer,) = mesh.add_hosts(1)
+    await observer.start("--ipalloc-init=observer", host.address)
+
+    def list_gossiped():
+        return set(decode_state(host.router._ipam.allocator.encode_state(read_steady())).nicknames)
+
+    await eventually(lambda: list_gossiped() == {host.name, observer.name})
+    await observer.stop()
+    await eventually(lambda: not host.knows(observer))
+    assert list_gossiped() == {host.name}
+
+
+async def test_owner_that_leaves_without_sending_its_state_keeps_its_nickname(mesh):
+    host, owner = await mesh.launch(2)
+    await owner.stop()
+    await eventually(lambda: not host.knows(owner))
+    host.router._context.store.save_text("peer_contacts", "{}")
+    host.router._context.store.commit()
+    await host.lose_power()
+    await host.start()
+
+    def list_nicknames():
+        return {entry["Nickname"] for entry in host.report()["IPAM"]["Entries"]}
+
+    assert owner.nickname not in list_nicknames()
+    await owner.start("--ipalloc-range=", host.address)
+    await eventually(lambda: host.reaches(owner))
+    await owner.stop()
+    await eventually(lambda: not host.knows(owner))
+    assert list_nicknames() == {host.nickname, owner.nickname}

@@ -1,6 +1,7 @@
 """Connections between routers: targets, passwords, copies, and hosts that are silent or gone."""
 
 import asyncio
+import json
 import shutil
 
 import pytest
@@ -145,6 +146,16 @@ async def test_absent_owner_is_reported_also_after_a_restart(mesh):
     await absent.stop()
     await eventually(lambda: list_unreachable(host))
     assert list_unreachable(host)[absent.nickname]["Seconds"] < 10
+
+
+async def test_start_of_an_absence_is_stored_as_unix_time(mesh):
+    """The steady clock starts again at a boot."""
+    host, absent = await mesh.launch(2)
+    await absent.stop()
+    await asyncio.sleep(10)
+    context = host.router._context
+    ((_, _, since),) = json.loads(context.store.find_text("peer_contacts")).values()
+    assert since == pytest.approx(context.unix_time(), abs=60)
 
 
 async def test_host_that_has_left_is_marked_until_it_is_connected_again(mesh):
