@@ -158,10 +158,10 @@ async def test_former_addresses_are_allocated_once_the_other_host_follows_the_ch
     await host.call("DELETE", "/network/shop")
     former = parse_cidr((await host.list_networks())["shop"]["allocatedFrom"])
     await host.create_network("filler", str(former))
-    await host.create_network("shop", "192.168.50.0/24")
+    await host.create_network("shop", "192.168.0.0/16")
     await settle()
-    await host.call("PUT", "/ip/web/192.168.50.5/24")
-    assert await host.call("GET", "/ip/web/192.168.50.0/24") == "192.168.50.5/24"
+    await host.call("PUT", "/ip/_/192.168.50.5/16")
+    assert (await host.call("GET", "/report"))["IPAM"]["ActiveIPs"] == 2
 
 
 async def test_duplicate_address_is_reported_until_a_host_denies_it_or_is_silent(mesh):
