@@ -13,6 +13,8 @@ MINUTES ?= 60
 SEED ?= $(shell date +%j)
 PARSERS ?=
 ROWS ?=
+OLD ?=
+NEW ?= HEAD
 PYTEST_FLAGS ?=
 WEAVER ?=
 AUDIT_FLAGS ?=
@@ -93,6 +95,11 @@ night: bytecode needs ## run the long tests: more engines and seeds, the full ma
 .PHONY: mutants
 mutants: bytecode ## count the faults in the daemons' wiring that the fast tests catch, out of 100; SEED=1 selects the sample
 	$(RUN) -m tests.mutants --seed $(SEED)
+
+.PHONY: compare
+compare: $(INSTALLED) ## show how the commits OLD and NEW=HEAD differ in what they leave on hosts; root; select with ROWS='help 1 5'
+	@$(PYTHON) tests/lab/needs.py
+	$(RUN) -m tests.lab.compare $(OLD) $(NEW) --workers $(WORKERS) $(if $(ROWS),--rows $(ROWS))
 
 # Steps of the targets above. Each is one command, to which make passes on a SIGTERM.
 .PHONY: runnable bytecode unprivileged smoke emulated-pair night-hosts random-steps night-tests night-simulations

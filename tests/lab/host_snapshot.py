@@ -6,7 +6,7 @@ from typing import Final
 
 from tests.lab.hosts import LabHost
 
-_COMMANDS: Final = {
+COMMANDS: Final = {
     "link": "ip -o link | cut -d' ' -f2",
     "address": "ip -o address show scope global | awk '{print $2, $4}'",
     "route": "ip -4 route show table all; ip -6 route show table all | grep -vE 'fe80:|ff00:|^anycast'",
@@ -29,5 +29,5 @@ _COMMANDS: Final = {
 
 def take_snapshot(host: LabHost) -> set[str]:
     """One line per resource, prefixed with its kind."""
-    script = "\n".join(f"{{ {command}; }} | sed 's/^/{kind}: /'" for kind, command in _COMMANDS.items())
+    script = "\n".join(f"{{ {command}; }} | sed 's/^/{kind}: /'" for kind, command in COMMANDS.items())
     return set(host.run(script).splitlines())

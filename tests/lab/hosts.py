@@ -316,14 +316,17 @@ class LabHost:
 class Lab:
     """Context manager for hosts on one switch, which start on first use."""
 
-    def __init__(self, engine: Engine, *, mtu: int = 1500, image_cache: Path | None = None) -> None:
+    def __init__(
+        self, engine: Engine, *, mtu: int = 1500, image_cache: Path | None = None, subnet: str | None = None
+    ) -> None:
+        """subnet: the first three bytes of the hosts' addresses. By default, each lab has its own."""
         self._image_cache = image_cache
         self.engine = engine
         self.slot = slots.claim()
         self._hosts: dict[int, LabHost] = {}
         self.variables: dict[str, str] = {}  # added to the environment of new hosts
         try:
-            self.switch = Switch(self.slot.prefix, self.slot.subnet, mtu)
+            self.switch = Switch(self.slot.prefix, subnet or self.slot.subnet, mtu)
         except BaseException:
             self.slot.release()
             raise

@@ -14,20 +14,22 @@ from pathlib import Path
 
 
 @contextmanager
-def serving(path: Path) -> Iterator[dict[str, str]]:
-    """Run the server at a path that hosts can see, and yield the variables that make their shells use it."""
+def serving(path: Path, python: str = sys.executable) -> Iterator[dict[str, str]]:
+    """Run the server at a path that hosts can see, and yield the variables that make their shells use it.
+
+    python: the interpreter of the environment whose `weave` it runs.
+    """
     here = Path(__file__).parent
     with socket.socket(socket.AF_UNIX) as listener:
         listener.bind(str(path))
         listener.listen()
-        command = [sys.executable, "-m", __name__, str(listener.fileno())]
+        command = [python, str(here / "__main__.py"), str(listener.fileno())]
         # It exits when its standard input is closed.
         server = subprocess.Popen(
             command,
             stdin=subprocess.PIPE,
             pass_fds=[listener.fileno()],
             env={"HOME": "/root", "LANG": "C.UTF-8"},
-            cwd=here.parents[2],
             start_new_session=True,
         )
     with server:
