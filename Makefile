@@ -97,8 +97,7 @@ mutants: bytecode ## count the faults in the daemons' wiring that the fast tests
 	$(RUN) -m tests.mutants --seed $(SEED)
 
 .PHONY: compare
-compare: $(INSTALLED) ## show how the commits OLD and NEW=HEAD differ in what they leave on hosts; root; select with ROWS='help 1 5'
-	@$(PYTHON) tests/lab/needs.py
+compare: $(INSTALLED) needs ## show how the commits OLD and NEW=HEAD differ in what they leave on hosts; root; select with ROWS='help 1 5'
 	$(RUN) -m tests.lab.compare $(OLD) $(NEW) --workers $(WORKERS) $(if $(ROWS),--rows $(ROWS))
 
 # Steps of the targets above. Each is one command, to which make passes on a SIGTERM.

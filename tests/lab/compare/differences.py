@@ -42,8 +42,8 @@ def _flatten(value: Any, path: str, aliases: Aliases) -> list[str]:
     if _matches(variations.IGNORED, path):
         return [f"{path}: <ignored>"]
     if isinstance(value, dict) and value:
-        fields = {_mask(path, aliases.apply(key)): field for key, field in value.items()}
-        return [line for key in sorted(fields) for line in _flatten(fields[key], f"{path}.{key}", aliases)]
+        fields = (_flatten(field, f"{path}.{aliases.apply(key)}", aliases) for key, field in value.items())
+        return [line for field in sorted(fields) for line in field]
     if isinstance(value, list) and value:
         return _join(path, [_flatten(item, f"{path}[{_identify(item, aliases)}]", aliases) for item in value])
     if isinstance(value, str) and "\n" in value:
@@ -60,12 +60,12 @@ def _split(path: str, text: str) -> list[str]:
 
 
 def _identify(item: Any, aliases: Aliases) -> str:
-    """The name of a device, or the key of a database row."""
-    if isinstance(item, dict) and "ifname" in item:
-        return aliases.apply(item["ifname"])
-    if isinstance(item, dict) and item.keys() in ({"key", "value"}, {"name", "value"}):
+    """The name of a device, the owner of an address, or the key of a database row."""
+    if not isinstance(item, dict):
+        return ""
+    if item.keys() in ({"key", "value"}, {"name", "value"}):
         return item.get("key") or item["name"]
-    return ""
+    return aliases.apply(item.get("ifname") or item.get("ident") or "")
 
 
 def _join(path: str, items: list[list[str]]) -> list[str]:

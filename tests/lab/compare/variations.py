@@ -49,7 +49,7 @@ MASKS: Final = (
     (r"\[container fingerprints\]", r"\b[0-9a-f]{16}\b", "<hex>"),
     (r"^weave status members|Members\[\]\.Key$", r"\b[0-9a-f]{12}\b", "<key>"),
     (r"\.(UID|ShortID)$", _NUMBER, "<random>"),
-    (r"\[address_book\]", r"^\d{14,}$", "<UID>"),
+    (r"\[address_book\]", r"^\d{16,}$", "<UID>"),  # peer names are shorter
     # The last two bytes of a MAC address are too short for an alias. A filter compares them after the others.
     (r"^tc filters ", r"(MAC\[0:4\]>,40 0 0 \d+,21 \d+ \d+) \d+", r"\1 <MAC[4:6]>"),
     (r"^weave doctor ", r"(?<=plugin networks: )[^\"]+", _sort_names),  # in the order of their IDs
@@ -63,14 +63,20 @@ MASKS: Final = (
     # Counts of events, which include attempts that are repeated
     (r"\.database\.(addresses\[\]\.serial|sqlite_sequence\[\]\.seq)$", _NUMBER, "<count>"),
     (r"\.Router\.(Peers\[\]\.Version|TerminationCount)$", _NUMBER, "<count>"),
-    # Connections
-    (_CONNECTIONS, r"(10\.200\.0\.\d+|\[2001:db8:[\d:]+\]):\d+ *", r"\1:<port> "),
+    (r"/share\.json \.content\.generation$|\[share_generation\]\.value$", r"\d+", "<count>"),
+    (r"^metrics $", r"^(weave_connection_terminations_total) \d+", r"\1 <count>"),
+    # Connections have a random port, and hosts join at the same time.
+    (_CONNECTIONS, r"(10\.200\.0\.\d+|\[2001:db8:[\d:]+\]):\d+( ?) *", r"\1:<port>\2"),
+    (r"\.Mtu\.LoweredFor$", r"host\d", "<host>"),
+    (r"^weave doctor ", r"(MTU of \d+ instead of \d+, for )host\d", r"\1<host>"),
     # The division of the range
     (rf"{_RING}\[\](\.(Token|Size|Version|token|version|free)|\[\])$", r'^[\d.]{1,10}$|^".*', "<varies>"),
-    (r"\.Reserves\[\]\.Free$|\.owned\[\]\.address$|\.owners\[\]\.(addresses|share)$", _NUMBER, "<varies>"),
+    (r"\.Reserves\[\]\.Free$|\.owned\[.*\]\.address$|\.owners\[\]\.(addresses|share)$", _NUMBER, "<varies>"),
     (r"^weave status ipam $|^GET /overview .*\.share$", r" +\d+(?= IPs)|[\d.]+(?=%)", " <varies>"),
     (r"^weave reset ", r"(?<=hand over )\d+", "<varies>"),
     (r"^weave doctor ", r"(?<=fewest on network )\w+: \d+", "<varies>"),
+    # The plugin may first claim a fixed address before its container starts, or after.
+    (r"\.owned\[<host1 fixed .*\]\.is_container$", _NUMBER, "<varies>"),
     (r"\[lease ", r"..ff8201[0-9a-f]+", "<gob value>"),  # the type definitions before it are compared
 )
 
@@ -90,6 +96,9 @@ UNORDERED: Final = (
     r"^weave ps (-o json \.data\.interfaces)?$",
     r"^weave reset --dry-run \.stdout$",
     rf"({_DNS_ENTRIES})$",
+    # In the order in which the hosts have connected.
+    r"\.([Cc]onnections|[Mm]embers|Carriage|findings)$",
+    r"^weave status (connections|members|peers) $",
 )
 
 #: Lists in which the number of equal items varies too.
