@@ -174,7 +174,7 @@ class Mesh:
     def _replace_host(self, monkeypatch: pytest.MonkeyPatch) -> None:
         directory = self.directory
         # Restarts are made with --resume, because all routers would share this file.
-        monkeypatch.setattr(assembly, "SENTINEL", directory / "missing/sentinel")
+        monkeypatch.setattr(assembly, "RESTART_MARKER", directory / "missing/sentinel")
         monkeypatch.setattr(assembly, "DiscoveryServer", partial(DiscoveryServer, root=directory / "d"))
         for target, replacement in {
             "members.upkeep.is_own_address": lambda _: False,

@@ -50,7 +50,7 @@ class Option(NamedTuple):
     sharing: Literal["own", "inherited", "mesh-wide"] = "own"
     """A new host gets the last two kinds from its inviter. It may override those that are not mesh-wide."""
     storage: Literal["none", "usual", "permanent"] = "usual"
-    """permanent: even a plain launch keeps it, and gives the router's value to the other daemons."""
+    """permanent: it stays until `--unset`, and all daemons that have it get the router's value."""
     reaches_managed: bool = True
     """Whether the managed plugin gets this option of the plugin. If not, its launch refuses the option."""
 

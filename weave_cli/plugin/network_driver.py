@@ -200,7 +200,9 @@ class Admission:
     async def check_unallocated(self, request: CreateEndpointRequest) -> None:
         """Refuse addresses that did not come from the router's allocator if another host uses them."""
         config = self.journal.find_network(request.network_id)
-        if config is None or config.isolated_network == request.network_id:  # a network of this host only
+        if (
+            config is None or config.isolated_network == request.network_id
+        ):  # without a shared key, it is local
             return
         network = derive_isolated_network(config.isolated_network) if config.isolated_network else AUTOMATIC
         addresses = [address for address in (request.address, request.address6) if address is not None]
@@ -243,7 +245,7 @@ class Joins:
         request = protocol.parse_join(body)
         config = self.journal.find_network(request.network_id)
         endpoint = self.journal.read_endpoint(request.endpoint_id)
-        if config and config.isolates_containers and not endpoint.mac:
+        if config and config.isolates_containers and not endpoint.mac:  # the MAC address encodes the role
             raise WeaveError(
                 "cannot isolate the container: the plugin has no record of its role",
                 hint="Restart the container.",

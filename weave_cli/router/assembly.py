@@ -25,7 +25,7 @@ from weave_cli.net.network_limit import NetworkLimit
 from weave_cli.router.context import RouterContext, Subsystem
 from weave_cli.router.datapath.subsystem import DataPathSubsystem
 from weave_cli.router.discovery.subsystem import DiscoverySubsystem
-from weave_cli.router.dns.server.sockets import SENTINEL
+from weave_cli.router.dns.server.sockets import RESTART_MARKER
 from weave_cli.router.dns.subsystem import DnsSubsystem
 from weave_cli.router.echo.responder import Responder
 from weave_cli.router.expose.subsystem import ExposeSubsystem
@@ -128,7 +128,7 @@ class Router:
             options=options,
             name=name,
             uid=uid,
-            resumes=SENTINEL.exists() or options.resumes,
+            resumes=RESTART_MARKER.exists() or options.resumes,
             clock=read_steady,
             to_unix=steady_to_unix,
             store=store,
@@ -201,10 +201,10 @@ class Router:
         await self.expose.start()
         self._shared_networks.start()
         if self._ipam:
-            self._ipam.service.recovery.limit_wait()
+            self._ipam.service.recovery.start_wait_timeout()
         await self._peers.start(stopping)
         with contextlib.suppress(OSError):
-            SENTINEL.touch()
+            RESTART_MARKER.touch()
         self.is_ready = True
         self._context.pump.run()
 
@@ -235,6 +235,7 @@ class Router:
 
     @property
     def instance(self) -> str:
+        """Changes at each start and rejoin, so that clients register their names again."""
         return str(self._context.uid + (self._ipam.effects.rejoins if self._ipam else 0))
 
     def report(self) -> Report:

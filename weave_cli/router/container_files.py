@@ -20,7 +20,7 @@ from weave_cli.base.errors import StoreError, UsageError
 from weave_cli.base.secret_files import CONTAINER_KEY, read_secret_file, write_private_file, write_secret_file
 from weave_cli.base.settings import read_variable
 from weave_cli.daemon.router_options import RouterOptions
-from weave_cli.router.dns.server.sockets import SENTINEL
+from weave_cli.router.dns.server.sockets import RESTART_MARKER
 
 log = logging.getLogger(__name__)
 
@@ -44,7 +44,7 @@ def restore_files(options: RouterOptions) -> None:
         log.info("this container was recreated: restored its password")
     if saved:
         with suppress(OSError):
-            SENTINEL.touch()
+            RESTART_MARKER.touch()
 
 
 def save_files(options: RouterOptions) -> None:

@@ -60,7 +60,7 @@ def _in_container() -> Iterator[Any]:
     """Yield the options of a router in a container. The nonce is fixed, so that the file is too."""
     with (
         patch.dict(os.environ, WEAVE_CONTAINER_KEY="key of this launch"),
-        patch.object(container_files, "SENTINEL", on_host("/sentinel")),
+        patch.object(container_files, "RESTART_MARKER", on_host("/sentinel")),
         patch("nacl.secret.random", bytes),
     ):
         yield Mock(state_directory=on_host("/"), password_file=on_host("/password"))

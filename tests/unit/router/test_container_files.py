@@ -10,7 +10,7 @@ from nacl.secret import SecretBox
 from weave_cli.base.errors import UsageError
 from weave_cli.base.secret_files import CONTAINER_KEY
 from weave_cli.router.container_files import restore_files, save_files
-from weave_cli.router.dns.server.sockets import SENTINEL
+from weave_cli.router.dns.server.sockets import RESTART_MARKER
 from weave_cli.router.options import parse_options
 
 _PASSWORD = Path("password")
@@ -25,7 +25,7 @@ def options(tmp_path, monkeypatch):
     options = parse_options([f"--password-file={_PASSWORD}", "--state-dir=state"])
     _PASSWORD.write_bytes(b"s3cret\n\n")
     restore_files(options)
-    assert not SENTINEL.exists()
+    assert not RESTART_MARKER.exists()
     save_files(options)
     _PASSWORD.unlink()
     return options
@@ -34,7 +34,7 @@ def options(tmp_path, monkeypatch):
 def test_password_and_sentinel_are_restored(options):
     restore_files(options)
     assert (_PASSWORD.read_bytes(), _PASSWORD.stat().st_mode & 0o777) == (b"s3cret\n\n", 0o600)
-    assert SENTINEL.exists()
+    assert RESTART_MARKER.exists()
 
 
 @pytest.mark.guarantees(
@@ -59,7 +59,7 @@ def test_another_launch_neither_resumes_nor_keeps_the_password(options, monkeypa
         restore_files(options)
     unencrypted = parse_options(["--state-dir=state"])
     restore_files(unencrypted)
-    assert not SENTINEL.exists()
+    assert not RESTART_MARKER.exists()
     save_files(unencrypted)
     assert "password" not in _COPY.read_text()
 

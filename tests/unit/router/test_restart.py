@@ -10,7 +10,7 @@ import pytest
 
 from tests.fakes.names import FakeNames
 from weave_cli.router.dns.server.server import DnsServer
-from weave_cli.router.dns.server.sockets import SENTINEL, hold_sockets
+from weave_cli.router.dns.server.sockets import RESTART_MARKER, hold_sockets
 
 
 def test_queries_wait_while_a_restarted_router_is_being_imported(
@@ -29,7 +29,7 @@ def test_queries_wait_while_a_restarted_router_is_being_imported(
             client.send(b"?")
             with pytest.raises(ConnectionRefusedError):
                 client.recv(512)
-            SENTINEL.touch()
+            RESTART_MARKER.touch()
         hold_sockets([listen])
         client.send(dns.message.make_query("web.weave.local.", "A").to_wire())
         server = DnsServer(

@@ -33,13 +33,13 @@ class _Bridges:
         self.default_bridge: list[str] = defaults
         self.bridge: list[str] = [*defaults, BRIDGE, *facts.docker_bridges]
         self.bridge_pattern: list[str] = [_choose_pattern(name) for name in self.bridge]
-        self.outer_bridge: list[str] = [name for name in defaults if name != BRIDGE]
+        self.outer_bridge: list[str] = [name for name in defaults if name != BRIDGE]  # Docker's, not ours
         self.user_bridge: list[str] = [name for name in facts.docker_bridges if name not in defaults]
-        self.asking_bridge: list[str] = [*defaults, "br-+", BRIDGE]  # BRIDGE is for `dockerd --bridge=weave`
+        self.dns_client_bridge: list[str] = [*defaults, "br-+", BRIDGE]  # for `dockerd --bridge=weave` too
         others = [name for name in self.bridge if name != BRIDGE]
         self.container_side: list[str] = ["weave+", "veth+", *others]
-        self.joined: bool = facts.is_joined
-        self.unfiltered: bool = not facts.filters_bridges
+        self.has_attached_bridge: bool = facts.is_joined
+        self.no_bridge_filter: bool = not facts.filters_bridges
         self.gateway_guard: bool = facts.guards_gateway and not ipv6
         self.br_netfilter: bool = facts.has_br_netfilter
 
@@ -72,7 +72,7 @@ class _Ports:
 
         self.password: bool = facts.clear_sources is not None
         self.tunnel: bool = self.password and not ipv6  # the tunnel carries only IPv4
-        self.tracks_frames: bool = facts.has_br_netfilter or self.tunnel
+        self.needs_notrack: bool = facts.has_br_netfilter or self.tunnel
         self.trusted: list[Cidr] = [cidr for cidr in facts.clear_sources or () if _is_in_family(cidr, ipv6)]
         self.some_untrusted: bool = self.password and all(subnet.prefix_len for subnet in self.trusted)
 
@@ -85,7 +85,7 @@ class _Admission(NamedTuple):
 
 
 class _Exposures:
-    """The host's own addresses: `exposed` on the bridge `weave`, and `isolated` on isolated networks."""
+    """The host's own addresses: `exposed` on the bridge `weave`, and `own_interface` on isolated networks."""
 
     def __init__(self, facts: FirewallFacts, ipv6: bool) -> None:
         entries = [entry for entry in facts.exposures if _is_in_family(entry.cidr, ipv6)]
@@ -94,12 +94,12 @@ class _Exposures:
         self.unmasqueraded: list[Cidr] = [entry.subnet for entry in entries if not entry.masquerades]
         self.multicast: str = "ff00::/8" if ipv6 else "224.0.0.0/4"
 
-        self.isolated: list[IsolatedExposure] = [
+        self.own_interface: list[IsolatedExposure] = [
             exposure for exposure in facts.isolated_exposures if _is_in_family(exposure.cidr, ipv6)
         ]
         self.admitted: list[_Admission] = [
             _Admission(f"-s {source} " if source.prefix_len else "", exposure.device, exposure.host)
-            for exposure in self.isolated
+            for exposure in self.own_interface
             for source in exposure.allow_from
             if _is_in_family(source, ipv6)
         ]
@@ -109,8 +109,8 @@ class _Exposures:
         self.no_mangle: bool = not facts.has_mangle
 
         self.routes: bool = bool(self.exposed or self.admitted)
-        self.translates: bool = not ipv6 or bool(self.exposed or self.isolated)
-        self.bridges_only: bool = not self.exposed and not facts.is_joined
+        self.translates: bool = not ipv6 or bool(self.exposed or self.own_interface)
+        self.needs_no_nat: bool = not self.exposed and not facts.is_joined
 
 
 def _is_in_family(cidr: Cidr, ipv6: bool) -> bool:

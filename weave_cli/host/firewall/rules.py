@@ -33,11 +33,11 @@ RULES: Final = """
 -A WEAVE-FORWARD -i weavebr-+ -j DROP
 -A WEAVE-FORWARD -o weavebr-+ -j DROP
 -A WEAVE-FORWARD -i weave-wg -j DROP  if tunnel
--A WEAVE-FORWARD -i weaveex-+ -j WEAVE-EXPOSED  if isolated
--A WEAVE-FORWARD -o weaveex-+ -j WEAVE-EXPOSED  if isolated
+-A WEAVE-FORWARD -i weaveex-+ -j WEAVE-EXPOSED  if own_interface
+-A WEAVE-FORWARD -o weaveex-+ -j WEAVE-EXPOSED  if own_interface
 # The responses of published ports to the connections that the chain WEAVE masquerades.
 -A WEAVE-FORWARD -d {unmasqueraded} -i {outer_bridge} -o weave -m conntrack --ctstate DNAT --ctdir REPLY \
--j RETURN  if unfiltered
+-j RETURN  if no_bridge_filter
 # An exposed host routes into the network, but not for containers of isolated networks via the gateway bridge.
 -A WEAVE-FORWARD -i {outer_bridge} -o weave -j DROP
 # Docker does not isolate containers on the gateway bridge in IPv6 unless it manages ip6tables.
@@ -48,7 +48,7 @@ RULES: Final = """
 -A WEAVE-FORWARD -i {bridge} ! -o {bridge} -j WEAVE-MESH-PORTS
 
 # Drops what --allow-from does not admit. The rest goes on to the operator's rules.
-:WEAVE-EXPOSED  if isolated
+:WEAVE-EXPOSED  if own_interface
 -A WEAVE-EXPOSED -i weaveex-+ -m conntrack --ctstate RELATED,ESTABLISHED --ctdir REPLY -j RETURN
 # Local containers are never admitted, whatever their source address.
 -A WEAVE-EXPOSED -i {container_side} -j DROP
@@ -75,7 +75,7 @@ RULES: Final = """
 # With route_localnet on, another machine on the link can send packets to 127.0.0.1.
 -A WEAVE-INPUT -d {api_loopback}/32 -p tcp -m tcp --dport {api_port} -m addrtype ! --src-type LOCAL \
 -m conntrack ! --ctstate RELATED,ESTABLISHED -m comment --comment "weave: no outside control" -j DROP
--A WEAVE-INPUT -d {isolated.host} ! -i {isolated.device} -j WEAVE-TO-EXPOSED
+-A WEAVE-INPUT -d {own_interface.host} ! -i {own_interface.device} -j WEAVE-TO-EXPOSED
 -A WEAVE-INPUT -i {bridge_pattern} -j WEAVE-FROM-CONTAINERS
 # Frames for link-local MAC addresses enter through the port of Docker's bridge, unless it is guarded.
 -A WEAVE-INPUT -i veth+ -m pkttype --pkt-type multicast -j WEAVE-MESH-PORTS
@@ -91,7 +91,7 @@ RULES: Final = """
 -A WEAVE-INPUT -p udp -m udp --dport {vxlan_port} -j DROP  if some_untrusted
 
 # Linux accepts packets for the host's address on an isolated network on any interface.
-:WEAVE-TO-EXPOSED  if isolated
+:WEAVE-TO-EXPOSED  if own_interface
 -A WEAVE-TO-EXPOSED -i lo -j RETURN
 -A WEAVE-TO-EXPOSED -i {container_side} -j DROP
 -A WEAVE-TO-EXPOSED {admitted.match}-d {admitted.host} -j RETURN
@@ -104,7 +104,7 @@ RULES: Final = """
 -j ACCEPT
 
 :WEAVE-FROM-CONTAINERS
--A WEAVE-FROM-CONTAINERS -i weaveex-+ -j WEAVE-MESH-PORTS  if isolated
+-A WEAVE-FROM-CONTAINERS -i weaveex-+ -j WEAVE-MESH-PORTS  if own_interface
 -A WEAVE-FROM-CONTAINERS -i {bridge} -j WEAVE-MESH-PORTS
 # Hosts in the tunnel reach only the VXLAN device. Isolated networks reach nothing on the host.
 -A WEAVE-FROM-CONTAINERS -i weave-wg -j DROP
@@ -138,7 +138,7 @@ RULES: Final = """
 *mangle
 # The tc filters of the host's interface on an isolated network drop routed packets without the mark. It is
 # set after the filter table, where VPNs and the operator use marks of their own.
-:WEAVE-MARK  if isolated and mangle
+:WEAVE-MARK  if own_interface and mangle
 -L POSTROUTING -j WEAVE-MARK
 -A WEAVE-MARK ! -o weaveex-+ -j RETURN
 -A WEAVE-MARK {admitted.match}-o {admitted.device} -j MARK --set-xmark {mark}/0xffffffff
@@ -147,7 +147,7 @@ RULES: Final = """
 -A WEAVE-MARK -m addrtype --src-type LOCAL -j MARK --set-xmark {mark}/0xffffffff
 
 # POSTROUTING does not see where a packet came from, and the filter table may be flushed on its own.
-:WEAVE-MARK-GUARD  if isolated and mangle
+:WEAVE-MARK-GUARD  if own_interface and mangle
 -I FORWARD -j WEAVE-MARK-GUARD
 -A WEAVE-MARK-GUARD ! -o weaveex-+ -j RETURN
 -A WEAVE-MARK-GUARD -i {container_side} -j DROP
@@ -159,12 +159,12 @@ RULES: Final = """
 -A POSTROUTING -j WEAVE
 # A container responds to its neighbour over the bridge, where only br_netfilter could undo a DNAT. So the
 # neighbour's connection must appear to come from this host, also if it goes to a published port.
--A WEAVE -s {exposed} -d {exposed} -o weave -m conntrack --ctstate DNAT -j MASQUERADE  if unfiltered
+-A WEAVE -s {exposed} -d {exposed} -o weave -m conntrack --ctstate DNAT -j MASQUERADE  if no_bridge_filter
 -A WEAVE -s {unmasqueraded} -o {outer_bridge} -m conntrack --ctstate DNAT -m addrtype ! --src-type LOCAL \
--j MASQUERADE  if unfiltered
--A WEAVE -o weave -j ACCEPT  if joined
+-j MASQUERADE  if no_bridge_filter
+-A WEAVE -o weave -j ACCEPT  if has_attached_bridge
 # Containers have no route back to admitted machines, or to the host's other addresses.
--A WEAVE -o weaveex-+ -m mark --mark {mark} -j MASQUERADE  if isolated
+-A WEAVE -o weaveex-+ -m mark --mark {mark} -j MASQUERADE  if own_interface
 # Bridged traffic is not translated. On a bridge without an address, MASQUERADE would even drop it.
 -A WEAVE -m physdev --physdev-is-bridged -j RETURN  if masqueraded and br_netfilter
 -A WEAVE -s {masqueraded} -d {multicast} -j RETURN
@@ -174,7 +174,7 @@ RULES: Final = """
 # Only for traffic from containers: for the host and others, that address may belong to another machine.
 :WEAVE-DNS  if moved_dns
 -A PREROUTING -j WEAVE-DNS
--A WEAVE-DNS -d {former_dns}/32 -i {asking_bridge} -p {protocol} -m {protocol} --dport 53 \
+-A WEAVE-DNS -d {former_dns}/32 -i {dns_client_bridge} -p {protocol} -m {protocol} --dport 53 \
 -j DNAT --to-destination {moved_dns}
 
 # Hosts with trusted subnets use a different VXLAN port than those without, and each sends to its own port.
@@ -185,11 +185,11 @@ RULES: Final = """
 *raw
 # Connection tracking costs a tenth of the throughput between containers, and leaves stale entries on hosts
 # that a container has left. Only a host that translates addresses needs it.
-:WEAVE-NOTRACK  if tracks_frames
+:WEAVE-NOTRACK  if needs_notrack
 -A PREROUTING -j WEAVE-NOTRACK
 -A WEAVE-NOTRACK -i weavebr-+ -j CT --notrack  if br_netfilter
 # The operator may have given the bridge an address, and responses to this host must be tracked.
--A WEAVE-NOTRACK -i weave -m addrtype ! --dst-type LOCAL -j CT --notrack  if br_netfilter and bridges_only
+-A WEAVE-NOTRACK -i weave -m addrtype ! --dst-type LOCAL -j CT --notrack  if br_netfilter and needs_no_nat
 # Packets to the other port are redirected in WEAVE-TUNNEL, which requires tracking.
 -A WEAVE-NOTRACK -i weave-wg -p udp -m udp --dport {vxlan_port} -j CT --notrack  if tunnel
 

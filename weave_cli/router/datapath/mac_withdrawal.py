@@ -6,7 +6,6 @@ The kernel reports when a container's interface goes down, regardless of how the
 from __future__ import annotations
 
 import asyncio
-import logging
 import socket
 from collections.abc import Callable, Iterable
 from contextlib import suppress
@@ -20,8 +19,6 @@ from weave_cli.host.netlink.interfaces import is_running
 from weave_cli.net.networks import find_network
 from weave_cli.router.context import RouterContext, Subsystem
 from weave_cli.router.datapath.withdrawals import CHANNEL, MacsByVni, WithdrawalChannel
-
-log = logging.getLogger(__name__)
 
 #: How long to collect entries for one message: a container may have many addresses.
 _COLLECT_S: Final = 0.02

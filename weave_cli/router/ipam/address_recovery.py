@@ -72,7 +72,7 @@ class AddressRecovery:
             self._hold(entry)
         self._settle()
 
-    def limit_wait(self) -> None:
+    def start_wait_timeout(self) -> None:
         """Start the time limit of the wait for peers. Call this just before they can connect."""
         if self._allocator.has_lost_data:
             self._allocator.wait_for_peer(self._clock() + _PEER_WAIT_S)

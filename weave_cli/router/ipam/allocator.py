@@ -81,7 +81,7 @@ class Allocator(RingPeer):
         existing = self.pool.allocations.find(pending.ident, pending.subnet.network)
         if self._admit(pending.request, needs_address=not (existing and self.may_allocate())):
             self._operations.allocate(pending, now)
-            self._schedule_retry(now)
+            self._follow_up(now)
 
     def claim(self, claim: PendingClaim, now: float) -> None:
         """Allocate this address to an owner."""
@@ -93,13 +93,13 @@ class Allocator(RingPeer):
             needs_address = is_new and claim.cidr.address in self.pool.whole
         if self._admit(claim.request, needs_address=needs_address):
             self._operations.claims.add(claim, now)
-            self._schedule_retry(now)
+            self._follow_up(now)
 
     def wait_for_ring(self, request: int, now: float) -> None:
         """Start an operation that succeeds once the range is divided."""
         if self._admit(request, needs_address=False):
             self._operations.wait_for_ring(request, now)
-            self._schedule_retry(now)
+            self._follow_up(now)
 
     def _admit(self, request: int, *, needs_address: bool) -> bool:
         """End a request and return False if this host has left, or is blocked and would have to allocate."""
@@ -219,7 +219,7 @@ class Allocator(RingPeer):
             return 0
         gained = self.pool.take_over(peer)
         if gained:
-            self.announce_ring()
+            self.broadcast_state()
             self._operations.on_gained(now)
         return gained
 
@@ -288,7 +288,7 @@ class Allocator(RingPeer):
         if self.lease:
             self.lease.ring_replaced(now)
         self._operations.on_gained(now)
-        self._schedule_retry(now)
+        self._follow_up(now)
 
     # Results
 

@@ -63,7 +63,7 @@ class ClaimQueue:
 
     def retry(self, now: float) -> None:
         claims = self.pending
-        self.pending = []
+        self.pending = []  # an attempt can end the election, which calls `retry` again
         self.pending[:0] = [claim for claim in claims if not self._try(claim, now)]
 
     def on_denied(self, part: Range, source: PeerName) -> None:

@@ -76,7 +76,7 @@ class LeasePeer(Gossiper, ABC):
         self.forced: set[PeerName] = set()
         self.is_leaving = False
         #: Hosts that have offered to vote on our lease.
-        self._permanent: set[PeerName] = set()
+        self._offered_votes: set[PeerName] = set()
 
     @property
     @abstractmethod
@@ -118,8 +118,8 @@ class LeasePeer(Gossiper, ABC):
         if not current.is_prepared and response.accepted > current.accepted:
             current.accepted = response.accepted
             current.lease = response.lease
-        if response.offers_vote and source not in self._permanent:
-            self._permanent.add(source)
+        if response.offers_vote and source not in self._offered_votes:
+            self._offered_votes.add(source)
             self.wake(now)
         sent_at = min(response.stamp_ms / 1000, self.uptime())
         current.votes[source] = max(sent_at, current.votes.get(source, sent_at))
@@ -210,7 +210,7 @@ class LeasePeer(Gossiper, ABC):
             if current.lease.change is not None and self.table.is_pending(current.lease):
                 try:
                     self.allocator.merge(current.lease.change, now)
-                    self.allocator.announce_ring()
+                    self.allocator.broadcast_state()
                 except RemoteProtocolError as error:
                     log.warning("invalid change in the lease of %s: %s", self.allocator.label(host), error)
                     del self.rounds[host]

@@ -131,7 +131,7 @@ class LeaseTable:
     def owners(self) -> set[PeerName]:
         return {entry.peer for entry in self._read_ring().entries} - {UNKNOWN_PEER}
 
-    def count_voters(self, voters: Set[PeerName]) -> set[PeerName]:
+    def select_voting(self, voters: Set[PeerName]) -> set[PeerName]:
         """Return the voters that still count, without those that were reset or removed with `weave rmpeer`.
 
         One that was removed automatically still counts: it may be running, and voting, behind a partition.
@@ -150,7 +150,7 @@ class LeaseTable:
         quorums always overlap.
         """
         margin = 0 if host == self._us else 1
-        groups = (self.count_voters(lease.voters), *filter(None, [self.count_voters(lease.former)]))
+        groups = (self.select_voting(lease.voters), *filter(None, [self.select_voting(lease.former)]))
         return all(2 * len(group & votes) >= len(group) + margin for group in groups)
 
     def list_reachable(self, lease: Lease) -> set[PeerName]:

@@ -58,7 +58,7 @@ class LeaseWatcher:
         if not table.is_ephemeral(host) or peer.is_reachable(host):
             return False
         lease = table.records[host].lease
-        missing = table.count_voters(lease.voters | lease.former) - table.list_reachable(lease)
+        missing = table.select_voting(lease.voters | lease.former) - table.list_reachable(lease)
         permanent = [peer.allocator.name_of(voter) for voter in missing if not table.is_ephemeral(voter)]
         if permanent and not table.has_quorum(host):
             raise RouterError(
@@ -111,7 +111,7 @@ class LeaseWatcher:
         has_stopped_renewing = uptime > last_contact + _MISSED_RENEWALS * renewal_gap_s(record.lease)
         if record.lease.seconds and has_stopped_renewing:
             record.busy_at = uptime
-            self._peer.reject(host, host)
+            self._peer.reject(host, host)  # a rejection carries our record of the lease
 
     def _should_take_over(self, record: Record, *, expired_s: float) -> bool:
         """Whether this host is the one to propose the takeover of an expired lease now."""

@@ -1,6 +1,7 @@
 """Ephemeral hosts: keeps this host's lease. lease_watcher.py takes over from hosts whose leases expire.
 
-No I/O. Each lease is a Paxos register (`LeasePeer`). This host's own lease is in one of these states:
+No I/O. Each lease is a Paxos register (`LeasePeer`). This host's own lease is in one of these states,
+which follow from `_is_valid`, `table.is_pending` (changing), `refusal` (lapsed) and `is_ephemeral` (closed):
 
     unconfirmed   After a start, or after adopting another ring. Requests wait for the voters.
     valid         A majority has accepted a renewal within the last half of the lease. The host allocates.
@@ -72,7 +73,7 @@ class Leases(LeasePeer):
         """Restore the leases from the store.
 
         seconds: this host's lease; 0 if it is permanent. is_reachable: a peer is known and responds.
-        is_refused: it is running, but cannot connect.
+        is_refused: it is running, but cannot connect. uptime: the steady clock, from which `now` comes too.
         """
         super().__init__(name, allocator, store, uptime, is_reachable)
         self._seconds = seconds
@@ -206,7 +207,7 @@ class Leases(LeasePeer):
 
     def _list_missing_voters(self) -> set[PeerName]:
         lease = self._own_lease()
-        voters = self.table.count_voters(lease.voters | lease.former) - {self.us}
+        voters = self.table.select_voting(lease.voters | lease.former) - {self.us}
         return voters - self.table.list_reachable(lease) or voters
 
     def _is_valid(self) -> bool:
@@ -236,15 +237,15 @@ class Leases(LeasePeer):
         return not current.is_chosen or is_renewal_due or is_announcing
 
     def _needs_new_lease(self, lease: Lease) -> bool:
-        is_outdated = replace(lease, change=None) != self._plan_next_lease(lease, is_chosen=True)
+        is_outdated = replace(lease, change=None) != self._plan_next_lease(lease, was_chosen=True)
         return is_outdated or bool(self._space_requests)
 
     # Voters
 
-    def _plan_next_lease(self, lease: Lease, *, is_chosen: bool) -> Lease:
+    def _plan_next_lease(self, lease: Lease, *, was_chosen: bool) -> Lease:
         """Voters are replaced in two steps, so that any two majorities share a voter."""
         voters = lease.voters
-        former = frozenset() if is_chosen else lease.former
+        former = frozenset() if was_chosen else lease.former
         if not former and (wanted := self._choose_voters(voters)) != voters:
             former = voters
             voters = wanted
@@ -258,7 +259,7 @@ class Leases(LeasePeer):
             return voters
         present = {owner for owner in owners - {self.us} if owner in voters or self.is_reachable(owner)}
         ephemeral = set(filter(table.is_ephemeral, present))
-        permanent = (present - ephemeral) & (voters | self._permanent)
+        permanent = (present - ephemeral) & (voters | self._offered_votes)
         if not (voters or permanent or ephemeral) and self.uptime() < self._announce_until:
             return voters  # new neighbours may yet offer to vote, or know a lease that this host has lost
         return frozenset(permanent or {self.us, *ephemeral})
@@ -280,7 +281,7 @@ class Leases(LeasePeer):
         lease = replace(current.lease, change=None)
         if host != self.us:
             return self._watcher.plan_takeover(host, lease)
-        lease = self._plan_next_lease(lease, is_chosen=current.accepted == self._chosen_ballot)
+        lease = self._plan_next_lease(lease, was_chosen=current.accepted == self._chosen_ballot)
         requests = list(self._space_requests)
         self._space_requests = {}
         if self.is_leaving:

@@ -228,7 +228,7 @@ class Merging(Gossiper):
         is_due = have_moved or (other.is_offered and now >= self._orphaned_at + _ORPHAN_S)
         if is_due and self._vote.is_outranked(other) and self._vote.is_bystander():
             self._vote.adopt(other, now)
-            self._allocator.announce_ring()  # neighbours with the former ring reconnect, and follow
+            self._allocator.broadcast_state()  # neighbours with the former ring reconnect, and follow
 
     def _on_sighting(self, other: OtherMesh, now: float) -> None:
         """Handle any host's connection to another mesh."""
@@ -238,7 +238,7 @@ class Merging(Gossiper):
         used = self._allocator.ring.count_used().get(self._us)
         if used != self._announced_use:  # otherwise the count would wait for the periodic gossip
             self._announced_use = used
-            self._allocator.announce_ring()
+            self._allocator.broadcast_state()
         if self._us in other.ring.owners():  # that mesh must not wait for this host's vote
             self._vote.announce()
         if self.is_voting:

@@ -127,7 +127,7 @@ class OperationQueue:
 
     def _retry_allocations(self, now: float) -> None:
         allocations = self.allocations
-        self.allocations = []
+        self.allocations = []  # an attempt can end the election, which calls `retry` again
         self.allocations[:0] = [pending for pending in allocations if not self._try_allocation(pending, now)]
 
     def _try_allocation(self, pending: PendingAllocation, now: float) -> bool:
@@ -146,7 +146,7 @@ class OperationQueue:
         return self._use_free(pending) or self._ask_for_space(pending)
 
     def _ask_for_space(self, pending: PendingAllocation) -> bool:
-        """Ask the next peer, and return whether the allocation is finished all the same.
+        """Ask the next peer, and return whether an address of last resort has served the allocation.
 
         Fixed addresses and those of other networks are used only if no peer has space or responds in time.
         """

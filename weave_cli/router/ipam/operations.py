@@ -14,7 +14,7 @@ from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import Cidr, Range, parse_address
 from weave_cli.router_api.error_reasons import Reason
 
-#: Given a free address, returns the addresses around it that must be skipped; None if it may be used.
+#: Given a free address, returns those around it that an absent host may use (networks/hazards.py), or None.
 FindUnsafe = Callable[[int], Range | None]
 
 
@@ -62,7 +62,7 @@ class PendingAllocation:
     _: KW_ONLY
     is_container: bool
     offset: int = 0
-    """Container address minus allocated address. An anonymous owner is named after the former."""
+    """A subnet outside the range maps to a block in it. The container gets the block's address plus this."""
     find_unsafe: FindUnsafe | None = None
     unusable_grants: int = 0
     """How often since the last tick this host has gained space, and had only unusable free addresses."""
@@ -88,7 +88,7 @@ class PendingClaim:
 
     @property
     def is_spare(self) -> bool:
-        """Whether the address is only kept for a stopped container."""
+        """Whether it is only kept for a stopped container: `is_container` means that for anonymous owners."""
         return self.is_container and is_anonymous_owner(self.ident)
 
     @property

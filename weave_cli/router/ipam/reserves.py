@@ -272,7 +272,7 @@ class Reserves:
                     denials[requester].append(subnet.network)
         if has_granted:
             self._pool.count_and_save()
-            self._allocator.announce_ring()
+            self._allocator.broadcast_state()
         for requester, denied in denials.items():
             self._allocator.respond(requester, denied, now)
 

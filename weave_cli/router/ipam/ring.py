@@ -1,7 +1,7 @@
 """The ring: which peer owns which part of the address range. See docs/protocol/addresses.md#the-ring.
 
 An entry owns the addresses from its token up to the next token; the last entry wraps around. Only the owner
-changes an entry, and it raises the version each time. ring_merge.py applies the changes of other peers.
+or its heir changes an entry, and raises the version each time. ring_merge.py applies other peers' changes.
 """
 
 from __future__ import annotations

@@ -35,8 +35,8 @@ def merge_rings(
 ) -> MergedRing:
     """Return the merged ring without changing either one. Raises RemoteProtocolError.
 
-    has_allocations: whether any address in one of our ranges is in use. With accepts_loss, newer entries are
-    always adopted, and the caller checks whether addresses in use were lost.
+    has_allocations: whether any address in one of our ranges is in use. With accepts_loss, another peer may
+    take parts of our ranges, and the caller checks whether addresses in use were lost.
     """
     _check_compatible(ours, theirs)
     entries = {entry.token: entry for entry in ours.entries}
@@ -44,8 +44,8 @@ def merge_rings(
     last_adopted = -1
     for received in theirs.entries:
         index = bisect_right(tokens, received.token) - 1
-        is_still_ours = index >= 0 and ours.entries[index].peer == us and tokens[index] > last_adopted
-        if is_still_ours and received.peer != us:
+        lies_in_our_range = index >= 0 and ours.entries[index].peer == us and tokens[index] > last_adopted
+        if lies_in_our_range and received.peer != us:
             _check_loss(ours, index, received, has_allocations, accepts_loss=accepts_loss)
         own = entries.get(received.token)
         if own is not None and own.peer == received.peer == us and received.version > own.version:

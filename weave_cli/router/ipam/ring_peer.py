@@ -272,7 +272,7 @@ class RingPeer(Gossiper):
             log.warning("%s has taken over addresses of this host: claiming them", self.label(takeover.owner))
             lost = self.pool.accept_takeover()
             self._operations.claims.reclaim(() if self._has_left else lost)
-            self._schedule_retry(now)
+            self._follow_up(now)
             self.lease.listener.on_rejoined()
             return RingChange(updated=True, gained=0)
         finally:
@@ -285,7 +285,7 @@ class RingPeer(Gossiper):
             self.pool.hand_over(heir)
             self._has_handed_over = True
             if heir is not None:
-                self.announce_ring()
+                self.broadcast_state()
 
     def _choose_heir(self) -> PeerName | None:
         return self._nicknames.choose_heir(self.ring.owners(), self._directory.is_known)
@@ -300,9 +300,9 @@ class RingPeer(Gossiper):
     def propose(self, now: float) -> None:
         """Start the election, or another round of it."""
         self._election.propose()
-        self.announce_ring()
+        self.broadcast_state()
         self._finish_election(now)
-        self._schedule_retry(now)
+        self._follow_up(now)
 
     def _vote(self, now: float) -> None:
         """Send our vote only to the proposer. Go routers broadcast it, at n² messages per round."""
@@ -312,14 +312,14 @@ class RingPeer(Gossiper):
             State(now=int(self._to_unix(now)), sender=self._us, nicknames=nicknames, paxos=ours)
         )
         if proposer == self._us or not self._unicast(proposer, UnicastKind.RING_UPDATE, vote):
-            self.announce_ring()
+            self.broadcast_state()
 
     def _finish_election(self, now: float) -> None:
         names = self._election.decision()
         if names is not None and not self.pool.has_ring:
             self._election.end()
             self.pool.divide(names)
-            self.announce_ring()
+            self.broadcast_state()
             self._operations.on_gained(now)
             self._review_reserves(now)
 
@@ -343,7 +343,7 @@ class RingPeer(Gossiper):
             self._encoded = (state, encode_state(state))
         return self._encoded[1]
 
-    def announce_ring(self) -> None:
+    def broadcast_state(self) -> None:
         """Broadcast our state: the ring, or else that of the election."""
         self.channel.broadcast(CurrentState(self.encode_state))
 
@@ -381,13 +381,13 @@ class RingPeer(Gossiper):
             self.propose(now)
         self._refuse_pending_if_blocked()
         self._operations.tick(now)
-        self._schedule_retry(now)
+        self._follow_up(now)
 
     @property
     def _has_pending_work(self) -> bool:
         return self._operations.is_waiting or self._election.is_running
 
-    def _schedule_retry(self, now: float) -> None:
+    def _follow_up(self, now: float) -> None:
         """Follow up on operations: retry those that are pending, and replace the addresses that they took."""
         self._review_reserves(now)
         if self._has_pending_work and self._retry_at is None:

@@ -97,7 +97,7 @@ class Donor:
         else:
             log.info("granting %s to %s", donation, messenger.label(requester))
             messenger.respond(requester, [], now)
-            messenger.announce_ring()
+            messenger.broadcast_state()
 
     def _has_only_fixed(self, wanted: Range) -> bool:
         """Whether only fixed addresses are free in this range. A claim gets its address all the same."""

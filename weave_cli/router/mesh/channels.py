@@ -105,7 +105,8 @@ class Channels:
         well_supplied = [
             connection
             for connection in chosen
-            if connection.is_shortcut or 2 * self._routes.count_links(connection.remote) >= our_link_count
+            if connection.only_shortens_routes
+            or 2 * self._routes.count_links(connection.remote) >= our_link_count
         ]
         skipped = self._rng.sample(well_supplied, max(0, len(well_supplied) - _FANOUT))
         return [connection for connection in chosen if connection not in skipped]

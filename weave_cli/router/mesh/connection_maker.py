@@ -67,7 +67,7 @@ class ConnectionMaker:
         #: The scheduled addresses that are only candidates.
         self._expected: dict[str, Candidate] = {}
         self._peer_count = 0
-        self._grew_at = self._joins_since = self._joins_until = float("-inf")
+        self._last_burst_at = self._mass_join_began_at = self._mass_join_ends_at = float("-inf")
         self._evaluations = RateLimiter(_EVALUATION_GAP_S)
 
     def expect_hosts(self, count: int) -> None:
@@ -174,7 +174,7 @@ class ConnectionMaker:
         return wanted
 
     def _list_deferred(self, wanted: Mapping[str, PeerName], named: Collection[PeerName]) -> set[str]:
-        """Give a head start to peers with a higher name, and to the direct addresses of `named` peers."""
+        """The addresses to delay: a peer with a higher name should dial us, and a `named` one has its own."""
         us = self._local_peer.name
         return {
             address
@@ -233,15 +233,15 @@ class ConnectionMaker:
         before = self._peer_count
         self._peer_count = len(self._peers)
         if self._peer_count - before >= _JOIN_BURST:
-            self._grew_at = now
+            self._last_burst_at = now
         if self._peer_count > before and missing >= _MASS_JOIN_MISSING:
-            if now >= self._joins_until:
-                self._joins_since = now
-            self._joins_until = now + _MASS_JOIN_QUIET_S
+            if now >= self._mass_join_ends_at:
+                self._mass_join_began_at = now
+            self._mass_join_ends_at = now + _MASS_JOIN_QUIET_S
         neighbours = filter(None, map(self._peers.get, self._local_peer.peer.linked))
         is_busy = any(len(peer.linked) - len(peer.established) >= _JOIN_BURST for peer in neighbours)
-        joins_until = min(self._joins_until, self._joins_since + _MAX_MASS_JOIN_S)
-        return max(joins_until, self._grew_at + _MAX_PAUSE_S if is_busy else 0.0)
+        joins_until = min(self._mass_join_ends_at, self._mass_join_began_at + _MAX_MASS_JOIN_S)
+        return max(joins_until, self._last_burst_at + _MAX_PAUSE_S if is_busy else 0.0)
 
 
 class Discovery:

@@ -69,19 +69,19 @@ class DirectTargets:
         first = {target.dialled(self._port) for target in self._targets.values()}
         return self.addresses() - first - self.list_fallbacks().keys()
 
-    def list_preferred(self, named: Mapping[str, Peer]) -> set[str]:
-        """The addresses of peers that are connected at one that neither side specified."""
+    def list_preferred(self, peers_by_address: Mapping[str, Peer]) -> set[str]:
+        """The targets to dial although their peer is connected, since it is at an address no user chose."""
         hosts = set(map(host_of, self.addresses()))
         return {
             address
-            for address, peer in named.items()
+            for address, peer in peers_by_address.items()
             if (connection := self._local_peer.connection_to(peer.name))
-            if connection.is_named is False and host_of(connection.address) not in hosts
+            if connection.is_user_specified is False and host_of(connection.address) not in hosts
         }
 
-    def retry_restarted_peers(self, named: Mapping[str, Peer], now: float) -> None:
+    def retry_restarted_peers(self, peers_by_address: Mapping[str, Peer], now: float) -> None:
         """Redial once per restart of a peer, so that one that is always rejected is not dialled in a loop."""
-        for address, peer in named.items():
+        for address, peer in peers_by_address.items():
             if self._uids.get(address, peer.uid) != peer.uid:
                 self._schedule.try_soon(address, now)
             self._uids[address] = peer.uid

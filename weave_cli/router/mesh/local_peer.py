@@ -35,12 +35,12 @@ class LocalConnection:
     #: The remote's listening address in the other address family; empty if not reported.
     other_address: str = ""
     #: Whether it was dialled at an address that a user specified; None if not reported.
-    is_named: bool | None = None
+    is_user_specified: bool | None = None
     #: The remote's clock minus ours at the introduction; 0 if not reported.
     clock_skew_s: int = 0
     introduced_at: float = 0.0
     #: Whether it only shortens routes between peers that both have several other connections.
-    is_shortcut: bool = False
+    only_shortens_routes: bool = False
     #: Whether the remote's description has ever listed it.
     was_announced: bool = False
     #: The address that was last dialled in order to replace it.
@@ -54,7 +54,7 @@ class LocalConnection:
     @property
     def rank(self) -> tuple[bool, int]:
         """Of duplicates, both ends keep the lower: a user-specified address first, then the lowest UID."""
-        return not self.is_named, self.uid
+        return not self.is_user_specified, self.uid
 
 
 class LocalPeer:

@@ -68,7 +68,7 @@ class Membership:
     ) -> None:
         """Announce a new or established connection of ours; later, if it only shortens routes."""
         remote = connection.remote
-        if not connection.is_shortcut:
+        if not connection.only_shortens_routes:
             self.topology_changed(now)
             self.updates.announce({remote} if is_new_peer else (), now)
             return

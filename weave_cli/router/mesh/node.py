@@ -103,10 +103,10 @@ class MeshNode(MeshView):
 
     def connection_features(self, dialled: str | None, now: float) -> Mapping[str, str]:
         """Additional features for one connection; `dialled` is its address if it is outbound."""
-        is_named = dialled in self.direct.addresses()
+        is_user_specified = dialled in self.direct.addresses()
         replaced = (str(old.uid) for old in self._local_peer.connections if old.redialled_at == dialled)
         return {
-            _NAMED_FEATURE: "true" if is_named else "false",
+            _NAMED_FEATURE: "true" if is_user_specified else "false",
             _REPLACES_FEATURE: next(replaced, "none"),
             _CLOCK_FEATURE: str(int(self._to_unix(now))),
         }
@@ -168,7 +168,7 @@ class MeshNode(MeshView):
             can_merge=features.extra.get(MERGING_FEATURE) == "true",
             name_since=read_since(features.extra),
             other_address=features.extra.get(OTHER_ADDRESS_FEATURE, ""),
-            is_named=None if None in named else "true" in named,
+            is_user_specified=None if None in named else "true" in named,
             clock_skew_s=int(clock) - int(self._to_unix(now)) if re.fullmatch("[0-9]{1,12}", clock) else 0,
             introduced_at=now,
         )
@@ -203,7 +203,9 @@ class MeshNode(MeshView):
         needs_state |= features.name in self._interrupted
         self._interrupted.discard(features.name)
         is_reached = not has_restarted and features.name in self._routes.gossip.unicast
-        candidate.is_shortcut = is_reached and are_well_connected(self._local_peer.peer, features.extra)
+        candidate.only_shortens_routes = is_reached and are_well_connected(
+            self._local_peer.peer, features.extra
+        )
         if is_undescribed:
             self._peers.put(described)
             self._membership.check_short_ids((described.name,), now)

@@ -42,7 +42,7 @@ class MeshView:
         connection = self._local_peer.connection(conn_id)
         if connection is None or self.is_neighbour_of(connection.remote):
             return False
-        return connection.was_announced or not connection.is_shortcut
+        return connection.was_announced or not connection.only_shortens_routes
 
     def is_known(self, name: PeerName) -> bool:
         """Whether a peer is the local one or is in the topology."""

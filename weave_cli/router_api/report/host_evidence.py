@@ -40,8 +40,8 @@ class Evidence:
     removal: str = ""
     """The command that removes the host; empty unless it owns addresses."""
     refusal: Failure = NO_FAILURE
-    silent_s: int | None = None
-    absent_s: int | None = None
+    silent_s: int | None = None  # since it stopped responding
+    absent_s: int | None = None  # since it left the mesh, or was refused
     lease: Lease | None = None
 
 

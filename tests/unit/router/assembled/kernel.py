@@ -357,7 +357,7 @@ def install_kernel(monkeypatch):
     }
     replacements |= {
         "assembly.DiscoveryServer": lambda name: DiscoveryServer(name, current_kernel.get().directory / "d"),
-        "assembly.SENTINEL": _Sentinel(),
+        "assembly.RESTART_MARKER": _Sentinel(),
         "datapath.announcer.AddressProbe": _AddressProbe,
         "datapath.announcer.UplinkAnnouncer": _UplinkAnnouncer,
         "datapath.datapath.release_ports": _ignore,
@@ -371,7 +371,7 @@ def install_kernel(monkeypatch):
         "datapath.mac_withdrawal.read_removed": lambda datagram: [datagram],
         "datapath.subsystem.Shortcut": _Shortcut,
         "discovery.subsystem.socket": devices,
-        "dns.late_addresses.SENTINEL": _Sentinel(),
+        "dns.late_addresses.RESTART_MARKER": _Sentinel(),
         "dns.subsystem.DnsAddressFollower": partial(
             DnsAddressFollower, find_address=_forward("find_dns_address")
         ),

@@ -56,8 +56,8 @@ def test_a_full_table_still_has_room_for_our_own_lease(monkeypatch):
 
 
 def test_a_voter_stops_counting_only_if_it_was_reset_or_removed_by_hand():
-    assert open_table(owners=[1], reachable=[2], ephemeral=[3]).count_voters({1, 2, 3, 4}) == {1, 2, 3}
-    assert open_table(owners=[]).count_voters({4}) == {4}
+    assert open_table(owners=[1], reachable=[2], ephemeral=[3]).select_voting({1, 2, 3, 4}) == {1, 2, 3}
+    assert open_table(owners=[]).select_voting({4}) == {4}
 
 
 @pytest.mark.parametrize(

@@ -367,7 +367,7 @@ class SleeveConnection:
             self._apply_search()
 
     def measure(self, now: float) -> None:
-        """Query the kernel's path MTU again, because it may have grown."""
+        """Send an oversized probe, so that the kernel reports its path MTU, which may have grown."""
         if self.is_working:
             self._test_fragmentation(now)
             self._events.append(SpecialReady(zero_frame(PATH_PROBE_LEN), True))

@@ -35,7 +35,7 @@ _PKTINFO: Final = struct.Struct("=I4s4s")  # interface, our address, address in 
 _PKTINFO6: Final = struct.Struct("=16sI")  # our address, interface
 
 #: Exists in the working directory once the router has started successfully there.
-SENTINEL: Final = Path("restart.sentinel")
+RESTART_MARKER: Final = Path("restart.sentinel")
 
 Sockets = tuple[socket.socket, socket.socket]
 
@@ -159,7 +159,7 @@ def _explain(error: OSError, protocol: str, address: str, port: int) -> HostErro
 
 def hold_sockets(arguments: Sequence[str]) -> None:
     """On a restart, open the sockets that these arguments ask for. Errors are left to the real start."""
-    if "--no-dns" in arguments or not SENTINEL.exists():
+    if "--no-dns" in arguments or not RESTART_MARKER.exists():
         return
     with suppress(HostError, OSError, UsageError):
         address, port = parse_listener(_find_option(arguments, "--dns-listen-address"))
