@@ -37,6 +37,9 @@ def with_router_facts(
         trusts_some = find(r"WEAVE-INPUT -p udp .* --src-type (LOCAL) -j DROP", lines)
         if trusts_some and not find(r"WEAVE-INPUT -p udp -m udp --dport (\d+) -j DROP", lines):
             trusted.append(any_source)
+    if not trusted and find(rf"WEAVE-INPUT -i {TUNNEL_DEVICE} .* --dport ({facts.mesh_port + 1}) -j ACCEPT"):
+        # VXLAN has that port, so an IPv6 subnet is trusted. `::/128` keeps the port, but admits no host.
+        trusted.append(Cidr6(0, Cidr6.BITS))
     return replace(facts, clear_sources=tuple(trusted))
 
 

@@ -46,17 +46,7 @@ def test_recovered_facts_give_the_same_rules_except_for_dns_redirection(facts: F
         assert wanted_chains(recovered, ipv6=ipv6) == expected
 
 
-@pytest.mark.parametrize(
-    "trusted",
-    [
-        "",
-        "10.0.0.0/8,2001:db8::/48",
-        pytest.param(
-            "2001:db8::/48",
-            marks=pytest.mark.xfail(strict=True, reason="only IPv6 rules record that a subnet is trusted"),
-        ),
-    ],
-)
+@pytest.mark.parametrize("trusted", ["", "10.0.0.0/8,2001:db8::/48", "2001:db8::/48"])
 def test_a_host_without_ipv6_rules_keeps_its_ipv4_rules(trusted: str) -> None:
     facts = FirewallFacts(clear_sources=parse_trusted_subnets(trusted))
     assert wanted_chains(with_router_facts(FirewallFacts(), list_rules(facts))) == wanted_chains(facts)
