@@ -8,8 +8,8 @@ no more containers start: Docker loses some if it cannot stop them all within it
 half an hour.
 
 `--exited` instead runs that many jobs without `--rm` on a /24, so that its addresses wrap around. It prints
-the CPU time of dockerd and the plugin for each kind of start, before and after the jobs, and the ratio.
-Each is a mean over 20 starts, and includes the work that follows a start.
+the CPU time of dockerd and the plugin for each kind of start, before and after the jobs, and the ratio. Each
+is the median of nine starts, with the work that follows them. The bridge is measured while weave is stopped.
 """
 
 from __future__ import annotations
@@ -19,7 +19,8 @@ import os
 import statistics
 import sys
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from itertools import pairwise
 from typing import Final
 
 from tests.bench.docker_hosts import time_on
@@ -33,7 +34,9 @@ from tests.lab.shell import CommandError
 _SIZES: Final = (10, 100)
 _STALLED_S: Final = 45.0
 _RUNS: Final = 5
-_CPU_RUNS: Final = 20
+_CPU_RUNS: Final = 9
+_DOCKERD: Final = {"dockerd": "pgrep -o -x dockerd"}
+_PLUGIN: Final = {"plugin": "pgrep -n -f 'm weave_cli[.]plugin'"}
 _DEADLINE_S: Final = 1800.0
 _LABEL_FILTER: Final = "--filter label=bench"
 
@@ -66,21 +69,23 @@ def measure(host: LabHost, count: int, network: str) -> Figures:
 
 
 def measure_exited(host: LabHost, count: int) -> dict[str, Figures]:
-    """Measure starts on a bridge and on a created network, without and with `count` exited containers."""
+    """Measure starts on a created network and on a bridge, without and with `count` exited containers."""
+    bridge = _measure_starts(host, "plain", _DOCKERD)
     host.run("weave launch && weave network create --subnet 10.48.0.0/24 jobs", timeout=300)
-    networks = {"weave": "jobs", "bridge": "plain"}
-    before = {label: _measure_starts(host, network) for label, network in networks.items()}
+    weave = _measure_starts(host, "jobs", _DOCKERD | _PLUGIN)
     job = "docker run --net=jobs busybox sleep 0.3"  # long enough for the plugin to see its address
     host.run(f"seq {count} | xargs -P4 -I@ {job}", timeout=2 * _DEADLINE_S)
-    columns = {}
-    for label, network in networks.items():
-        after = _measure_starts(host, network)
-        ratios = {name: after[name] / value for name, value in before[label].items() if value}
-        columns |= {f"{label} 0": before[label], f"{label} {count}": after, f"{label} x": ratios}
-    return columns
+    columns = _compare("weave", count, weave, _measure_starts(host, "jobs", _DOCKERD | _PLUGIN))
+    host.run("weave stop", timeout=300)
+    return columns | _compare("bridge", count, bridge, _measure_starts(host, "plain", _DOCKERD))
 
 
-def _measure_starts(host: LabHost, network: str) -> Figures:
+def _compare(label: str, count: int, before: Figures, after: Figures) -> dict[str, Figures]:
+    ratios = {name: after[name] / value for name, value in before.items()}
+    return {f"{label} 0": before, f"{label} {count}": after, f"{label} x": ratios}
+
+
+def _measure_starts(host: LabHost, network: str, programs: Mapping[str, str]) -> Figures:
     run = f"docker run -d --init --net={network} --name app busybox sleep 1d"
     host.run(run)
     commands = {
@@ -90,19 +95,21 @@ def _measure_starts(host: LabHost, network: str) -> Figures:
     }
     figures = {}
     for name, command in commands.items():
-        before = _read_cpu_ms(host)
-        host.run(f"for run in $(seq {_CPU_RUNS}); do {command} || exit; done; sleep 3", timeout=_DEADLINE_S)
-        for program, used_ms in _read_cpu_ms(host).items():
-            figures[f"{name}, {program}, CPU ms"] = (used_ms - before[program]) / _CPU_RUNS
+        readings = [_read_cpu_ms(host, programs)]
+        for _ in range(_CPU_RUNS):
+            host.run(f"{command} && sleep 3")  # the plugin follows events up to 2 s later
+            readings.append(_read_cpu_ms(host, programs))
+        for program in programs:
+            used_ms = (after[program] - before[program] for before, after in pairwise(readings))
+            figures[f"{name}, {program}, CPU ms"] = statistics.median(used_ms)
     host.run("docker rm -f app")
     return figures
 
 
-def _read_cpu_ms(host: LabHost) -> dict[str, float]:
-    pids = {"dockerd": "pgrep -o -x dockerd", "plugin": "pgrep -n -f 'm weave_cli[.]plugin'"}
+def _read_cpu_ms(host: LabHost, programs: Mapping[str, str]) -> dict[str, float]:
     times = {}
-    for program, command in pids.items():
-        user, system = host.run(f"cut -d' ' -f14,15 /proc/$({command})/stat").split()
+    for program, find_pid in programs.items():
+        user, system = host.run(f"cut -d' ' -f14,15 /proc/$({find_pid})/stat").split()
         times[program] = (int(user) + int(system)) * 1000 / os.sysconf("SC_CLK_TCK")
     return times
 

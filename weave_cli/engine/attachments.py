@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 from weave_cli.engine.client import Docker
@@ -13,8 +13,8 @@ from weave_cli.engine.networks import inspect_network
 
 #: States of a container that runs, or that Docker is about to restart.
 RUNNING_STATES: Final = frozenset({"running", "paused", "restarting"})
-#: Listing this many containers costs less than asking for each network separately.
-_FEW_CONTAINERS: Final = 64
+#: This many rows take Docker about as long as another request.
+_SAMPLE_SIZE: Final = 8
 
 
 class Attachment(NamedTuple):
@@ -61,13 +61,9 @@ def list_attachments(client: Docker, networks: Collection[str] = ()) -> list[Att
 
     This runs after each start, so its cost must not grow with the number of exited containers.
     """
-    rows = list_newest_rows(client, _FEW_CONTAINERS)
-    if len(rows) == _FEW_CONTAINERS:
-        stopped = [row for row in rows if row.get("State") in STOPPED_STATUSES]
-        for network in set(networks).difference(*map(read_networks, stopped)):
-            stopped += _find_stopped(client, network)
-        running = list_container_rows(client, all=True, filters={"status": sorted(RUNNING_STATES)})
-        rows = list({row["Id"]: row for row in (*stopped, *running)}.values())
+    stopped = list(_sample_stopped(client, set(networks)))
+    running = list_container_rows(client, all=True, filters={"status": sorted(RUNNING_STATES)})
+    rows = {row["Id"]: row for row in (*stopped, *running)}.values()
     return [
         Attachment(
             network=network,
@@ -82,12 +78,19 @@ def list_attachments(client: Docker, networks: Collection[str] = ()) -> list[Att
     ]
 
 
-def _find_stopped(client: Docker, network: str) -> list[dict[str, Any]]:
-    """Return rows that include a stopped container of the network, if it has any."""
-    rows = list_newest_rows(client, 1, status=STOPPED_STATUSES, network=network)
-    if rows and network not in read_networks(rows[0]):  # the filter also matches the start of a network's ID
-        return list_container_rows(client, all=True, filters={"status": STOPPED_STATUSES, "network": network})
-    return rows
+def _sample_stopped(client: Docker, networks: set[str]) -> Iterator[dict[str, Any]]:
+    """Yield rows that include a stopped container of each network that has any."""
+    while networks:
+        filters: dict[str, Sequence[str]] = {"status": STOPPED_STATUSES, "network": sorted(networks)}
+        rows = list_newest_rows(client, _SAMPLE_SIZE, **filters)
+        yield from rows
+        if len(rows) < _SAMPLE_SIZE:
+            return
+        remaining = networks.difference(*map(read_networks, rows))
+        if remaining == networks:  # the filter also matches the start of another network's ID
+            yield from list_container_rows(client, all=True, filters=filters)
+            return
+        networks = remaining
 
 
 def _read_name(row: Mapping[str, Any]) -> str:

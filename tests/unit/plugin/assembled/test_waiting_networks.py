@@ -118,12 +118,13 @@ def test_a_project_that_went_down_while_weave_was_stopped_stays_private(host):
 
 @pytest.mark.parametrize("newer", [0, 3])
 def test_stopped_containers_of_a_network_that_was_removed_meanwhile_stay_private(host, monkeypatch, newer):
-    monkeypatch.setattr("weave_cli.engine.attachments._FEW_CONTAINERS", 2)
+    monkeypatch.setattr("weave_cli.engine.attachments._SAMPLE_SIZE", 2)
     host.launch()
     create_local(host, "photos")
     host.docker.create("db", "photos")
+    host.create_network("jobs")
     for number in range(newer):
-        host.docker.create(f"job{number}")
+        host.docker.create(f"job{number}", "jobs")
     remove_while_stopped(host, "photos")
     host.start_plugin()
     assert (list_drivers(host, "photos"), read_copy(host, "photos")["state"]) == ([], "waiting")
