@@ -26,7 +26,9 @@ _COUNTED = {
     "recreated": "$RECREATE",
     "replaced": REPLACEMENT,
     "edited": "-old && docker run",
-    "rolled back": "--user missing",
+    "rolled back after a failure": "--user missing",
+    "rolled back by name": "-bad",
+    "rolled back by a start": "-old && docker rm",
     "proxied": "weave.sock",
 }
 #: Both replacements get the old address with a new MAC address, and their first announcements are lost.

@@ -49,6 +49,7 @@ MASKS: Final = (
     (r"\[container fingerprints\]", r"\b[0-9a-f]{16}\b", "<hex>"),
     (r"^weave status members|Members\[\]\.Key$", r"\b[0-9a-f]{12}\b", "<key>"),
     (r"\.(UID|ShortID)$", _NUMBER, "<random>"),
+    (r"\[network names\]\.value\.router$", r"\d+", "<UID>"),
     (r"\[address_book\]", r"^\d{16,}$", "<UID>"),  # peer names are shorter
     # The last two bytes of a MAC address are too short for an alias. A filter compares them after the others.
     (r"^tc filters ", r"(MAC\[0:4\]>,40 0 0 \d+,21 \d+ \d+) \d+", r"\1 <MAC[4:6]>"),
