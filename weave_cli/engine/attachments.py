@@ -59,7 +59,7 @@ def list_running_networks(client: Docker) -> dict[str, set[str]]:
 def list_attachments(client: Docker, networks: Collection[str] = ()) -> list[Attachment]:
     """The networks of all running containers, and a stopped one of each of these `networks` that has any.
 
-    This runs after each start, so its cost must not grow with the number of exited containers.
+    This runs after each start, so it must not list all exited containers.
     """
     stopped = list(_sample_stopped(client, set(networks)))
     running = list_container_rows(client, all=True, filters={"status": sorted(RUNNING_STATES)})
