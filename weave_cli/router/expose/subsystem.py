@@ -245,7 +245,9 @@ class ExposeSubsystem(Subsystem):
 
     async def _renew(self) -> bool:
         """Replace lost addresses, and forget removed networks. Returns whether there were any."""
-        unplanned = {name: exposure for name, exposure in self._stored.items() if self._plan(name) is None}
+        # An address that was lost a moment ago must leave its interface first, because allocating may wait.
+        idle = {name: exposure for name, exposure in self._stored.items() if name not in self._links}
+        unplanned = {name: exposure for name, exposure in idle.items() if self._plan(name) is None}
         for name, exposure in unplanned.items():
             if definition := self._find_definition(name):
                 with suppress(WeaveError):  # the status shows that the address is missing

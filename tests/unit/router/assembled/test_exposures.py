@@ -222,6 +222,25 @@ async def test_exposure_waits_while_no_address_is_free(mesh):
     await eventually(lambda: list_addresses(host) == ["10.32.1.1/30"])
 
 
+async def test_an_address_that_is_lost_during_a_repair_leaves_the_interface_first(mesh, monkeypatch):
+    async def lose_address_once():
+        monkeypatch.setattr(expose, "_update_listeners", update_listeners)
+        await host.call("DELETE", "/ip/weave:expose:shop")
+        await host.call("PUT", "/ip/db/10.32.1.1/30")
+        is_lost.set()
+
+    (host,) = await mesh.launch(1)
+    await host.create_network("shop", "10.32.1.0/30")
+    await host.call("PUT", "/exposure/shop")
+    await host.allocate("web", "10.32.1.0/30")
+    await asyncio.sleep(1)
+    expose, is_lost = host.router.expose, asyncio.Event()
+    update_listeners = expose._update_listeners
+    monkeypatch.setattr(expose, "_update_listeners", lose_address_once)
+    await eventually(is_lost.is_set)
+    await eventually(lambda: list_addresses(host) == [], 5)
+
+
 @pytest.mark.acts("end an exposure")
 async def test_exposure_ends_if_its_network_is_removed_during_a_power_failure(mesh):
     other, host = await mesh.launch(2)
