@@ -16,7 +16,7 @@ from weave_cli.host.devices.bindings import (
     record_bindings,
 )
 from weave_cli.host.devices.bridge import ensure_bridge
-from weave_cli.host.firewall.rules import Exposure, FirewallFacts
+from weave_cli.host.firewall.facts import Exposure, FirewallFacts
 from weave_cli.host.netlink.links import pack_mac
 from weave_cli.host.network import HostNetworkConfig
 from weave_cli.net.addresses import format_address, parse_any_address, parse_cidr
