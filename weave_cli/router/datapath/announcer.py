@@ -127,7 +127,8 @@ class Announcer:
                 await asyncio.to_thread(_send_if_current, announcer, binding)
             await self._wait_for_answer(probe, address)  # a late one counts for the next announcement
         finally:
-            await asyncio.to_thread(probe.close)  # closing a packet socket is slow
+            # Closing a packet socket is slow, and must also happen if the router stops meanwhile.
+            await asyncio.shield(asyncio.get_running_loop().run_in_executor(None, probe.close))
 
     async def _wait_for_answer(self, probe: AddressProbe, address: int) -> None:
         await asyncio.sleep(_PROBE_S)
