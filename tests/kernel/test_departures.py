@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shutil
+import time
 from collections.abc import Callable
 
 import pytest
@@ -85,6 +86,7 @@ def test_a_former_neighbour_that_was_reset_stays_alone(router: Callable[..., Rou
     leave(first)
     two.stop()
     wipe(two)
+    time.sleep(1)  # `NameSince` has whole seconds, so a reset within the first one would look like a restart
     two.start()
     eventually(lambda: "another router has this address" in one.log(), lambda: logs_of(one, two))
     assert "connection introduced" not in two.log().rpartition("our name is")[2]
