@@ -17,13 +17,13 @@ class OwnService(NamedTuple):
     listings: Sequence[ComposeService]
     is_removed: bool = False
     vacated_networks: Set[str] = frozenset()
-    """If the service was removed: the IDs of its networks, on which a newcomer may take over its name."""
-    rivals: Set[str] = frozenset()
-    """If the service was removed: the projects that are no newcomers. See `Removal.rivals`."""
+    """If the service was removed: the IDs of its networks, on which a successor may take over its name."""
+    earlier_projects: Set[str] = frozenset()
+    """If the service was removed: the projects that had used its name before, and so cannot succeed it."""
 
     def is_succeeded_by(self, record: ContainerRecord, networks: Iterable[str]) -> bool:
         """Whether a container that has the name on these networks has taken the removed service's place."""
-        return record.project not in self.rivals and not self.vacated_networks.isdisjoint(networks)
+        return record.project not in self.earlier_projects and not self.vacated_networks.isdisjoint(networks)
 
     def admits_member(self, member: Member) -> bool:
         record = member.stored.record
@@ -72,7 +72,7 @@ def find_own_service(records: RecordTable, name: str, client: ContainerRecord) -
         listings,
         is_removed=True,
         vacated_networks=set(last.networks),
-        rivals=removed[last].rivals,
+        earlier_projects=removed[last].earlier_projects,
     )
 
 

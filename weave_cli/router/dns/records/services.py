@@ -28,7 +28,7 @@ class Removal(NamedTuple):
 
     interfaces: set[str]
     """Those of the project's clients that were running on this host."""
-    rivals: frozenset[str] = frozenset()
+    earlier_projects: frozenset[str] = frozenset()
     """The other projects that had used the name. An empty one stands for containers without a project."""
 
 
@@ -110,8 +110,8 @@ class ServiceTable:
         candidates = dict(self.removed)
         for service in services:
             name = fold_name(service.name)
-            rivals = list_projects(name).union(self.projects.get(name, ())) - {service.project}
-            candidates[service] = Removal(list_clients(service.project), frozenset(rivals))
+            earlier = list_projects(name).union(self.projects.get(name, ())) - {service.project}
+            candidates[service] = Removal(list_clients(service.project), frozenset(earlier))
         self.put_removed(
             {
                 service: removal

@@ -120,8 +120,12 @@ def _parse(text: str) -> dict[PeerName, _Host]:
 
 def _format_removed(removed: Mapping[ComposeService, Removal]) -> str:
     rows = [
-        {"services": format_services([service]), "interfaces": sorted(interfaces), "rivals": sorted(rivals)}
-        for service, (interfaces, rivals) in removed.items()
+        {
+            "services": format_services([service]),
+            "interfaces": sorted(interfaces),
+            "earlier_projects": sorted(earlier),
+        }
+        for service, (interfaces, earlier) in removed.items()
     ]
     return json.dumps({"boot": read_boot_id(), "removed": rows})
 
@@ -131,7 +135,9 @@ def _parse_removed(text: str) -> Mapping[ComposeService, Removal]:
     try:
         if text and (saved := Json.parse(text))["boot"].raw == read_boot_id():
             return {
-                service: Removal(set(row["interfaces"].texts()), frozenset(row.get("rivals", []).texts()))
+                service: Removal(
+                    set(row["interfaces"].texts()), frozenset(row.get("earlier_projects", []).texts())
+                )
                 for row in saved["removed"].elements()
                 for service in parse_services(row["services"].raw)
             }

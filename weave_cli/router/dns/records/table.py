@@ -86,7 +86,7 @@ class RecordTable:
         self.services = ServiceTable()
         #: Returns the interfaces of the containers that were running when the router started, and still are.
         self.list_inherited_interfaces: Callable[[], Iterable[str]] = tuple
-        #: Returns the projects of the containers that have a name in the domain. It is given without that.
+        #: Returns the projects of the containers with a name in the domain, given without the domain.
         self.list_named_projects: Callable[[str], Iterable[str]] = lambda _: ()
         self._records: dict[PeerName, dict[str, StoredRecord]] = {}
         self._sizes = Counter[PeerName]()

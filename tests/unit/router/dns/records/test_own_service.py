@@ -69,7 +69,7 @@ def test_own_service_or_nothing(names, name):
 
 
 @pytest.mark.parametrize("name", ["redis", "redis.weave.local"])
-def test_removed_service_leaves_its_name_to_a_newcomer_on_its_networks(names, name):
+def test_removed_service_leaves_its_name_to_a_successor_on_its_networks(names, name):
     app = start(names, _APP)
     for origin in (OTHER, THIRD):
         names.table.put_services(origin, _LISTED)
