@@ -80,7 +80,8 @@ async def test_container_connected_before_subscription_is_registered_at_start() 
         container = host.container("a")
         container.is_running = False
         host.registrar.on_subscribed()
-        await until(lambda: host.engine.queries.count("list containers") == 2)
+        await until(lambda: host.engine.queries.count("list containers") >= 2)
+        await host.wait_for_queue()
         container.is_running = True
         host.container_event("start", container)
         await host.wait_for_names(container, "a.weave.local.=10.32.0.1")
