@@ -220,6 +220,7 @@ PURE = (
     "weave_cli.router.ipam.lease_messages",
     "weave_cli.router.ipam.lease_peer",
     "weave_cli.router.ipam.lease_table",
+    "weave_cli.router.ipam.lease_voters",
     "weave_cli.router.ipam.lease_watcher",
     "weave_cli.router.ipam.leases",
     "weave_cli.router.ipam.merge_messages",

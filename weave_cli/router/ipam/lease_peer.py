@@ -69,14 +69,11 @@ class LeasePeer(Gossiper, ABC):
         self.uptime = uptime
         self.is_reachable = is_reachable
         self.table = LeaseTable(us, store, uptime, lambda: allocator.ring, is_reachable)
+        #: Our open rounds, by the host whose lease they write.
         self.rounds: dict[PeerName, Round] = {}
-        #: The uptime until which our own lease lets us allocate.
-        self._valid_until = float("-inf")
         #: Hosts that `weave rmpeer` is removing: voters do not wait for their leases to expire.
-        self.forced: set[PeerName] = set()
+        self.manual_removals: set[PeerName] = set()
         self.is_leaving = False
-        #: Hosts that have offered to vote on our lease.
-        self._offered_votes: set[PeerName] = set()
 
     @property
     @abstractmethod
@@ -89,6 +86,13 @@ class LeasePeer(Gossiper, ABC):
     @abstractmethod
     def _on_chosen(self, host: PeerName, current: Round, sent_at: float, now: float) -> None:
         """Act on a lease that a quorum has accepted, in requests sent at uptime `sent_at` or later."""
+
+    @abstractmethod
+    def _on_vote_offered(self, voter: PeerName, now: float) -> None: ...
+
+    @abstractmethod
+    def _void_renewals(self) -> None:
+        """Stop allocating until our own lease is renewed again."""
 
     @abstractmethod
     def wake(self, now: float) -> None:
@@ -118,9 +122,8 @@ class LeasePeer(Gossiper, ABC):
         if not current.is_prepared and response.accepted > current.accepted:
             current.accepted = response.accepted
             current.lease = response.lease
-        if response.offers_vote and source not in self._offered_votes:
-            self._offered_votes.add(source)
-            self.wake(now)
+        if response.offers_vote:
+            self._on_vote_offered(source, now)
         sent_at = min(response.stamp_ms / 1000, self.uptime())
         current.votes[source] = max(sent_at, current.votes.get(source, sent_at))
         self._count(host, current, sent_at, now)
@@ -191,7 +194,7 @@ class LeasePeer(Gossiper, ABC):
             stamp_ms=round(1000 * current.sent_at),
             # It has the changes of earlier leases, which this one replaces.
             ring=self.allocator.ring if current.is_prepared and not current.is_chosen else None,
-            is_forced=host in self.forced,
+            is_forced=host in self.manual_removals,
         )
         self.channel.broadcast(Latest({host: encode_message(request)}))
         self._count(host, current, current.sent_at, now)
@@ -203,7 +206,7 @@ class LeasePeer(Gossiper, ABC):
     def _count(self, host: PeerName, current: Round, sent_at: float, now: float) -> None:
         votes = {voter for voter, time in current.votes.items() if time >= sent_at}
         # If most voters are destroyed, `weave rmpeer` needs only those that are left.
-        is_forced = host in self.forced and votes >= self.table.list_reachable(current.lease)
+        is_forced = host in self.manual_removals and votes >= self.table.list_reachable(current.lease)
         if not is_forced and not self.table.is_quorum(host, current.lease, votes):
             return
         if current.is_prepared:
@@ -239,6 +242,6 @@ class LeasePeer(Gossiper, ABC):
         self.rounds.pop(host, None)
         if host == self.us:
             if is_newer:
-                self._valid_until = float("-inf")  # our renewals were for a lease that is not the latest
+                self._void_renewals()  # our renewals were for a lease that is not the latest
             self.begin(host, now)
             self.wake(now)

@@ -65,7 +65,7 @@ class LeaseWatcher:
                 f"{peer.allocator.label(host)} is ephemeral, and unreachable hosts may have taken over its"
                 f" addresses: first connect or remove {', '.join(sorted(permanent))}"
             )
-        peer.forced.add(host)
+        peer.manual_removals.add(host)
         peer.begin(host, now)
         peer.wake(now)
         return True
@@ -81,12 +81,12 @@ class LeaseWatcher:
     def _check(self, host: PeerName, record: Record, now: float, *, is_owner: bool) -> None:
         """Take the next step for a lease: remind its host, take over, or forget it."""
         peer = self._peer
-        is_forced = host in peer.forced
+        is_forced = host in peer.manual_removals
         is_alive = peer.is_reachable(host) or (self._is_refused(host) and not is_forced)
         remaining_s = record.remaining_s(peer.uptime())
         if is_alive:
             peer.rounds.pop(host, None)
-            peer.forced.discard(host)
+            peer.manual_removals.discard(host)
             self._remind(host, record)
         elif host in peer.rounds:
             peer.resend(host, now)
@@ -124,12 +124,18 @@ class LeaseWatcher:
         is_our_turn = min(expired_s, since_last_turn_s) >= earlier_voters * _TURN_S
         return has_something_to_decide and may_inherit and is_our_turn
 
+    def end_takeover(self, host: PeerName, chosen: Lease, now: float) -> None:
+        del self._peer.rounds[host]
+        if chosen.has_left:
+            self._peer.manual_removals.discard(host)
+        self._peer.wake(now)
+
     def plan_takeover(self, host: PeerName, lease: Lease) -> Lease:
         """The lease that makes this host the heir of that one's ranges."""
         peer = self._peer
         jump = VERSION_JUMP + _VERSIONS_PER_S * lease.seconds
         change = peer.allocator.ring.plan_transfer(host, peer.us, jump)
-        if host in peer.forced:
+        if host in peer.manual_removals:
             return replace(lease, seconds=0, has_left=True, change=change)
         if change is None or not lease.seconds:
             return lease

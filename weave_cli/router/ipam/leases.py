@@ -1,13 +1,7 @@
-"""Ephemeral hosts: keeps this host's lease. lease_watcher.py takes over from hosts whose leases expire.
+"""Keeps the lease of this host, if it is ephemeral, and tells the allocator when it may allocate. No I/O.
 
-No I/O. Each lease is a Paxos register (`LeasePeer`). This host's own lease is in one of these states,
-which follow from `_is_valid`, `table.is_pending` (changing), `refusal` (lapsed) and `is_ephemeral` (closed):
-
-    unconfirmed   After a start, or after adopting another ring. Requests wait for the voters.
-    valid         A majority has accepted a renewal within the last half of the lease. The host allocates.
-    changing      A grant is proposed, but not in the ring yet. Requests wait until it is chosen.
-    lapsed        No majority has responded in time. Requests are refused until a renewal succeeds.
-    closed        The voters have accepted that the host has left, or has become permanent.
+Each lease is a Paxos register, whose rounds lease_peer.py runs. lease_voters.py chooses the voters, and
+lease_watcher.py takes over from other hosts whose leases expire.
 
 Invariant: a host stops allocating before its ranges are taken over, and they go to exactly one heir. It
 allocates for half of its lease while its voters wait for all of it, so the clocks need not agree. Grants and
@@ -20,6 +14,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable
 from dataclasses import dataclass, replace
+from enum import Enum, auto
 from typing import Final
 
 from weave_cli.base.names import PeerName
@@ -29,6 +24,7 @@ from weave_cli.router.ipam.interfaces import LeaseListener
 from weave_cli.router.ipam.lease_messages import MAX_ROUND, Ballot, Lease
 from weave_cli.router.ipam.lease_peer import TICK_S, LeasePeer, Round
 from weave_cli.router.ipam.lease_table import LeaseStore, renewal_gap_s
+from weave_cli.router.ipam.lease_voters import VoterChoice
 from weave_cli.router.ipam.lease_watcher import VERSION_JUMP, LeaseWatcher
 
 log = logging.getLogger(__name__)
@@ -39,6 +35,16 @@ _START_S: Final = 7.0
 _ANNOUNCE_S: Final = 3.0
 #: Minimum time between two requests for a share of the range.
 _SHARE_GAP_S: Final = 3.0
+
+
+class _State(Enum):
+    """The states of this host's own lease."""
+
+    NONE = auto()  # the host is permanent, or the voters have accepted that it has left
+    UNCONFIRMED = auto()  # after a start, or after adopting another ring: requests wait for the voters
+    VALID = auto()  # a majority has accepted a renewal within the last half of the lease
+    CHANGING = auto()  # a grant is proposed, but not in the ring yet: requests wait until it is chosen
+    LAPSED = auto()  # no majority has responded in time: requests are refused until a renewal succeeds
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,13 +83,17 @@ class Leases(LeasePeer):
         """
         super().__init__(name, allocator, store, uptime, is_reachable)
         self._seconds = seconds
+        self._voters = VoterChoice(name, self.table, is_reachable)
         self._watcher = LeaseWatcher(self, listener, is_known=is_known, is_refused=is_refused)
         self.listener = listener
         self.was_ephemeral = self.is_ephemeral
         self._started_at = uptime()
         self._announce_until = self._started_at + _ANNOUNCE_S
         self._share_requested_at = float("-inf")
-        self._has_lapsed = False
+        self._has_logged_lapse = False
+        #: The uptime until which the latest renewal lets this host allocate.
+        self._valid_until = float("-inf")
+        #: The latest ballot with which this run of the router has seen its own lease chosen.
         self._chosen_ballot = Ballot()
         #: Space requests that wait for our next proposal.
         self._space_requests: dict[tuple[PeerName, Range], None] = {}
@@ -101,24 +111,23 @@ class Leases(LeasePeer):
         return self._seconds > 0 or (record is not None and not record.is_closed)
 
     def may_allocate(self) -> bool:
-        return not self.is_ephemeral or (self._is_valid() and not self.table.is_pending(self._own_lease()))
+        return self._read_state() in (_State.NONE, _State.VALID)
 
     def refusal(self) -> str | None:
-        is_starting = self.uptime() < self._started_at + _START_S
-        if not self.is_ephemeral or self._is_valid() or is_starting or self.allocator.ring.is_empty:
+        if self._read_state() is not _State.LAPSED:
             return None
-        if not (missing := self._list_missing_voters()):
-            return None
+        awaited = map(self.allocator.name_of, self._voters.list_awaited(self._own_lease()))
         return (
             "this ephemeral host has lost contact with the majority, which may take over its addresses:"
-            f" waiting for {', '.join(sorted(map(self.allocator.name_of, missing)))}"
+            f" waiting for {', '.join(sorted(awaited))}"
         )
 
     def request_grant(self, wanted: Range, requester: PeerName, now: float) -> bool:
-        if self._is_valid():
-            self._space_requests[requester, wanted] = None
-            self.wake(now)
-        return self._is_valid()
+        if not self._is_renewed():
+            return False
+        self._space_requests[requester, wanted] = None
+        self.wake(now)
+        return True
 
     def ring_replaced(self, now: float) -> None:
         """Start like a new host: the voters and changes of all leases belong to the former ring."""
@@ -128,8 +137,8 @@ class Leases(LeasePeer):
             else:
                 self.table.delete(host)
         self.rounds.clear()
-        self.forced.clear()
-        self._valid_until = float("-inf")
+        self.manual_removals.clear()
+        self._void_renewals()
         self._started_at = self.uptime()
         self._announce_until = self._started_at + _ANNOUNCE_S
         self.wake(now)
@@ -146,7 +155,7 @@ class Leases(LeasePeer):
     @property
     def is_busy(self) -> bool:
         """Whether the voters have yet to accept `leave` or `remove`."""
-        return bool(self.forced) or (self.is_leaving and self.is_ephemeral)
+        return bool(self.manual_removals) or (self.is_leaving and self.is_ephemeral)
 
     def hosts(self) -> set[PeerName]:
         """The other ephemeral hosts that have not been removed."""
@@ -165,7 +174,7 @@ class Leases(LeasePeer):
                 continue
             if host == self.us:
                 remaining_s = seconds
-                has_majority = self.refusal() is None
+                has_majority = self._read_state() is not _State.LAPSED
             else:
                 remaining_s = max(0, int(record.remaining_s(self.uptime())))
                 has_majority = sees_majority and self.table.has_quorum(host)
@@ -175,7 +184,7 @@ class Leases(LeasePeer):
     # Timers
 
     def complete_state(self, now: float) -> None:
-        """Schedule announcements of this host's lease, if it has one, for a new neighbour."""
+        """A new neighbour needs our state. There is none to return: it learns the lease from renewals."""
         if self.is_ephemeral:
             self._announce_until = self.uptime() + _ANNOUNCE_S
             self.wake(now)
@@ -192,7 +201,7 @@ class Leases(LeasePeer):
     def on_wake(self, now: float) -> None:
         if self._wake_at is None or now < self._wake_at:
             return
-        is_active = self.is_ephemeral or self.rounds or self.forced or self.hosts()
+        is_active = self.is_ephemeral or self.rounds or self.manual_removals or self.hosts()
         self._wake_at = now + TICK_S if is_active else None
         self._renew(now)
         owners = self.table.owners()
@@ -205,12 +214,18 @@ class Leases(LeasePeer):
         record = self.table.records.get(self.us)
         return Lease() if record is None else record.lease
 
-    def _list_missing_voters(self) -> set[PeerName]:
+    def _read_state(self) -> _State:
+        if not self.is_ephemeral:
+            return _State.NONE
         lease = self._own_lease()
-        voters = self.table.select_voting(lease.voters | lease.former) - {self.us}
-        return voters - self.table.list_reachable(lease) or voters
+        if self._is_renewed():
+            return _State.CHANGING if self.table.is_pending(lease) else _State.VALID
+        is_starting = self.uptime() < self._started_at + _START_S or self.allocator.ring.is_empty
+        if is_starting or not self._voters.list_awaited(lease):
+            return _State.UNCONFIRMED
+        return _State.LAPSED
 
-    def _is_valid(self) -> bool:
+    def _is_renewed(self) -> bool:
         return self.uptime() < self._valid_until and bool(self._own_lease().voters)
 
     def _renew(self, now: float) -> None:
@@ -222,11 +237,11 @@ class Leases(LeasePeer):
             self.begin(self.us, now)
         elif self._needs_votes(current):
             self.resend(self.us, now)
-        if (refusal := self.refusal()) is not None:
-            if not self._has_lapsed:
-                log.warning("address allocation is blocked: %s", refusal)
-            self._has_lapsed = True
-            self.listener.on_lapsed(self._list_missing_voters())
+        if self._read_state() is _State.LAPSED:
+            if not self._has_logged_lapse:
+                log.warning("address allocation is blocked: %s", self.refusal())
+            self._has_logged_lapse = True
+            self.listener.on_lapsed(self._voters.list_awaited(self._own_lease()))
 
     def _needs_votes(self, current: Round) -> bool:
         """Whether our own lease has yet to be chosen, renewed, or announced to a new neighbour."""
@@ -236,33 +251,14 @@ class Leases(LeasePeer):
         is_announcing = uptime < self._announce_until
         return not current.is_chosen or is_renewal_due or is_announcing
 
-    def _needs_new_lease(self, lease: Lease) -> bool:
-        is_outdated = replace(lease, change=None) != self._plan_next_lease(lease, was_chosen=True)
+    def _needs_new_lease(self, chosen: Lease) -> bool:
+        is_outdated = replace(chosen, change=None) != self._plan_next_lease(chosen, is_known_chosen=True)
         return is_outdated or bool(self._space_requests)
 
-    # Voters
-
-    def _plan_next_lease(self, lease: Lease, *, was_chosen: bool) -> Lease:
-        """Voters are replaced in two steps, so that any two majorities share a voter."""
-        voters = lease.voters
-        former = frozenset() if was_chosen else lease.former
-        if not former and (wanted := self._choose_voters(voters)) != voters:
-            former = voters
-            voters = wanted
-        seconds = 0 if self.is_leaving else self._seconds
-        return Lease(seconds=seconds, voters=voters, former=former, has_left=self.is_leaving)
-
-    def _choose_voters(self, voters: frozenset[PeerName]) -> frozenset[PeerName]:
-        """The permanent owners that can vote; without any, the ephemeral ones, including this host."""
-        table = self.table
-        if not (owners := table.owners()):
-            return voters
-        present = {owner for owner in owners - {self.us} if owner in voters or self.is_reachable(owner)}
-        ephemeral = set(filter(table.is_ephemeral, present))
-        permanent = (present - ephemeral) & (voters | self._offered_votes)
-        if not (voters or permanent or ephemeral) and self.uptime() < self._announce_until:
-            return voters  # new neighbours may yet offer to vote, or know a lease that this host has lost
-        return frozenset(permanent or {self.us, *ephemeral})
+    def _plan_next_lease(self, lease: Lease, *, is_known_chosen: bool) -> Lease:
+        is_announcing = self.uptime() < self._announce_until
+        planned = self._voters.plan(lease, is_known_chosen=is_known_chosen, expects_offers=is_announcing)
+        return replace(planned, seconds=0 if self.is_leaving else self._seconds, has_left=self.is_leaving)
 
     def _request_share(self, owners: set[PeerName]) -> None:
         """Request a share of the range if this host should vote but owns nothing.
@@ -275,43 +271,56 @@ class Leases(LeasePeer):
             self._share_requested_at = self.uptime()
             self.allocator.request_share()
 
-    # Rounds
+    # Calls from LeasePeer
 
     def _propose(self, host: PeerName, current: Round, now: float) -> Lease:
         lease = replace(current.lease, change=None)
         if host != self.us:
             return self._watcher.plan_takeover(host, lease)
-        lease = self._plan_next_lease(lease, was_chosen=current.accepted == self._chosen_ballot)
+        lease = self._plan_next_lease(lease, is_known_chosen=current.accepted == self._chosen_ballot)
         requests = list(self._space_requests)
         self._space_requests = {}
         if self.is_leaving:
             return replace(lease, change=self.allocator.plan_handover(VERSION_JUMP))
         return replace(lease, change=self.allocator.plan_grants(requests, VERSION_JUMP, now))
 
-    def _on_chosen(self, host: PeerName, current: Round, sent_at: float, now: float) -> None:
-        lease = current.lease
-        if host != self.us:
-            del self.rounds[host]
-            if lease.has_left:
-                self.forced.discard(host)
+    def _on_vote_offered(self, voter: PeerName, now: float) -> None:
+        if voter not in self._voters.offers:
+            self._voters.offers.add(voter)
             self.wake(now)
-            return
-        is_new = not current.is_chosen
+
+    def _void_renewals(self) -> None:
+        self._valid_until = float("-inf")
+
+    def _on_chosen(self, host: PeerName, current: Round, sent_at: float, now: float) -> None:
+        if host == self.us:
+            self._on_renewed(current, sent_at, now)
+        else:
+            self._watcher.end_takeover(host, current.lease, now)
+
+    def _on_renewed(self, current: Round, sent_at: float, now: float) -> None:
+        """A quorum has accepted our own lease, for the first time in this round or once more."""
+        is_new_lease = not current.is_chosen
+        was_renewed = self._is_renewed()
         current.is_chosen = True
-        was_valid = self._is_valid()
         self._chosen_ballot = current.ballot
-        valid_until = sent_at + lease.seconds / 2
-        self._valid_until = valid_until if is_new else max(self._valid_until, valid_until)
-        if not lease.seconds and (self.is_leaving or not self._seconds):
-            self._seconds = 0
-            del self.rounds[host]
-            self.table.close(host)
-        if self._has_lapsed and self.refusal() is None:
+        if is_new_lease:  # it may be shorter than the previous one
+            self._void_renewals()
+        self._valid_until = max(self._valid_until, sent_at + current.lease.seconds / 2)
+        if not current.lease.seconds and (self.is_leaving or not self._seconds):
+            self._close_own_lease()
+        if self._has_logged_lapse and self._read_state() is not _State.LAPSED:
             log.info("a majority is reachable again: allocating addresses")
-            self._has_lapsed = False
-        has_returned = self.may_allocate() and not was_valid
-        if is_new or has_returned:
+            self._has_logged_lapse = False
+        has_returned = self.may_allocate() and not was_renewed
+        if is_new_lease or has_returned:
             self.allocator.resume(now)
             self.wake(now)
         if has_returned:
             self.listener.on_rejoined()
+
+    def _close_own_lease(self) -> None:
+        """The voters have accepted that this host has left, or has become permanent."""
+        self._seconds = 0
+        del self.rounds[self.us]
+        self.table.close(self.us)
