@@ -46,11 +46,8 @@ class FirewallFacts:
     control_address: str = HTTP_ADDRESS
     exposures: tuple[Exposure, ...] = ()
     isolated_exposures: tuple[IsolatedExposure, ...] = ()
-    is_joined: bool = False
-    """Whether another bridge is attached (`weave attach-bridge`).
-
-    Traffic into ours is then not translated.
-    """
+    has_attached_bridge: bool = False
+    """Whether `weave attach-bridge` has connected another one. Traffic into ours is then not translated."""
     has_br_netfilter: bool = True
     """Whether that module is loaded, so that iptables may also see frames between bridge ports."""
     filters_bridges: bool = True
@@ -68,4 +65,4 @@ class FirewallFacts:
     former_dns_addresses: tuple[str, ...] = ()
     """Previous addresses of weaveDNS, which containers may still use."""
     clear_sources: tuple[Cidr, ...] | None = None
-    """The subnets from which unencrypted frames are accepted; None for all."""
+    """With a password, the subnets that may send unencrypted frames. None if there is no password."""

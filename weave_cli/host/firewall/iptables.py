@@ -269,7 +269,7 @@ def _with_host_state(facts: FirewallFacts, backend: str, *, ipv6: bool) -> Firew
     is_guard_harmless = not is_filtered and not has_next_hop_on(DOCKER_GATEWAY_BRIDGE)
     return replace(
         facts,
-        is_joined=any(name.startswith(BRIDGE_VETH_PREFIX) for name in interfaces),
+        has_attached_bridge=any(name.startswith(BRIDGE_VETH_PREFIX) for name in interfaces),
         docker_bridges=find_docker_bridges(list_rules(backend), interfaces, list_docker_bridges()),
         has_br_netfilter=has_br_netfilter(),
         filters_bridges=is_filtered,

@@ -10,7 +10,7 @@ from weave_cli.base.names import BRIDGE, DOCKER_GATEWAY_BRIDGE
 from weave_cli.host.firewall.facts import FirewallFacts, IsolatedExposure
 from weave_cli.net.addresses import Cidr, Cidr6, is_ipv6
 from weave_cli.net.networks import ADMITTED_MARK
-from weave_cli.net.overlays import choose_ports, list_closed_ports
+from weave_cli.net.overlays import TUNNEL_SUBNET, choose_ports, list_closed_ports
 
 #: Common prefixes of the interfaces through which local containers send.
 _COMMON_PREFIXES: Final = ("docker", "weave", "br-")
@@ -38,7 +38,7 @@ class _Bridges:
         self.dns_client_bridge: list[str] = [*defaults, "br-+", BRIDGE]  # for `dockerd --bridge=weave` too
         others = [name for name in self.bridge if name != BRIDGE]
         self.container_side: list[str] = ["weave+", "veth+", *others]
-        self.has_attached_bridge: bool = facts.is_joined
+        self.has_attached_bridge: bool = facts.has_attached_bridge
         self.no_bridge_filter: bool = not facts.filters_bridges
         self.gateway_guard: bool = facts.guards_gateway and not ipv6
         self.br_netfilter: bool = facts.has_br_netfilter
@@ -72,6 +72,7 @@ class _Ports:
 
         self.password: bool = facts.clear_sources is not None
         self.tunnel: bool = self.password and not ipv6  # the tunnel carries only IPv4
+        self.tunnel_subnet: Cidr = TUNNEL_SUBNET
         self.needs_notrack: bool = facts.has_br_netfilter or self.tunnel
         self.trusted: list[Cidr] = [cidr for cidr in facts.clear_sources or () if _is_in_family(cidr, ipv6)]
         self.some_untrusted: bool = self.password and all(subnet.prefix_len for subnet in self.trusted)
@@ -103,6 +104,7 @@ class _Exposures:
             for source in exposure.allow_from
             if _is_in_family(source, ipv6)
         ]
+        # ICMP errors are RELATED to a connection, and admitted connections are masqueraded (SNAT).
         self.icmp_error: str = "-m conntrack --ctstate RELATED -m conntrack --ctstate SNAT"
         self.mark: str = hex(ADMITTED_MARK)
         self.mangle: bool = facts.has_mangle
@@ -110,7 +112,7 @@ class _Exposures:
 
         self.routes: bool = bool(self.exposed or self.admitted)
         self.translates: bool = not ipv6 or bool(self.exposed or self.own_interface)
-        self.needs_no_nat: bool = not self.exposed and not facts.is_joined
+        self.needs_no_nat: bool = not self.exposed and not facts.has_attached_bridge
 
 
 def _is_in_family(cidr: Cidr, ipv6: bool) -> bool:

@@ -200,5 +200,5 @@ RULES: Final = """
 -m owner --socket-exists ! --uid-owner 0 -j DROP
 -A WEAVE-NOTRACK-OUT -o weave-wg -j CT --notrack
 # Frames for the tunnel leave through it or not at all, even if another program's routing rule comes first.
--A WEAVE-NOTRACK-OUT -d 240.0.0.0/4 ! -o weave-wg -p udp -m udp --dport {vxlan_port} -j DROP
+-A WEAVE-NOTRACK-OUT -d {tunnel_subnet} ! -o weave-wg -p udp -m udp --dport {vxlan_port} -j DROP
 """

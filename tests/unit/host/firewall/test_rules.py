@@ -288,7 +288,10 @@ def test_exposed_subnets_are_accepted_and_translated() -> None:
 
 @pytest.mark.parametrize(
     "facts",
-    [FirewallFacts(exposures=(Exposure(parse_cidr("10.2.1.7/24")),)), FirewallFacts(is_joined=True)],
+    [
+        FirewallFacts(exposures=(Exposure(parse_cidr("10.2.1.7/24")),)),
+        FirewallFacts(has_attached_bridge=True),
+    ],
 )
 def test_hosts_that_may_translate_track_connections(facts: FirewallFacts) -> None:
     spared = ("-i weavebr-+ -j CT --notrack", "-i weave -m addrtype ! --dst-type LOCAL -j CT --notrack")
