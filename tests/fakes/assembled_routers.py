@@ -23,6 +23,7 @@ from weave_cli.router import assembly
 from weave_cli.router.assembly import Router
 from weave_cli.router.datapath.overlay.interface import Neighbour
 from weave_cli.router.http.discovery_server import DiscoveryServer
+from weave_cli.router.ipam.subsystem import IpamSubsystem
 from weave_cli.router.options import parse_options
 from weave_cli.router.wire.intro import Features
 
@@ -108,7 +109,7 @@ class Host:
         )
 
     def list_owners(self) -> set[PeerName]:
-        assert self.router._ipam is not None
+        assert isinstance(self.router._ipam, IpamSubsystem)
         return set(self.router._ipam.allocator.ring.owners())
 
     def _replace_kernel(self) -> None:

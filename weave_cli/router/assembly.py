@@ -13,7 +13,7 @@ import logging
 import random
 from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Final
+from typing import Any
 
 from weave_cli.base.clock import read_steady, steady_to_unix
 from weave_cli.base.errors import StoreError, UsageError
@@ -33,9 +33,9 @@ from weave_cli.router.http.discovery_server import DiscoveryServer
 from weave_cli.router.http.subsystem import ApiSubsystem
 from weave_cli.router.identity import choose_name, keep_shared_range
 from weave_cli.router.ipam.journal import SqliteJournal
-from weave_cli.router.ipam.subsystem import IpamSubsystem
+from weave_cli.router.ipam.subsystem import Ipam, IpamSubsystem
 from weave_cli.router.mesh.node import MeshNode
-from weave_cli.router.networks.subsystem import NO_ADDRESS_SPACE, NetworksSubsystem
+from weave_cli.router.networks.subsystem import NetworksSubsystem
 from weave_cli.router.peers.name_history import replace_name
 from weave_cli.router.peers.subsystem import PeersSubsystem
 from weave_cli.router.pump import Pump
@@ -45,9 +45,6 @@ from weave_cli.router_api.report.reports import Report
 from weave_cli.router_api.responses import RejoinResult
 
 log = logging.getLogger(__name__)
-
-#: Time for the last broadcast to be sent before the client that called `leave` stops the router.
-_LAST_GOSSIP_S: Final = 0.3
 
 
 class Router:
@@ -78,21 +75,21 @@ class Router:
         self.names = self._dns.service if self._dns else None
 
         self._peers = peers = PeersSubsystem(context, passwords, datapath, self)
-        self._ipam: IpamSubsystem | None = None
+        ipam = None
         if options.address_range is not None:
-            self._ipam = IpamSubsystem(context, journal, peers, self.exposures, self.names)
-        address_space = self._ipam.address_space if self._ipam else NO_ADDRESS_SPACE
-        networks = NetworksSubsystem(context, datapath, self._dns, peers.inquiries, address_space)
+            ipam = IpamSubsystem(context, journal, peers, self.exposures, self.names)
+        self._ipam = ipam or Ipam()
+        networks = NetworksSubsystem(context, datapath, self._dns, peers.inquiries, self._ipam.address_space)
         self._shared_networks = networks
         self.networks = networks.directory
         self.network_status = networks.status
-        self.addresses = self._ipam.create_service(networks) if self._ipam else None
+        self.addresses = self._ipam.create_service(networks)
 
         self.members = None
         if passwords is not None:
             from weave_cli.router.members.subsystem import MembersSubsystem  # loads the cryptography library
 
-            self.members = MembersSubsystem(context, passwords, peers, datapath, self._ipam)
+            self.members = MembersSubsystem(context, passwords, peers, datapath, ipam)
         self.discovery = DiscoverySubsystem(context, peers.monitor, DiscoveryServer)
         self.expose = ExposeSubsystem(context, datapath, networks, self.addresses, self._dns)
         self._responder = Responder(context, datapath, self.networks, self.addresses, self.names)
@@ -102,8 +99,7 @@ class Router:
         for subsystem in self._subsystems:
             self._register(subsystem)
         peers.contacts.restore()  # it needs the owners of addresses
-        if self._ipam:
-            self._ipam.allocator.learn_nicknames(peers.contacts.nicknames())
+        self._ipam.restore_nicknames()
 
     def _make_context(self, options: RouterOptions, store: Store, journal: SqliteJournal) -> RouterContext:
         rng = random.SystemRandom()
@@ -178,8 +174,7 @@ class Router:
         log.info("communication between peers %s", encryption)
         # Before any client can request an address: a copy must not allocate those of its original.
         await self._peers.check_name(stopping)
-        if self._ipam:
-            await self._ipam.start()
+        await self._ipam.start()
         if self._dns:  # without weaveDNS, no container records are put
             await self.discovery.start()
         await self._api.start()
@@ -200,8 +195,7 @@ class Router:
             await self._dns.start()
         await self.expose.start()
         self._shared_networks.start()
-        if self._ipam:
-            self._ipam.service.recovery.start_wait_timeout()
+        self._ipam.on_dialling()
         await self._peers.start(stopping)
         with contextlib.suppress(OSError):
             RESTART_MARKER.touch()
@@ -220,8 +214,7 @@ class Router:
         self._peers.stop_timers()
         if self.members:
             self.members.stop()
-        if self._ipam:
-            self._ipam.stop()
+        self._ipam.stop()
         await self._api.stop()
         # Before the connections: closing them would remove forwarding entries that containers still use.
         await self._datapath.stop()
@@ -236,7 +229,7 @@ class Router:
     @property
     def instance(self) -> str:
         """Changes at each start and rejoin, so that clients register their names again."""
-        return str(self._context.uid + (self._ipam.effects.rejoins if self._ipam else 0))
+        return str(self._context.uid + self._ipam.count_rejoins())
 
     def report(self) -> Report:
         report = make_report(self._context, self._peers, self._datapath, is_ready=self.is_ready)
@@ -273,7 +266,7 @@ class Router:
             replace_name(context.store, context.name, random.SystemRandom())
             context.pump.run_for_caller()
             return RejoinResult.RENAMED
-        if self._ipam is None or not self._ipam.allocator.rejoin(context.clock()):
+        if not self._ipam.rejoin():
             return RejoinResult.NOTHING
         context.node.retry(context.clock())
         context.pump.run_for_caller()
@@ -284,10 +277,7 @@ class Router:
         self._context.pump.run()
         if self.members:
             self.members.leave()
-        if self._ipam:
-            self._ipam.founding.leave()
-            await self._ipam.service.leave()
-            await asyncio.sleep(_LAST_GOSSIP_S)
+        await self._ipam.leave()
 
     # The pump's step
 
@@ -295,18 +285,16 @@ class Router:
         """Process events, commit the journal, then send responses and messages. Raises StoreError."""
         if self.members:
             self.members.settle()
-        if self._ipam:
-            self._ipam.founding.settle(self._context.clock())
+        self._ipam.before_commit()
         self._peers.settle()
-        if self._dns and self._ipam:
-            self._dns.services.drop_removed_hosts(self._ipam.allocator.ring.owners)
+        if self._dns and self.addresses:
+            self._dns.services.drop_removed_hosts(self._ipam.list_owners)
         try:
             self._context.store.commit()
         except StoreError:
             self._send_without_commit()
             raise
-        if self._ipam:
-            self._ipam.service.deliver()
+        self._ipam.after_commit()
         self._peers.runner.send_all()
 
     def _send_without_commit(self) -> None:
@@ -315,14 +303,15 @@ class Router:
         A host that owns no addresses may lack the ring. If it saw our topology without the ring, it would
         take us for a router without an allocator, and divide the range again.
         """
-        peers = self._ipam.allocator.other_owners() if self._ipam else self._context.node.local_peer.linked
+        linked = self._context.node.local_peer.linked
+        peers = self._ipam.address_space.list_owners() if self.addresses else linked
         withheld = {name for subsystem in self._subsystems for name in subsystem.stored_channels}
         self._peers.runner.send_some(peers, withheld=withheld)
 
     # PeerListener and MtuUsers
 
     def list_watched(self) -> Collection[PeerName]:
-        return self._ipam.list_watched() if self._ipam else ()
+        return self._ipam.list_watched()
 
     def is_invited(self) -> bool:
         return self.members is not None and self.members.is_invited()

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
 import random
+from collections.abc import Collection
 from dataclasses import replace
+from typing import Final
 
 from weave_cli.base.names import MESH_NETWORK, PeerName
 from weave_cli.router.context import RouterContext, Subsystem
@@ -19,14 +22,48 @@ from weave_cli.router.ipam.merging import Merging
 from weave_cli.router.ipam.reporting import add_leases, report_addresses
 from weave_cli.router.ipam.reserves import Reserves
 from weave_cli.router.ipam.service import AllocatorService
-from weave_cli.router.networks.subsystem import AddressSpace, NetworksSubsystem
+from weave_cli.router.networks.subsystem import NO_ADDRESS_SPACE, AddressSpace, NetworksSubsystem
 from weave_cli.router.peers.name_history import joins_existing_mesh
 from weave_cli.router.peers.subsystem import PeersSubsystem
 from weave_cli.router_api.report.ipam import Reserve
 from weave_cli.router_api.report.reports import Report
 
+#: Time for the last broadcast to be sent before the client that called `leave` stops the router.
+_LAST_GOSSIP_S: Final = 0.3
 
-class IpamSubsystem(Subsystem):
+
+class Ipam(Subsystem):
+    """The router's calls to address allocation. Without an address range, this class is the stand-in."""
+
+    address_space = NO_ADDRESS_SPACE
+
+    def create_service(self, networks: NetworksSubsystem) -> AllocatorService | None:
+        return None
+
+    def count_rejoins(self) -> int:
+        return 0
+
+    def list_owners(self) -> Collection[PeerName]:
+        return ()
+
+    def list_watched(self) -> Collection[PeerName]:
+        """The peers that are reported while they are unreachable."""
+        return ()
+
+    def rejoin(self) -> bool:
+        """Accept a takeover or another ring; False if there is nothing to accept."""
+        return False
+
+    def restore_nicknames(self) -> None: ...
+    async def start(self) -> None: ...
+    def on_dialling(self) -> None: ...
+    def before_commit(self) -> None: ...
+    def after_commit(self) -> None: ...
+    async def leave(self) -> None: ...
+    def stop(self) -> None: ...
+
+
+class IpamSubsystem(Ipam):
     """The allocator and the API's service for addresses. Requires an address range in the options.
 
     Built in two steps, because the networks need the allocator, and the service needs the networks.
@@ -80,7 +117,7 @@ class IpamSubsystem(Subsystem):
             is_observer=options.first_ring.is_observer,
             count_peers=lambda: len(context.node.map_uids()),
         )
-        self.effects = LeaseEffects(context, peers, exposures, names)
+        self._effects = LeaseEffects(context, peers, exposures, names)
         self.leases = Leases(
             name=context.name,
             seconds=options.lease_s,
@@ -90,7 +127,7 @@ class IpamSubsystem(Subsystem):
             is_known=context.node.is_known,
             is_reachable=self.allocator.is_reachable,
             is_refused=lambda name: bool(peers.contacts.find_refusal(name)),
-            listener=self.effects,
+            listener=self._effects,
         )
         self.allocator.merging = self.merging
         self.allocator.reserves = self._reserves
@@ -127,8 +164,19 @@ class IpamSubsystem(Subsystem):
         return self.service
 
     def list_watched(self) -> set[PeerName]:
-        """The peers that are reported while they are unreachable."""
         return self.allocator.other_owners() | self.leases.hosts()
+
+    def list_owners(self) -> Collection[PeerName]:
+        return self.allocator.ring.owners()
+
+    def count_rejoins(self) -> int:
+        return self._effects.rejoins
+
+    def rejoin(self) -> bool:
+        return self.allocator.rejoin(self._context.clock())
+
+    def restore_nicknames(self) -> None:
+        self.allocator.learn_nicknames(self._contacts.nicknames())
 
     def peers_forgotten(self, names: frozenset[PeerName]) -> None:
         nicknames = self._contacts.nicknames()
@@ -166,6 +214,20 @@ class IpamSubsystem(Subsystem):
 
     async def start(self) -> None:
         await self.service.recovery.start(is_new_database=self._journal.is_new)
+
+    def on_dialling(self) -> None:
+        self.service.recovery.start_wait_timeout()
+
+    def before_commit(self) -> None:
+        self.founding.settle(self._context.clock())
+
+    def after_commit(self) -> None:
+        self.service.deliver()
+
+    async def leave(self) -> None:
+        self.founding.leave()
+        await self.service.leave()
+        await asyncio.sleep(_LAST_GOSSIP_S)
 
     def stop(self) -> None:
         self.service.cancel_all()
