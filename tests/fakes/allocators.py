@@ -234,7 +234,7 @@ class FakePeer:
                     self.answers[request] = cidr
                     if cidr is not None and request in self._owners:
                         self.promised[cidr.address] = self._owners[request]
-                case Refused(request=request, reason=reason):
+                case Refused(request=request, message=reason):
                     self.answers[request] = reason
                 case Cancelled(request=request):
                     self.answers[request] = "cancelled"

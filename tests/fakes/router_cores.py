@@ -240,9 +240,9 @@ class RouterNetwork(FakeNetwork):
                 case Succeeded(cidr=Cidr() as cidr) if ident is not None:
                     host.containers[ident] = cidr
                     self._register(number, ident, cidr)
-                case Refused(reason=reason) if ident is not None:
+                case Refused(message=reason) if ident is not None:
                     host.refused.append(reason)
-                case Refused(reason=reason):
+                case Refused(message=reason):
                     raise AssertionError(f"host{number} may not keep an address: {reason}")
                 case Succeeded() | Cancelled():
                     pass

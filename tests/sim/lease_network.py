@@ -162,7 +162,7 @@ class LeaseNetwork(RouterNetwork):
         while event := core.allocator.next_event():
             ident = host.waiting.pop(event.request, None)
             if ident is not None and isinstance(event, Refused):
-                host.refused.append(event.reason)
+                host.refused.append(event.message)
             elif ident is not None and isinstance(event, Succeeded) and event.cidr:
                 host.containers[ident] = event.cidr
                 self._register(number, ident, event.cidr)

@@ -134,7 +134,7 @@ class ClaimQueue:
         return False
 
     def _succeed(self, claim: PendingClaim) -> bool:
-        if claim.is_fixed:
+        if claim.is_chosen_by_user:
             self._pool.remember_fixed(claim.cidr.address)
         if claim.is_spare:
             self.spare.add(claim.cidr.address)

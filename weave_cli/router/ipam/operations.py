@@ -33,12 +33,12 @@ class Succeeded:
 class Refused:
     """The outcome of a failed operation.
 
-    reason is the body of the HTTP error response; code and owner go into its error header.
+    message: for the user. reason: for programs. owner: who has the address, if that is the reason.
     """
 
     request: int
-    reason: str
-    code: Reason = Reason.OTHER
+    message: str
+    reason: Reason = Reason.OTHER
     owner: str = ""
 
 
@@ -61,6 +61,7 @@ class PendingAllocation:
     subnet: Cidr
     _: KW_ONLY
     is_container: bool
+    """The owner is a container, whose addresses are released when it dies (the API's `check-alive`)."""
     offset: int = 0
     """A subnet outside the range maps to a block in it. The container gets the block's address plus this."""
     find_unsafe: FindUnsafe | None = None
@@ -78,6 +79,7 @@ class PendingClaim:
     cidr: Cidr
     _: KW_ONLY
     is_container: bool
+    """As in PendingAllocation. An anonymous owner has no container to watch: see `is_spare`."""
     is_in_use: bool
     """The claimant has the address already, and only the record is missing (the API's `noErrorOnUnknown`)."""
     is_local_only: bool = False
@@ -88,7 +90,7 @@ class PendingClaim:
 
     @property
     def is_spare(self) -> bool:
-        """Whether it is only kept for a stopped container: `is_container` means that for anonymous owners."""
+        """Whether the address is only kept for a stopped container. The plugin says so with `check-alive`."""
         return self.is_container and is_anonymous_owner(self.ident)
 
     @property
@@ -97,8 +99,8 @@ class PendingClaim:
         return not self.is_in_use and not self.is_spare
 
     @property
-    def is_fixed(self) -> bool:
-        """Whether the user chose the address. A local-only claim tries a container's last automatic one."""
+    def is_chosen_by_user(self) -> bool:
+        """As with `--ip`. The other claims record an address in use, or try a container's previous one."""
         return not self.is_in_use and not self.is_local_only
 
 

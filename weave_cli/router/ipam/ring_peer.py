@@ -226,21 +226,22 @@ class RingPeer(Gossiper):
             self.reserves.on_ring_update(source)
 
     def _on_space_request(
-        self, wanted: Range, reserves: Mapping[Cidr, Demand], requester: PeerName, now: float
+        self, wanted: Range, demands: Mapping[Cidr, Demand], requester: PeerName, now: float
     ) -> None:
+        """Serve a request for space in `wanted`, or for the reserves of several subnets in `demands`."""
         if requester == UNKNOWN_PEER:
             raise RemoteProtocolError("space request from a peer without a name")
         if not self.pool.has_ring or requester == self._us or self.is_merging:
             return
-        if reserves and self.reserves and not self.is_ephemeral:
-            if self.ring.owner_of(wanted.end - 1) == requester:  # it has missed our last response
-                self.respond(requester, [], now)
-            else:
-                self.reserves.on_request(requester, reserves, now)
-        else:
+        # The voters of an ephemeral host must choose each grant, so it treats these like any other request.
+        if not demands or self.reserves is None or self.is_ephemeral:
             self._review_reserves(now)
             self._operations.claims.release_spare(wanted)
-            self._donor.serve(wanted, requester, now, is_for_reserve=bool(reserves))
+            self._donor.serve(wanted, requester, now, is_for_reserve=bool(demands))
+        elif self.ring.owner_of(wanted.end - 1) == requester:  # granted already, but our response was lost
+            self.respond(requester, [], now)
+        else:
+            self.reserves.on_request(requester, demands, now)
 
     # Changes to the ring
 
@@ -262,22 +263,26 @@ class RingPeer(Gossiper):
             self._operations.retry(now)
 
     def _merge_into_pool(self, ring: Ring, now: float) -> RingChange:
-        """After a takeover, an ephemeral host claims its addresses again, and any other one is blocked."""
+        """The pool rejects a ring that takes our addresses, and records the takeover, which blocks us."""
         was_allocating = self.blocked_reason() is None
         try:
             return self.pool.merge(ring)
         except RemoteProtocolError:
-            if not (self.lease and self.lease.was_ephemeral and (takeover := self.pool.takeover)):
-                raise
-            log.warning("%s has taken over addresses of this host: claiming them", self.label(takeover.owner))
-            lost = self.pool.accept_takeover()
-            self._operations.claims.reclaim(() if self._has_left else lost)
-            self._follow_up(now)
-            self.lease.listener.on_rejoined()
-            return RingChange(updated=True, gained=0)
+            if self.pool.takeover and self.lease and self.lease.was_ephemeral:
+                return self._rejoin_after_expiry(self.pool.takeover.owner, self.lease, now)
+            raise
         finally:
             if was_allocating and (reason := self.blocked_reason()) is not None:
                 log.warning("address allocation is blocked: %s", reason)
+
+    def _rejoin_after_expiry(self, heir: PeerName, lease: LeaseGuard, now: float) -> RingChange:
+        """An ephemeral host expects a takeover: it accepts the ring, and claims its containers' addresses."""
+        log.warning("%s has taken over addresses of this host: claiming them", self.label(heir))
+        lost = self.pool.accept_takeover()
+        self._operations.claims.reclaim(() if self._has_left else lost)
+        self._follow_up(now)
+        lease.listener.on_rejoined()
+        return RingChange(updated=True, gained=0)
 
     def _hand_over(self) -> None:
         if self.pool.has_ring and self.blocked_reason() is None and not self.is_merging:

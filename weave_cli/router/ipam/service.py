@@ -230,11 +230,11 @@ class AllocatorService:
             future = self._waiting.pop(event.request, None)
             late = self._late_claims.pop(event.request, None)
             if late is not None and isinstance(event, Refused):
-                log.warning("two containers may have address %s: %s", late, event.reason)
+                log.warning("two containers may have address %s: %s", late, event.message)
             if future is None or future.done():
                 continue
             if isinstance(event, Refused):
-                future.set_exception(RequestRefusedError(event.reason, event.code, owner=event.owner))
+                future.set_exception(RequestRefusedError(event.message, event.reason, owner=event.owner))
             else:
                 future.set_result(event)
 

@@ -186,6 +186,7 @@ class MeshNode(MeshView):
     def _admit(
         self, candidate: LocalConnection, features: Features, now: float, *, is_old_silent: bool
     ) -> None:
+        """Add the connection, and send the complete state of all channels if the peer may lack some of it."""
         described = Peer(
             name=features.name, nickname=features.nickname, uid=features.uid, short_id=features.short_id
         )
@@ -196,11 +197,7 @@ class MeshNode(MeshView):
         known = self._peers.get(features.name)
         is_undescribed = known is None or known.uid == 0
         has_restarted = known is not None and known.uid not in (0, features.uid)
-        needs_state = is_undescribed or has_restarted or features.name not in self._routes.frames.unicast
-        # Its other connections may still be open, but this one must show at once whether the cause remains.
-        needs_state |= self.rejections.is_recent(features.name, now)
-        needs_state |= is_old_silent  # the messages that were queued on the old connection are lost
-        needs_state |= features.name in self._interrupted
+        needs_state = is_undescribed or has_restarted or is_old_silent or self._may_lag(features.name, now)
         self._interrupted.discard(features.name)
         is_reached = not has_restarted and features.name in self._routes.gossip.unicast
         candidate.only_shortens_routes = is_reached and are_well_connected(
@@ -218,6 +215,13 @@ class MeshNode(MeshView):
             # each new connection would be most of the traffic while a mesh forms.
             without = {topology.CHANNEL} if is_reached else frozenset[str]()
             self._channels.send_complete_states(candidate, now, without=without)
+
+    def _may_lag(self, peer: PeerName, now: float) -> bool:
+        """Whether a known peer may lack some of our gossip, although it has not restarted."""
+        was_unreachable = peer not in self._routes.frames.unicast
+        # Our state also shows at once whether the cause of the rejection remains.
+        was_rejected = self.rejections.is_recent(peer, now)
+        return was_unreachable or was_rejected or peer in self._interrupted
 
     def _resolve_duplicate(
         self, old: LocalConnection, new: LocalConnection, remote: Peer, now: float, *, is_old_silent: bool

@@ -199,7 +199,7 @@ def test_refusal_of_an_address_in_use_has_a_code(holder: str, address: str, code
     host.pool.use(holder, parse_cidr(address), is_container=False)
     host.claim(address)
     host.allocate(parse_cidr("192.168.0.0/24"))
-    refusals = [(event.code, event.owner) for event in host.events() if isinstance(event, Refused)]
+    refusals = [(event.reason, event.owner) for event in host.events() if isinstance(event, Refused)]
     assert refusals == [(code, owner), (Reason.SUBNET_OUT_OF_RANGE, "")]
 
 
@@ -210,7 +210,7 @@ def test_local_claim_does_not_ask_the_owner() -> None:
     )
     host.operations.claims.add(claim, 0.0)
     (event,) = host.events()
-    assert isinstance(event, Refused) and event.code is Reason.OWNED_BY_PEER
+    assert isinstance(event, Refused) and event.reason is Reason.OWNED_BY_PEER
     assert host.messenger.asked == []
 
 
