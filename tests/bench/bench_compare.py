@@ -29,6 +29,7 @@ from typing import Final
 from tests.bench.chart import draw_chart
 from tests.bench.container_paths import Path, manual_vxlan_path, path_in, wait_for_weave_rules
 from tests.bench.docker_hosts import Hosts, launch, on_new_hosts, restore, time_on
+from tests.bench.kernel_profile import profile
 from tests.bench.measure import BenchError, Row, alternate, paired_ratio, run_benchmark, spread
 from tests.bench.path_cost import Connection, Samples, measure_costs
 from tests.bench.shortcut_share import FrameCounter, find_port
@@ -48,6 +49,7 @@ _CANNOT_ENCRYPT: Final = "the kernel lacks WireGuard or ESP"
 #: Not in /root, which lab hosts share with this machine.
 _PASSWORD_FILE: Final = "/etc/weave-password"
 _BR_NETFILTER: Final = "net.bridge.bridge-nf-call-iptables"
+_PROFILE_S: Final = 2
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -57,6 +59,7 @@ class Options:
     chart: pathlib.Path | None
     encrypted_only: bool
     br_netfilter: bool
+    profile: bool
 
 
 def collect(hosts: Hosts, options: Options) -> list[Row]:
@@ -108,7 +111,8 @@ def _compare(hosts: Hosts, stack: ExitStack, options: Options, *, is_encrypted: 
         for name in ("weave", _ISOLATED)
         if _is_filtered(one)  # otherwise there is no shortcut, and counting would slow every frame
     }
-    costs = measure_costs({name: _connect(path, stack) for name, path in paths.items()}, options.seconds)
+    connections = {name: _connect(path, stack) for name, path in paths.items()}
+    costs = measure_costs(connections, options.seconds)
     yield _describe_engine(one, "weave")
     yield _describe_engine(swarm[0], _OVERLAY)
     for name, (near, far) in counters.items():
@@ -118,6 +122,9 @@ def _compare(hosts: Hosts, stack: ExitStack, options: Options, *, is_encrypted: 
         )
     for measure, samples in costs.items():
         yield from _list_costs(f"{prefix}{measure}", samples)
+    if options.profile:
+        for name in (_OVERLAY, "weave", *references):
+            yield from _list_parts(f"{prefix}64 kB: {name}", connections[name])
     if is_encrypted:
         _check_encryption(one, swarm[0])
     elif options.chart:
@@ -254,6 +261,12 @@ def _list_costs(title: str, samples: Mapping[str, list[float]]) -> Iterator[Row]
         )
 
 
+def _list_parts(title: str, connection: Connection) -> Iterator[Row]:
+    for part, functions in profile(connection.send_block, _PROFILE_S).items():
+        hottest = ", ".join(f"{name} {cost:.0f}" for name, cost in functions.most_common(6))
+        yield Row(measure=f"{title}: {part}", value=f"{functions.total():.1f} us", baseline=hottest)
+
+
 def _draw(costs: Samples) -> str:
     groups = {
         measure: {name: sum(samples[name]) / sum(samples[_OVERLAY]) for name in (_OVERLAY, "weave", _MANUAL)}
@@ -280,6 +293,7 @@ if __name__ == "__main__":
     parser.add_argument("--engine", default=engines.INSTALLED, help="the version of Docker")
     parser.add_argument("--br-netfilter", action="store_true", help="turn it on from the start")
     parser.add_argument("--encrypted-only", action="store_true", help="skip the unencrypted networks")
+    parser.add_argument("--profile", action="store_true", help="divide the cost of 64 kB; needs a single CPU")
     parser.add_argument("--image-cache", type=pathlib.Path, help="a directory that keeps the hosts' images")
     arguments = vars(parser.parse_args())
     if arguments["seconds"] < 1:

@@ -48,7 +48,7 @@ class Connection:
         return _time(self._round_trip, 21)
 
     def time_block(self) -> float:
-        return _time(self._send_block, 7)
+        return _time(self.send_block, 7)
 
     def time_connect(self) -> float:
         return call_in(self._near, lambda: _time(self._connect, 7))
@@ -58,7 +58,7 @@ class Connection:
             sender.send(b"x")
             receiver.recv(1)
 
-    def _send_block(self) -> None:
+    def send_block(self) -> None:
         remaining = len(_BLOCK)
         while remaining:
             try:
