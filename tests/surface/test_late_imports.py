@@ -42,10 +42,11 @@ _PROGRAMS = {
     "cli.framework.completion_queries": {*_HEAVY, "asyncio"},
     "cli.status.pages": {
         "http.server", "rich", "webbrowser", "weave_cli.cli.status.topology",
-        "weave_cli.router_api.report.reports",
+        "weave_cli.router_api.report.reports", "weave_cli.host.system.listeners",
     },
     "cli.status.pending": {
-        "rich", "weave_cli.deploy.image", "weave_cli.host.devices.bridge", "weave_cli.host.firewall"
+        "rich", "weave_cli.deploy.image", "weave_cli.host.devices.bridge", "weave_cli.host.firewall",
+        "weave_cli.net.join_token",
     },
     "attach.container": {*_HEAVY, "asyncio"} - _CLIENTS,
     # `weave status connections` runs it when a host is not connected.

@@ -1,8 +1,12 @@
-"""Connects to Unix sockets, for which the standard library has no `create_connection`."""
+"""Connects to Unix sockets, which `socket.create_connection` cannot do, and identifies the other end."""
 
 from __future__ import annotations
 
 import socket
+import struct
+from typing import Final
+
+_CREDENTIALS: Final = struct.Struct("3i")  # pid, uid, gid
 
 
 def connect_unix(path: str, timeout_s: float) -> socket.socket:
@@ -15,3 +19,15 @@ def connect_unix(path: str, timeout_s: float) -> socket.socket:
         sock.close()
         raise
     return sock
+
+
+def is_served_by_root(sock: socket.socket) -> bool:
+    """Whether the other end of a connection belongs to root."""
+    return read_credentials(sock)[1] == 0
+
+
+def read_credentials(sock: socket.socket) -> tuple[int, int]:
+    """Return the PID and user ID of the other end of a connection."""
+    credentials = sock.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
+    pid, uid, _ = _CREDENTIALS.unpack(credentials)
+    return pid, uid

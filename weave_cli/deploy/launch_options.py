@@ -4,14 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
-from typing import Any, Final, Literal, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Literal, TypeVar
 
 from weave_cli.base.names import MESH_NETWORK, PLUGIN_CONTAINER, PROXY_CONTAINER
 from weave_cli.base.settings import Settings
 from weave_cli.deploy import flags
 from weave_cli.deploy.flags import DECLARED, DECLARED_OPTIONS, Flag
 from weave_cli.net.ipam_init import choose_ipam_init
-from weave_cli.net.join_token import Token
+
+if TYPE_CHECKING:
+    from weave_cli.net.join_token import Token
 
 T = TypeVar("T")
 

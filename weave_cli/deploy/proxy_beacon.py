@@ -5,7 +5,6 @@ The user's shell evaluates the result, so the socket must belong to root, and in
 
 from __future__ import annotations
 
-import socket
 from collections.abc import Iterable
 from contextlib import suppress
 from typing import Final
@@ -15,8 +14,8 @@ from weave_cli.base.escaping import is_plain_word
 from weave_cli.base.host_files import on_host
 from weave_cli.base.names import DOCKER_DIRECTORY, PROXY_BEACON, PROXY_CONTAINER
 from weave_cli.base.settings import Settings
+from weave_cli.base.unix_connection import connect_unix, is_served_by_root
 from weave_cli.engine import lookup
-from weave_cli.host.system.unix_sockets import is_served_by_root
 from weave_cli.net.proxy_listeners import advertise, parse_listen_address
 
 _TIMEOUT_S: Final = 2.0
@@ -31,17 +30,15 @@ def find_proxy() -> tuple[str, ...] | None:
 
 
 def _query_beacon(path: str) -> tuple[str, ...] | None:
-    with socket.socket(socket.AF_UNIX) as connection:
-        connection.settimeout(_TIMEOUT_S)
-        try:
-            connection.connect(path)
+    try:
+        with connect_unix(path, _TIMEOUT_S) as connection:
             if not is_served_by_root(connection):
                 return None
             text = b""
             while len(text) < _MAX_BYTES and (chunk := connection.recv(_MAX_BYTES)):
                 text += chunk
-        except OSError:
-            return None
+    except OSError:
+        return None
     return _parse_addresses(text.decode("utf-8", "replace").split("\n")[:-1])
 
 

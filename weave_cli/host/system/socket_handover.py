@@ -15,6 +15,7 @@ from typing import Final
 
 from weave_cli.base.control_socket import ROUTER_DIRECTORY
 from weave_cli.base.host_files import on_host
+from weave_cli.base.unix_connection import connect_unix
 from weave_cli.host.system.unix_sockets import bind_unix_socket
 
 _PATH: Final = f"{ROUTER_DIRECTORY}/handover.sock"
@@ -61,9 +62,7 @@ def collect_socket(key: str = _DNS) -> socket.socket | None:
 def _exchange(key: str, descriptors: list[int]) -> list[int]:
     """Send descriptors to the command, and return those that it held under this key."""
     received: list[int] = []
-    with suppress(OSError), socket.socket(socket.AF_UNIX) as connection:
-        connection.settimeout(_TIMEOUT_S)
-        connection.connect(_PATH)
+    with suppress(OSError), connect_unix(_PATH, _TIMEOUT_S) as connection:
         socket.send_fds(connection, [key.encode()], descriptors)
         received = socket.recv_fds(connection, 1, 1)[1]
         connection.recv(1)  # wait until it has closed its copy, which would keep the port in use

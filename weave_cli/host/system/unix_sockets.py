@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import socket
-import struct
 import time
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
@@ -13,9 +12,8 @@ from pathlib import Path
 from typing import Final
 
 from weave_cli.base.host_files import real_host_path
+from weave_cli.base.unix_connection import connect_unix, read_credentials
 from weave_cli.host.system.listeners import list_open_files
-
-_CREDENTIALS: Final = struct.Struct("3i")  # pid, uid, gid
 
 _TIMEOUT_S: Final = 5.0
 _SYSTEMD: Final = 1
@@ -28,9 +26,7 @@ _LISTENS: Final = 1 << 16
 
 def has_listener(path: str | Path) -> bool:
     """Whether a process listens on the socket. Raises OSError if that cannot be determined."""
-    with suppress(ConnectionRefusedError, FileNotFoundError), socket.socket(socket.AF_UNIX) as client:
-        client.settimeout(1.0)
-        client.connect(str(path))
+    with suppress(ConnectionRefusedError, FileNotFoundError), connect_unix(str(path), 1.0):
         return True
     return False
 
@@ -53,18 +49,6 @@ def bind_unix_socket(path: str | Path, *, mode: int) -> socket.socket:
     return sock
 
 
-def is_served_by_root(sock: socket.socket) -> bool:
-    """Whether the other end of a connection belongs to root."""
-    return _peer_credentials(sock)[1] == 0
-
-
-def _peer_credentials(sock: socket.socket) -> tuple[int, int]:
-    """Return the PID and user ID of the other end of a connection."""
-    credentials = sock.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
-    pid, uid, _ = _CREDENTIALS.unpack(credentials)
-    return pid, uid
-
-
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Server:
     """A root process that serves a unix socket."""
@@ -84,13 +68,11 @@ def find_server(path: str) -> Server | None:
     The kernel reports the process that called listen(). With socket activation that is systemd, and the
     server is the other process that has the socket open.
     """
-    with socket.socket(socket.AF_UNIX) as sock:
-        sock.settimeout(_TIMEOUT_S)
-        try:
-            sock.connect(path)
-        except OSError:
-            return None
-        listener, user = _peer_credentials(sock)
+    try:
+        with connect_unix(path, _TIMEOUT_S) as sock:
+            listener, user = read_credentials(sock)
+    except OSError:
+        return None
     if user != 0 or listener == 0:  # 0: outside our PID namespace
         return None
     try:
