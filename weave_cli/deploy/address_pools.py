@@ -19,6 +19,7 @@ from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker, open_docker, read_info
+from weave_cli.engine.docker_network import list_subnets
 from weave_cli.engine.support import check_supported
 from weave_cli.host.netlink.routes import list_routes
 
@@ -71,8 +72,7 @@ def check_pools_as_client(client: Docker) -> None:
     check_supported(info)
     if any(network["Name"] == DOCKER_GATEWAY_BRIDGE for network in networks):
         return
-    configs = [config for network in networks for config in (network.get("IPAM") or {}).get("Config") or ()]
-    routes = [subnet for config in configs if (subnet := config.get("Subnet")) and ":" not in subnet]
+    routes = [subnet for network in networks for subnet in list_subnets(network) if ":" not in subnet]
     if client.settings.endpoint.is_socket and platform.system() == "Linux":
         routes += (str(route) for route, _ in list_routes())
     if conflict := find_conflict(info, DEFAULT_RANGE, routes):

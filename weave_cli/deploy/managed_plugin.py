@@ -18,8 +18,7 @@ from docker.errors import NotFound
 
 from weave_cli import __version__
 from weave_cli.base.names import COMPONENT_LABEL, LABEL, SWARM_DRIVER
-from weave_cli.deploy.own_containers import ignoring_error
-from weave_cli.engine.client import Docker, docker_errors
+from weave_cli.engine.client import Docker, docker_errors, ignoring_error
 from weave_cli.engine.lookup import find_managed
 from weave_cli.engine.managed_spec import ManagedPlugin
 from weave_cli.engine.sdk import send_request

@@ -8,11 +8,11 @@ from __future__ import annotations
 import io
 import secrets
 import tarfile
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, suppress
+from collections.abc import Mapping
+from contextlib import suppress
 from typing import Any, Final, cast
 
-from docker.errors import APIError, NotFound
+from docker.errors import NotFound
 from docker.types import LogConfig
 from docker.types import Mount as DockerMount
 from docker.utils import version_lt
@@ -32,7 +32,7 @@ from weave_cli.deploy.specs import (
     ContainerSpec,
     Mount,
 )
-from weave_cli.engine.client import Docker, docker_errors
+from weave_cli.engine.client import Docker, docker_errors, ignoring_error
 from weave_cli.engine.lookup import list_container_rows
 
 NO_RESTART: Final = {"Name": "no", "MaximumRetryCount": 0}
@@ -172,16 +172,6 @@ def remove_unused_volume(client: Docker, name: str) -> None:
     """Remove a volume unless containers use it."""
     with docker_errors(f"remove volume {name}"), suppress(NotFound), ignoring_error(status=_CONFLICT):
         client.api.remove_volume(name)
-
-
-@contextmanager
-def ignoring_error(*, status: int | None = None, text: str = "") -> Iterator[None]:
-    """Ignore an error response from Docker that has this status, if given, and contains this text."""
-    try:
-        yield
-    except APIError as error:
-        if status not in (None, error.status_code) or text not in str(error.explanation):
-            raise
 
 
 def has_volume(client: Docker, name: str) -> bool:

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
 from weave_cli.engine.client import Docker
 from weave_cli.engine.docker_network import DockerNetwork, decode_network
-from weave_cli.engine.facts import STOPPED_STATUSES, read_endpoints, read_networks
+from weave_cli.engine.facts import STOPPED_STATUSES, read_endpoints, read_networks, read_row_name
 from weave_cli.engine.lookup import list_container_rows, list_network_rows, list_newest_rows
 from weave_cli.engine.networks import inspect_network
 
@@ -68,7 +68,7 @@ def list_attachments(client: Docker, networks: Collection[str] = ()) -> list[Att
         Attachment(
             network=network,
             container_id=row["Id"],
-            container_name=_read_name(row),
+            container_name=read_row_name(row) or row["Id"][:12],
             is_running=row.get("State") in RUNNING_STATES,
             address=entry.get("IPAddress") or "",
             mac=entry.get("MacAddress") or "",
@@ -91,12 +91,6 @@ def _sample_stopped(client: Docker, networks: set[str]) -> Iterator[dict[str, An
             yield from list_container_rows(client, all=True, filters=filters)
             return
         networks = remaining
-
-
-def _read_name(row: Mapping[str, Any]) -> str:
-    """The container's own name. Docker also lists `/OTHER/ALIAS` for each `--link` to it."""
-    names = (name.removeprefix("/") for name in row.get("Names") or ())
-    return str(next((name for name in names if name and "/" not in name), row["Id"][:12]))
 
 
 def has_endpoint(client: Docker, network_id: str, endpoint_id: str) -> bool:

@@ -161,6 +161,16 @@ def docker_errors(action: str) -> Iterator[None]:
 
 
 @contextmanager
+def ignoring_error(*, status: int | None = None, text: str = "") -> Iterator[None]:
+    """Ignore an error response from Docker that has this status, if given, and contains this text."""
+    try:
+        yield
+    except APIError as error:
+        if status not in (None, error.status_code) or text not in str(error.explanation):
+            raise
+
+
+@contextmanager
 def docker_api(
     docker: Docker | Settings, action: str, *, timeout_s: float = _QUERY_TIMEOUT_S
 ) -> Iterator[APIClient]:

@@ -11,11 +11,11 @@ from dataclasses import dataclass
 from http import HTTPStatus
 from typing import Any, Final
 
-from docker.errors import APIError, NotFound
+from docker.errors import NotFound
 
 from weave_cli.base.names import PLUGIN_DRIVERS, SWARM_DRIVER
 from weave_cli.engine import lookup
-from weave_cli.engine.client import Docker, docker_errors
+from weave_cli.engine.client import Docker, docker_errors, ignoring_error
 from weave_cli.engine.docker_network import DockerNetwork, encode_network
 from weave_cli.engine.errors import QueryError
 from weave_cli.engine.facts import STOPPED_STATUSES, read_endpoints
@@ -113,14 +113,10 @@ def list_stopped(client: Docker, network_id: str) -> tuple[str, ...]:
 
 def create_network(client: Docker, network: DockerNetwork) -> bool:
     """Create a network; False if the name is taken. Docker calls the plugin."""
-    with docker_errors(f"create network {network.name}"):
-        try:
-            client.api.create_network(network.name, check_duplicate=True, **encode_network(network))
-        except APIError as error:
-            if error.status_code != HTTPStatus.CONFLICT:
-                raise
-            return False
-    return True
+    with docker_errors(f"create network {network.name}"), ignoring_error(status=HTTPStatus.CONFLICT):
+        client.api.create_network(network.name, check_duplicate=True, **encode_network(network))
+        return True
+    return False
 
 
 def remove_network(client: Docker, network_id: str, *, name: str = "") -> None:
@@ -134,8 +130,5 @@ def disconnect(client: Docker, network: WeaveNetwork, attached: ConnectedContain
     # Docker lists a stale endpoint as `ep-ENDPOINT`, and expects its name as the ID.
     key = attached.name if attached.id.startswith("ep-") else attached.id
     with docker_errors(f"disconnect {attached.name} from network {network.name}"), suppress(NotFound):
-        try:
+        with ignoring_error(text=_NOT_CONNECTED):
             client.api.disconnect_container_from_network(key, network.id, force=True)
-        except APIError as error:
-            if _NOT_CONNECTED not in str(error.explanation):
-                raise
