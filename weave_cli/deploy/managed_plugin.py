@@ -18,6 +18,7 @@ from docker.errors import NotFound
 
 from weave_cli import __version__
 from weave_cli.base.names import COMPONENT_LABEL, LABEL, SWARM_DRIVER
+from weave_cli.deploy.tar_streams import add_member, drain
 from weave_cli.engine.client import Docker, docker_errors, ignoring_error
 from weave_cli.engine.lookup import find_managed
 from weave_cli.engine.managed_spec import ManagedPlugin
@@ -84,15 +85,8 @@ def pack_plugin(config: Mapping[str, Any], exported: Iterator[bytes]) -> Iterato
     """Build the archive for Docker; exported: the root file system as tar. Both are streamed."""
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w|", format=tarfile.PAX_FORMAT) as archive:
-        text = json.dumps(config).encode()
-        entry = tarfile.TarInfo("config.json")
-        entry.size = len(text)
-        entry.mode = 0o644
-        archive.addfile(entry, io.BytesIO(text))
-        root = tarfile.TarInfo("rootfs")
-        root.type = tarfile.DIRTYPE
-        root.mode = 0o755
-        archive.addfile(root)
+        add_member(archive, "config.json", tarfile.REGTYPE, 0o644, json.dumps(config).encode())
+        add_member(archive, "rootfs", tarfile.DIRTYPE, 0o755)
         with tarfile.open(fileobj=io.BufferedReader(_ChunkReader(exported)), mode="r|") as files:
             for member in files:
                 name = member.name.strip("/")
@@ -101,8 +95,8 @@ def pack_plugin(config: Mapping[str, Any], exported: Iterator[bytes]) -> Iterato
                 content = files.extractfile(member) if member.isreg() else None
                 archive.addfile(_move_to_rootfs(member, name), content)
                 if buffer.tell() >= _CHUNK_SIZE:
-                    yield _drain(buffer)
-    yield _drain(buffer)
+                    yield drain(buffer)
+    yield drain(buffer)
 
 
 def _move_to_rootfs(member: tarfile.TarInfo, name: str) -> tarfile.TarInfo:
@@ -111,13 +105,6 @@ def _move_to_rootfs(member: tarfile.TarInfo, name: str) -> tarfile.TarInfo:
     if member.islnk():
         moved.linkname = f"rootfs/{member.linkname.strip('/')}"
     return moved
-
-
-def _drain(buffer: io.BytesIO) -> bytes:
-    data = buffer.getvalue()
-    buffer.seek(0)
-    buffer.truncate()
-    return data
 
 
 class _ChunkReader(io.RawIOBase):

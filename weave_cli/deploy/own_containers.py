@@ -32,6 +32,7 @@ from weave_cli.deploy.specs import (
     ContainerSpec,
     Mount,
 )
+from weave_cli.deploy.tar_streams import add_member
 from weave_cli.engine.client import Docker, docker_errors, ignoring_error
 from weave_cli.engine.lookup import list_container_rows
 
@@ -199,10 +200,7 @@ def write_file(client: Docker, container_id: str, path: str, data: bytes) -> Non
     directory, _, name = path.rpartition("/")
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w") as archive:
-        entry = tarfile.TarInfo(name)
-        entry.size = len(data)
-        entry.mode = 0o600
-        archive.addfile(entry, io.BytesIO(data))
+        add_member(archive, name, tarfile.REGTYPE, 0o600, data)
     client.api.put_archive(container_id, directory, buffer.getvalue())
 
 

@@ -17,6 +17,7 @@ from weave_cli.base.errors import HostError
 from weave_cli.base.names import IPTABLES_LOCK, STATE_DIRECTORY, SYSCTL_NET_MOUNT
 from weave_cli.deploy.image.collect import FileTree
 from weave_cli.deploy.image.elf import trim_elf
+from weave_cli.deploy.tar_streams import add_member, drain
 from weave_cli.host.system.firewall_lock import SHARED_LOCK
 
 _DIRECTORIES: Final = {
@@ -44,24 +45,17 @@ def tar_chunks(tree: FileTree, on_progress: Callable[[int, int], None]) -> Itera
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w|", format=tarfile.PAX_FORMAT) as tar:
         for name, mode in sorted(_DIRECTORIES.items()):
-            _add(tar, name, tarfile.DIRTYPE, mode)
+            add_member(tar, name, tarfile.DIRTYPE, mode)
         for name, text in sorted({**_TEXTS, **tree.texts}.items()):
-            _add(tar, name, tarfile.REGTYPE, 0o644, text.encode())
+            add_member(tar, name, tarfile.REGTYPE, 0o644, text.encode())
         for link, target in sorted({**_LINKS, **tree.links}.items()):
-            _add(tar, str(link), tarfile.SYMTYPE, 0o777, target=target)
+            add_member(tar, str(link), tarfile.SYMTYPE, 0o777, target=target)
         for number, path in enumerate(sorted(tree.files), 1):
             _add_file(tar, path, is_verbatim=path in tree.verbatim)
             on_progress(number, len(tree.files))
             if buffer.tell() >= _CHUNK_SIZE:
-                yield _drain(buffer)
-    yield _drain(buffer)
-
-
-def _drain(buffer: io.BytesIO) -> bytes:
-    chunk = buffer.getvalue()
-    buffer.seek(0)
-    buffer.truncate()
-    return chunk
+                yield drain(buffer)
+    yield drain(buffer)
 
 
 def _add_file(tar: tarfile.TarFile, path: Path, *, is_verbatim: bool) -> None:
@@ -75,24 +69,13 @@ def _add_file(tar: tarfile.TarFile, path: Path, *, is_verbatim: bool) -> None:
             code=Code.IMAGE,
         ) from error
     content = data if is_verbatim else trim_elf(data)
-    _add(tar, str(path), tarfile.REGTYPE, 0o755 if status.st_mode & 0o111 else 0o644, content)
+    add_member(tar, str(path), tarfile.REGTYPE, 0o755 if status.st_mode & 0o111 else 0o644, content)
     if path.suffix == ".py":
         code = find_cached_code(path, status) or _compile(path, data)
         if code:
             header = importlib.util.MAGIC_NUMBER + _UNCHECKED_HASH + b"\0" * 8
             name = importlib.util.cache_from_source(str(path))
-            _add(tar, name, tarfile.REGTYPE, 0o644, header + code)
-
-
-def _add(
-    tar: tarfile.TarFile, name: str, kind: bytes, mode: int, data: bytes = b"", target: str = ""
-) -> None:
-    member = tarfile.TarInfo(name.lstrip("/"))
-    member.type = kind
-    member.mode = mode
-    member.linkname = target
-    member.size = len(data)
-    tar.addfile(member, io.BytesIO(data))
+            add_member(tar, name, tarfile.REGTYPE, 0o644, header + code)
 
 
 def find_cached_code(source: Path, status: os.stat_result) -> bytes | None:
