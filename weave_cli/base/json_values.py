@@ -157,3 +157,8 @@ class Json:
 
 def encode_compact(value: object) -> bytes:
     return json.dumps(value, separators=(",", ":")).encode()
+
+
+def format_compact(value: object) -> str:
+    """Like `encode_compact`, but as text in which characters beyond ASCII are not escaped."""
+    return json.dumps(value, separators=(",", ":"), ensure_ascii=False)

@@ -15,6 +15,7 @@ from dataclasses import dataclass, field, fields
 from enum import Enum
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
+from weave_cli import __version__
 from weave_cli.base.names import LOG_LEVELS
 from weave_cli.net.only_networks import parse_only_networks
 
@@ -117,11 +118,12 @@ def list_launch_options(options_class: type[DaemonOptions]) -> list[Option]:
 
 
 def parse_arguments(
-    parser: ArgumentParser, options_class: type[DaemonOptions], arguments: Sequence[str]
+    parser: ArgumentParser, daemon: str, options_class: type[DaemonOptions], arguments: Sequence[str]
 ) -> dict[str, Any]:
     """Add the declared options to `parser`, and return the values of those given, by field name."""
     from argparse import SUPPRESS  # imported late: the CLI uses this module without argparse
 
+    parser.add_argument("--version", action="version", version=f"weave {daemon} {__version__}")
     for item in fields(options_class):
         if (declaration := item.metadata.get("option")) is None:
             continue

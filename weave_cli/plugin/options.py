@@ -5,7 +5,6 @@ from __future__ import annotations
 import argparse
 from collections.abc import Sequence
 
-from weave_cli import __version__
 from weave_cli.base.names import PLUGIN_SOCKET_DIRECTORY, SWARM_SOCKET
 from weave_cli.base.settings import Settings
 from weave_cli.daemon.options import parse_arguments
@@ -17,8 +16,7 @@ def read_options(arguments: Sequence[str], settings: Settings) -> PluginOptions:
     parser = argparse.ArgumentParser(
         prog="weave plugin", description="Weave's Docker network plugin.", allow_abbrev=False
     )
-    parser.add_argument("--version", action="version", version=f"weave plugin {__version__}")
-    values = parse_arguments(parser, PluginOptions, arguments)
+    values = parse_arguments(parser, "plugin", PluginOptions, arguments)
     values.setdefault("http_address", settings.http_address)
     if values.get("only_networks"):
         values["mesh_network_name"] = ""  # the automatic network is never listed

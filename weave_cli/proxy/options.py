@@ -5,7 +5,6 @@ from __future__ import annotations
 import argparse
 from collections.abc import Sequence
 
-from weave_cli import __version__
 from weave_cli.base.settings import Settings
 from weave_cli.daemon.options import parse_arguments
 from weave_cli.daemon.proxy_options import ProxyOptions
@@ -16,8 +15,7 @@ def read_options(arguments: Sequence[str], settings: Settings) -> ProxyOptions:
     parser = argparse.ArgumentParser(
         prog="weave proxy", description="Docker API proxy that attaches containers.", allow_abbrev=False
     )
-    parser.add_argument("--version", action="version", version=f"weave proxy {__version__}")
-    values = parse_arguments(parser, ProxyOptions, arguments)
+    values = parse_arguments(parser, "proxy", ProxyOptions, arguments)
     values.setdefault("http_address", settings.http_address)
     options = ProxyOptions(**values)
     if not options.listen:

@@ -8,7 +8,6 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any, NoReturn
 
-from weave_cli import __version__
 from weave_cli.base.errors import UsageError
 from weave_cli.base.names import DEFAULT_RANGE
 from weave_cli.daemon.options import parse_arguments
@@ -26,9 +25,8 @@ class _Parser(argparse.ArgumentParser):
 def parse_options(arguments: Sequence[str]) -> RouterOptions:
     """Return the options. Raises UsageError for invalid arguments."""
     parser = _Parser(prog="weaver", allow_abbrev=False, description="The Weave router.")
-    parser.add_argument("--version", action="version", version=f"weave router {__version__}")
     parser.add_argument("peers", nargs="*", metavar="PEER", help="host[:port] of peers to connect to")
-    values = parse_arguments(parser, RouterOptions, arguments)
+    values = parse_arguments(parser, "router", RouterOptions, arguments)
     values.setdefault("nickname", socket.gethostname())
     # Version 1 sends its handshake unencrypted to any client.
     lowest = MAX_PROTOCOL_VERSION if values.get("password_file") else MIN_PROTOCOL_VERSION

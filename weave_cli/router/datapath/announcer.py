@@ -13,12 +13,12 @@ import asyncio
 import logging
 import math
 from collections.abc import Callable
-from contextlib import closing, suppress
+from contextlib import closing
 from typing import Final
 
 from weave_cli.base.names import BRIDGE, PeerName
 from weave_cli.daemon.supervision import supervise
-from weave_cli.daemon.tasks import Tasks
+from weave_cli.daemon.tasks import Tasks, wait_for_event
 from weave_cli.host.changes import receive_event, receive_pending
 from weave_cli.host.devices.arp import AddressProbe, UplinkAnnouncer
 from weave_cli.host.devices.bindings import (
@@ -111,9 +111,7 @@ class Announcer:
                     continue
                 self._changed.clear()
                 wake = self._schedule.next_wake()
-                with suppress(TimeoutError):
-                    async with asyncio.timeout(None if wake is None else wake - self._clock()):
-                        await self._changed.wait()
+                await wait_for_event(self._changed, None if wake is None else wake - self._clock())
 
     async def _send_unless_shared(self, announcer: UplinkAnnouncer, binding: Binding) -> None:
         # The answer to an IPv6 probe is an announcement itself, so the IPv4 address stands for both.

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from weave_cli.base.clock import read_steady
 from weave_cli.base.errors import HostError, StoreError, UsageError, WeaveError
-from weave_cli.base.names import BRIDGE, EXPOSE_OWNER, IPV6_OPTION, MTU_OPTION
+from weave_cli.base.names import BRIDGE, EXPOSE_OWNER, MTU_OPTION
 from weave_cli.daemon.supervision import supervise
 from weave_cli.daemon.tasks import cancel, time_to_tick
 from weave_cli.host.devices.exposure_link import ExposureLink, ensure_exposure_link, remove_exposure_links
@@ -200,7 +200,7 @@ class ExposeSubsystem(Subsystem):
     def _find_subnet6(self, definition: Definition) -> Cidr | None:
         with suppress(UsageError):  # the network has no IPv6
             if not self._datapath.ipv6_error:
-                return parse_subnet6(dict(definition.options).get(IPV6_OPTION, ""))
+                return parse_subnet6(definition.subnet6)
         return None
 
     def _plan(self, name: str) -> ExposureLink | None:

@@ -9,12 +9,13 @@ from typing import Any
 from aiohttp import web
 
 from weave_cli.base.errors import UsageError
+from weave_cli.base.json_values import format_compact
 from weave_cli.base.names import EXPOSE_OWNER, EXTERN_OWNER
 from weave_cli.net.addresses import format_address, is_address6, parse_any_address, parse_any_cidr
 from weave_cli.net.network_limit import NetworkLimit, list_keys
 from weave_cli.router.discovery.subsystem import DiscoverySubsystem
 from weave_cli.router.dns.service import NameRecordService
-from weave_cli.router.http.parameters import accepts_json, read_flag, read_form, text_response, to_json
+from weave_cli.router.http.parameters import accepts_json, read_flag, read_form, text_response
 from weave_cli.router_api.compose_services import parse_services
 from weave_cli.router_api.container_records import format_record, parse_record
 from weave_cli.router_api.discovery import parse_details
@@ -68,7 +69,7 @@ class NameRoutes:
             for record in self._names.records()
             if with_ipv6 or not is_address6(record.address)
         ]
-        return text_response(to_json(records or None) + "\n")
+        return text_response(format_compact(records or None) + "\n")
 
     async def add(self, request: web.Request) -> web.Response:
         address = parse_any_address(request.match_info["ip"])

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-import json
 from typing import Any, Final
 
 from aiohttp import web
 from multidict import MultiDict, MultiMapping
 
 from weave_cli.base.errors import RouterError
+from weave_cli.base.json_values import format_compact
 from weave_cli.net.network_config import TRUE_VALUES
 from weave_cli.router_api.error_reasons import ERROR_HEADER, Reason, format_error_header
 
@@ -26,7 +26,7 @@ def text_response(text: str, status: int = 200) -> web.Response:
 
 def json_response(value: Any) -> web.Response:
     """Compact JSON with a final newline, as Go routers send it."""
-    return web.Response(text=to_json(value) + "\n", content_type="application/json")
+    return web.Response(text=format_compact(value) + "\n", content_type="application/json")
 
 
 def error_response(
@@ -71,7 +71,3 @@ def cidr_text(request: web.Request) -> str:
 
 def accepts_json(request: web.Request) -> bool:
     return request.headers.get("Accept", "") == "application/json"
-
-
-def to_json(value: Any) -> str:
-    return json.dumps(value, separators=(",", ":"), ensure_ascii=False)

@@ -7,7 +7,6 @@ the mesh. The conflict is gossiped, so that every host can report it.
 from __future__ import annotations
 
 import ipaddress
-import json
 import math
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -15,7 +14,7 @@ from typing import Final, Self
 
 from weave_cli.base.errors import RemoteProtocolError, UsageError
 from weave_cli.base.escaping import escape_line
-from weave_cli.base.json_values import Json, JsonError, JsonSyntaxError
+from weave_cli.base.json_values import Json, JsonError, JsonSyntaxError, format_compact
 from weave_cli.base.names import PeerName, format_peer_name, parse_peer_name
 from weave_cli.net.addresses import is_ipv6
 from weave_cli.router.mesh.failure_detector import is_silent
@@ -212,7 +211,7 @@ def encode_conflicts(seen: Mapping[NameConflict, float], now: float) -> str:
         }
         for conflict, when in list(seen.items())[-_MAX_CONFLICTS:]
     ]
-    return json.dumps(rows, separators=(",", ":"), ensure_ascii=False)
+    return format_compact(rows)
 
 
 def _encode_address(key: str, ip: str) -> dict[str, str]:

@@ -12,7 +12,7 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from weave_cli.base.errors import UsageError
-from weave_cli.base.names import IPV6_OPTION, PeerName
+from weave_cli.base.names import PeerName
 from weave_cli.host.netlink.packet_sockets import open_filtered_socket
 from weave_cli.host.system.socket_handover import collect_socket, leave_socket
 from weave_cli.net.addresses import Cidr
@@ -161,7 +161,7 @@ def _find_binding(name: str, definition: Definition) -> _Binding | None:
         return None
     subnets = [read_subnet(definition.subnet)]
     with suppress(UsageError):  # no IPv6
-        subnets.append(parse_subnet6(dict(definition.options).get(IPV6_OPTION, "")))
+        subnets.append(parse_subnet6(definition.subnet6))
     return _Binding(name, bridge, index, tuple(subnets), definition.is_internal)
 
 

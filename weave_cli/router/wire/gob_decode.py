@@ -126,11 +126,7 @@ class GobDecoder:
         count = 256 - first
         if count > 8:
             raise GobError(f"gob: number of {count} bytes")
-        start = self.offset
-        self.offset = self.offset + count
-        if self.offset > self._end:
-            raise GobError("gob: message ends too early")
-        return int.from_bytes(self._data[start : self.offset], "big")
+        return int.from_bytes(self._take(count), "big")
 
     def _int(self) -> int:
         value = self._uint()

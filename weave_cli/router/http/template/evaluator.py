@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterable, Mapping
 from functools import reduce
 from typing import Any, Final
 
+from weave_cli.base.json_values import format_compact
 from weave_cli.router.http.template.syntax import (
     Block,
     Call,
@@ -80,10 +81,6 @@ def _printf(template: str, *values: Any) -> str:
     return re.sub(r"%([-+# 0]*(?:[1-9]\d*)?(?:\.\d+)?)([vsdqtxX%])", substitute, template)
 
 
-def _compact_json(value: Any) -> str:
-    return json.dumps(value, separators=(",", ":"), ensure_ascii=False)
-
-
 def _length(value: Any) -> int:
     return len(value) if value is not None else 0
 
@@ -100,7 +97,7 @@ _FUNCTIONS: Final[Mapping[str, Callable[..., Any]]] = {
     "ge": operator.ge,
     "len": _length,
     "index": lambda value, *keys: reduce(operator.getitem, keys, value),
-    "json": _compact_json,
+    "json": format_compact,
     "print": lambda *values: "".join(format_value(value) for value in values),
     "println": lambda *values: " ".join(format_value(value) for value in values) + "\n",
     "printf": _printf,
