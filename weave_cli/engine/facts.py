@@ -52,8 +52,6 @@ class OurContainer:
     """ID of the image it was created from, even if the tag now points to another image."""
     content: str = ""
     """Digest of the installation that its image was built from."""
-    restarts: bool = True
-    """Whether Docker restarts it after a crash or reboot."""
     restart_policy: Mapping[str, Any] = field(default_factory=dict, compare=False)
     labels: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False)
 
@@ -183,7 +181,6 @@ def read_our_container(details: Facts | None) -> OurContainer | None:
     labels = config.get("Labels") or {}
     if labels.get(COMPONENT_LABEL) == RESUMER:
         return None
-    policy = (details.get("HostConfig") or {}).get("RestartPolicy") or {}
     return OurContainer(
         id=details["Id"],
         name=details["Name"].removeprefix("/"),
@@ -194,8 +191,7 @@ def read_our_container(details: Facts | None) -> OurContainer | None:
         restart_count=int(details.get("RestartCount") or 0),
         image_id=str(details.get("Image") or ""),
         content=labels.get(CONTENT_LABEL, ""),
-        restarts=policy.get("Name") not in ("no", ""),
-        restart_policy=policy,
+        restart_policy=(details.get("HostConfig") or {}).get("RestartPolicy") or {},
         labels=labels,
     )
 

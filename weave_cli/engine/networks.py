@@ -30,7 +30,6 @@ _NOT_CONNECTED: Final = "is not connected"
 class WeaveNetwork:
     id: str
     name: str
-    driver: str
     attached: tuple[ConnectedContainer, ...]
     """Containers with an endpoint on it on this host."""
     stopped: tuple[str, ...] = ()
@@ -94,7 +93,6 @@ def _find_network(client: Docker, name_or_id: str, drivers: Collection[str]) -> 
     return WeaveNetwork(
         id=details["Id"],
         name=details["Name"],
-        driver=details["Driver"],
         attached=attached,
         stopped=list_stopped(client, details["Id"]),
     )

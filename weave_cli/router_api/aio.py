@@ -81,7 +81,6 @@ class AsyncRouterClient:
     allocate = _method(endpoints.allocate)
     claim = _method(endpoints.claim)
     release = _method(endpoints.release_anonymous)
-    release_all = _method(endpoints.release_all)
     list_owned = _method(endpoints.list_owned)
     list_names = _method(endpoints.list_names)
     add_name = _method(endpoints.add_name)

@@ -19,7 +19,7 @@ from weave_cli.net.http1 import Headers
 #: A container that publishes all ports takes 8 MB, and 25 MB in the response to `docker inspect`.
 MAX_BODY_SIZE: Final = 64 * 2**20
 
-_VERSION = re.compile(r"/v(\d+\.\d+)(?=/)", re.ASCII)
+_VERSION = re.compile(r"/v\d+\.\d+(?=/)", re.ASCII)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -28,8 +28,6 @@ class Target:
 
     text: str
     """The request target as it was sent, including the query."""
-    version: str | None
-    """API version in the path, such as `1.41`; None: unversioned."""
     path: str
     """The path without version and query, still percent-encoded: `/containers/web/start`."""
     query: str
@@ -50,7 +48,6 @@ def parse_target(text: str) -> Target:
     match = _VERSION.match(path)
     return Target(
         text=text,
-        version=match[1] if match else None,
         path=path[match.end() :] if match else path,
         query=query,
     )

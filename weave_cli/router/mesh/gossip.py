@@ -96,6 +96,3 @@ class PeerDirectory(Protocol):
 
     def is_known(self, name: PeerName) -> bool:
         """Whether a peer is the local one or is in the topology."""
-
-    def nickname_of(self, name: PeerName) -> str:
-        """The peer's nickname; empty if the peer is unknown."""

@@ -9,21 +9,21 @@ from weave_cli.proxy.http.exchange import error_response, parse_target
 
 
 @pytest.mark.parametrize(
-    ("text", "version", "path", "query"),
+    ("text", "path", "query"),
     [
-        ("/v1.41/containers/web/start?detachKeys=a", "1.41", "/containers/web/start", "detachKeys=a"),
-        ("/containers/json", None, "/containers/json", ""),
-        ("/v1.24/containers/create?name=", "1.24", "/containers/create", "name="),
-        ("http://docker/v1.41/info", "1.41", "/info", ""),
-        ("/v2/x", None, "/v2/x", ""),
-        ("/v1.41", None, "/v1.41", ""),
-        ("*", None, "*", ""),
+        ("/v1.41/containers/web/start?detachKeys=a", "/containers/web/start", "detachKeys=a"),
+        ("/containers/json", "/containers/json", ""),
+        ("/v1.24/containers/create?name=", "/containers/create", "name="),
+        ("http://docker/v1.41/info", "/info", ""),
+        ("/v2/x", "/v2/x", ""),
+        ("/v1.41", "/v1.41", ""),
+        ("*", "*", ""),
     ],
 )
-def test_target_is_split(text: str, version: str | None, path: str, query: str) -> None:
+def test_target_is_split(text: str, path: str, query: str) -> None:
     target = parse_target(text)
 
-    assert (target.text, target.version, target.path, target.query) == (text, version, path, query)
+    assert (target.text, target.path, target.query) == (text, path, query)
 
 
 def test_parameter_returns_the_first_value() -> None:

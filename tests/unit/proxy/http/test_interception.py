@@ -100,7 +100,7 @@ async def test_request_is_buffered_and_rewritten(tmp_path: Path) -> None:
     _, sent = await ask(tmp_path, echo(), exchange, _POST + b'{"a":"b"}')
 
     (seen,) = exchange.requests
-    assert (seen.method, seen.target.version, seen.target.path) == ("POST", "1.41", "/seen/create")
+    assert (seen.method, seen.target.path) == ("POST", "/seen/create")
     assert seen.target.parameter("name") == "web"
     assert seen.body == b'{"a":"b"}'
     assert sent == (
