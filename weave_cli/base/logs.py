@@ -7,8 +7,11 @@ import sys
 import time
 from typing import Final
 
+from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.escaping import escape_line, escape_terminal, redact_passwords
 from weave_cli.base.names import LOG_LEVELS
+
+log = logging.getLogger(__name__)
 
 LEVELS: Final = {name: logging.getLevelNamesMapping()[name.upper()] for name in LOG_LEVELS}
 
@@ -50,3 +53,13 @@ def start_logging(level: str) -> None:
     for name in ("aiohttp.access", "asyncio", "urllib3", "docker", "pyroute2"):
         logging.getLogger(name).setLevel(max(LEVELS[level], logging.WARNING))
     handler.addFilter(_MalformedHttpFilter())
+
+
+class LogReporter:
+    """A Reporter for daemons that share code with commands."""
+
+    def progress(self, text: str) -> None:
+        log.debug("%s", text)
+
+    def notice(self, text: str, code: NoticeCode = NoticeCode.NOTE) -> None:
+        log.info("%s", text)

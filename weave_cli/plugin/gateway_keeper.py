@@ -45,7 +45,7 @@ from weave_cli.engine.recovery import STARTS_LATER
 from weave_cli.host.changes import open_firewall_events, receive_event, receive_pending
 from weave_cli.host.firewall.gateway_isolation import ensure_isolation, remove_isolation
 from weave_cli.host.netlink.links import find_link
-from weave_cli.host.netlink.uplink import read_uplink_mtu
+from weave_cli.host.netlink.routes import read_uplink_mtu
 from weave_cli.plugin.journal import Journal
 
 log = logging.getLogger(__name__)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from enum import StrEnum
 
-from weave_cli.host.netlink.multicast import uses_reserved_addresses
+from weave_cli.host.netlink.routes import uses_reserved_addresses
 from weave_cli.net.network_config import NetworkConfig
 
 

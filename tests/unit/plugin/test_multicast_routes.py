@@ -3,7 +3,7 @@
 import pytest
 
 from tests.unit.plugin.drivers import running_drivers
-from weave_cli.host.netlink import multicast
+from weave_cli.host.netlink import routes as host_routes
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.net.network_config import parse_config, with_default_multicast
 from weave_cli.plugin import multicast_routes
@@ -36,6 +36,6 @@ async def test_each_route_is_added_once(tmp_path):
     ],
 )
 def test_route_of_a_new_network(monkeypatch, options, allows_fallback, subnet, route):
-    monkeypatch.setattr(multicast, "list_routes", lambda: [(parse_cidr(subnet), "docker0")])
+    monkeypatch.setattr(host_routes, "list_routes", lambda: [(parse_cidr(subnet), "docker0")])
     config = parse_config("weave", "n1", dict(text.split("=") for text in with_default_multicast(options)))
     assert multicast_routes.choose_route(config, allows_fallback=allows_fallback) == route

@@ -33,7 +33,7 @@ from weave_cli.base.clock import read_steady
 from weave_cli.base.errors import DockerError, HostError, RouterError, StoreError, WeaveError, describe_error
 from weave_cli.base.host_files import HOST_FILES
 from weave_cli.base.lock import owner_lock
-from weave_cli.daemon.log_reporter import LogReporter
+from weave_cli.base.logs import LogReporter
 from weave_cli.daemon.tasks import Tasks, cancel, in_thread
 from weave_cli.daemon.timers import Timer
 from weave_cli.engine.async_client import AsyncDockerClient

@@ -1,10 +1,12 @@
-"""This host's routes, and the MTU of the underlay network that they lead to."""
+"""The routes of this host and its containers, and the MTU of the underlay network that they lead to."""
 
 from __future__ import annotations
 
 import errno
 import socket
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from itertools import takewhile
 from pathlib import Path
 from typing import Final
 
@@ -16,6 +18,7 @@ from weave_cli.base.names import (
     TUNNEL_DEVICE,
     VXLAN_DEVICE,
 )
+from weave_cli.host.netlink.interfaces import read_mtu
 from weave_cli.host.netlink.iproute import dump_iproute
 from weave_cli.host.netlink.links import kernel_errors, list_links
 from weave_cli.host.netlink.netlink_socket import (
@@ -26,7 +29,7 @@ from weave_cli.host.netlink.netlink_socket import (
     list_objects,
     read_attributes,
 )
-from weave_cli.net.addresses import Cidr, parse_cidr
+from weave_cli.net.addresses import Cidr, parse_address, parse_cidr
 from weave_cli.net.networks import BRIDGE_PREFIX, EXPOSURE_PREFIX
 
 _ROUTES: Final = Path("/proc/net/route")
@@ -35,12 +38,14 @@ _ROUTES: Final = Path("/proc/net/route")
 _DEVICE = 0
 _DESTINATION = 1
 _MASK = 7
+_ANY: Final = "00000000"
 
 # From linux/rtnetlink.h.
 _DEFAULT_TABLE: Final = 253
 MAIN_TABLE: Final = 254
 LOCAL_TABLE: Final = 255
 
+_FIRST_GROUP: Final = parse_address("224.0.0.0")
 _DEFAULT_MTU: Final = 1500
 _MIN_SUBNET_PREFIX_LEN: Final = 8
 #: Not routed on the internet, so a route into it leads to a local subnet.
@@ -139,3 +144,33 @@ def _default_devices(family: int) -> set[int]:
     if device := best.get_attr("RTA_OIF"):
         return {device}
     return {hop["oif"] for hop in best.get_attr("RTA_MULTIPATH") or ()}
+
+
+def read_uplink_mtu() -> int:
+    """Return the MTU of the default route's device. Raises HostError.
+
+    With an IPv4 default route this does not load pyroute2, which would cost the plugin 10 MB.
+    """
+    with suppress(OSError), _ROUTES.open() as file:
+        columns = next(file).split()
+        routes = (dict(zip(columns, line.split(), strict=False)) for line in file)
+        # The list is sorted by destination, and may be very long.
+        first = takewhile(lambda route: route["Destination"] == _ANY, routes)
+        if defaults := [route for route in first if route["Mask"] == _ANY]:
+            return read_mtu(min(defaults, key=lambda route: int(route["Metric"]))["Iface"])
+    return read_underlay_mtu()
+
+
+def uses_reserved_addresses() -> bool:
+    """Whether the host has subnets, such as Docker's bridges, that a route for 224.0.0.0/3 would cut off."""
+    return any(route.address in RESERVED.network for route, _ in list_routes())
+
+
+def read_multicast_prefixes(pid: int) -> set[int]:
+    """Return the prefix lengths of the routes for 224.0.0.0 in a process's namespace. Raises OSError."""
+    header, *rows = map(str.split, Path(f"/proc/{pid}/net/route").read_text().splitlines() or [""])
+    return {
+        int(row[header.index("Mask")], 16).bit_count()
+        for row in rows
+        if socket.ntohl(int(row[header.index("Destination")], 16)) == _FIRST_GROUP
+    }

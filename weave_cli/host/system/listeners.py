@@ -1,4 +1,4 @@
-"""Find the process that listens on a port, from /proc.
+"""Read the sockets in /proc: which process listens on a port, and whom a namespace has talked to.
 
 In a container with its own process IDs, sockets are visible but their processes are not.
 """
@@ -6,6 +6,7 @@ In a container with its own process IDs, sockets are visible but their processes
 from __future__ import annotations
 
 import os
+import socket
 import struct
 from collections.abc import Iterator
 from contextlib import suppress
@@ -22,6 +23,7 @@ INVISIBLE_OWNER: Final = "a process that is not visible from here"
 
 # Columns of /proc/net/{tcp,udp}[6], and the states of listening sockets.
 _LOCAL = 1
+_REMOTE = 2
 _STATE = 3
 _INODE = 9
 _LISTEN_STATES: Final = {"tcp": "0A", "udp": "07"}
@@ -133,3 +135,16 @@ def list_open_files(pid: int, proc: Path = _PROC) -> set[str]:
             with suppress(FileNotFoundError):  # closed meanwhile
                 targets.add(os.readlink(link))
     return targets
+
+
+def read_remote_addresses() -> set[IPv4Address]:
+    """Return the neighbours and TCP peers of the calling thread's namespace.
+
+    Neighbours include those that never responded. Closed connections stay listed for a minute (TIME_WAIT).
+    """
+    neighbours = Path("/proc/thread-self/net/arp").read_text().splitlines()[1:]
+    peers = (columns[_REMOTE].partition(":")[0].removeprefix(V4_MAPPED) for columns in read_sockets("tcp"))
+    return {
+        *(IPv4Address(line.split()[0]) for line in neighbours),
+        *(IPv4Address(socket.ntohl(int(peer, 16))) for peer in peers if len(peer) == 8),
+    }

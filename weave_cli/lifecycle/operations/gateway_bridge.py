@@ -46,7 +46,7 @@ from weave_cli.engine.gateway_settings import (
 from weave_cli.host.firewall.docker_rules import DOCKER_RULES_LOST, has_lost_docker_rules
 from weave_cli.host.firewall.gateway_isolation import list_isolation_tables, remove_isolation
 from weave_cli.host.firewall.iptables import docker_manages_ipv6
-from weave_cli.host.netlink.uplink import read_uplink_mtu
+from weave_cli.host.netlink.routes import read_uplink_mtu
 from weave_cli.host.system.own_addresses import list_external_ipv6
 from weave_cli.host.system.sysctls import list_autoconfigured_interfaces
 from weave_cli.lifecycle.gateway_advice import find_advice

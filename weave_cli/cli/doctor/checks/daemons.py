@@ -5,13 +5,12 @@ from __future__ import annotations
 from collections.abc import Container, Iterator, Sequence
 
 from weave_cli.base.plurals import format_count
-from weave_cli.cli.doctor.checks.listen_address import check_listen_address
 from weave_cli.cli.doctor.checks.reserves import check_reserves
-from weave_cli.cli.doctor.checks.tasks import check_tasks
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.daemon_commands import format_log, format_restart, format_start
 from weave_cli.cli.doctor.findings import Finding, as_comment, failure, note, ok, warning
 from weave_cli.deploy.host_state import Pending
+from weave_cli.deploy.launch_options import COMPONENTS, container_name
 from weave_cli.deploy.plugin_sockets import is_plugin_listening, is_swarm_plugin_listening
 from weave_cli.deploy.proxy_beacon import find_proxy
 from weave_cli.engine.facts import OurContainer
@@ -29,8 +28,8 @@ from weave_cli.router_api.report.ipam import (
     format_removal,
     list_owners,
 )
-from weave_cli.router_api.report.mesh import Member
-from weave_cli.router_api.report.reports import Storage, describe_storage
+from weave_cli.router_api.report.mesh import Member, describe_missing_address
+from weave_cli.router_api.report.reports import Report, Storage, describe_storage
 
 
 def check_daemons(context: CheckContext) -> Iterator[Finding]:
@@ -80,7 +79,7 @@ def check_daemons(context: CheckContext) -> Iterator[Finding]:
             members=context.report["Router"].get("Members", ()) if context.report else (),
         )
     if context.report:
-        yield from check_listen_address(context.report)
+        yield from _check_listen_address(context.report)
         yield from check_reserves(context.report)
         yield check_storage(context.report.get("Storage"))
         yield from check_tasks(context)
@@ -251,3 +250,30 @@ def check_storage(storage: Storage | None) -> Finding:
             fix=fix,
         )
     return warning(code, message, why="containers get no addresses once the disk is full", fix=fix)
+
+
+def _check_listen_address(report: Report) -> Iterator[Finding]:
+    """Check that this host has the address of `--host`."""
+    for message in describe_missing_address(report["Router"]):
+        yield failure(
+            "daemons.host-address",
+            message,
+            why="it connects to other hosts as soon as the address appears, and not before",
+            fix="# start the VPN or interface that has it. If the address has changed:"
+            " weave relaunch --host ADDRESS",
+        )
+
+
+def check_tasks(context: CheckContext) -> Iterator[Finding]:
+    """Name the daemons' background tasks that keep failing."""
+    containers = {"router": context.router, "plugin": context.plugin, "proxy": context.proxy}
+    names: dict[str, str] = {daemon: container_name(daemon, context.settings) for daemon in COMPONENTS}
+    for entry in context.report.get("FailingTasks", ()) if context.report else ():
+        daemon = entry["Daemon"]
+        log = format_log(containers[daemon], names[daemon])
+        yield warning(
+            "daemons.task",
+            f"the {daemon}'s task '{entry['Task']}' keeps failing: {entry['Error']}",
+            why="its work is not done, although it is restarted every few seconds",
+            fix=f"{log}  # shows the traceback; this warning ends a minute after the last failure",
+        )

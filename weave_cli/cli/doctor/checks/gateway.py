@@ -21,7 +21,7 @@ from weave_cli.host.firewall.gateway_isolation import is_isolation_complete
 from weave_cli.host.netlink.interfaces import find_interface_address
 from weave_cli.host.netlink.links import find_link, list_links
 from weave_cli.host.netlink.netns import call_in_namespace, read_guest_addresses
-from weave_cli.host.system.remote_addresses import read_remote_addresses
+from weave_cli.host.system.listeners import read_remote_addresses
 from weave_cli.lifecycle.gateway_advice import find_advice
 from weave_cli.lifecycle.guest_advice import find_guest_advice
 from weave_cli.lifecycle.operations.gateway_bridge import (

@@ -14,7 +14,7 @@ from weave_cli.deploy import flags
 from weave_cli.engine.facts import RunningContainer
 from weave_cli.engine.lan_networks import map_multicast_lan_members
 from weave_cli.engine.lookup import list_network_rows
-from weave_cli.host.netlink.multicast import read_multicast_prefixes, uses_reserved_addresses
+from weave_cli.host.netlink.routes import read_multicast_prefixes, uses_reserved_addresses
 from weave_cli.net.network_config import parse_config
 
 _FALLBACK_PREFIX: Final = 3

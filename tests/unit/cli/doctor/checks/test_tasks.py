@@ -2,7 +2,7 @@ from dataclasses import replace
 
 from tests.fakes.mesh_reports import mesh_report
 from tests.unit.cli.doctor.checks.support import CONTAINER, list_problems, make_context
-from weave_cli.cli.doctor.checks.tasks import check_tasks
+from weave_cli.cli.doctor.checks.daemons import check_tasks
 
 
 def test_failing_task_is_named_with_the_log_of_its_daemon():
