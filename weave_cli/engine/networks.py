@@ -111,10 +111,11 @@ def list_stopped(client: Docker, network_id: str) -> tuple[str, ...]:
 
 def create_network(client: Docker, network: DockerNetwork) -> bool:
     """Create a network; False if the name is taken. Docker calls the plugin."""
+    is_created = False
     with docker_errors(f"create network {network.name}"), ignoring_error(status=HTTPStatus.CONFLICT):
         client.api.create_network(network.name, check_duplicate=True, **encode_network(network))
-        return True
-    return False
+        is_created = True
+    return is_created
 
 
 def remove_network(client: Docker, network_id: str, *, name: str = "") -> None:
