@@ -17,7 +17,8 @@ def connect() -> None:
     """Add peers to connect to.
 
     PEER is an address or a name, with :PORT if the port is not 6783. Put an IPv6 address in brackets before
-    :PORT. The router keeps trying to connect until 'weave forget'.
+    :PORT. The router keeps trying to connect until you run 'weave forget', or revoke that host. It gives up
+    if PEER is this host, or has the same peer name. Repeat the command to make it try again.
 
     If PEER is in another mesh, the command waits for the two meshes to merge. They merge only if one of the
     two meshes has no address in use on any of its hosts. Otherwise they stay separate, and the command prints

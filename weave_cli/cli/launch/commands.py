@@ -47,12 +47,8 @@ def launch() -> None:
     The options are stored until 'weave reset'. After 'weave stop', use 'weave launch --resume' to start with
     them again. An option that you add overrides the stored value of that option.
 
-    A host that was launched with --encrypt or --join uses its stored options even without --resume. There is
-    one exception: if you give --encrypt or --join again without --resume, give --trusted-subnets again too.
-    Otherwise the host drops that one option, and encrypts all traffic to other hosts.
-
-    On any other host, a launch without --resume uses only the options that you give, and warns about each
-    stored option that it drops. It never drops --only-networks.
+    Without --resume, a launch may drop stored options, and then warns. The exact rules are in the manual, in
+    docs/reference/configuration.md.
     """
 
 
