@@ -1,7 +1,7 @@
 """The stored configuration: which mesh this host is in, and how its daemons were launched.
 
 Containers and units are derived from it. It is outside Docker's storage, so that no prune removes it.
-docs/guides/configuration.md describes the format.
+docs/reference/configuration.md#format describes the format.
 """
 
 from __future__ import annotations
