@@ -126,7 +126,7 @@ night-simulations:
 	    tests/sim/test_{router_cores,whole_router}.py
 
 .PHONY: pythons
-pythons: $(INSTALLED) ## run unit and surface tests on Python 3.11 to 3.14; root; select with ROWS='3.12-newest 3.11-oldest'
+pythons: $(INSTALLED) ## run unit and surface tests on Python 3.11 to 3.15; root; select with ROWS='3.12-newest 3.11-oldest'
 	@$(PYTHON) tests/lab/needs.py all
 	$(RUN) -m tests.pythons $(ROWS)
 

@@ -30,6 +30,7 @@ ROWS: Final = (
     Row(python="3.13", suite="trixie"),
     Row(python="3.14", suite="sid"),
     Row(python="3.14", suite="sid", oldest=True),
+    Row(python="3.15"),
 )
 
 
