@@ -67,6 +67,10 @@ class VirtualTimeLoop(asyncio.SelectorEventLoop):
         future.add_done_callback(lambda _: self._count_thread(-1))
         return future
 
+    async def shutdown_default_executor(self, timeout=None):  # noqa: ASYNC109
+        """Ignore the timeout of Python 3.12 and later: the clock would skip to it while the threads end."""
+        await super().shutdown_default_executor()
+
     def close(self):
         super().close()
         self._marker.close()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import os
+import sys
 
 import pytest
 
@@ -19,9 +20,7 @@ def test_loopback_has_its_address() -> None:
 
 
 def test_exited_process_raises_process_lookup_error() -> None:
-    child = os.fork()
-    if child == 0:
-        os._exit(0)
+    child = os.posix_spawn(sys.executable, [sys.executable, "-c", ""], {})
     os.waitpid(child, 0)
     with pytest.raises(ProcessLookupError, match=str(child)):
         read_interfaces(child)
