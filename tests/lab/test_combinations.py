@@ -154,7 +154,7 @@ def check_only_networks(deployment: Deployment) -> None:
     for command in ("docker network create -d weavemesh other", "weave run busybox true", "weave expose"):
         assert "--only-networks front" in last.sh(command).stderr, command
     assert "only the containers on front" in last.sh("weave doctor --verbose").stdout
-    assert "is not tested" in first.run(f"weave connectivity test --hosts {last.name} 2>&1", timeout=180)
+    assert "not tested" in first.run(f"weave connectivity test --hosts {last.name}", timeout=180)
     check_doctor(deployment)
 
 

@@ -192,7 +192,7 @@ async def _survey_blocks(_inquiries, whole, _nickname_of) -> SubnetSurvey:
     return SubnetSurvey(free_blocks=list_blocks(whole))
 
 
-async def _report_facts(_subnets):
+async def _report_facts(_subnets, **_):
     return {"version": "0.5.0"}
 
 

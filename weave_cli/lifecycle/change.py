@@ -18,6 +18,7 @@ from weave_cli.deploy.host_state import HostState
 from weave_cli.deploy.launch_options import COMPONENTS, Component, LaunchOptions
 from weave_cli.deploy.legacy import find_config, use_stored_name
 from weave_cli.deploy.observation import find_component
+from weave_cli.deploy.stored_limit import list_only_networks
 from weave_cli.engine.docker_retry import DockerRetry
 from weave_cli.lifecycle import goals, notices, record, recovery
 from weave_cli.lifecycle.checks import daemons as checks
@@ -181,6 +182,8 @@ def _omit_unsupported_proxy(session: Session, options: LaunchOptions, goal: Goal
     if "proxy" not in goal.run or not (obstacle := find_proxy_obstacle(session.client)):
         return goal
     remedy = "Use 'docker run --net=weave' or 'weave attach' on this host."
+    if listed := list_only_networks(goal.config):
+        remedy = f"Use 'docker run --net={listed[0]}' on this host."
     if goal.run | goal.kept == {"proxy"} or options.proxy:
         raise HostError(obstacle, hint=remedy, code=Code.START_FAILED)
     session.reporter.notice(f"Launching without the proxy: {obstacle}.\n{remedy}", NoticeCode.PROXY_ABSENT)

@@ -30,9 +30,11 @@ from weave_cli.deploy.host_state import PASSWORD, HostState, Instance
 from weave_cli.deploy.launch_options import COMPONENTS, Component, LaunchOptions
 from weave_cli.deploy.own_containers import AlreadyRunningError, RestartingError
 from weave_cli.deploy.service_units import UNITS
+from weave_cli.deploy.stored_limit import list_only_networks
 from weave_cli.lifecycle.checks.router import check_peers
 from weave_cli.lifecycle.membership.enrolment import Enrolment
 from weave_cli.lifecycle.transaction import Goal, Transaction
+from weave_cli.net.join_advice import advise_on_launching
 
 
 @dataclass(frozen=True)
@@ -289,7 +291,7 @@ def _change_config(request: LaunchRequest, recreate: Collection[Component]) -> H
     if variable in list_changed(old.values("router"), new.values("router")):
         raise UsageError(
             f"{variable} cannot be changed, because the router's volume is named after it",
-            hint="To use another name, run 'weave reset' and launch again.",
+            hint=f"To use another name, run {advise_on_launching(list_only_networks(new))}.",
         )
     affected = {name for values in new.daemons.values() for name in values}
     for name in sorted(given.keys() - affected - options.unset):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import Final
 
@@ -53,6 +53,21 @@ def warn_about_losses(session: Session, old: HostConfig) -> None:
             " run 'weave connect' with another host's address before you start containers.",
             NoticeCode.NOT_CONNECTED,
         )
+
+
+def warn_about_unknown_networks(listed: Sequence[str], api: RouterClient, reporter: Reporter) -> None:
+    """Warn about names in `--only-networks` that may be mistyped.
+
+    A router that knows no network may not have heard from its mesh yet, so its list proves nothing.
+    """
+    with suppress(RouterError):  # the launch has succeeded, with or without this warning
+        known = sorted(network.name for network in api.list_networks())
+        if known and (unknown := [name for name in listed if name not in known]):
+            reporter.notice(
+                f"WARNING: --only-networks lists {', '.join(unknown)}, but the mesh has only"
+                f" {', '.join(known)}.\n"
+                "Correct the list with 'weave relaunch --only-networks', or run 'weave network create'."
+            )
 
 
 def explain_password_change(request: LaunchRequest, new: HostConfig) -> None:

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 
 from weave_cli.base.error_codes import Code, NoticeCode
-from weave_cli.base.errors import DockerError, RouterError, UsageError
+from weave_cli.base.errors import DockerError, RouterError, UsageError, WeaveError
 from weave_cli.base.host_port import host_of
 from weave_cli.base.names import COMPONENT_LABEL, PROXY_CONTAINER, WAIT_VOLUME
 from weave_cli.base.plan import PlannedAction, removal, removals
@@ -20,9 +20,10 @@ from weave_cli.deploy import own_containers, recovery_job, services
 from weave_cli.deploy.host_config import config_path, list_config_files, remove_config, write_config
 from weave_cli.deploy.host_state import STAGED_SUFFIX, HostState
 from weave_cli.deploy.image.builder import list_outdated_images, remove_outdated_images
-from weave_cli.deploy.legacy import load_config
+from weave_cli.deploy.legacy import find_config, load_config
 from weave_cli.deploy.resumer import list_resumers
 from weave_cli.deploy.state_files import clear_state, find_state_directory, save_state, using_state
+from weave_cli.deploy.stored_limit import list_only_networks, read_only_networks
 from weave_cli.engine import lookup, networks
 from weave_cli.engine.client import Docker
 from weave_cli.engine.docker_retry import DockerRetry
@@ -40,6 +41,8 @@ from weave_cli.lifecycle.operations.swarm_plugin import (
 from weave_cli.lifecycle.session import Session
 from weave_cli.lifecycle.steps import Step
 from weave_cli.lifecycle.stop import plan_removal, warn_about_proxied
+from weave_cli.net.join_advice import describe_removal
+from weave_cli.net.only_networks import format_option
 from weave_cli.router_api.discovery_settings import migrate_settings
 from weave_cli.router_api.report.connections import find_peer
 from weave_cli.router_api.sync import RouterClient
@@ -97,6 +100,8 @@ def plan_reset(
     if keep_config:
         yield Step(clear_addresses).showing([removal("state", "of router and plugin")])
     else:
+        if listed := _find_limit(session):
+            yield Step(warn_about_limit, listed).showing([removal("option", format_option(listed))])
         yield Step(remove_data).showing(_list_data(session))
     yield Step(storage.remove_wait_volume).showing(_list_wait_volume(client))
     yield Step(remove_failfast_spec).showing(removals("file", session.host.list_failfast_specs))
@@ -109,6 +114,19 @@ def plan_reset(
 def _has_stored_state(session: Session) -> bool:
     has_volume = own_containers.has_volume(session.client, session.settings.state_volume)
     return has_volume or bool(services.list_files())
+
+
+def _find_limit(session: Session) -> tuple[str, ...]:
+    """Return the list of `--only-networks`, also if only the daemons or a member's copy still have it."""
+    try:
+        config = find_config(session.client, session.settings)
+    except WeaveError:  # a damaged file must not prevent a reset
+        return tuple(read_only_networks())
+    return tuple(list_only_networks(config))
+
+
+def warn_about_limit(session: Session, listed: Sequence[str]) -> None:
+    session.reporter.notice(describe_removal(listed), NoticeCode.OPTION_DROPPED)
 
 
 def try_removal(session: Session, remove: Callable[[Session], None], retry: DockerRetry) -> None:

@@ -11,7 +11,7 @@ from weave_cli.net.addresses import Cidr
 from weave_cli.net.container_isolation import KEY_PREFIX
 from weave_cli.net.ipv6 import parse_subnet6
 from weave_cli.net.network_definition import Definition, read_subnet
-from weave_cli.net.only_networks import describe_refusal
+from weave_cli.net.only_networks import Use, describe_refusal
 
 #: The subnets whose packets other hosts may send into a network: none if empty, and any frame if None.
 Admitted = tuple[Cidr, ...] | None
@@ -45,10 +45,10 @@ class NetworkLimit:
             return None
         return next((network.subnets for network in self.networks if network.key == key), ())
 
-    def refuse(self, subject: str) -> None:
+    def refuse(self, use: Use) -> None:
         """Raise UsageError on a host with the option."""
         if self.names:
-            raise describe_refusal(subject, self.names)
+            raise describe_refusal(use, self.names)
 
 
 def list_keys(names: Iterable[str]) -> set[str]:

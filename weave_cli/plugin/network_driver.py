@@ -24,7 +24,7 @@ from weave_cli.net.addresses import parse_cidr
 from weave_cli.net.network_config import NetworkConfig, default_config, parse_config, unknown_options
 from weave_cli.net.network_limit import list_keys
 from weave_cli.net.networks import AUTOMATIC, derive_isolated_network
-from weave_cli.net.only_networks import describe_refusal
+from weave_cli.net.only_networks import Use, describe_refusal
 from weave_cli.net.roles import Role
 from weave_cli.plugin import protocol
 from weave_cli.plugin.endpoint_roles import choose_mac, choose_role
@@ -195,7 +195,7 @@ class Admission:
     def check_listed(self, config: NetworkConfig | None) -> None:
         """Refuse a network that `--only-networks` rules out."""
         if self.only_networks and config and config.isolated_network not in list_keys(self.only_networks):
-            raise describe_refusal("this network", self.only_networks)
+            raise describe_refusal(Use.OTHER_NETWORK, self.only_networks)
 
     async def check_unallocated(self, request: CreateEndpointRequest) -> None:
         """Refuse addresses that did not come from the router's allocator if another host uses them."""

@@ -72,7 +72,7 @@ def test_owners_with_the_same_nickname_are_distinguished() -> None:
 @pytest.mark.parametrize(("host", "arguments"), [("$(reboot)", ["'$(reboot)'"]), ("-f", ["--", "-f"])])
 def test_address_that_a_peer_reports_is_one_argument(host: str, arguments: list[str]) -> None:
     timeout = Failure("i/o timeout", FailureCode.DIAL_TIMEOUT)
-    advice = explain_failure(timeout, f"{host}:6783", mesh_report(1)["Router"])
+    advice = explain_failure(timeout, f"{host}:6783", mesh_report(1)["Router"], ())
     assert advice is not None
     assert advice[1].partition("#")[0].split() == ["ping", "-c", "3", *arguments]
     assert shlex.split(advice[1].partition("weave forget ")[2]) == [*arguments[:-1], f"{host}:6783"]

@@ -58,7 +58,7 @@ async def _report_facts() -> Any:
         list_external_ipv4=lambda: ["192.0.2.2"],
         list_external_ipv6=lambda: ["2001:db8::2"],
     ):
-        return await inquiries.report_facts([_RANGE])
+        return await inquiries.report_facts([_RANGE], is_limited=False)
 
 
 def _read_facts(sample: Any) -> Any:

@@ -4,12 +4,16 @@ import json
 
 import pytest
 
-from weave_cli.base.errors import UsageError
+from tests.unit.lifecycle.plans import plan_reset
+from weave_cli.base.errors import UsageError, WeaveError
 from weave_cli.base.names import SHARED_KEY_OPTION
+from weave_cli.base.secret_files import MEMBERS_FILE
 from weave_cli.deploy.host_config import config_path
 from weave_cli.deploy.launch_options import COMPONENTS
 from weave_cli.deploy.specs import find_option
 from weave_cli.deploy.stored_limit import refuse_if_limited
+from weave_cli.lifecycle.executor import execute
+from weave_cli.lifecycle.steps import list_shown
 from weave_cli.net.only_networks import parse_only_networks
 
 
@@ -73,3 +77,41 @@ def test_a_list_that_drops_a_network_in_use_is_refused(machine):
     assert "weave" not in [network.name for network in engine.networks.values()]
     with pytest.raises(UsageError, match="automatic network is not available"):
         refuse_if_limited()
+
+
+@pytest.mark.parametrize("has_file", [True, False], ids=["stored", "lost configuration"])
+def test_a_reset_names_the_list_that_it_removes(machine, has_file):
+    machine.launch(encrypt=True, only_networks="backup,edge")
+    machine.stop()
+    if not has_file:
+        config_path("config.json").unlink()
+    session = machine.session
+    steps = plan_reset(session, force=True)
+    assert "remove option --only-networks backup,edge" in map(str, list_shown(steps))
+    execute(session, steps)
+    assert "this reset removes --only-networks backup,edge" in machine.notices
+
+
+@pytest.mark.parametrize(("options", "keep_config"), [({}, False), ({"only_networks": "edge"}, True)])
+def test_a_reset_that_removes_no_list_names_none(machine, options, keep_config):
+    machine.launch(**options)
+    session = machine.session
+    execute(session, plan_reset(session, force=True, keep_config=keep_config))
+    assert "--only-networks" not in machine.notices
+
+
+def test_the_advice_to_launch_under_another_name_has_the_list(machine):
+    machine.launch(only_networks="edge")
+    machine.variables["WEAVE_CONTAINER_NAME"] = "other"
+    with pytest.raises(WeaveError) as caught:
+        machine.relaunch()
+    assert "'weave reset', then 'weave launch --only-networks edge'" in caught.value.hint
+
+
+def test_the_advice_to_a_member_without_its_key_has_the_list(machine):
+    machine.launch(encrypt=True, only_networks="edge")
+    machine.stop()
+    (path,) = machine.root.rglob(MEMBERS_FILE)
+    path.unlink()
+    machine.launch(encrypt=True)
+    assert "'weave launch --join TOKEN --only-networks edge'" in machine.notices

@@ -31,7 +31,8 @@ _MERGE_S: Final = 20.0
 
 def wait_for_result(api: RouterClient, texts: Sequence[str], output: Output) -> None:
     """Return when each peer is connected or has failed. Raises RouterError."""
-    router = api.read_report()["Router"]
+    report = api.read_report()
+    router = report["Router"]
     peers = [peer for text in texts if (peer := resolve(text, router["Port"])).ips]
     started_at = read_steady()
     refusals: dict[AwaitedPeer, Failure] = {}
@@ -54,7 +55,7 @@ def wait_for_result(api: RouterClient, texts: Sequence[str], output: Output) -> 
         time.sleep(_POLL_S)
         router = api.read_report()["Router"]
     for peer, failure in refusals.items():
-        if advice := explain_failure(failure, peer.text, router):
+        if advice := explain_failure(failure, peer.text, router, report.get("OnlyNetworks", ())):
             step = "Start no containers until it is" if failure.is_merging else "'weave doctor' shows the fix"
             warning = f"WARNING: {peer.text} is not connected, because {advice.meaning}.\n{step}."
             output.notice(warning, NoticeCode.NOT_MERGED)

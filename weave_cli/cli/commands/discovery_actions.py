@@ -18,7 +18,9 @@ from weave_cli.cli.framework.output_options import get_output
 from weave_cli.cli.framework.session import docker_session
 from weave_cli.cli.output.console import format_list
 from weave_cli.deploy.router_call import call_router
+from weave_cli.deploy.stored_limit import read_only_networks
 from weave_cli.engine.client import read_info
+from weave_cli.net.only_networks import Use, describe_refusal, format_option
 from weave_cli.router_api.container_calls import disable_discovery, enable_discovery, list_discovery
 from weave_cli.router_api.discovery import DEFAULT_PREFIXES, DiscoveryStatus, parse_prefixes
 
@@ -36,6 +38,7 @@ def enable(*, network: str, label_prefix: tuple[str, ...], real_names: bool | No
         if real_names is None:
             real_names = bool(current and current["realNames"])
         ids = map_shared_network_ids(docker)
+        _check_listed(network, is_known=network in ids)
         if network not in ids:
             raise UsageError(
                 f"{network!r:.80} is not a weave network that spans hosts",
@@ -67,6 +70,18 @@ def enable(*, network: str, label_prefix: tuple[str, ...], real_names: bool | No
         get_output().notice(
             f"Docker uses SELinux, so the container that reads the socket needs {SELINUX_REMEDY}."
         )
+
+
+def _check_listed(network: str, *, is_known: bool) -> None:
+    """Explain a network that `--only-networks` excludes. The automatic one can still be served."""
+    listed = read_only_networks()
+    if not listed or network in listed:
+        return
+    if not is_known:
+        raise describe_refusal(Use.OTHER_NETWORK, listed)
+    get_output().notice(
+        f"WARNING: this host cannot reach the containers on {network}, because of {format_option(listed)}."
+    )
 
 
 def _report_dropped_prefixes(status: DiscoveryStatus, before: DiscoveryStatus | None) -> None:

@@ -31,6 +31,7 @@ from weave_cli.host.devices.bridge import announce_exposed, ensure_exposed, read
 from weave_cli.host.firewall.facts import Exposure
 from weave_cli.host.firewall.iptables import ensure_rules_without_router, read_exposures
 from weave_cli.net.addresses import AddressSpec, Cidr, FromSubnet
+from weave_cli.net.only_networks import Use
 from weave_cli.router_api.exposures import list_exposures, parse_sources, set_automatic_dns
 from weave_cli.router_api.sync import RouterClient, RouterUnreachableError
 
@@ -57,7 +58,7 @@ def expose(
             hint="Omit it: containers on an isolated network have no route back to other machines.",
         )
     with root_session() as (settings, progress):
-        refuse_if_limited("'weave expose'")
+        refuse_if_limited(Use.EXPOSURE)
         if network is not None:
             cidrs = expose_network(
                 settings, network, progress, allow_from=sources, wants_dns=dns is not False, fqdn=fqdn

@@ -105,6 +105,8 @@ def list_networks(*, names: tuple[str, ...]) -> None:
     else:
         text = "".join(" ".join(row).rstrip() + "\n" for row in cells)
     get_output().emit("Networks", {"networks": [net.as_data() for net in rows]}, text=text)
+    if excluded := [net.name for net in rows if net.is_excluded]:
+        get_output().notice(f"This host's --only-networks excludes: {', '.join(excluded)}.")
 
 
 def inspect(*, names: tuple[str, ...]) -> None:

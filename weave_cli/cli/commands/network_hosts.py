@@ -14,6 +14,7 @@ from weave_cli.base.settings import read_settings
 from weave_cli.cli.framework.output_options import get_output
 from weave_cli.deploy.router_call import call_router
 from weave_cli.deploy.status import read_report
+from weave_cli.net.only_networks import describe_unlisted
 from weave_cli.router_api.network_calls import accept_network, list_host_copies
 from weave_cli.router_api.network_copies import CopyState
 from weave_cli.router_api.report.networks import HostCopy, describe_with_fix, to_problem
@@ -87,10 +88,7 @@ def wait(*, name: str) -> None:
         if state == CopyState.READY:
             return
         if state == CopyState.EXCLUDED:
-            raise UsageError(
-                f"this host's --only-networks does not list network {name}",
-                hint="Add it to the list with 'weave relaunch --only-networks'.",
-            )
+            raise describe_unlisted(name, read_report(read_settings()).get("OnlyNetworks", ()))
         if state not in (*_LIMITS_S, CopyState.FAILED, CopyState.WAITING) or read_steady() > deadline:
             raise DockerError(describe_with_fix(to_problem(name, hosts[0], is_local=True)))
         if state == CopyState.WAITING:  # otherwise the command only reads, which needs no privileges

@@ -108,6 +108,7 @@ def _to_json(result: TargetResult) -> dict[str, Any]:
         "loss": loss,
         "notice": result.notice,
         "network": result.network,
+        "skipped": result.skipped,
     }
 
 
@@ -120,6 +121,8 @@ def format_results(results: Sequence[TargetResult]) -> Iterator[str]:
         for probe in result.probes:
             verdict = paint("ok    ", "good") if probe.passed else paint("FAILED", "failed")
             yield wrap(f"  {verdict} {probe.probe:<9} ", probe.detail)
+        if result.skipped:
+            yield wrap("  not tested: ", result.skipped)
         if result.loss is not None:
             yield wrap(f"  lost at {paint(result.loss.leg, 'strong')}: ", result.loss.reason)
             yield wrap_fix("  check: ", result.loss.fix)

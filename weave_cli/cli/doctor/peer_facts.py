@@ -35,6 +35,8 @@ class PeerFacts:
     """The addresses of the host itself, as it reports them. Empty before 0.6.0."""
     responds: bool = False
     """Whether the host responds to inquiries."""
+    is_limited: bool = False
+    """Whether the host has `--only-networks`. False before 0.10.0."""
 
 
 def read_peers(settings: Settings) -> Iterator[PeerFacts]:
@@ -52,6 +54,7 @@ def read_peers(settings: Settings) -> Iterator[PeerFacts]:
             overlaps=content.get("overlappingRoutes").read_or(_parse_overlaps, ()),
             addresses=content.get("addresses").read_or(_parse_addresses, ()),
             responds=response["content"] is not None,
+            is_limited=content.get("limited").read_or(Json.boolean, False),
         )
 
 

@@ -39,10 +39,12 @@ from weave_cli.lifecycle.change import (
 from weave_cli.lifecycle.checks.daemons import check_systemd, describe_daemon
 from weave_cli.lifecycle.local_host import LOCAL_HOST
 from weave_cli.lifecycle.membership.join import make_join_command, summarize, wait_until_joined
+from weave_cli.lifecycle.notices import warn_about_unknown_networks
 from weave_cli.lifecycle.operations.supervisors import Services
 from weave_cli.lifecycle.operations.swarm_plugin import get_managed_id
 from weave_cli.lifecycle.session import Session
 from weave_cli.net.addresses import split_target
+from weave_cli.net.only_networks import parse_only_networks
 from weave_cli.router_api.sync import RouterClient
 
 #: Where the Debian package has its own Python.
@@ -65,10 +67,12 @@ def relaunch(*, recreate: tuple[Component, ...], force: bool, dry_run: bool, **v
     with _open_session(dry_run=dry_run) as session:
         change = prepare_relaunch(session, options, recreate, force=force)
         if dry_run:
+            _check_listed_networks(options, _read_config().router_settings(session.settings))
             print_dry_run(change.plan.list_actions())
             return
         ids = change.apply()
         settings = _read_config().router_settings(session.settings)
+    _check_listed_networks(options, settings)
     emit_launched(router=ids.get("router"), plugin=ids.get("plugin"), proxy=ids.get("proxy"))
     _show_summary(settings, ids, invites=options.encrypt)
 
@@ -111,6 +115,7 @@ def launch(*, dry_run: bool, only: Component | None = None, **values: Any) -> No
         api = RouterClient(settings.http_address)
         with Progress(get_output().notice) as progress:
             wait_until_joined(api, options.peers, port=settings.port, limit_s=options.wait, reporter=progress)
+    _check_listed_networks(options, settings)
     if only is None:
         _show_summary(
             settings, ids, invites=not (options.peers or options.token or options.has(flags.RESUME))
@@ -149,6 +154,14 @@ def _warn_about_repeated_lists(arguments: Sequence[str]) -> None:
             get_output().notice(
                 f"WARNING: only the last {flag} is used. To give several values, separate them with commas.",
                 NoticeCode.IGNORED,
+            )
+
+
+def _check_listed_networks(options: LaunchOptions, settings: Settings) -> None:
+    if text := options.get(flags.ONLY_NETWORKS):
+        with Progress(get_output().notice) as progress:
+            warn_about_unknown_networks(
+                parse_only_networks(text), RouterClient(settings.http_address), progress
             )
 
 

@@ -20,6 +20,7 @@ from weave_cli.cli.output.console import format_list
 from weave_cli.deploy.router_call import call_router
 from weave_cli.deploy.status import read_report
 from weave_cli.net.addresses import split_target
+from weave_cli.net.join_advice import TAKE_BACK
 from weave_cli.router_api import members
 from weave_cli.router_api.members import RevocationPlan
 from weave_cli.router_api.report.mesh import format_time
@@ -112,7 +113,7 @@ def revoke(*, host: str, force: bool, dry_run: bool) -> None:
     if locked_out := plan.get("lockedOut"):
         output.notice(
             f"Stopped ephemeral hosts that are also locked out: {', '.join(locked_out)}.\n"
-            "To take one back, run 'weave reset' there and invite it again.",
+            f"To take one back, {TAKE_BACK}.",
             NoticeCode.CUT_OFF,
         )
     if cut_off:

@@ -18,6 +18,7 @@ from weave_cli.base.names import format_peer_name
 from weave_cli.base.reporter import Reporter
 from weave_cli.host.system.identity import derive_peer_name
 from weave_cli.lifecycle.membership.join import advise_on_open_ports, find_missing, resolve
+from weave_cli.net.join_advice import advise_on_joining, advise_on_token
 from weave_cli.router_api.report.connections import (
     find_failure,
     find_live_connections,
@@ -28,8 +29,6 @@ from weave_cli.router_api.sync import RouterClient
 
 if TYPE_CHECKING:
     from weave_cli.lifecycle.membership.join_client import JoinClient
-
-RESET_FIRST: Final = "To join with this token, first run 'weave reset'."
 
 _JOIN_S: Final = 30.0
 _RECONNECT_S: Final = 10.0
@@ -51,7 +50,7 @@ def wait_for_inviter(api: RouterClient, inviter: str, reporter: Reporter) -> Non
     deadline = read_steady() + _JOIN_S
     while reason := find_missing(report := api.read_report(), [resolve(inviter, 0)]).get(inviter):
         is_late = read_steady() >= deadline
-        _check_failures([*map(find_failure, report["Router"]["Connections"])], is_late=is_late)
+        _check_failures(api, [*map(find_failure, report["Router"]["Connections"])], is_late=is_late)
         if is_late:
             raise RouterError(
                 f"cannot connect to the inviter at {inviter}: {reason}",
@@ -71,7 +70,7 @@ def wait_until_dialled(api: RouterClient, inviter: str, reporter: Reporter) -> N
         if connection and connection["State"] == "established":
             return
         is_late = read_steady() >= deadline
-        _check_failures([*map(find_refusal, router.get("RefusedHosts", ()))], is_late=is_late)
+        _check_failures(api, [*map(find_refusal, router.get("RefusedHosts", ()))], is_late=is_late)
         if is_late and router.get("NameConflicts"):
             raise describe_clone("a member")
         if is_late:
@@ -84,12 +83,12 @@ def wait_until_dialled(api: RouterClient, inviter: str, reporter: Reporter) -> N
         time.sleep(_POLL_S)
 
 
-def _check_failures(failures: Sequence[Failure], *, is_late: bool) -> None:
+def _check_failures(api: RouterClient, failures: Sequence[Failure], *, is_late: bool) -> None:
     """Raise RouterError if the mesh refuses this host for a reason that needs the user's action."""
     if any(failure.code in _OTHER_RING and not failure.is_merging for failure in failures):
         raise RouterError(
             "this host has allocated addresses on its own or in another mesh, so it cannot join",
-            hint="Run 'weave reset' here, then join with a new token from 'weave invite'.",
+            hint=f"Run {advise_on_joining(_read_list(api))}.",
             code=Code.JOIN_FAILED,
         )
     if is_late and any(failure.code is FailureCode.NAME_CONFLICT for failure in failures):
@@ -119,7 +118,7 @@ def reconnect(api: RouterClient, inviter: JoinClient, reporter: Reporter) -> Non
         except WeaveError as error:
             state = _wait(api, 0, retries=False)
             reason = error.message
-    _report(state, reason, reporter)
+    _report(api, state, reason, reporter)
 
 
 def expect_reconnection(api: RouterClient, address: str, reporter: Reporter) -> None:
@@ -129,14 +128,15 @@ def expect_reconnection(api: RouterClient, address: str, reporter: Reporter) -> 
     """
     remedy = (
         f"run 'weave connect {quote_argument(address)}' on the inviter."
-        " If this host was revoked, run 'weave reset' here, and join again."
+        f" If this host was revoked, run {advise_on_joining(_read_list(api))}."
     )
-    _report(_wait(api, _RECONNECT_S, retries=True), remedy, reporter)
+    _report(api, _wait(api, _RECONNECT_S, retries=True), remedy, reporter)
 
 
-def _report(state: _State, reason: str, reporter: Reporter) -> None:
+def _report(api: RouterClient, state: _State, reason: str, reporter: Reporter) -> None:
     if state is _State.REVOKED:
-        raise RouterError("this host is no longer a member", hint=RESET_FIRST, code=Code.OTHER_NETWORK)
+        hint = f"To join with this token, first run {advise_on_token(_read_list(api))}."
+        raise RouterError("this host is no longer a member", hint=hint, code=Code.OTHER_NETWORK)
     if state is _State.ALONE:
         warning = f"WARNING: this host is a member, but has reached no other host: {reason}"
         reporter.notice(warning, NoticeCode.NOT_CONNECTED)
@@ -147,9 +147,14 @@ def warn_if_revoked(api: RouterClient, reporter: Reporter) -> None:
         if _wait(api, _FIRST_ATTEMPT_S, retries=False) is _State.REVOKED:
             reporter.notice(
                 "WARNING: this host was revoked, or needs an invitation: the other hosts refuse it.\n"
-                "To join again, run 'weave reset' here, then the command from 'weave invite' on a member.",
+                f"To join again, run {advise_on_joining(_read_list(api))}.",
                 NoticeCode.REVOKED,
             )
+
+
+def _read_list(api: RouterClient) -> Sequence[str]:
+    """Return the list of `--only-networks` with which the router was launched."""
+    return api.read_report().get("OnlyNetworks", ())
 
 
 def _wait(api: RouterClient, limit_s: float, *, retries: bool) -> _State:

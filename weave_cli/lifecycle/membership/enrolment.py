@@ -47,11 +47,13 @@ from weave_cli.deploy.config_values import (
 from weave_cli.deploy.host_config import CONFIG_FILE, HostConfig, read_config, write_config
 from weave_cli.deploy.launch_options import LaunchOptions
 from weave_cli.deploy.state_files import find_state_directory, has_state
+from weave_cli.deploy.stored_limit import list_only_networks
 from weave_cli.engine.client import Docker
 from weave_cli.host.system.identity import choose_peer_name
 from weave_cli.lifecycle.membership import admission
 from weave_cli.lifecycle.membership.join_client import JoinClient
 from weave_cli.lifecycle.membership.passwords import choose_password
+from weave_cli.net.join_advice import advise_on_joining, advise_on_token
 from weave_cli.net.join_token import Token
 from weave_cli.router_api.sync import RouterClient
 
@@ -167,17 +169,18 @@ class Enrolment:
         if not (is_launch and (self._options.encrypt or password)):
             raise StoreError(loss, hint=_WAY_BACK, code=Code.SECRET_LOST)
         self._members = {"key": os.urandom(_SECRET_SIZE).hex()}
+        joining = advise_on_joining(list_only_networks(new))
         if password is not None and _includes(password, old):
             self._reporter.notice(
                 f"WARNING: {loss}. It now admits all hosts that have the given password.\n"
-                "If a host was ever revoked, run 'weave reset' here, and join with a token from a member."
+                f"If a host was ever revoked, run {joining}."
             )
             return replace(new, password=password)
         new = replace(new, password=password or self._generate_secret(), peers=self._options.peers)
         self.starts_new_mesh = True
         self._reporter.notice(
             f"WARNING: {loss}. It now starts a new mesh with a secret that its former peers lack.\n"
-            "To return to them instead, run 'weave reset' here, and join with a token from one of them.",
+            f"To return to them instead, run {joining}.",
             NoticeCode.OPTION_DROPPED,
         )
         return new
@@ -186,9 +189,10 @@ class Enrolment:
         self, old: HostConfig, new: HostConfig, password: bytes | None, *, is_launch: bool
     ) -> HostConfig:
         if self._token is not None and not self.is_member():
+            steps = advise_on_token(list_only_networks(new))
             raise UsageError(
                 "this host already has the secret of another mesh, or was revoked",
-                hint=f"{admission.RESET_FIRST} To stay, run 'weave relaunch'.",
+                hint=f"To join with this token, first run {steps}. To stay, run 'weave relaunch'.",
                 code=Code.OTHER_NETWORK,
             )
         if "--password" in self._options.unset:

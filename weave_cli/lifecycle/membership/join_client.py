@@ -17,9 +17,11 @@ from weave_cli.base.errors import WeaveError, describe_error
 from weave_cli.base.host_files import on_host
 from weave_cli.base.host_port import host_of, parse_host_port
 from weave_cli.base.secret_files import read_secret_file, write_secret_file
+from weave_cli.deploy.stored_limit import read_only_networks
 from weave_cli.lifecycle.membership.join import advise_on_open_ports
 from weave_cli.lifecycle.membership.join_listener import JoinListener
 from weave_cli.net.host_keys import SEED_SIZE, HostKey
+from weave_cli.net.join_advice import advise_on_token
 from weave_cli.net.join_messages import (
     BUSY,
     MAX_JOIN_RESPONSE,
@@ -56,7 +58,6 @@ _REFUSALS: Final = {
     Refusal.USED: (f"the token has already been used; {_ASK_AGAIN}", Code.TOKEN_USED),
     Refusal.UNKNOWN: (f"the token's invitation was removed; {_ASK_AGAIN}", Code.TOKEN_WITHDRAWN),
     Refusal.REVOKED: (f"the host that issued the token was revoked; {_ASK_AGAIN}", Code.TOKEN_WITHDRAWN),
-    Refusal.NOT_MEMBER: ("this host is no longer a member; first run 'weave reset'", Code.OTHER_NETWORK),
 }
 
 
@@ -123,6 +124,9 @@ class JoinClient:
             skew = describe_skew(request.clock - response["clock"])
             message = f"this host's clock is {skew} the inviter's; correct the wrong one: {SET_CLOCK}"
             raise WeaveError(message, code=Code.CLOCK_SKEW)
+        if refusal == Refusal.NOT_MEMBER:
+            message = f"this host is no longer a member; first run {advise_on_token(read_only_networks())}"
+            raise WeaveError(message, code=Code.OTHER_NETWORK)
         if refusal is not None:
             message, code = _REFUSALS.get(refusal, _REFUSALS[Refusal.UNKNOWN])
             raise WeaveError(message, code=code)

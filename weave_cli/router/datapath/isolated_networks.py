@@ -25,6 +25,7 @@ from weave_cli.host.network import ensure_ports, list_isolated_networks, remove_
 from weave_cli.host.system.sysctls import ensure_sysctls
 from weave_cli.net.network_limit import Admitted, NetworkLimit
 from weave_cli.net.networks import Network, derive_isolated_network
+from weave_cli.net.only_networks import Use
 from weave_cli.router.datapath.overlay.device_macs import isolated_device_macs
 
 log = logging.getLogger(__name__)
@@ -109,7 +110,7 @@ class IsolatedNetworkManager:
         network = derive_isolated_network(key)
         await self._is_open.wait()
         if not self.limit.find_admitted(key):
-            self.limit.refuse("this network")
+            self.limit.refuse(Use.OTHER_NETWORK)
         async with self._changing:
             if not self._is_current(network):
                 await asyncio.to_thread(self._create_devices, network)

@@ -23,6 +23,7 @@ from weave_cli.net.ip_ranges import find_ip_range
 from weave_cli.net.ipv6 import derive_address6, parse_subnet6
 from weave_cli.net.network_definition import Definition
 from weave_cli.net.networks import Network, derive_isolated_network
+from weave_cli.net.only_networks import Use
 from weave_cli.router.context import RouterContext, Subsystem
 from weave_cli.router.datapath.overlay.device_macs import exposure_mac
 from weave_cli.router.datapath.subsystem import DataPathSubsystem
@@ -102,7 +103,7 @@ class ExposeSubsystem(Subsystem):
         self, name: str, *, allow_from: tuple[Cidr, ...], wants_dns: bool, hostnames: Sequence[str]
     ) -> None:
         """Add an exposure or replace its settings. On failure, raises WeaveError and changes nothing."""
-        self._context.limit.refuse("'weave expose'")
+        self._context.limit.refuse(Use.EXPOSURE)
         await self._is_started.wait()
         async with self._changing:
             definition = self._check(name, allow_from)

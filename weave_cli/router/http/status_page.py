@@ -136,6 +136,9 @@ def _list_networks(
     facts |= {
         entry.name: _list_facts(entry.definition) for entry in networks if not entry.definition.is_removed
     }
+    if listed := report.get("OnlyNetworks"):
+        for name in facts.keys() - listed:
+            facts[name].append("excluded here by --only-networks")
     problems = defaultdict(list)
     for problem in report.get("NetworkProblems", ()):
         facts.setdefault(problem["Network"], ["removed"])

@@ -8,13 +8,13 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable
 
+from weave_cli.net.join_advice import describe_revocation
 from weave_cli.router_api.report.address_conflicts import describe_overlap_with_fix
 from weave_cli.router_api.report.dns import list_live_names
 from weave_cli.router_api.report.exposures import describe_exposure
 from weave_cli.router_api.report.ipam import Ipam, RingState, describe_pause, find_ring_state, list_owners
 from weave_cli.router_api.report.mesh import (
     CONNECTION_STATES,
-    REVOKED,
     ROUND_TRIP,
     LocalConnection,
     Router,
@@ -113,6 +113,7 @@ def ipam(report: Report) -> str:
 
 def _router_block(report: Report) -> str:
     router = report["Router"]
+    listed = report.get("OnlyNetworks", ())
     low, high = router["ProtocolMinVersion"], router["ProtocolMaxVersion"]
     established = Counter(
         connection["Established"] for peer in router["Peers"] for connection in peer["Connections"] or ()
@@ -130,7 +131,7 @@ def _router_block(report: Report) -> str:
         ("Connections", f"{len(router['Connections'])}" + (f" ({by_state})" if by_state else "")),
         ("Peers", f"{len(router['Peers'])}" + (f" (with {links} connections)" if links else "")),
         ("TrustedSubnets", ", ".join(router["TrustedSubnets"]) or "none"),
-        *([("OnlyNetworks", ", ".join(report["OnlyNetworks"]))] if "OnlyNetworks" in report else []),
+        *([("OnlyNetworks", ", ".join(listed))] if listed else []),
         *(("Waiting", message) for message in describe_missing_address(router)),
         *(("NameConflict", describe_conflict(conflict)) for conflict in router.get("NameConflicts", ())),
         *(("Exposed", describe_exposure(exposure)) for exposure in report.get("Exposures", ())),
@@ -139,7 +140,7 @@ def _router_block(report: Report) -> str:
         *(("Overlap", describe_overlap_with_fix(row)) for row in report.get("OverlappingNetworks", ())),
         *([("Note", describe_versions(report))] if "OtherVersions" in report else []),
         *_describe_old_password(router),
-        *([] if router.get("IsAdmitted", True) else [("Revoked", REVOKED)]),
+        *([] if router.get("IsAdmitted", True) else [("Revoked", describe_revocation(listed))]),
         *([("Storage", describe_storage(report["Storage"]))] if "Storage" in report else []),
     )
 

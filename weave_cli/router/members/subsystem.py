@@ -18,6 +18,7 @@ from weave_cli.base.secret_files import MEMBERS_FILE
 from weave_cli.host.system.own_addresses import find_default_source, list_external_ipv4, list_external_ipv6
 from weave_cli.net import join_token
 from weave_cli.net.addresses import split_target
+from weave_cli.net.join_advice import describe_revocation
 from weave_cli.net.join_messages import BUSY, UNREADABLE, JoinRequest, Refusal, open_request, seal_response
 from weave_cli.router.context import RouterContext, Subsystem
 from weave_cli.router.datapath.subsystem import DataPathSubsystem
@@ -34,7 +35,7 @@ from weave_cli.router.members.storage import MemberFile
 from weave_cli.router.members.upkeep import Upkeep
 from weave_cli.router.peers.subsystem import PeersSubsystem
 from weave_cli.router_api.members import InvitationData, RevocationPlan, check_dial_options
-from weave_cli.router_api.report.mesh import REVOKED, Member
+from weave_cli.router_api.report.mesh import Member
 from weave_cli.router_api.report.reports import Report
 
 log = logging.getLogger(__name__)
@@ -365,7 +366,7 @@ class MembersSubsystem(Subsystem):
 
     def _check_member(self) -> None:
         if not self._roster.is_member:
-            raise RouterError(REVOKED)
+            raise RouterError(describe_revocation(self._context.limit.names))
 
 
 def _describe(invitation: Invitation, token: str | None = None) -> InvitationData:

@@ -26,6 +26,7 @@ from weave_cli.net.network_definition import (
     read_subnet,
 )
 from weave_cli.net.networks import derive_isolated_network
+from weave_cli.net.only_networks import describe_unlisted
 from weave_cli.router.networks.channel import NetworkChannel
 from weave_cli.router.networks.definitions import (
     Held,
@@ -222,11 +223,7 @@ class NetworkDirectory:
 
     def _check_listed(self, name: str) -> None:
         if self._channel.is_excluded(name):
-            names = ",".join((*self._channel.only_networks, name))
-            raise UsageError(
-                f"this host's --only-networks does not list network {name}",
-                hint=f"To add it, run 'weave relaunch --only-networks {names}'.",
-            )
+            raise describe_unlisted(name, tuple(self._channel.only_networks))
 
     async def _get_survey(self) -> SubnetSurvey:
         """Cache the survey briefly, for networks that are created in a row."""

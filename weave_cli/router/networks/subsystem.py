@@ -134,7 +134,9 @@ class NetworksSubsystem(Subsystem):
         datapath.core.report_isolated_networks_to(self._announce)
         self.channels = {host_reports.CHANNEL: self.monitor.reports, CHANNEL: self.channel}
         self.inquiry_topics = {
-            FACTS: lambda _: report_facts([*filter(None, [whole]), *self.directory.subnets()]),
+            FACTS: lambda _: report_facts(
+                [*filter(None, [whole]), *self.directory.subnets()], is_limited=bool(context.limit.names)
+            ),
             FREE_BLOCKS: lambda _: report_free_blocks(whole),
             NETWORK_STATE: self.status.respond,
             IN_USE: report_in_use,

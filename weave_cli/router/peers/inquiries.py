@@ -148,9 +148,12 @@ async def report_in_use(keys: Sequence[str]) -> dict[str, Any]:
     return {"inUse": sorted(in_use.intersection(keys))}
 
 
-async def report_facts(subnets: Collection[Cidr]) -> dict[str, Any]:
-    """The version, the MTU, the host's addresses, and its routes that overlap any of these subnets."""
-    return await asyncio.to_thread(_read_facts, subnets)
+async def report_facts(subnets: Collection[Cidr], *, is_limited: bool) -> dict[str, Any]:
+    """The version, the MTU, the host's addresses, and its routes that overlap any of these subnets.
+
+    is_limited: whether the host has `--only-networks`.
+    """
+    return {**await asyncio.to_thread(_read_facts, subnets), "limited": is_limited}
 
 
 def _read_facts(subnets: Collection[Cidr]) -> dict[str, Any]:

@@ -7,7 +7,7 @@ another host go into a trailing comment, which may be all of it.
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
 from weave_cli.base.connection_failures import (
@@ -27,6 +27,7 @@ from weave_cli.base.names import MODULES_FILE
 from weave_cli.base.plurals import format_count
 from weave_cli.base.settings import is_older
 from weave_cli.net.ipv6 import MIN_IPV6_MTU
+from weave_cli.net.join_advice import TAKE_BACK, advise_on_joining
 from weave_cli.router_api.report.connections import find_refusal
 from weave_cli.router_api.report.lower_mtu import find_measured_mtu, guess_mtu, list_black_holes
 from weave_cli.router_api.report.mesh import FallbackCode, OverlayFallback, Router
@@ -90,11 +91,11 @@ _ADVICE: Final[Mapping[FailureCode, Advice]] = {
     ),
     FailureCode.NOT_ADMITTED: Advice(
         "this host was revoked, or has only the password, which is not enough since a revocation",
-        "# run 'weave invite' on a member, then here 'weave reset' and the printed command",
+        "# run {joining}",
     ),
     FailureCode.PEER_NOT_ADMITTED: Advice(
         "that host was revoked, or has only the password, which is not enough since a revocation",
-        "# run 'weave reset' there, then invite it again, or run here: weave forget {address}",
+        "# {take_back}; or run here: weave forget {address}",
     ),
     **dict.fromkeys(
         NO_ADDRESS_FAMILY,
@@ -121,8 +122,8 @@ _ADVICE: Final[Mapping[FailureCode, Advice]] = {
 }
 
 
-def explain_failure(failure: Failure, address: str, router: Router) -> Advice | None:
-    """Return advice for a connection failure, or None if there is none."""
+def explain_failure(failure: Failure, address: str, router: Router, listed: Sequence[str]) -> Advice | None:
+    """Return advice for a connection failure, or None if there is none. listed: by `--only-networks`."""
     if failure.skew_s is not None:
         return _explain_skew(failure.skew_s, router)
     if failure.code is FailureCode.RANGE_MISMATCH:
@@ -146,6 +147,8 @@ def explain_failure(failure: Failure, address: str, router: Router) -> Advice | 
         "port": router["Port"],
         "data_port": router["Port"] + 1,
         "see_doctor": _SEE_DOCTOR,
+        "joining": advise_on_joining(listed),
+        "take_back": TAKE_BACK,
     }
     return Advice(advice.meaning.format(**values), advice.fix.format(**values))
 

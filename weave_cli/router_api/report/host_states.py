@@ -112,7 +112,7 @@ class Host:
 def list_hosts(report: Report) -> list[Host]:
     """List all other hosts that are or should be connected, problems first."""
     router = report["Router"]
-    hosts = [_assess(evidence, router) for evidence in collect_evidence(report)]
+    hosts = [_assess(evidence, report) for evidence in collect_evidence(report)]
     refusing = next((host for host in hosts if host.state is HostState.REFUSED and host.owned), None)
     if refusing and len(router["Peers"]) <= 1:
         hosts = [_assess_while_rejected(host, refusing) for host in hosts]
@@ -133,7 +133,8 @@ def natural_key(text: str) -> list[tuple[bool, int, str]]:
     return [(not part.isdigit(), int(part) if part.isdigit() else 0, part) for part in parts]
 
 
-def _assess(evidence: Evidence, router: Router) -> Host:
+def _assess(evidence: Evidence, report: Report) -> Host:
+    router = report["Router"]
     host = Host(
         key=evidence.key,
         label=evidence.label,
@@ -144,7 +145,7 @@ def _assess(evidence: Evidence, router: Router) -> Host:
     )
     connection = evidence.connection
     if not host.is_in_mesh or evidence.silent_s is not None:
-        return _assess_absent(host, evidence, router)
+        return _assess_absent(host, evidence, report)
     if connection is None or (connection["State"] != "established" and evidence.relay):
         return _assess_indirect(host, connection or evidence.target, evidence.relay, router)
     if "name" not in (connection["Attrs"] or {}):
@@ -219,13 +220,14 @@ def _explain_slowdown(host: Host, slowdown: OverlayFallback, router: Router) -> 
     return replace(host, reason=reason, fix=advise_on_slowdown(slowdown, router))
 
 
-def _assess_absent(host: Host, evidence: Evidence, router: Router) -> Host:
+def _assess_absent(host: Host, evidence: Evidence, report: Report) -> Host:
     """Assess a host that is not in the mesh, or has stopped responding."""
     target = evidence.target
     failure = find_failure(target) if target and not evidence.refusal.message else evidence.refusal
     known_s = [seconds for seconds in (evidence.silent_s, evidence.absent_s) if seconds is not None]
     host = replace(host, seconds=max(known_s, default=target.get("Seconds") if target else None))
-    advice = explain_failure(failure, target["Address"] if target else host.address, router)
+    address = target["Address"] if target else host.address
+    advice = explain_failure(failure, address, report["Router"], report.get("OnlyNetworks", ()))
     fix = advice.fix if advice else "# check its power and network, then run 'weave doctor' there"
     skew = advice.meaning if advice and failure.skew_s is not None else ""
     if refusal := skew or REFUSALS.get(failure.code) or evidence.refusal.message:

@@ -20,8 +20,6 @@ KERNEL_OVERLAYS: Final = ("vxlan", "wireguard")
 #: Key in Attrs for the round-trip time in microseconds; Go routers do not report it.
 ROUND_TRIP: Final = "rtt_us"
 
-REVOKED: Final = "this host is no longer a member: run 'weave reset', then join with a new invitation"
-
 
 class PeerLabel(TypedDict):
     """A peer's name and nickname."""

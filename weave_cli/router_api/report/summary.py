@@ -6,13 +6,14 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence, Set
 from typing import Final
 
+from weave_cli.net.join_advice import describe_revocation
 from weave_cli.router_api.report.address_conflicts import (
     describe_duplicate_with_fix,
     describe_overlap_with_fix,
 )
 from weave_cli.router_api.report.host_states import Host, HostState
 from weave_cli.router_api.report.ipam import RingState, describe_pause, find_ring_state
-from weave_cli.router_api.report.mesh import REVOKED, describe_conflict, describe_missing_address
+from weave_cli.router_api.report.mesh import describe_conflict, describe_missing_address
 from weave_cli.router_api.report.mtu import find_larger_containers
 from weave_cli.router_api.report.reports import Report, describe_storage
 
@@ -45,7 +46,7 @@ def list_local_problems(report: Report) -> Iterator[str]:
     yield from describe_missing_address(report["Router"])
     yield from map(describe_conflict, report["Router"].get("NameConflicts", ()))
     if not report["Router"].get("IsAdmitted", True):
-        yield REVOKED
+        yield describe_revocation(report.get("OnlyNetworks", ()))
     if "Storage" in report:
         yield describe_storage(report["Storage"])
     yield from map(describe_overlap_with_fix, report.get("OverlappingNetworks", ())[:_MAX_NOTES])

@@ -1,5 +1,6 @@
 from __future__ import annotations
 
+from itertools import chain, repeat
 from unittest.mock import Mock
 
 import pytest
@@ -17,14 +18,16 @@ ESTABLISHED = {**PENDING, "State": "established"}
 def reconnect(*polls):
     """Run `reconnect` against a router that lists these connections, one list for each poll."""
     api, reporter = Mock(), Mock()
-    api.read_report.side_effect = [{"Router": {"Connections": connections}} for connections in polls]
+    reports = [{"Router": {"Connections": connections}, "OnlyNetworks": ["edge"]} for connections in polls]
+    api.read_report.side_effect = chain(reports, repeat(reports[-1]))
     admission.reconnect(api, Mock(), reporter)
     return reporter.notice.call_args_list
 
 
 def test_connection_that_ends_at_once_does_not_hide_a_refusal():
-    with pytest.raises(RouterError, match="no longer a member"):
+    with pytest.raises(RouterError, match="no longer a member") as caught:
         reconnect([REFUSED, PENDING], [REFUSED, CLOSED])
+    assert "'weave launch --join TOKEN --only-networks edge'" in caught.value.hint
 
 
 def test_member_that_one_host_refuses_is_connected_through_another():

@@ -224,7 +224,7 @@ async def test_doctor_names_the_container_that_a_removed_service_hides(mesh):
 async def test_doctor_names_a_stopped_service_that_hides_a_running_one(mesh):
     async def diagnose(host):
         await settle()
-        findings = find_leftover_services(host.report(), lambda _: ["shop-db-1"])
+        findings = find_leftover_services(host.report(), lambda _: ["shop-db-1"], ())
         return "".join(f"{finding.message} {finding.fix}" for finding in findings)
 
     async def list_db(network):

@@ -57,6 +57,6 @@ def test_only_a_joining_host_is_reset(hosts: int, targets: list[str], is_here: b
     message = "Incompatible IP allocation ranges (received: 10.1.0.0/16, ours: 10.2.0.0/16)"
     router = mesh_report(hosts)["Router"]
     router["Targets"] = targets
-    advice = explain_failure(classify_error(message), "a", router)
+    advice = explain_failure(classify_error(message), "a", router, ())
     assert advice is not None and advice.fix.startswith("weave reset --keep-config" if is_here else "#")
     assert f"--ipalloc-range=10.{1 if is_here else 2}.0.0/16" in advice.fix

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Final
 
 from weave_cli.attach.smaller_mtus import find_smaller_mtus
@@ -47,7 +47,10 @@ _CUT_OFF: Final = "containers on the two hosts cannot reach each other"
 def check_mesh(context: CheckContext) -> Iterator[Finding]:
     if context.report is not None:
         mtu = read_network_mtu(bridge.mtu) if (bridge := read_bridge()) else None
-        yield from check_connections(context.report["Router"], mtu=mtu, underlay_mtu=read_underlay_mtu())
+        listed = context.report.get("OnlyNetworks", ())
+        yield from check_connections(
+            context.report["Router"], listed, mtu=mtu, underlay_mtu=read_underlay_mtu()
+        )
         yield from check_absent_hosts(context.report)
         yield from check_moved_hosts(context.report)
         yield from check_relayed_hosts(context.report)
@@ -58,10 +61,13 @@ def check_mesh(context: CheckContext) -> Iterator[Finding]:
             yield from map(explain_smaller, find_smaller_mtus(context.client))
 
 
-def check_connections(router: Router, *, mtu: int | None, underlay_mtu: int) -> Iterator[Finding]:
+def check_connections(
+    router: Router, listed: Sequence[str] = (), *, mtu: int | None, underlay_mtu: int
+) -> Iterator[Finding]:
     """Check the router's connections to other hosts.
 
-    `mtu` is that of the bridge and containers, `underlay_mtu` that of the device to other hosts.
+    `listed` is the list of `--only-networks`. `mtu` is that of the bridge and containers, `underlay_mtu` that
+    of the device to other hosts.
     """
     connections = router["Connections"]
     if all(map(is_self, connections)):
@@ -87,7 +93,7 @@ def check_connections(router: Router, *, mtu: int | None, underlay_mtu: int) -> 
             label = _find_nickname(connection) or connection["Address"]
             yield note("connections.state", f"the connection to {label} is being established")
         else:
-            yield _explain_target(connection, router)
+            yield _explain_target(connection, router, listed)
     yield from _check_old_password(router)
     has_wireguard = any((connection["Attrs"] or {}).get("name") == "wireguard" for connection in connections)
     if agreed := router.get("Mtu"):
@@ -202,12 +208,12 @@ def _explain_departure(address: str, router: Router) -> Finding:
     )
 
 
-def _explain_target(connection: LocalConnection, router: Router) -> Finding:
+def _explain_target(connection: LocalConnection, router: Router, listed: Sequence[str]) -> Finding:
     address = connection["Address"]
     state = connection["State"]
     error = find_failure(connection)
     message = f"{address}: {state}" + (f": {error}" if error.message else "")
-    if advice := explain_failure(error, address, router):
+    if advice := explain_failure(error, address, router, listed):
         verdict = warning if error.code in NO_ADDRESS_FAMILY else failure
         return verdict("connections.state", message, why=advice.meaning, fix=advice.fix)
     if state in ("connecting", "waiting"):
@@ -242,7 +248,7 @@ def check_relayed_hosts(report: Report) -> Iterator[Finding]:
     neighbours = find_live_connections(report["Router"])
     for host in list_hosts(report):
         if host.note and host.key not in neighbours:
-            why = "this works, except for isolated networks, but is slower and depends on the relay"
+            why = "this works, but is slower and depends on the relay"
             yield note("connections.nat", host.note, why=why, fix=host.fix)
 
 

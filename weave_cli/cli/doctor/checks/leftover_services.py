@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 
 from weave_cli.attach.records import read_project
 from weave_cli.cli.doctor.context import CheckContext
@@ -22,8 +22,9 @@ _Records = Sequence[tuple[str, ContainerRecord]]
 
 def check_leftover_services(context: CheckContext) -> Iterator[Finding]:
     if context.report is not None:
+        limited = {peer.name for peer in context.peers if peer.is_limited}
         yield from find_leftover_services(
-            context.report, lambda service: _list_stopped(context.docker, service)
+            context.report, lambda service: _list_stopped(context.docker, service), limited
         )
         yield from find_removed_services(context.report)
 
@@ -49,19 +50,20 @@ def find_removed_services(report: Report) -> Iterator[Finding]:
 
 
 def find_leftover_services(
-    report: Report, list_stopped: Callable[[DnsService], Sequence[str]]
+    report: Report, list_stopped: Callable[[DnsService], Sequence[str]], limited_peers: Collection[str]
 ) -> Iterator[Finding]:
     """Note each stopped service that hides another project's container on the same network.
 
     The service may be stopped on purpose, so this is only a note. `list_stopped` returns the names of a
-    service's containers on this host.
+    service's containers on this host. `limited_peers` are the other hosts with `--only-networks`.
     """
     if (dns := report.get("DNS")) is None:
         return
     records = [(row["Origin"], parse_record(row)) for row in dns.get("Containers", ())]
     nicknames = {peer["Name"]: peer["NickName"] for peer in report["Router"]["Peers"]}
+    limited = {*limited_peers, report["Router"]["Name"]} if "OnlyNetworks" in report else limited_peers
     for service in dns.get("Services", ()):
-        if (pair := _find_hidden(service, records)) is None:
+        if (pair := _find_hidden(service, records, limited)) is None:
             continue
         client, hidden = pair
         origin = service["Origin"]
@@ -84,7 +86,9 @@ def find_leftover_services(
         )
 
 
-def _find_hidden(service: DnsService, records: _Records) -> tuple[ContainerRecord, ContainerRecord] | None:
+def _find_hidden(
+    service: DnsService, records: _Records, limited: Collection[str]
+) -> tuple[ContainerRecord, ContainerRecord] | None:
     """Return a client, and a container that it would get for the service's name without that service."""
     name = service["Service"]
     own = [(origin, record) for origin, record in records if is_in_project(record, service["Project"])]
@@ -97,6 +101,8 @@ def _find_hidden(service: DnsService, records: _Records) -> tuple[ContainerRecor
         if name in endpoint.names and endpoint.network_id in service["Networks"]
     ]
     for client_origin, client in own:
+        if client_origin in limited:  # other hosts' short names never resolve there
+            continue
         networks = {endpoint.network_id for endpoint in client.endpoints}
         has_link = any(alias == name for endpoint in client.endpoints for alias, _ in endpoint.links)
         reachable = [

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Literal
 
 from weave_cli.base.escaping import quote_word
 from weave_cli.router_api.report.advice import advise_on_mtu
+from weave_cli.router_api.report.host_states import Host
 from weave_cli.router_api.report.mesh import KERNEL_OVERLAYS, FallbackCode, Router
 
 Probe = Literal["address", "udp", "tcp", "mtu", "multicast", "name"]
@@ -74,6 +75,8 @@ class TargetResult:
     """A warning about a path that works, but is degraded."""
     network: str = ""
     """The name of a shared network; empty for the automatic network."""
+    skipped: str = ""
+    """Why a host was not probed, and how it was judged instead."""
 
 
 def diagnose(host: str, probes: Sequence[ProbeResult], evidence: Evidence) -> Loss | None:
@@ -169,6 +172,21 @@ def _diagnose_from_counters(host: str, path: str, evidence: Evidence) -> Loss:
         reason=reason,
         fix=f"weave doctor; iptables -S FORWARD  # on {quote_word(host)}",
     )
+
+
+def judge_by_heartbeats(nickname: str, host: Host | None) -> TargetResult:
+    """Return the result for a host with `--only-networks`, which accepts no probes.
+
+    host: its state, as `weave status` shows it; None if it has just left the mesh.
+    """
+    skipped = "it has --only-networks, so only the heartbeats of its connection are checked"
+    result = TargetResult(host=nickname, address="", probes=(), skipped=skipped)
+    if host is None or not host.path:
+        cause = f": {host.reason or host.state}" if host else ""
+        reason = f"no heartbeats pass between this host and {nickname}{cause}"
+        loss = Loss(leg="router-router", reason=reason, fix="weave doctor; weave status connections")
+        return replace(result, loss=loss)
+    return replace(result, skipped=f"{skipped}; they pass ({host.path})")
 
 
 def find_notice(link: RouterLink | None) -> str:

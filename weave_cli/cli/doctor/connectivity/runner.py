@@ -35,6 +35,7 @@ from weave_cli.cli.doctor.connectivity.results import (
     diagnose,
     explain_lost_replies,
     find_notice,
+    judge_by_heartbeats,
 )
 from weave_cli.deploy.image.builder import build_image
 from weave_cli.deploy.status import read_report
@@ -43,8 +44,10 @@ from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker
 from weave_cli.net.addresses import format_address, is_ipv6, parse_any_cidr
 from weave_cli.net.networks import derive_isolated_network
+from weave_cli.net.only_networks import Use
 from weave_cli.router_api.dns_client import InvalidNameError, encode_query
 from weave_cli.router_api.report.connections import find_fallback, find_peer
+from weave_cli.router_api.report.host_states import list_hosts
 from weave_cli.router_api.report.mesh import FallbackCode
 from weave_cli.router_api.report.reports import Report
 from weave_cli.router_api.sync import RouterClient
@@ -70,7 +73,7 @@ def run_test(
     `requested` selects hosts by nickname, name or address; empty means all, None means no other hosts. Raises
     RouterError if no router is running, and UsageError for an unknown host.
     """
-    refuse_if_limited("the connectivity test")
+    refuse_if_limited(Use.CONNECTIVITY_TEST)
     report = read_report(settings)
     hosts = Hosts(names=frozenset(), down={}) if requested is None else choose_hosts(report, requested)
     router = lookup.find_our_container(client, settings.router_container)
@@ -92,7 +95,9 @@ def run_test(
         with two_containers(client, settings, reporter, image=image, domain=domain, dns=dns) as pair:
             results = list(_test_all(settings, reporter, pair, dns, hosts))
             # A host that has failed would fail on every network, and each time take seconds.
-            passed = {result.address for result in results if result.host and not result.loss}
+            passed = {
+                result.address for result in results if result.host and result.probes and not result.loss
+            }
             if passed and not pair.plugin_error:
                 for name, key in choose_shared_networks(client).items():
                     tested = _test_shared_network(settings, reporter, pair, name, key, passed)
@@ -110,13 +115,13 @@ def _test_all(
             "", "plugin", pair.plugin_error, fix="weave doctor; weave relaunch --recreate plugin"
         )
     targets = [_Target(host="", address=ip, fqdn=pair.second.fqdn) for ip in pair.second.addresses]
+    limited: dict[str, str] = {}
     if hosts.names:
         reporter.progress("starting responders on the other hosts")
         offers: list[_Target | TargetResult] = []
         for response in (each for each in api.inquire("responder") if each["name"] in hosts.names):
             if (response["content"] or {}).get("limited") is True:
-                host = escape_line(str(response["nickname"] or response["name"]))
-                reporter.notice(f"Host {host} is not tested: it has --only-networks.", NoticeCode.NOTE)
+                limited[response["name"]] = escape_line(str(response["nickname"] or response["name"]))
             else:
                 offers += _read_offers(response)
         targets += (offer for offer in offers if isinstance(offer, _Target))
@@ -129,6 +134,15 @@ def _test_all(
         family = [target for target in targets if is_ipv6(target.address) == is_ipv6(own)]
         with echoing(pair.second.pid, local):
             yield from _test_family(settings, reporter, pair.first.pid, own, family, server)
+    if limited:
+        yield from _judge_limited(read_report(settings), limited)
+
+
+def _judge_limited(report: Report, nicknames: Mapping[str, str]) -> Iterator[TargetResult]:
+    """Judge the hosts that accept no probes. nicknames: by peer name."""
+    states = {host.key: host for host in list_hosts(report)}
+    for name, nickname in nicknames.items():
+        yield judge_by_heartbeats(nickname, states.get(name))
 
 
 def _test_shared_network(
