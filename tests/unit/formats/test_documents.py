@@ -28,6 +28,7 @@ def test_the_result_of_a_connectivity_test():
         "loss": {"leg": "dns", "reason": "no response", "mend": "weave doctor"},
         "notice": "slow",
         "network": "shop",
+        "skipped": "",
     }
 
 

@@ -111,7 +111,7 @@ def test_the_advice_to_launch_under_another_name_has_the_list(machine):
 def test_the_advice_to_a_member_without_its_key_has_the_list(machine):
     machine.launch(encrypt=True, only_networks="edge")
     machine.stop()
-    (path,) = machine.root.rglob(MEMBERS_FILE)
-    path.unlink()
+    for path in list(machine.root.rglob(MEMBERS_FILE)):  # also the copy that outlasts the volume
+        path.unlink()
     machine.launch(encrypt=True)
     assert "'weave launch --join TOKEN --only-networks edge'" in machine.notices
