@@ -9,8 +9,9 @@ import pytest
 from tests.lab.checks import assert_refused, until, wait_for_ping
 from tests.lab.doctor.diagnosis import find_fix
 from tests.lab.hosts import Lab, LabHost
-from tests.lab.operations import report, start, wait_for_connections
+from tests.lab.operations import report, start
 from tests.lab.shell import Result
+from weave_cli.router_api.report.host_states import list_hosts
 
 
 @pytest.mark.timeout(900)
@@ -58,17 +59,20 @@ def check_connectivity(lab: Lab, server: LabHost, home: LabHost) -> None:
     def run_test() -> Result:
         return server.sh(f"weave connectivity test --hosts {home.name}", timeout=180)
 
-    wait_for_connections(server, 1, timeout=60)
+    def has_path() -> bool:
+        return any(host.path for host in list_hosts(report(server)))
+
+    until(has_path, 60, "heartbeats pass")
     result = run_test()
     assert result.status == 0 and "heartbeats" in result.stdout and "all 2 ok" in result.stdout, result
 
     for port in (6783, 6784):
         lab.block_udp(port)
-    until(lambda: report(server)["Router"].get("SilentPeers"), 90, "the server misses the heartbeats")
+    until(lambda: not has_path(), 90, "the server misses the heartbeats")
     result = run_test()
     assert result.status == 11 and "no heartbeats pass" in result.stdout, result
     lab.unblock()
-    until(lambda: not report(server)["Router"].get("SilentPeers"), 90, "the heartbeats are back")
+    until(has_path, 90, "the heartbeats are back")
 
 
 def check_return_after_revocation(server: LabHost, home: LabHost) -> None:
