@@ -1,6 +1,7 @@
 """The allocator in the router: the first division, lost data, takeovers, reserves and ephemeral hosts."""
 
 import asyncio
+import gc
 
 import pytest
 
@@ -62,6 +63,8 @@ async def test_separate_meshes_merge_their_ranges(mesh):
     assert await two.allocate("db") != await one.allocate("db")
 
 
+# A router that refuses to start exits without closing its database, because that would commit its changes.
+@pytest.mark.filterwarnings("ignore:unclosed database:ResourceWarning")
 async def test_restart_keeps_a_shared_range_and_name(mesh):
     one, _ = await mesh.launch(2, "--ipalloc-range=10.40.0.0/16")
     await one.restart()
@@ -70,6 +73,7 @@ async def test_restart_keeps_a_shared_range_and_name(mesh):
     await one.stop()
     with pytest.raises(UsageError, match="would lose them"):
         await one.start("--name=7a::9")
+    gc.collect()
 
 
 async def test_addresses_in_use_are_reserved_after_the_database_is_lost(mesh):
