@@ -111,6 +111,7 @@ PURE = (
     "weave_cli.cli.doctor.connectivity.hosts",
     "weave_cli.cli.doctor.connectivity.results",
     "weave_cli.cli.doctor.findings",
+    "weave_cli.cli.forward.limited_targets",
     "weave_cli.lifecycle.planner",
     "weave_cli.lifecycle.rollback",
     "weave_cli.lifecycle.finish",

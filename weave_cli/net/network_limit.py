@@ -23,6 +23,24 @@ class ListedNetwork(NamedTuple):
     subnets: tuple[Cidr, ...]
     """The IPv4 subnet, and the IPv6 subnet if it has one."""
 
+    @property
+    def id(self) -> str:
+        """The ID of the network in container records."""
+        return f"key:{self.key}"
+
+    @property
+    def zone(self) -> str:
+        """The part of weaveDNS's domain in which other hosts can define names for this network."""
+        return self.name.lower().removesuffix(".")
+
+    def has_name(self, name: str) -> bool:
+        """Whether a name, in lower case and without the domain, is below the network's zone."""
+        return name.endswith(f".{self.zone}")
+
+    def admits(self, address: int) -> bool:
+        """Whether a name in the network's zone may resolve to this address."""
+        return any(address in subnet.network for subnet in self.subnets)
+
 
 class NetworkLimit:
     """The listed networks that have a definition. One thread updates it, and any thread may read it."""

@@ -112,6 +112,12 @@ class ContainerData(TypedDict):
     Endpoints: list[EndpointData]
 
 
+def list_scoped_names(names: Iterable[str], network: str) -> set[str]:
+    """Return a container's names on a network as clients can write them: NAME and NAME.NETWORK."""
+    folded = {name.lower().removesuffix(".") for name in names}
+    return folded | {f"{name}.{network.lower()}" for name in folded}
+
+
 def format_record(record: ContainerRecord) -> ContainerData:
     data: ContainerData = {
         "ContainerID": record.id,

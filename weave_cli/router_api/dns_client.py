@@ -40,14 +40,21 @@ class InvalidResponseError(ValueError):
 
 
 def resolve_addresses(
-    name: str, server: str, *, timeout_s: float, port: int | None = None, ipv6: bool = False
+    name: str,
+    server: str,
+    *,
+    timeout_s: float,
+    port: int | None = None,
+    ipv6: bool = False,
+    asks_lan: bool = False,
 ) -> list[str]:
     """Return the addresses in the order of the response; an empty list for an unknown name.
 
+    With `asks_lan`, weaveDNS may forward a single label, as it does for ordinary programs.
     Raises InvalidNameError, InvalidResponseError, TimeoutError, or OSError if no server listens.
     """
     query_id = int.from_bytes(os.urandom(2), "big")
-    query = encode_query(name, query_id, ipv6=ipv6)
+    query = encode_query(name, query_id, ipv6=ipv6, asks_lan=asks_lan)
     target = (server, port or _PORT)
     response = _query_udp(query, query_id, target, timeout_s)
     if _parse_header(response)[1] & _FLAG_TRUNCATED:
@@ -55,10 +62,10 @@ def resolve_addresses(
     return parse_addresses(response, query_id)
 
 
-def encode_query(name: str, query_id: int, *, ipv6: bool = False) -> bytes:
+def encode_query(name: str, query_id: int, *, ipv6: bool = False, asks_lan: bool = False) -> bytes:
     """Encode a query. Raises InvalidNameError."""
     # With recursion, weaveDNS would ask the LAN for a single label that no container has.
-    flags = _FLAG_RECURSION_DESIRED if "." in name.strip(".") else 0
+    flags = _FLAG_RECURSION_DESIRED if asks_lan or "." in name.strip(".") else 0
     return (
         _HEADER.pack(query_id, flags, 1, 0, 0, 0)
         + _encode_name(name)

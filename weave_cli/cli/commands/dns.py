@@ -30,6 +30,9 @@ def dns_args() -> None:
     You can repeat arguments of your 'docker run' after the command. For example, 'weave dns-args --name web'
     also prints --hostname=web.weave.local. It does not print the arguments that you gave.
 
+    On a host with --only-networks, a container on another host resolves only by its full name, such as
+    db.edge.weave.local.
+
     The output has no final newline. It is empty if weaveDNS is disabled.
     """
 

@@ -16,6 +16,7 @@ from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli.framework.output_options import get_output, report_no_effect
 from weave_cli.deploy.router_call import RouterStoppedError, call_router
 from weave_cli.deploy.services import format_log_command
+from weave_cli.deploy.status import read_report
 from weave_cli.engine import lookup
 from weave_cli.engine.facts import RunningContainer
 from weave_cli.host.netlink.netns import read_guest_addresses
@@ -26,6 +27,7 @@ from weave_cli.router_api.dns_client import (
     encode_query,
     resolve_addresses,
 )
+from weave_cli.router_api.report.limited_names import LimitedNames, read_limited_names
 from weave_cli.router_api.responses import NoDnsError
 from weave_cli.router_api.sync import RouterClient
 
@@ -51,6 +53,11 @@ def dns_add(*, arguments: tuple[str, ...], fqdn: str | None) -> int:
         encode_query(fqdn, 0)
     except InvalidNameError as error:
         get_output().notice(f"WARNING: most programs cannot look up {fqdn}: {error}.")
+    if fqdn.startswith("*.") and domain is not None and "OnlyNetworks" in api.read_report():
+        get_output().notice(
+            f"WARNING: with --only-networks, {fqdn} resolves on other hosts, but not on this one."
+            " Add each name that this host needs."
+        )
     targets = addresses or _list_addresses(running)
     if not targets:
         return report_no_effect(f"{container} has no weave address, so the name was not added.")
@@ -80,13 +87,44 @@ def dns_remove(*, arguments: tuple[str, ...], fqdn: str | None) -> None:
 
 
 def dns_lookup(*, name: str) -> None:
-    addresses = look_up_name(name, read_settings())
+    settings = read_settings()
+    addresses = look_up_name(name, settings)
+    limited = None if addresses else read_limited_names(read_report(settings))
+    if limited and "." not in name.strip("."):  # on such a host, weaveDNS forwards every short name
+        addresses = look_up_name(limited.qualify(name), settings)
     if not addresses:
         get_output().notice(
-            f"weaveDNS does not know {name}; 'weave status dns' lists all names.", NoticeCode.NOTHING_TO_DO
+            (limited and _explain_limit(name, limited))
+            or f"weaveDNS does not know {name}; 'weave status dns' lists all names.",
+            NoticeCode.NOTHING_TO_DO,
         )
     text = "".join(f"{address}\n" for address in addresses)
     get_output().emit("Lookup", {"name": name, "addresses": list(addresses)}, text=text)
+
+
+def _explain_limit(name: str, names: LimitedNames) -> str:
+    """Say why `--only-networks` keeps a name from resolving on the host; empty if that is not the reason."""
+    if meant := names.find_meant(name):
+        choices = (
+            f"\nIn containers on network {each.network}, {each.name} resolves to {each.address}."
+            for each in meant
+        )
+        return (
+            f"Another host has the name {name}. With --only-networks, such a name resolves only in full,"
+            f" and only in containers on its network.{''.join(dict.fromkeys(choices))}"
+        )
+    if names.find_ignored(name):
+        return (
+            f"{name} is another host's name, and not that of a container on a listed network. With"
+            " --only-networks, weaveDNS ignores it.\nConnect its container to a listed network, or add the"
+            f" name here: weave dns-add ADDRESS -h {names.qualify(name)}"
+        )
+    if networks := names.list_own_networks(name):
+        return (
+            f"{name} is a container of this host. With --only-networks, that name resolves only in"
+            f" containers on network {' or '.join(networks)}."
+        )
+    return ""
 
 
 def look_up_name(name: str, settings: Settings) -> Sequence[str]:

@@ -48,6 +48,7 @@ def enable(fallback: tuple[str, ...], *, no_fallback: bool, dry_run: bool) -> No
         if _apply(plan.edits, "enabled", progress, dry_run=dry_run):
             if plan.upstream:
                 notices.confirm_upstream(settings, plan.upstream, progress)
+            notices.report_name_limit(settings, progress)
             _report(settings, state, address, progress)
 
 

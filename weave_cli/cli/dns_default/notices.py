@@ -14,6 +14,7 @@ from weave_cli.base.settings import Settings
 from weave_cli.cli.dns_default import side_effects
 from weave_cli.engine.client import open_docker
 from weave_cli.engine.lookup import inspect_listed, list_ids
+from weave_cli.router_api.report.limited_names import describe_name_limit
 from weave_cli.router_api.sync import RouterClient
 
 #: The plugin copies the record for the router every 2 s, and the router reads it every second.
@@ -37,6 +38,12 @@ def report_cut_off(settings: Settings, servers: Sequence[str], reporter: Reporte
             f" With this setting, {side_effects.describe_delay(fallbacks)}."
             f" {side_effects.advise_own_server(fallbacks)}"
         )
+
+
+def report_name_limit(settings: Settings, reporter: Reporter) -> None:
+    with suppress(RouterError):  # it is not running
+        if text := describe_name_limit(RouterClient(settings.http_address).read_report()):
+            reporter.notice(text)
 
 
 def confirm_upstream(settings: Settings, servers: Sequence[str], reporter: Reporter) -> None:

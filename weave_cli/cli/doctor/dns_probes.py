@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Final
 
 from weave_cli.host.netlink.links import dump_addresses, dump_links, kernel_errors
@@ -12,19 +13,20 @@ from weave_cli.router_api.dns_client import InvalidNameError, InvalidResponseErr
 _TIMEOUT_S: Final = 1.0
 
 
-def resolves(server: str, name: str) -> bool:
-    """Whether the server returns an address for the name."""
+def resolves(server: str, name: str, *, asks_lan: bool = False) -> bool:
+    """Whether the server returns an address for the name. `asks_lan` is as for `resolve_addresses`."""
     try:
-        return any(_query(server, name, ipv6=ipv6) for ipv6 in (False, True))
+        return any(_query(server, name, ipv6=ipv6, asks_lan=asks_lan) for ipv6 in (False, True))
     except (OSError, InvalidNameError, InvalidResponseError):
         return False
 
 
-def _query(server: str, name: str, *, ipv6: bool) -> list[str]:
+def _query(server: str, name: str, *, ipv6: bool, asks_lan: bool) -> list[str]:
+    query = partial(resolve_addresses, name, server, timeout_s=_TIMEOUT_S, ipv6=ipv6, asks_lan=asks_lan)
     try:
-        return resolve_addresses(name, server, timeout_s=_TIMEOUT_S, ipv6=ipv6)
+        return query()
     except TimeoutError:  # one lost packet must not cause a warning
-        return resolve_addresses(name, server, timeout_s=_TIMEOUT_S, ipv6=ipv6)
+        return query()
 
 
 def find_route_problem(server: str, domain: str) -> str | None:

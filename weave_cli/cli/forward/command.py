@@ -34,4 +34,7 @@ def forward() -> None:
     Listens on the loopback address of this machine, also if Docker is elsewhere, until Ctrl-C. The container
     need not publish the port. NAME is a container name, a Compose service, an alias, NAME.NETWORK, a name in
     weaveDNS or an address. LOCAL_PORT defaults to PORT; 0 chooses a free one. Only TCP is forwarded.
+
+    On a host with --only-networks, a container of another host needs its full name, such as
+    db.edge.weave.local, or --network.
     """

@@ -14,8 +14,9 @@ import signal
 import socket
 import sys
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from typing import Final
 
@@ -35,11 +36,13 @@ from weave_cli.cli.forward.frames import (
     encode_destination,
     encode_error,
 )
+from weave_cli.cli.forward.limited_targets import LimitedTarget
 from weave_cli.cli.forward.targets import Directory, find_destination, is_address
 from weave_cli.cli.forward.tunnel import LinkClosedError, Tunnel, TunnelLink
 from weave_cli.cli.output.console import BUG_HINT, describe_bug, print_stderr
 from weave_cli.deploy.helper_request import read_request
 from weave_cli.deploy.status import read_report
+from weave_cli.deploy.stored_limit import read_only_networks
 from weave_cli.engine import lookup
 from weave_cli.net.addresses import is_ipv6
 
@@ -85,6 +88,8 @@ class _Resolver:
         self._settings = settings
         self._name = request.name
         self._network = "" if request.address_spec else request.network or None
+        self._limited = LimitedTarget(request.name, request.network)
+        self._only_networks: Sequence[str] = ()
         self._lock = threading.Lock()
         self._last: Destination | None = None
         self._expires_at = 0.0
@@ -96,15 +101,25 @@ class _Resolver:
         """
         with self._lock:
             if self._last is None or read_steady() > self._expires_at:
-                self._last = find_destination(self._name, self._network, self._read_directory())
+                self._last = self._find()
                 self._network = self._last.network
                 self._expires_at = read_steady() + _LOOKUP_CACHE_S
             return self._last
 
+    def _find(self) -> Destination:
+        directory = self._read_directory()
+        # If the option is unset meanwhile, the name must not come to mean another host's container.
+        self._only_networks = directory.only_networks or self._only_networks
+        if not self._only_networks:
+            return find_destination(self._name, self._network, directory)
+        containers = lookup.list_container_rows(self._settings, all=True)
+        directory = replace(directory, only_networks=self._only_networks, containers=containers)
+        return self._limited.find(self._network, directory)
+
     def _read_directory(self) -> Directory:
         networks = lookup.list_network_rows(self._settings)
-        if is_address(self._name):
-            return Directory(networks=networks)
+        if is_address(self._name):  # this works while the router is stopped
+            return Directory(networks=networks, only_networks=read_only_networks())
         report = read_report(self._settings)
         container = lookup.inspect_container(self._settings, self._name)
         if "DNS" not in report and container is None:
@@ -114,7 +129,11 @@ class _Resolver:
                 code=Code.DNS_OFF,
             )
         return Directory(
-            networks=networks, dns=report.get("DNS"), own_peer=report["Router"]["Name"], container=container
+            networks=networks,
+            dns=report.get("DNS"),
+            own_peer=report["Router"]["Name"],
+            container=container,
+            only_networks=report.get("OnlyNetworks", ()),
         )
 
 

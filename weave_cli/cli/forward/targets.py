@@ -12,7 +12,7 @@ from weave_cli.base.names import ALL_DRIVERS
 from weave_cli.cli.forward.frames import Destination
 from weave_cli.net.addresses import is_in_subnets, is_ipv6, normalize_ip, parse_any_address, parse_any_cidr
 from weave_cli.net.networks import is_host_only
-from weave_cli.router_api.container_records import Health
+from weave_cli.router_api.container_records import Health, list_scoped_names
 from weave_cli.router_api.report.dns import Dns
 
 Row = Mapping[str, Any]
@@ -31,9 +31,14 @@ class Directory:
     own_peer: str = ""
     container: Row | None = None
     """Docker's result for inspecting the name."""
+    only_networks: Sequence[str] = ()
+    containers: Sequence[Row] = ()
+    """With `only_networks`: all containers, running or not, as Docker lists them."""
 
 
-class _Candidate(NamedTuple):
+class Candidate(NamedTuple):
+    """An address that the target may stand for."""
+
     network: str
     """The name of the network; empty if the address is in no Docker network."""
     address: str
@@ -54,12 +59,22 @@ def find_destination(name: str, network: str | None, directory: Directory) -> De
 
     `network` is None for the network that has the name, and empty if the relay is attached.
     """
-    rows = {row["Name"]: row for row in directory.networks}
-    if network and network not in rows:
+    check_network(network, directory)
+    return choose_destination(name, network, _list_candidates(name, network, directory), directory)
+
+
+def check_network(network: str | None, directory: Directory) -> None:
+    """Raise UsageError if the Docker host lacks the network."""
+    if network and all(row["Name"] != network for row in directory.networks):
         raise UsageError(f"no such network: {network}", hint="'docker network ls' lists the networks.")
-    candidates = _list_candidates(name, network, directory)
+
+
+def choose_destination(
+    name: str, network: str | None, candidates: Sequence[Candidate], directory: Directory
+) -> Destination:
+    """Choose the network, unless it is given, and put its addresses in order. Raises UsageError."""
     if network is None:
-        network = _choose_network(name, candidates, rows)
+        network = _choose_network(name, candidates, {row["Name"]: row for row in directory.networks})
     chosen = [candidate for candidate in candidates if not network or candidate.network == network]
     if not chosen:
         raise _not_found(name, network, candidates)
@@ -67,35 +82,35 @@ def find_destination(name: str, network: str | None, directory: Directory) -> De
     return Destination(network, tuple(dict.fromkeys(candidate.address for candidate in chosen)))
 
 
-def _list_candidates(name: str, network: str | None, directory: Directory) -> list[_Candidate]:
+def _list_candidates(name: str, network: str | None, directory: Directory) -> list[Candidate]:
     if is_address(name):
         address = normalize_ip(name)
         rows = [row for row in directory.networks if not network or row["Name"] == network]
         shared = [row for row in rows if _spans_hosts(row)]
-        return [_Candidate(_find_network(address, shared) or _find_network(address, rows), address)]
-    known = [] if directory.dns is None else _look_up(name.lower().rstrip("."), directory.dns, directory)
+        return [Candidate(find_network(address, shared) or find_network(address, rows), address)]
+    known = [] if directory.dns is None else look_up(name.lower().rstrip("."), directory.dns, directory)
     # Docker's own networks count only on request, or for a container that weave does not know.
     return [*known, *(_list_local(name, directory.container) if network or not known else ())]
 
 
-def _look_up(name: str, dns: Dns, directory: Directory) -> list[_Candidate]:
+def look_up(name: str, dns: Dns, directory: Directory) -> list[Candidate]:
+    """Return the addresses that have a lower-case name in weaveDNS, on any network."""
     suffix = "." + dns["Domain"].lower().strip(".")
     short = name.removesuffix(suffix)
     shared = [row for row in directory.networks if _spans_hosts(row)]
     ours = [row for row in directory.networks if row["Driver"] in ALL_DRIVERS]
 
-    def find_network(origin: str, address: str) -> str:
-        return _find_network(address, ours if origin == directory.own_peer else shared)
+    def locate(origin: str, address: str) -> str:
+        return find_network(address, ours if origin == directory.own_peer else shared)
 
-    recorded: dict[tuple[str, str], _Candidate] = {}
+    recorded: dict[tuple[str, str], Candidate] = {}
     scoped = []
     for record in dns.get("Containers", ()):
         for endpoint in record["Endpoints"]:
-            names = {alias.lower().rstrip(".") for alias in endpoint["Names"]}
-            names |= {f"{alias}.{endpoint['Network'].lower()}" for alias in names}
+            names = list_scoped_names(endpoint["Names"], endpoint["Network"])
             for address in endpoint["Addresses"]:
-                candidate = recorded[record["ContainerID"], address] = _Candidate(
-                    endpoint["Network"] or find_network(record["Origin"], address),
+                candidate = recorded[record["ContainerID"], address] = Candidate(
+                    endpoint["Network"] or locate(record["Origin"], address),
                     address,
                     record["ContainerID"],
                     record["Health"] not in _NOT_SERVING,
@@ -104,7 +119,7 @@ def _look_up(name: str, dns: Dns, directory: Directory) -> list[_Candidate]:
                     scoped.append(candidate)
     explicit = [
         recorded.get((entry["ContainerID"], entry["Address"]))
-        or _Candidate(find_network(entry["Origin"], entry["Address"]), entry["Address"], entry["ContainerID"])
+        or Candidate(locate(entry["Origin"], entry["Address"]), entry["Address"], entry["ContainerID"])
         for entry in dns["Entries"] or ()
         if not entry["Tombstone"] and entry["Hostname"].lower().rstrip(".") == short + suffix
     ]
@@ -112,16 +127,16 @@ def _look_up(name: str, dns: Dns, directory: Directory) -> list[_Candidate]:
     return explicit if explicit and name != short else [*explicit, *scoped]
 
 
-def _list_local(name: str, container: Row | None) -> Iterator[_Candidate]:
+def _list_local(name: str, container: Row | None) -> Iterator[Candidate]:
     # Docker also matches ID prefixes, and `db` is one.
     if container is None or not (container["Name"] == f"/{name}" or len(name) >= _SHORT_ID_LENGTH):
         return
     for network, endpoint in (container["NetworkSettings"]["Networks"] or {}).items():
         for address in filter(None, (endpoint.get("IPAddress"), endpoint.get("GlobalIPv6Address"))):
-            yield _Candidate(network, address, container["Id"])
+            yield Candidate(network, address, container["Id"])
 
 
-def _choose_network(name: str, candidates: Sequence[_Candidate], rows: Mapping[str, Row]) -> str:
+def _choose_network(name: str, candidates: Sequence[Candidate], rows: Mapping[str, Row]) -> str:
     if not candidates:
         raise _not_found(name, "", ())
     containers: dict[str, set[str]] = {}
@@ -147,7 +162,7 @@ def _choose_network(name: str, candidates: Sequence[_Candidate], rows: Mapping[s
     )
 
 
-def _not_found(name: str, network: str, elsewhere: Sequence[_Candidate]) -> UsageError:
+def _not_found(name: str, network: str, elsewhere: Sequence[Candidate]) -> UsageError:
     others = ", ".join(sorted({candidate.network for candidate in elsewhere} - {""}))
     where = f" on network {network}" if network else ""
     return UsageError(
@@ -163,7 +178,7 @@ def _spans_hosts(row: Row) -> bool:
     return row["Driver"] in ALL_DRIVERS and not is_host_only(row)
 
 
-def _find_network(address: str, rows: Sequence[Row]) -> str:
+def find_network(address: str, rows: Sequence[Row]) -> str:
     """Return the network with the smallest subnet that contains the address; empty if there is none."""
     matches = [
         (-subnet.prefix_len, row["Name"])

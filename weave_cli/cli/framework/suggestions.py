@@ -166,12 +166,12 @@ def other_members(settings: Settings) -> Iterator[Suggestion]:
 def known_names(settings: Settings) -> Iterator[Suggestion]:
     """Names in weaveDNS, with and without its domain."""
     from weave_cli.router_api.report.dns import list_live_names
+    from weave_cli.router_api.report.limited_names import read_names
 
-    report = _report(settings)
-    if "DNS" not in report:
+    if (dns := read_names(_report(settings))) is None:
         return
-    domain = report["DNS"]["Domain"].strip(".")
-    for entry in list_live_names(report["DNS"]):
+    domain = dns["Domain"].strip(".")
+    for entry in list_live_names(dns):
         fqdn = entry["Hostname"].rstrip(".")
         yield fqdn, entry["Address"]
         if "." not in (short := fqdn.removesuffix(f".{domain}")):

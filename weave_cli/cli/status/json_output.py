@@ -20,6 +20,7 @@ from weave_cli.router_api.report.dns import Dns, DnsContainer, list_live_names, 
 from weave_cli.router_api.report.exposures import ExposureStatus
 from weave_cli.router_api.report.ipam import Ipam, find_ring_state, list_owners
 from weave_cli.router_api.report.leaks import Leaks
+from weave_cli.router_api.report.limited_names import read_names
 from weave_cli.router_api.report.mesh import CONNECTION_STATES, Peer, PeerConnection
 from weave_cli.router_api.report.networks import NetworkProblem, format_fix
 from weave_cli.router_api.report.reports import Report, Storage
@@ -49,12 +50,13 @@ def emit_status(page: str, settings: Settings, output: Output) -> bool:
 
 def overview(report: Report | None, services: DaemonStatus) -> dict[str, Any]:
     """Return the data of `weave status`; components that are disabled or not running are null."""
+    names = None if report is None else read_names(report)
     return {
         "ready": report is not None and report["Ready"],
         "version": None if report is None else report["Version"],
         "router": None if report is None else _router(report),
         "ipam": None if report is None or "IPAM" not in report else _ipam_overview(report["IPAM"]),
-        "dns": None if report is None or "DNS" not in report else _dns_overview(report["DNS"]),
+        "dns": None if names is None else _dns_overview(names),
         "exposures": [] if report is None else list(map(_exposure, report.get("Exposures", ()))),
         "networkProblems": [] if report is None else list(map(_problem, report.get("NetworkProblems", ()))),
         "duplicateAddresses": [] if report is None else _duplicates(report),
@@ -180,7 +182,7 @@ def peers(report: Report) -> dict[str, Any]:
 
 def dns(report: Report) -> dict[str, Any]:
     """Return the data of `weave status dns`, without removed names."""
-    if (section := report.get("DNS")) is None:
+    if (section := read_names(report)) is None:
         raise NoDnsError
     rows = map_named_addresses(section)
     return {

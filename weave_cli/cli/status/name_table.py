@@ -9,6 +9,7 @@ from rich.text import Text
 from weave_cli.cli.output.rendering import make_long_table, render, styled
 from weave_cli.router_api.container_records import Health
 from weave_cli.router_api.report.dns import map_named_addresses
+from weave_cli.router_api.report.limited_names import describe_name_limit, read_names
 from weave_cli.router_api.report.reports import Report
 from weave_cli.router_api.responses import NoDnsError
 
@@ -25,16 +26,17 @@ _STYLES: Final[dict[str, str]] = {
 
 def draw_names(report: Report, *, colour: bool = False) -> list[str]:
     """Return the table, with the replicas of a service on adjacent lines. Raises NoDnsError."""
-    if "DNS" not in report:
+    if (dns := read_names(report)) is None:
         raise NoDnsError
     nicknames = {peer["Name"]: peer["NickName"] for peer in report["Router"]["Peers"]}
     entries = sorted(
         (row.network, row.service, ", ".join(row.names), nicknames.get(host, host), ip, owner, row.health)
-        for (host, owner, ip), row in map_named_addresses(report["DNS"]).items()
+        for (host, owner, ip), row in map_named_addresses(dns).items()
     )
     rows: list[list[str | Text]] = [[*_HEADER]]
     for network, service, names, host, ip, owner, health in entries:
         state = styled(health, _STYLES.get(health, ""))
         cells: list[str | Text] = [owner[:12], host, network, service, state, ip, names]
         rows.append([cell or "-" for cell in cells])
-    return render(make_long_table(rows), colour=colour)
+    lines = render(make_long_table(rows), colour=colour)
+    return [*lines, "", limit] if (limit := describe_name_limit(report)) else lines

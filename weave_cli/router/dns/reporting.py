@@ -5,12 +5,13 @@ from __future__ import annotations
 from weave_cli.base.escaping import escape_line
 from weave_cli.base.names import format_peer_name
 from weave_cli.net.addresses import format_address
+from weave_cli.net.network_limit import NetworkLimit
 from weave_cli.router.dns.records.own_service import list_hidden_containers
 from weave_cli.router.dns.records.table import RecordTable
 from weave_cli.router.dns.registry.registry import NameRegistry
 from weave_cli.router.dns.server.server import DnsServer
 from weave_cli.router_api.container_records import ContainerRecord, format_record
-from weave_cli.router_api.report.dns import Dns
+from weave_cli.router_api.report.dns import Dns, DnsNetwork
 
 
 def report_names(registry: NameRegistry, server: DnsServer, records: RecordTable) -> Dns:
@@ -59,6 +60,13 @@ def report_names(registry: NameRegistry, server: DnsServer, records: RecordTable
             for client, name, container in list_hidden_containers(records, registry.domain)
         ],
     }
+
+
+def report_listed_networks(limit: NetworkLimit) -> list[DnsNetwork]:
+    return [
+        {"Name": network.name, "Key": network.key, "Subnets": list(map(str, network.subnets))}
+        for network in limit.networks
+    ]
 
 
 def _escape_record(record: ContainerRecord) -> ContainerRecord:

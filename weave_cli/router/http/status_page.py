@@ -28,6 +28,7 @@ from weave_cli.net.network_definition import Definition
 from weave_cli.net.roles import Role
 from weave_cli.router_api.report.dns import map_named_addresses
 from weave_cli.router_api.report.host_states import Host, list_hosts
+from weave_cli.router_api.report.limited_names import describe_name_limit, read_names
 from weave_cli.router_api.report.mesh import Member, describe_joining
 from weave_cli.router_api.report.mesh_lines import choose_lines
 from weave_cli.router_api.report.networks import HostExposure, describe_reason, format_fix
@@ -104,7 +105,7 @@ def make_overview(
         "summary": summary,
         "about": " · ".join(about),
         "problems": [*list_duplicate_problems(report), *problems],
-        "notes": list(filter(None, notes)),
+        "notes": list(filter(None, (*notes, describe_name_limit(report)))),
         "networks": _list_networks(report, networks, exposures or {}, labels),
         "lines": lines.pairs,
         "note": lines.note,
@@ -239,10 +240,11 @@ def _list_containers(
 
     Routers know remote containers only through weaveDNS.
     """
-    rows = map_named_addresses(report["DNS"]) if "DNS" in report else {}
+    dns = read_names(report)
+    rows = map_named_addresses(dns) if dns else {}
     hubs = {
         (record["Origin"], address)
-        for record in (report["DNS"].get("Containers", ()) if "DNS" in report else ())
+        for record in (dns.get("Containers", ()) if dns else ())
         for endpoint in record["Endpoints"]
         if endpoint.get("Role") == Role.HUB
         for address in endpoint["Addresses"]

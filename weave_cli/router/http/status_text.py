@@ -13,6 +13,7 @@ from weave_cli.router_api.report.address_conflicts import describe_overlap_with_
 from weave_cli.router_api.report.dns import list_live_names
 from weave_cli.router_api.report.exposures import describe_exposure
 from weave_cli.router_api.report.ipam import Ipam, RingState, describe_pause, find_ring_state, list_owners
+from weave_cli.router_api.report.limited_names import read_names
 from weave_cli.router_api.report.mesh import (
     CONNECTION_STATES,
     ROUND_TRIP,
@@ -43,8 +44,7 @@ def overview(report: Report) -> str:
                 ("DefaultSubnet", ipam["DefaultSubnet"]),
             )
         )
-    if "DNS" in report:
-        dns = report["DNS"]
+    if (dns := read_names(report)) is not None:
         blocks.append(
             _lines(
                 ("Service", "dns"),
@@ -83,9 +83,8 @@ def peers(report: Report) -> str:
 
 def dns(report: Report) -> str:
     """`/status/dns`: names without the domain, except for removed ones."""
-    if "DNS" not in report:
+    if (section := read_names(report)) is None:
         raise NoSuchPageError("dns")
-    section = report["DNS"]
     suffix = f".{section['Domain']}"
     return "".join(
         f"{entry['Hostname'].removesuffix(suffix):<12} {entry['Address']:<15} "

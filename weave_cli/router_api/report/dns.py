@@ -45,6 +45,14 @@ class HiddenContainer(TypedDict):
     Project: str
 
 
+class DnsNetwork(TypedDict):
+    """A network of `--only-networks`, as this host has accepted it."""
+
+    Name: str
+    Key: str
+    Subnets: list[str]
+
+
 class Dns(TypedDict):
     """weaveDNS's part of a report."""
 
@@ -59,6 +67,8 @@ class Dns(TypedDict):
     """Absent in reports of 0.8.0 and earlier."""
     HiddenContainers: NotRequired[list[HiddenContainer]]
     """Absent in reports of 0.9.0 and earlier."""
+    ListedNetworks: NotRequired[list[DnsNetwork]]
+    """Only on a host with `--only-networks`; absent in reports of 0.9.0."""
 
 
 def list_live_names(dns: Dns) -> Iterator[DnsEntry]:

@@ -22,6 +22,7 @@ from weave_cli.net.addresses import parse_address
 from weave_cli.net.roles import Role
 from weave_cli.router_api.container_records import ContainerRecord, EndpointRecord, parse_record
 from weave_cli.router_api.dns_client import InvalidNameError, InvalidResponseError, resolve_addresses
+from weave_cli.router_api.report.limited_names import read_names
 
 _DOCKER_DNS: Final = "127.0.0.11"
 _TIMEOUT_S: Final = 2.0
@@ -31,7 +32,7 @@ def check_docker_answers(context: CheckContext, containers: Sequence[RunningCont
     scopes = list_name_scopes(context.docker)
     has_spokes = any(scope.isolates_containers for scope in scopes.values())
     local = [_describe(container, scopes) for container in containers]
-    dns = context.report.get("DNS") if context.report else None
+    dns = read_names(context.report) if context.report else None
     known = [*local, *map(parse_record, dns.get("Containers", ()) if dns else ())]
     for container, client in zip(containers, local, strict=True):
         resolve = cache(partial(_resolve, container.pid))

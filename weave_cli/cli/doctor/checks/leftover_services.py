@@ -14,6 +14,7 @@ from weave_cli.router_api.compose_services import is_in_project
 from weave_cli.router_api.container_records import ContainerRecord, parse_record
 from weave_cli.router_api.discovery import PROJECT_LABEL, SERVICE_LABEL
 from weave_cli.router_api.report.dns import DnsService
+from weave_cli.router_api.report.limited_names import read_names
 from weave_cli.router_api.report.reports import Report
 
 #: Container records, each with the peer name of its host.
@@ -57,7 +58,7 @@ def find_leftover_services(
     The service may be stopped on purpose, so this is only a note. `list_stopped` returns the names of a
     service's containers on this host. `limited_peers` are the other hosts with `--only-networks`.
     """
-    if (dns := report.get("DNS")) is None:
+    if (dns := read_names(report)) is None:
         return
     records = [(row["Origin"], parse_record(row)) for row in dns.get("Containers", ())]
     nicknames = {peer["Name"]: peer["NickName"] for peer in report["Router"]["Peers"]}

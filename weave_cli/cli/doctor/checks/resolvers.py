@@ -2,62 +2,27 @@
 
 from __future__ import annotations
 
-import re
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
-from functools import cache, partial
-from glob import glob
-from ipaddress import IPv4Interface
-from typing import Final, NamedTuple
+from collections.abc import Callable, Iterator, Sequence
+from functools import cache
 
 from weave_cli.base.docker_service import find_docker_service
-from weave_cli.base.errors import DockerError, HostError
+from weave_cli.base.errors import HostError
 from weave_cli.base.host_port import WILDCARDS, host_of, parse_host_port
-from weave_cli.base.names import EXTERN_OWNER, SHARED_KEY_OPTION
 from weave_cli.base.plurals import format_count
 from weave_cli.cli.dns_default import files, side_effects
 from weave_cli.cli.dns_default.state import DockerDns, read_docker_dns
-from weave_cli.cli.doctor.checks import default_dns_effects, docker_dns, short_names
-from weave_cli.cli.doctor.container_files import read_resolv_conf, select_in_hosts_file
+from weave_cli.cli.doctor.checks import default_dns_effects, docker_dns
+from weave_cli.cli.doctor.checks.dns_clients import Client, ClientSurvey
+from weave_cli.cli.doctor.container_files import read_resolv_conf
 from weave_cli.cli.doctor.context import CheckContext
-from weave_cli.cli.doctor.dns_probes import find_route_problem, resolves
+from weave_cli.cli.doctor.dns_probes import resolves
 from weave_cli.cli.doctor.findings import Finding, as_comment, failure, note, ok, warning
 from weave_cli.deploy import flags
-from weave_cli.engine.facts import Facts, read_networks, read_running
-from weave_cli.engine.lookup import (
-    inspect_listed,
-    list_container_rows,
-    list_network_rows,
-    read_image_environment,
-)
+from weave_cli.engine.lookup import inspect_listed, list_container_rows
 from weave_cli.host.netlink.interfaces import find_dns_address
-from weave_cli.host.netlink.netns import call_in_namespace, read_interfaces
 from weave_cli.host.system.host_resolver import list_name_servers, list_resolver_options, list_search_domains
-from weave_cli.router_api.container_records import parse_record
-from weave_cli.router_api.report.dns import Dns, list_live_names
-
-_NAME: Final = re.compile(r"[a-z0-9_-]+(?:\.[a-z0-9_-]+)*")
-
-
-class Client(NamedTuple):
-    """A running container on a weave network."""
-
-    name: str
-    servers: Sequence[str]
-    """The container's own name servers; empty if it has Docker's default."""
-    mentioned: Collection[str]
-    """The full names of other hosts' containers in its command and environment, but not in its /etc/hosts."""
-    queries_in_parallel: bool
-    """The container uses musl, and Docker's own DNS server is not between it and the name servers."""
-    network_servers: Sequence[str]
-    """The addresses of weaveDNS inside its networks; those of internal networks come last."""
-    is_internal: bool
-    """All its networks are internal, so it cannot reach the host."""
-    route_problem: str | None = None
-    """Why it cannot reach weaveDNS on the host otherwise."""
-    unresolved_name: str | None = None
-    """The short name of a container on another host that it is to connect to, but cannot resolve."""
+from weave_cli.router_api.report.dns import Dns
+from weave_cli.router_api.report.limited_names import describe_name_limit
 
 
 def check_resolvers(context: CheckContext) -> Iterator[Finding]:
@@ -66,6 +31,8 @@ def check_resolvers(context: CheckContext) -> Iterator[Finding]:
     address = None if dns is None else host_of(dns["Address"])
     if report is None or address in WILDCARDS:
         address = find_dns_address(context.settings.docker_bridge)
+    # With `--only-networks`, other hosts' short names do not resolve, whatever the option ndots is.
+    name_limit = describe_name_limit(report) if report else ""
     defaults: Sequence[str] = ()
     try:
         state = read_docker_dns(context.settings)
@@ -76,7 +43,7 @@ def check_resolvers(context: CheckContext) -> Iterator[Finding]:
         has_plugin = context.plugin is not None and context.plugin.is_running
         yield from check_default(state, address, sees_host=has_plugin or not is_container)
         defaults = () if state.needs_restart else state.servers
-        if dns is not None and address in defaults:
+        if dns is not None and address in defaults and not name_limit:
             options = state.options or list_resolver_options()
             search = state.list_flags("--dns-search") or list_search_domains()
             yield from docker_dns.check_default_ndots(options, search, dns["Domain"])
@@ -105,13 +72,14 @@ def check_resolvers(context: CheckContext) -> Iterator[Finding]:
         yield from default_dns_effects.check_cut_off(cut_off, defaults[1:])
     if report is None or dns is None:
         return
-    remote = _list_remote_names(dns, report["Router"]["Name"])
     servers = defaults or list_name_servers()
-    clients = _list_clients(context, containers, address, dns, servers, remote)
-    yield from check_clients(clients, address, servers, cache(resolves))
+    clients = ClientSurvey(context, report, containers, address, servers).list_clients()
+    yield from check_clients(clients, address, servers, cache(resolves), name_limit)
     on_weave = {client.name: resolv_confs[client.name] for client in clients if not client.is_internal}
     on_shared = {client.name for client in clients if client.network_servers}
     yield from docker_dns.check_inherited_server(on_weave, on_shared, address, is_default=address in defaults)
+    if name_limit:
+        return
     users = (client.name for client in clients if address in (client.servers or servers))
     yield from docker_dns.check_container_ndots({name: resolv_confs[name] for name in users}, dns["Domain"])
 
@@ -195,12 +163,14 @@ def check_clients(
     address: str,
     defaults: Sequence[str],
     resolves: Callable[[str, str], bool],
+    name_limit: str = "",
 ) -> Iterator[Finding]:
     """Find containers whose name servers cannot resolve the names that they need.
 
     Many containers need no names, so a warning requires evidence: a name that the container is to use.
 
     defaults: the servers of a container that has none of its own. resolves: whether a server knows a name.
+    name_limit: which names `--only-networks` leaves.
     """
     code = "dns.containers"
     others = []
@@ -208,6 +178,9 @@ def check_clients(
     if address not in defaults:
         fix += f" For all containers without --dns: {_format_enable()}"
     for client in clients:
+        if client.limit_warning:
+            yield client.limit_warning
+            continue
         servers = client.servers or defaults
         uses_network_server = not set(servers).isdisjoint(client.network_servers)
         if client.is_internal:
@@ -251,7 +224,7 @@ def check_clients(
             code,
             f"{format_count(len(others), 'container')} on weave networks without weaveDNS: {names}",
             why="that matters only for reaching containers on other hosts by name",
-            fix=fix,
+            fix=f"{fix}\n# {name_limit}" if name_limit else fix,
         )
 
 
@@ -269,95 +242,6 @@ def _describe_route_problem(client: Client, address: str) -> Finding:
         why="it cannot resolve the names of containers on other hosts",
         fix=f"{fix} (Linux 5.14 or later).",
     )
-
-
-def read_client(
-    details: Facts, networks: Mapping[str, Facts], remote_names: Collection[str], root: str
-) -> Client:
-    """Describe a container. `networks` are Docker's, by name. `root` is its process's root directory."""
-    endpoints = read_networks(details)
-    internal = {name for name in endpoints if networks.get(name, {}).get("Internal")}
-    shared = [
-        name for name in endpoints if SHARED_KEY_OPTION in (networks.get(name, {}).get("Options") or ())
-    ]
-    shared.sort(key=lambda name: name in internal)
-    config = details["Config"]
-    host_config = details["HostConfig"]
-    words = [word for key in ("Entrypoint", "Cmd", "Env") for word in config.get(key) or ()]
-    mentioned = set(_NAME.findall(" ".join(words).lower())).intersection(remote_names)
-    has_musl = bool(glob("lib/ld-musl-*", root_dir=root))
-    return Client(
-        name=details["Name"].removeprefix("/"),
-        servers=host_config.get("Dns") or (),
-        mentioned=mentioned - select_in_hosts_file(details, mentioned, root),
-        queries_in_parallel=has_musl and set(endpoints) == {"bridge"},
-        is_internal=bool(internal) and internal == set(endpoints),
-        network_servers=[
-            str(IPv4Interface((entry["IPAddress"], entry["IPPrefixLen"])).network.network_address)
-            for entry in (endpoints[name] for name in shared)
-            if entry.get("IPAddress")
-        ],
-    )
-
-
-def _list_remote_names(dns: Dns, own_peer: str) -> set[str]:
-    """Return the names without a container on this host; Docker's own DNS server may know the others."""
-    names = set()
-    local = set()
-    for entry in list_live_names(dns):
-        name = entry["Hostname"].lower().rstrip(".")
-        names.add(name)
-        if entry["Origin"] == own_peer and entry["ContainerID"] != EXTERN_OWNER:
-            local.add(name)
-    return names - local
-
-
-def _list_clients(
-    context: CheckContext,
-    containers: Sequence[Facts],
-    address: str,
-    dns: Dns,
-    defaults: Sequence[str],
-    remote_names: Collection[str],
-) -> list[Client]:
-    networks = {row["Name"]: row for row in list_network_rows(context.docker)}
-    probe = partial(find_route_problem, address, dns["Domain"])
-    known = list(map(parse_record, dns.get("Containers", ())))
-    local = {details["Id"] for details in containers}
-
-    def examine(details: Facts) -> Client | None:
-        container = read_running(details)
-        if container is None or not container.has_own_network:
-            return None
-        with suppress(ProcessLookupError):
-            if any(link.is_guest for link in read_interfaces(container.pid)):
-                root = f"/proc/{container.pid}/root"
-                client = read_client(details, networks, remote_names, root)
-                servers = client.servers or defaults
-                if address in servers and not client.is_internal:
-                    return client._replace(route_problem=call_in_namespace(container.pid, probe))
-                if client.is_internal or not set(servers).isdisjoint(client.network_servers):
-                    return client
-                remote = short_names.list_remote_names(container.id, known, local, dns.get("Services", ()))
-                read_defaults = partial(_read_image_defaults, context, details)
-                needed = short_names.list_needed(details["Config"], remote, read_defaults)
-                name = short_names.find_unresolved(
-                    needed - select_in_hosts_file(details, needed, root),
-                    read_resolv_conf(details),
-                    lambda server, name: call_in_namespace(container.pid, partial(resolves, server, name)),
-                )
-                return client._replace(unresolved_name=name)
-        return None
-
-    # Concurrently, because each probe may time out.
-    with ThreadPoolExecutor() as executor:
-        return list(filter(None, executor.map(examine, containers)))
-
-
-def _read_image_defaults(context: CheckContext, details: Facts) -> Sequence[str]:
-    with suppress(DockerError):  # the image may have been removed
-        return read_image_environment(context.settings, details["Image"])
-    return ()
 
 
 def _format_enable() -> str:

@@ -9,7 +9,7 @@ from typing import Final
 from weave_cli.cli.doctor.checks.docker_dns import list_values
 from weave_cli.engine.facts import Facts
 from weave_cli.router_api.compose_services import is_in_project
-from weave_cli.router_api.container_records import ContainerRecord
+from weave_cli.router_api.container_records import ContainerRecord, list_scoped_names
 from weave_cli.router_api.report.dns import DnsService
 
 _NAME: Final = r"([a-z0-9_-]+(?:\.[a-z0-9_-]+)*)(?![\w.@-])"
@@ -51,8 +51,7 @@ def list_remote_names(
         group = here if record.id in local else own if is_own else foreign
         for endpoint in record.endpoints:
             if endpoint.network_id in networks and not endpoint.is_blocked_for(client.endpoints):
-                names = (*endpoint.names, *(f"{n}.{networks[endpoint.network_id]}" for n in endpoint.names))
-                group.update(name.lower() for name in names)
+                group.update(list_scoped_names(endpoint.names, networks[endpoint.network_id]))
     # While the project's own service is stopped, weaveDNS does not answer with another project's either.
     foreign -= {service["Service"].lower() for service in services if service["Project"] == client.project}
     return {name: name in own for name in (own | foreign) - here}

@@ -43,16 +43,16 @@ class LimitedResolver(NameResolver):
         if own := self._list_own(question.name):
             return Resolution(list(filter(question.wants, own)))
         name = fold_relative(question.name).removesuffix(self._suffix)
-        named = [each for each in self._limit.networks if f".{name}".endswith(f".{fold_relative(each.name)}")]
+        named = [each for each in self._limit.networks if name == each.zone or each.has_name(name)]
         if not named:
             return Resolution(None)
         client = find_client()
         groups = [self._records.find_interface(interface) for interface in client.interfaces]
         joined = {member.endpoint.network_id for members in groups for member in members}
         for network in named:
-            if f"key:{network.key}" not in joined:
+            if network.id not in joined:
                 continue
-            if name == fold_relative(network.name):
+            if name == network.zone:
                 return Resolution(None, client, has_descendants=True)
             return _within(network, super().resolve(question, lambda: client), client)
         return Resolution(None, client, is_pending=client.is_new and not all(groups))
@@ -64,9 +64,4 @@ class LimitedResolver(NameResolver):
 def _within(network: ListedNetwork, resolution: Resolution, client: Client) -> Resolution:
     if not resolution.addresses:
         return resolution._replace(client=client)
-    addresses = [
-        address
-        for address in resolution.addresses
-        if any(address in subnet.network for subnet in network.subnets)
-    ]
-    return Resolution(addresses or None, client)
+    return Resolution(list(filter(network.admits, resolution.addresses)) or None, client)

@@ -6,7 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from weave_cli.cli.doctor.checks.resolvers import check_clients, read_client
+from weave_cli.cli.doctor.checks.dns_clients import read_client
+from weave_cli.cli.doctor.checks.resolvers import check_clients
 
 _WEAVE, _LAN, _FORWARDER = "172.17.0.1", "192.0.2.53", "192.0.2.54"
 _URL = "URL=postgres://me@DB.weave.local:5432/x"
