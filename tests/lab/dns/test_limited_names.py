@@ -12,6 +12,8 @@ import pytest
 from tests.lab.checks import assert_refused, until
 from tests.lab.cli.test_forward import greeting, start_server, wait_for_name
 from tests.lab.dns.probes import list_findings
+from tests.lab.dns.test_host_resolver import serving
+from tests.lab.dns_client import a, ask
 from tests.lab.hosts import LabHost
 from tests.lab.operations import address, wait_for_connections
 from tests.lab.remote_docker import has_no_helper
@@ -25,12 +27,13 @@ def test_commands_follow_the_names_of_a_limited_host(joined_pair: tuple[LabHost,
     home.run("docker network create private")
     start_server(home, "photos-db-1", "--net=private")
     start_server(home, "api", "--net=shop")
-    start_server(server, "hub", "--net=name=shop,alias=photos-db-1,alias=api")
+    start_server(server, "hub", "--net=name=shop,alias=photos-db-1,alias=api,alias=nas")
     server.run("weave dns-add hub -h photos-db-1.weave.local")
     wait_for_name(home, "photos-db-1.weave.local")
 
     _check_forward(home)
-    _check_doctor(home)
+    with _using_lan_server(home, server):
+        _check_doctor(home)
     _check_lookup(home, address(server, "hub"))
     home.run("weave relaunch --unset only-networks", timeout=180)
 
@@ -42,6 +45,19 @@ def _forwarding(host: LabHost, name: str) -> Iterator[int]:
         document = terminal.wait_for(r"\n}\n")
         yield json.loads(document[document.index("{") :])["data"]["localPort"]
     until(lambda: has_no_helper(host), 30, "Docker has removed both containers")
+
+
+@contextmanager
+def _using_lan_server(host: LabHost, server: LabHost) -> Iterator[None]:
+    """Give the host a name server that knows `nas`."""
+    before = host.run("cat /etc/resolv.conf")
+    with serving(server, server.ip):
+        try:
+            host.run(f"echo nameserver {server.ip} >/etc/resolv.conf")
+            until(lambda: ask(host, a("nas"))[0][1], 30, "weaveDNS forwards to that server")
+            yield
+        finally:
+            host.run("cat >/etc/resolv.conf", stdin=f"{before}\n")
 
 
 def _check_forward(home: LabHost) -> None:
@@ -62,7 +78,7 @@ def _check_forward(home: LabHost) -> None:
 
 
 def _check_doctor(home: LabHost) -> None:
-    """The stopped database is also in the environment, and must not be replaced with the server's."""
+    """No advice may replace the stopped database or the LAN's `nas` with the server's container."""
 
     def start(name: str, host: str, options: str) -> None:
         options += f" -e HUB_HOST={host} -e DB_HOST=photos-db-1"
@@ -84,7 +100,8 @@ def _check_doctor(home: LabHost) -> None:
     for name, (host, options) in clients.items():
         start(name, host, options)
     start("searching", "hub", f"{dns_args} --dns-search=shop.weave.local")
-    wait_for_name(home, "searching")
+    start("storing", "nas", dns_args)
+    wait_for_name(home, "storing")
     fixes = map_fixes()
     assert fixes.keys() == clients.keys()
     assert [name for name, fix in sorted(fixes.items()) if dns_args in fix] == ["plain"]

@@ -53,7 +53,7 @@ class LimitedTarget:
             return choose_destination(self._name, network, running, directory)
         if local or self._is_local:
             raise UsageError(
-                f"{self._name} is a container of this host that is not running, or has no address"
+                f"container {self._name} of this host is not running, or has no address"
                 + (f" on network {network}" if network else ""),
                 hint="Start it. With --only-networks, no container of another host takes its place.",
                 code=Code.CONTAINER_UNKNOWN,

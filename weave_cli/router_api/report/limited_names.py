@@ -6,17 +6,22 @@ the rules of `ListedNetwork` as weaveDNS does. It needs nothing that a router of
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
 from weave_cli.net.addresses import Cidr, Cidr6, parse_any_address, parse_any_cidr
 from weave_cli.net.network_limit import ListedNetwork, list_keys
 from weave_cli.router_api.container_records import EndpointData, list_scoped_names
-from weave_cli.router_api.report.dns import Dns, DnsContainer, DnsEntry, list_live_names
+from weave_cli.router_api.report.dns import Dns, DnsContainer, DnsEntry, Key, list_live_names
 from weave_cli.router_api.report.reports import Report
 
 _SHORT_ID_LENGTH: Final = 12
 _ALL_ADDRESSES: Final = (Cidr(0, 0), Cidr6(0, 0))
+#: One of each family. More would let another host multiply the size of what it has announced.
+_MAX_ENDPOINT_ADDRESSES: Final = 2
+#: Another host can choose any text as a name, but advice must be safe to paste.
+_PLAIN_NAME: Final = re.compile(r"[a-z0-9][a-z0-9_.-]*")
 
 
 class RemoteName(NamedTuple):
@@ -45,10 +50,16 @@ class LimitedNames:
         }
         self._remote_entries = [entry for entry in list_live_names(dns) if entry["Origin"] != own_peer]
         self._by_name: dict[str, list[RemoteName]] = {}
-        self._by_address: dict[str, list[RemoteName]] = {}
+        self._by_owner: dict[Key, list[str]] = {}
+        self._by_address: dict[str, RemoteName] = {}
         for remote in dict.fromkeys(self._list_remote()):
             self._by_name.setdefault(remote.name, []).append(remote)
-            self._by_address.setdefault(remote.address, []).append(remote)
+            if not _is_id(remote):
+                self._by_owner.setdefault((remote.origin, remote.container, remote.address), []).append(
+                    remote.name
+                )
+            if _PLAIN_NAME.fullmatch(remote.name):
+                self._by_address.setdefault(remote.address, remote)
 
     def shorten(self, name: str) -> str:
         """Return a name without the domain."""
@@ -70,7 +81,7 @@ class LimitedNames:
         if named := [remote for zone in networks for remote in self.find(f"{short}.{zone}{self._suffix}")]:
             return named
         addresses = (entry["Address"] for entry in self.find_ignored(name))
-        return [remote for address in addresses for remote in self._by_address.get(address, ())[:1]]
+        return [self._by_address[address] for address in addresses if address in self._by_address]
 
     def find_ignored(self, name: str) -> list[DnsEntry]:
         """Return the entries that other hosts have for a name, unless that name resolves here."""
@@ -116,12 +127,8 @@ class LimitedNames:
         owner = (record["Origin"], record["ContainerID"])
 
         def rename(endpoint: EndpointData) -> EndpointData:
-            names = (
-                remote.name
-                for address in endpoint["Addresses"]
-                for remote in self._by_address.get(address, ())
-                if (remote.origin, remote.container) == owner and not _is_id(remote)
-            )
+            keys = ((*owner, address) for address in endpoint["Addresses"][:_MAX_ENDPOINT_ADDRESSES])
+            names = (name for key in keys for name in self._by_owner.get(key, ()))
             return {**endpoint, "Names": list(dict.fromkeys(names))}
 
         return {**record, "Endpoints": list(map(rename, record["Endpoints"]))}
@@ -148,7 +155,7 @@ class LimitedNames:
                     continue
                 # A hostname in the domain would give a name that has the domain twice.
                 aliases = [name for name in map(_fold, endpoint["Names"]) if not name.endswith(self._suffix)]
-                for address in endpoint["Addresses"]:
+                for address in endpoint["Addresses"][:_MAX_ENDPOINT_ADDRESSES]:
                     for alias in aliases if network.admits(parse_any_address(address)) else ():
                         name = f"{alias}.{network.zone}{self._suffix}"
                         yield RemoteName(name, network.name, address, record["Origin"], record["ContainerID"])

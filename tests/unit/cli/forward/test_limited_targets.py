@@ -59,7 +59,7 @@ class Home:
             "Containers": [
                 on_edge(_APP, "photos-app-1 app", "10.48.0.3", "here"),
                 on_edge(_API, "api", "10.48.0.4", "here"),
-                on_edge(_API, f"photos-db-1 db db.photos app api {_DB[:12]} {_DB}", "10.48.0.66"),
+                on_edge(_API, f"$(id) photos-db-1 db db.photos app api {_DB[:12]} {_DB}", "10.48.0.66"),
                 on_edge("h1", "hub", "10.48.0.7", health="unhealthy"),
                 on_edge("h2", "hub", "10.48.0.8"),
                 on_edge("far", "far", "172.18.0.2"),
@@ -126,7 +126,7 @@ def test_this_hosts_container_comes_first(home: Home, name: str, given: str, exp
         ("hub", "", "use hub.edge.weave.local."),
         ("hub.edge", "", "use hub.edge.weave.local."),
         ("hub.weave.local", "", "use hub.edge.weave.local."),
-        ("added", "", ".edge.weave.local."),
+        ("added", "", "use photos-db-1.edge.weave.local."),
         ("nas", "edge", "--only-networks edge"),
         (_DB[:12], "edge", "no container of another host takes its place"),
         ("far.edge.weave.local", "", "weave status dns"),
@@ -159,15 +159,15 @@ def test_a_stopped_or_replaced_container_has_no_substitute(
     before = running()
     home.containers[container]["State"] = "exited"
     for connect in (running, home.forward(name, given)):
-        with pytest.raises(UsageError, match="a container of this host that is not running"):
+        with pytest.raises(UsageError, match="of this host is not running"):
             connect()
 
     removed, records = home.containers.pop(container), home.dns["Containers"]
     home.dns["Containers"] = [each for each in records if each["Origin"] != "here"]
-    with pytest.raises(UsageError, match="a container of this host"):
+    with pytest.raises(UsageError, match="of this host is not running"):
         running()
     del home.report["OnlyNetworks"]
-    with pytest.raises(UsageError, match="a container of this host"):
+    with pytest.raises(UsageError, match="of this host is not running"):
         running()
 
     home.containers[container], home.dns["Containers"] = {**removed, "State": "running"}, records
@@ -178,7 +178,7 @@ def test_the_address_of_a_local_container_does_not_pass_to_another_host(home: Ho
     connect = home.forward("10.48.0.4")
     assert connect() == "edge 10.48.0.4"
     del home.containers["api"]
-    with pytest.raises(UsageError, match="a container of this host"):
+    with pytest.raises(UsageError, match="of this host is not running"):
         connect()
 
 

@@ -224,7 +224,7 @@ def check_clients(
             code,
             f"{format_count(len(others), 'container')} on weave networks without weaveDNS: {names}",
             why="that matters only for reaching containers on other hosts by name",
-            fix=f"{fix}\n# {name_limit}" if name_limit else fix,
+            fix=as_comment(f"{name_limit} {fix.removeprefix('# ')}"),
         )
 
 
