@@ -43,11 +43,21 @@ class ContainerDetails:
     """It runs a Compose hook, and is not listed: it may have its service's labels, but takes no requests."""
 
 
+class TraefikDefinition(TypedDict):
+    kind: str
+    """Either "router" or "middleware"."""
+    name: str
+
+
 class LabelConflict(TypedDict):
-    """Containers whose labels contradict each other. It is public, so it quotes no label."""
+    """Containers whose labels contradict each other. It quotes no value of a label."""
 
     kind: str
     containers: list[str]
+    unused: bool
+    """Only middlewares differ, and no label refers to them."""
+    definitions: list[TraefikDefinition]
+    """The routers and middlewares that differ. Their names are part of the labels, so only root gets them."""
 
 
 class DiscoveryStatus(TypedDict):

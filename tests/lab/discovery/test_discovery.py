@@ -162,7 +162,7 @@ def test_mounted_directory_survives_services_and_a_reboot(spare_host: LabHost) -
     host.run("rm -r /var/lib/weave-discovery")
     host.run(find_fix(host, "has no socket in"), timeout=180)
     host.run("weave network create old && weave discovery enable old && weave network rm old")
-    host.run(find_fix(host, "which was removed or replaced"))
+    host.run(find_fix(host, "which was removed"))
     mount = f"--mount type=bind,src={directory('weave')},dst=/discovery,readonly"
     start(host, "proxy", f"--net=weave --restart=always {mount}")
     host.run("weave discovery disable weave")

@@ -4,18 +4,23 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Set
 from typing import Final
 
+from weave_cli.base.escaping import escape_line
 from weave_cli.router_api.discovery import PROJECT_LABEL, SERVICE_LABEL, LabelConflict
 
 _OPTION: Final = re.compile(
     r"traefik\.((?:http|tcp|udp)\.(?:routers|middlewares|services))\.([^.]+)\.(.+)", re.I
 )
+_MIDDLEWARE_LIST: Final = re.compile(r"(chain\.)?middlewares(\[\d+\])?")
 _MAX_REPORTED: Final = 20
+_MAX_NAME_LENGTH: Final = 80
 
-#: The options of each object, by kind and name, such as ("http.routers", "api").
-_Objects = dict[tuple[str, str], dict[str, str]]
+#: An object's kind and name, such as ("http.routers", "api").
+_Key = tuple[str, str]
+#: The options of each object.
+_Objects = dict[_Key, dict[str, str]]
 #: A router's kind, and the options that decide which requests it admits.
 _Route = tuple[str, frozenset[tuple[str, str]]]
 
@@ -97,9 +102,11 @@ def _read_definitions(name: str, labels: Mapping[str, str]) -> _Objects:
 
 def find_conflicts(containers: Iterable[tuple[str, str, Mapping[str, str]]]) -> list[LabelConflict]:
     """Compare containers, each given as its name in messages, its name for Traefik, and its labels."""
-    definitions: dict[tuple[str, str], tuple[str, dict[str, str]]] = {}
+    definitions: dict[_Key, tuple[str, dict[str, str]]] = {}
     sites: dict[str, tuple[str, dict[str, str]]] = {}
-    found = set()
+    differing: dict[tuple[str, str], set[_Key]] = defaultdict(set)
+    merged = set()
+    used = set()
     for title, name, labels in containers:
         if _is_disabled(labels):
             continue
@@ -108,11 +115,43 @@ def find_conflicts(containers: Iterable[tuple[str, str, Mapping[str, str]]]) -> 
             if not kind.endswith(".services"):  # the servers of a service may differ
                 other, expected = definitions.setdefault((kind, key), (title, options))
                 if options != expected:
-                    found.add(("definition", other, title))
+                    differing[other, title].add((kind, key))
+                used |= _list_used_middlewares(options)
                 if "rule" in options and "@" not in options.get("service", ""):
                     rules[key] = options["rule"]
         for service in list_services(name, labels) if rules else ():
             other, expected = sites.setdefault(service, (title, rules))
             if rules.keys().isdisjoint(expected) and set(rules.values()).isdisjoint(expected.values()):
-                found.add(("service", other, title))
-    return [{"kind": kind, "containers": sorted(pair)} for kind, *pair in sorted(found)[:_MAX_REPORTED]]
+                merged.add((other, title))
+    conflicts = [_describe_difference(pair, keys, used) for pair, keys in sorted(differing.items())]
+    conflicts += [
+        {"kind": "service", "containers": sorted(pair), "unused": False, "definitions": []}
+        for pair in sorted(merged)
+    ]
+    # Harmless conflicts must not displace those that break a site.
+    return sorted(conflicts, key=lambda conflict: conflict["unused"])[:_MAX_REPORTED]
+
+
+def _list_used_middlewares(options: Mapping[str, str]) -> set[str]:
+    """The names of the middlewares that a router or a chain refers to."""
+    return {
+        name.strip().removesuffix("@docker")
+        for option, value in options.items()
+        if _MIDDLEWARE_LIST.fullmatch(option)
+        for name in value.split(",")
+    }
+
+
+def _describe_difference(containers: Iterable[str], keys: Set[_Key], used: Set[str]) -> LabelConflict:
+    return {
+        "kind": "definition",
+        "containers": sorted(containers),
+        "unused": all(kind.endswith(".middlewares") and name not in used for kind, name in keys),
+        "definitions": [
+            {
+                "kind": "router" if kind.endswith(".routers") else "middleware",
+                "name": escape_line(name[:_MAX_NAME_LENGTH]),
+            }
+            for kind, name in sorted(keys)[:_MAX_REPORTED]
+        ],
+    }

@@ -1,4 +1,4 @@
-"""HTTP routes that enable, disable and list discovery. No response contains labels."""
+"""HTTP routes that enable, disable and list discovery. No response contains the value of a label."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from aiohttp import web
 
 from weave_cli.base.errors import UsageError
 from weave_cli.router.discovery.subsystem import DiscoverySubsystem
+from weave_cli.router.http.access import AccessPolicy
 from weave_cli.router.http.parameters import json_response, list_values, read_flag, read_form
 from weave_cli.router_api.container_records import MAX_TEXT_LENGTH
 from weave_cli.router_api.discovery import DEFAULT_PREFIXES, parse_prefixes
@@ -17,8 +18,9 @@ from weave_cli.router_api.discovery_settings import NetworkSettings
 class DiscoveryRoutes:
     """Changes are shielded, so that a client that disconnects leaves nothing half done."""
 
-    def __init__(self, discovery: DiscoverySubsystem) -> None:
+    def __init__(self, discovery: DiscoverySubsystem, policy: AccessPolicy) -> None:
         self._discovery = discovery
+        self._policy = policy
 
     def routes(self) -> list[web.RouteDef]:
         return [
@@ -28,8 +30,13 @@ class DiscoveryRoutes:
             web.delete("/discovery/{name}", self.disable),
         ]
 
-    async def list_networks(self, _request: web.Request) -> web.Response:
-        return json_response(self._discovery.list_networks())
+    async def list_networks(self, request: web.Request) -> web.Response:
+        networks = self._discovery.list_networks()
+        if not self._policy.is_root(request.transport):  # other users may read no part of a label
+            for status in networks:
+                for conflict in status["conflicts"]:
+                    conflict["definitions"] = []
+        return json_response(networks)
 
     async def list_subscriptions(self, _request: web.Request) -> web.Response:
         return json_response(self._discovery.list_subscriptions())

@@ -89,7 +89,7 @@ def make_application(
         application.add_routes(
             NameRoutes(router.names, router.discovery, router.isolated_networks.limit).routes()
         )
-        application.add_routes(DiscoveryRoutes(router.discovery).routes())
+        application.add_routes(DiscoveryRoutes(router.discovery, policy).routes())
 
     async def add_instance_header(_request: web.Request, response: web.StreamResponse) -> None:
         response.headers[INSTANCE_HEADER] = router.instance

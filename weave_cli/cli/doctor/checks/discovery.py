@@ -32,12 +32,19 @@ def check_discovery(context: CheckContext) -> Iterator[Finding]:
     shared = map_shared_network_ids(context.client) if context.client and networks else {}
     for status in networks:
         name = status["network"]
-        if context.client and shared.get(name) != status["networkId"]:
+        if context.client and name not in shared:
             yield warning(
                 "discovery.network",
-                f"discovery is enabled for network {name}, which was removed or replaced",
+                f"discovery is enabled for network {name}, which was removed",
                 why="its list stays empty",
                 fix=f"weave discovery disable {shlex.quote(name)}",
+            )
+        elif context.client and shared[name] != status["networkId"]:
+            yield warning(
+                "discovery.network",
+                f"network {name} was created again after discovery was enabled for it",
+                why="its list stays empty",
+                fix=f"weave discovery enable {shlex.quote(name)}",
             )
         elif problems := list(list_problems(status)):
             yield from problems
@@ -96,12 +103,12 @@ def _describe_conflict(conflict: LabelConflict) -> Finding:
             why="Traefik sends the requests for each site to both",
             fix="# give each installation its own Compose project name and Traefik service name",
         )
-    return warning(
-        "discovery.conflict",
-        f"{containers} define the same Traefik router or middleware differently",
-        why="Traefik drops it, and responds with 404",
-        fix="# deploy the same labels on all hosts, or give one of the definitions another name",
-    )
+    names = " and ".join(f"{row['kind']} {row['name']}" for row in conflict["definitions"])
+    message = f"{containers} define the same Traefik {names or 'router or middleware'} differently"
+    fix = "# deploy the same labels on all hosts, or give one of the definitions another name"
+    if conflict["unused"]:
+        return note("discovery.conflict", message, why="Traefik drops it, but no label refers to it", fix=fix)
+    return warning("discovery.conflict", message, why="Traefik drops it, and responds with 404", fix=fix)
 
 
 def check_mounts(row: Facts, enabled: Collection[str]) -> Iterator[Finding]:
