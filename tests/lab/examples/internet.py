@@ -62,6 +62,18 @@ class Internet:
     def stop_authority(self) -> None:
         self.host.run("kill -KILL $(cat /tmp/pebble.pid)")
 
+    def count_accounts(self) -> int:
+        """How many accounts the ACME server has registered."""
+        return int(self.host.run("grep -c 'accounts in memory' /tmp/pebble.log"))
+
+    def upload_slowly(self, url: str, seconds: int) -> str:
+        """Send one byte per second, and return the response."""
+        return self.host.run(
+            f"for _ in $(seq {seconds}); do printf x; sleep 1; done | curl -sS --cacert /tmp/root.pem"
+            f" -X POST -T - -H 'Content-Length: {seconds}' -H Transfer-Encoding: -H Expect: {url}",
+            timeout=seconds + 120,
+        )
+
     def visit(self, command: str, *, stdin: str = "") -> str:
         """Run a command line of curl that trusts only the ACME server's root certificate."""
         return self.host.run(f"CURL_CA_BUNDLE=/tmp/root.pem {command} -sS -m 10", stdin=stdin)

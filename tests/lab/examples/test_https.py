@@ -5,29 +5,37 @@ from __future__ import annotations
 import json
 import re
 import shutil
+import socket
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Final
 
 import pytest
 
+from tests.advice import covers
 from tests.lab import conda_forge
 from tests.lab.checks import until
 from tests.lab.compose import compose_plugin, shop_images
 from tests.lab.compose.shop import DOCS
-from tests.lab.examples import intrusions
+from tests.lab.doctor.diagnosis import find_fix
+from tests.lab.examples import https_variants, intrusions
+from tests.lab.examples.https_project import PASSWORD, PROJECT, in_project, replace_in_file
 from tests.lab.examples.internet import Internet, internet_beside
 from tests.lab.hosts import Lab, LabHost
+from tests.lab.isolation_probes import Namespace
 from tests.lab.nat import translating
 from tests.lab.needs import CACHE
-from tests.lab.operations import networks
+from tests.lab.operations import list_problems, networks
 from tests.lab.peers.health import wait_until_ok
 from tests.lab.queries import enter, find_pid
 
 _GUIDE: Final = (DOCS / "guides/https.md").read_text()
-_PROJECT: Final = "/var/lib/project"
-_PASSWORD: Final = "correct horse"
+_BLOG: Final = "/var/lib/blog"
+#: Longer than Traefik's default `readTimeout` of 60 s.
+_UPLOAD_S: Final = 65
 
 
+@covers("discovery.network: was created again")
 @pytest.mark.timeout(1200)
 def test_a_server_publishes_a_site_at_home_and_reaches_nothing_else(
     lab: Lab, spare_pair: tuple[LabHost, LabHost]
@@ -36,7 +44,7 @@ def test_a_server_publishes_a_site_at_home_and_reaches_nothing_else(
     with translating(lab) as hide, internet_beside(server) as internet:
         hide(home, server)
         home.at_boot = lambda _: hide(home, server)
-        sites = dict.fromkeys(("app.example.com", "admin.example.com"), server.ip)
+        sites = {f"{name}.example.com": server.ip for name in ("app", "admin", "blog-app", "blog-admin")}
         internet.serve_names(sites | intrusions.TRUE_ADDRESSES, server, home)
         prepare_server(server, internet)
         start_existing_project(home)
@@ -44,27 +52,33 @@ def test_a_server_publishes_a_site_at_home_and_reaches_nothing_else(
 
         follow_guide(server, home)
         check_sites(internet)
-        check_password_and_redirection(internet)
+        https_variants.add_game_ports(server)
+        check_sites(internet)
+        with ThreadPoolExecutor() as pool:
+            upload = pool.submit(upload_slowly, internet, home)
+            check_password_and_redirection(internet)
+            check_broadcasts_stay_in_project(home)
+            check_second_project(internet, server, home)
+            assert internet.count_accounts() == 1, "the restarted Traefik has kept its account"
+            https_variants.check_tcp_and_udp(internet, server, home)
+            https_variants.check_nginx_and_full_name(internet, server, home)
+            for host in (server, home):
+                wait_until_ok(host, 2)
+            assert upload.result() == f"received {_UPLOAD_S}"
         assert find_pid(home, "photos-db-1") == database
-        for host in (server, home):
-            wait_until_ok(host, 2)
 
         check_sites_return(internet, server, home)
         check_server_reaches_nothing_else(internet, server, home)
-
-
-def in_project(host: LabHost, command: str) -> str:
-    """Run a command in the directory of the host's Compose project, and answer prompts for a password."""
-    return host.run(f"cd {_PROJECT} && {command}", timeout=240, stdin=f"{_PASSWORD}\n" * 2)
+        check_edge_with_isolation(internet, server, home)
 
 
 def prepare_server(server: LabHost, internet: Internet) -> None:
     """Point Traefik at the ACME server. It is mounted into a small image, because importing it takes long."""
     compose_plugin.install(server)
-    shutil.copytree(DOCS / "examples/https/server", server.outside(_PROJECT))
+    shutil.copytree(DOCS / "examples/https/server", server.outside(PROJECT))
     shop_images.load(server, "busybox:1.37")  # it has the dynamic loader
     server.run("docker tag busybox:1.37 traefik:3.7")
-    server.outside(f"{_PROJECT}/acme.pem").write_text(internet.start_authority())
+    server.outside(f"{PROJECT}/acme.pem").write_text(internet.start_authority())
     program = conda_forge.prepare("traefik=3", CACHE / "traefik-3/traefik")
     acme = "--certificatesresolvers.letsencrypt.acme"
     service = {
@@ -78,18 +92,18 @@ def prepare_server(server: LabHost, internet: Internet) -> None:
         ],
     }
     override = json.dumps({"services": {"traefik": service}})
-    server.outside(f"{_PROJECT}/compose.override.yaml").write_text(override)
+    server.outside(f"{PROJECT}/compose.override.yaml").write_text(override)
 
 
 def start_existing_project(home: LabHost) -> None:
     compose_plugin.install(home)
-    home.run(f"docker tag busybox busybox:1.37 && mkdir {_PROJECT}")
-    shutil.copy(DOCS / "examples/https/home/compose.yaml", home.outside(_PROJECT))
+    home.run(f"docker tag busybox busybox:1.37 && mkdir {PROJECT}")
+    shutil.copy(DOCS / "examples/https/home/compose.yaml", home.outside(PROJECT))
     in_project(home, "docker compose up -d")
 
 
 def follow_guide(server: LabHost, home: LabHost) -> None:
-    shutil.copy(DOCS / "examples/https/home/compose.override.yaml", home.outside(_PROJECT))
+    shutil.copy(DOCS / "examples/https/home/compose.override.yaml", home.outside(PROJECT))
     output = ""
     for prompt, command in re.findall(r"^(server|home)\$ (.+)$", _GUIDE, re.MULTILINE):
         token = "".join(re.findall(r"weave1_\w+", output))
@@ -102,7 +116,7 @@ def check_sites(internet: Internet) -> None:
     visits = re.findall(r"^laptop\$ (.+)\n(.+)$", _GUIDE, re.MULTILINE)
     assert len(visits) == 2
     for command, page in visits:
-        visit = partial(internet.visit, command, stdin=f"{_PASSWORD}\n")
+        visit = partial(internet.visit, command, stdin=f"{PASSWORD}\n")
         until(lambda visit=visit, page=page: visit() == page, 180, f"{command} prints {page}")
 
 
@@ -115,6 +129,45 @@ def check_password_and_redirection(internet: Internet) -> None:
     assert describe("http://admin.example.com") == "301 https://admin.example.com/"
 
 
+def upload_slowly(internet: Internet, home: LabHost) -> str:
+    script = "#!/bin/sh\nsize=$(head -c $CONTENT_LENGTH | wc -c); printf '\\r\\nreceived %s' $size\n"
+    install = "mkdir /tmp/cgi-bin && cat >/tmp/cgi-bin/upload && chmod +x /tmp/cgi-bin/upload"
+    home.run(f"docker exec -i photos-app-1 sh -c '{install}'", stdin=script)
+    return internet.upload_slowly("https://app.example.com/cgi-bin/upload", _UPLOAD_S)
+
+
+def check_broadcasts_stay_in_project(home: LabHost) -> None:
+    with (
+        Namespace.of(home, "photos-app-1").socket(socket.AF_INET, socket.SOCK_DGRAM) as sender,
+        Namespace.of(home, "photos-db-1").socket(socket.AF_INET, socket.SOCK_DGRAM) as listener,
+    ):
+        listener.bind(("", 0))
+        listener.settimeout(10)
+        sender.setsockopt(socket.SOL_SOCKET, socket.SO_BROADCAST, 1)
+        for group in ("255.255.255.255", "224.0.0.1"):
+            sender.sendto(group.encode(), (group, listener.getsockname()[1]))
+            assert listener.recv(64) == group.encode()
+
+
+def check_second_project(internet: Internet, server: LabHost, home: LabHost) -> None:
+    """A copy of the project has another password, and at first the same name for its middleware."""
+    shutil.copytree(DOCS / "examples/https/home", home.outside(_BLOG))
+    replace_in_file(home, f"{_BLOG}/compose.yaml", "name: photos", "name: blog")
+    labels = f"{_BLOG}/compose.override.yaml"
+    for prefix in ("http.routers.", "http.services.", "Host(`"):
+        replace_in_file(home, labels, prefix, f"{prefix}blog-")
+    in_project(home, """echo "LOGIN='bob:$(openssl passwd -apr1)'" >.env && docker compose up -d""", _BLOG)
+    find_fix(server, "define the same Traefik middleware photos-login differently")
+    until(lambda: "404" in internet.visit("curl https://admin.example.com"), 60, "Traefik drops the route")
+
+    replace_in_file(home, labels, "photos-login", "blog-login")
+    in_project(home, "docker compose up -d", _BLOG)
+    visit = partial(internet.visit, "curl -u bob https://blog-admin.example.com", stdin=f"{PASSWORD}\n")
+    until(lambda: visit() == "admin", 180, "the second project has a certificate and its own password")
+    check_sites(internet)
+    in_project(home, "docker compose down", _BLOG)
+
+
 def check_sites_return(internet: Internet, server: LabHost, home: LabHost) -> None:
     """Without the ACME server, only the stored certificates can be valid."""
     internet.stop_authority()
@@ -123,7 +176,7 @@ def check_sites_return(internet: Internet, server: LabHost, home: LabHost) -> No
         host.power_off()
         host.boot()
         check_sites(internet)
-    compose_plugin.install(home)
+        compose_plugin.install(host)
 
 
 def check_database_stays_private(home: LabHost) -> None:
@@ -149,3 +202,19 @@ def check_server_reaches_nothing_else(internet: Internet, server: LabHost, home:
 
     until(has_all_effects, 120, "without the option, each command has its effect")
     check_database_stays_private(home)
+
+
+def check_edge_with_isolation(internet: Internet, server: LabHost, home: LabHost) -> None:
+    """The example's files also work after edge was created again with --isolate-containers."""
+    in_project(home, "docker rm -f client && docker compose down")
+    in_project(server, "docker rm -f intruder && docker compose down")
+    (create,) = re.findall(r"^server\$ (weave network create .+)$", _GUIDE, re.MULTILINE)
+    server.run(f"weave network rm edge && {create} --isolate-containers", timeout=120)
+    home.run("weave network wait edge", timeout=120)
+    server.run(find_fix(server, "network edge was created again"))
+    for host in (server, home):
+        in_project(host, "docker compose up -d")
+    check_sites(internet)
+    assert list_problems(server, "discovery") == []
+    other_project = home.sh("docker run --rm --init --net edge busybox wget -qO- photos-admin-1:8000")
+    assert "No route to host" in other_project.stderr

@@ -12,8 +12,8 @@ services:
       traefik.enable: "true"
       traefik.http.routers.admin.rule: Host(`admin.example.com`)
       traefik.http.services.admin.loadbalancer.server.port: "8000"
-      traefik.http.routers.admin.middlewares: login
-      traefik.http.middlewares.login.basicauth.users: ${LOGIN:?set it in .env}
+      traefik.http.routers.admin.middlewares: photos-login
+      traefik.http.middlewares.photos-login.basicauth.users: ${LOGIN:?set it in .env}
 networks:
   edge:
     external: true

@@ -5,7 +5,10 @@ services:
     image: traefik:3.7
     restart: always
     ports: ["80:80", "443:443"]
-    networks: [default, edge] # edge is internal, so the ports and Let's Encrypt need another network
+    networks:
+      default: # edge is internal, so the ports and Let's Encrypt need another network
+      edge:
+        driver_opts: {works.weave.hub: "true"} # needed if edge has --isolate-containers
     volumes:
       - /var/lib/weave-discovery/edge:/discovery:ro
       - certificates:/certificates
@@ -16,6 +19,10 @@ services:
       - --entrypoints.web.http.redirections.entrypoint.to=websecure
       - --entrypoints.websecure.address=:443
       - --entrypoints.websecure.http.tls.certresolver=letsencrypt
+      # The time for an upload; the default is 60 s. With 0, a client could hold a connection open forever.
+      - --entrypoints.websecure.transport.respondingtimeouts.readtimeout=1h
+      # Without an address, Traefik registers a new account after each restart, and Let's Encrypt limits those.
+      - --certificatesresolvers.letsencrypt.acme.email=${EMAIL:?set it in .env}
       - --certificatesresolvers.letsencrypt.acme.httpchallenge.entrypoint=web
       - --certificatesresolvers.letsencrypt.acme.storage=/certificates/acme.json
 networks:

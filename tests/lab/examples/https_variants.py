@@ -1,0 +1,80 @@
+"""Runs snippets of docs/guides/https-variants.md on hosts that have followed docs/guides/https.md."""
+
+from __future__ import annotations
+
+import json
+import re
+import socket
+from typing import Final
+
+from tests.lab.checks import until
+from tests.lab.compose import shop_images
+from tests.lab.compose.shop import DOCS
+from tests.lab.examples.https_project import PROJECT, in_project, replace_in_file
+from tests.lab.examples.internet import Internet
+from tests.lab.hosts import LabHost
+from tests.lab.isolation_probes import Namespace
+from tests.lab.lookups import look_up, wait_for_answer
+from tests.lab.operations import address
+
+_PAGE: Final = (DOCS / "guides/https-variants.md").read_text()
+_GAME_PORT: Final = 7000
+_WEAVE_DNS: Final = "--dns 172.17.0.1"
+
+
+def _find_block(text: str) -> str:
+    blocks: list[str] = re.findall(r"^```\w*\n(.*?)^```", _PAGE, re.DOTALL | re.MULTILINE)
+    (block,) = (block for block in blocks if text in block)
+    return block
+
+
+def add_game_ports(server: LabHost) -> None:
+    """Add the ports and entry points to Traefik's file, which recreates its container."""
+    ports, _, command = _find_block("entrypoints.game-tcp").partition("    command:\n")
+    added = ports.partition("ports: [")[2].partition("]")[0]
+    replace_in_file(server, f"{PROJECT}/compose.yaml", "ports: [", f"ports: [{added}, ")
+    replace_in_file(server, f"{PROJECT}/compose.yaml", "command:\n", f"command:\n{command}")
+    in_project(server, "docker compose up -d")
+
+
+def check_tcp_and_udp(internet: Internet, server: LabHost, home: LabHost) -> None:
+    shop_images.load(home, "alpine/socat")
+    script = f"socat TCP-LISTEN:{_GAME_PORT},fork PIPE & socat UDP-RECVFROM:{_GAME_PORT},fork PIPE"
+    service = {"image": "alpine/socat", "init": True, "entrypoint": ["sh", "-c", script]}
+    home.outside(f"{PROJECT}/game.yaml").write_text(json.dumps({"services": {"game": service}}))
+    home.outside(f"{PROJECT}/labels.yaml").write_text(_find_block("traefik.tcp.routers"))
+    compose = "docker compose -f compose.yaml -f compose.override.yaml -f game.yaml -f labels.yaml"
+    in_project(home, f"{compose} up -d game")
+
+    def is_echoed(kind: socket.SocketKind) -> bool:
+        with Namespace.of(internet.host).socket(socket.AF_INET, kind) as client:
+            client.settimeout(2)
+            try:
+                client.connect((server.ip, _GAME_PORT))
+                client.send(b"move")
+                return client.recv(64) == b"move"
+            except OSError:
+                return False
+
+    until(lambda: is_echoed(socket.SOCK_STREAM), 60, "the TCP service responds")
+    until(lambda: is_echoed(socket.SOCK_DGRAM), 60, "the UDP service responds")
+    home.run("docker rm -f photos-game-1")
+
+
+def check_nginx_and_full_name(internet: Internet, server: LabHost, home: LabHost) -> None:
+    """nginx on the server reaches home by a short name, and home reaches it only by its full name."""
+    shop_images.load(server, "nginx")
+    server.outside(f"{PROJECT}/site.conf").write_text(f"server {{ {_find_block('proxy_pass')} }}")
+    server.run(
+        f"docker run -d --name nginx -p 8080:80 {_WEAVE_DNS} --net proxy_default --net edge"
+        f" -v {PROJECT}/site.conf:/etc/nginx/conf.d/site.conf nginx"
+    )
+    until(lambda: internet.visit("curl app.example.com:8080") == "app", 60, "nginx serves the site")
+    server.run("docker rm -f nginx && docker run -d --init --name cache --net edge busybox sleep 1d")
+    home.run(
+        f"docker run -d --init --name reader {_WEAVE_DNS} --net photos_default --net edge busybox sleep 1d"
+    )
+    wait_for_answer(home, "reader", "cache.edge.weave.local.", address(server, "cache"))
+    assert not look_up(home, "reader", "cache.")
+    server.run("docker rm -f cache")
+    home.run("docker rm -f reader")
