@@ -78,5 +78,5 @@ def _read_discovery(response: Response) -> list[DiscoveryStatus] | None:
     defaults = {"realNames": False, "stoppedHosts": [], "conflicts": []}  # routers of 0.4.0 lack these keys
     networks = [defaults | row for row in responses.read_json(response)]
     for status in networks:  # routers before 0.10.0 name only a conflict's kind and containers
-        status["conflicts"] = [{"unused": False, "definitions": []} | row for row in status["conflicts"]]
+        status["conflicts"] = [{"definitions": []} | row for row in status["conflicts"]]
     return networks

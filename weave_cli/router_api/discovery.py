@@ -54,8 +54,6 @@ class LabelConflict(TypedDict):
 
     kind: str
     containers: list[str]
-    unused: bool
-    """Only middlewares differ, and no label refers to them."""
     definitions: list[TraefikDefinition]
     """The routers and middlewares that differ. Their names are part of the labels, so only root gets them."""
 

@@ -14,7 +14,6 @@ from weave_cli.base.interrupts import FINISHED, uninterruptible
 from weave_cli.base.names import DISCOVERY_SOCKET
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli.doctor.checks.discovery import SELINUX_REMEDY, list_problems
-from weave_cli.cli.doctor.findings import Verdict
 from weave_cli.cli.framework.output_options import get_output
 from weave_cli.cli.framework.session import docker_session
 from weave_cli.cli.output.console import format_list
@@ -127,8 +126,7 @@ def _emit(networks: list[DiscoveryStatus], text: str) -> None:
     output.emit("Discovery", {"networks": networks}, text=text)
     for status in networks:
         for problem in list_problems(status):
-            if problem.verdict > Verdict.NOTE:
-                output.notice(f"WARNING: {problem.message}: {problem.why}. See 'weave doctor'.")
+            output.notice(f"WARNING: {problem.message}: {problem.why}. See 'weave doctor'.")
 
 
 def _wait_until_ready(network: str, settings: Settings) -> DiscoveryStatus:

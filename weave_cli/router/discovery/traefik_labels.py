@@ -13,7 +13,6 @@ from weave_cli.router_api.discovery import PROJECT_LABEL, SERVICE_LABEL, LabelCo
 _OPTION: Final = re.compile(
     r"traefik\.((?:http|tcp|udp)\.(?:routers|middlewares|services))\.([^.]+)\.(.+)", re.I
 )
-_MIDDLEWARE_LIST: Final = re.compile(r"(chain\.)?middlewares(\[\d+\])?")
 _MAX_REPORTED: Final = 20
 _MAX_NAME_LENGTH: Final = 80
 
@@ -106,7 +105,6 @@ def find_conflicts(containers: Iterable[tuple[str, str, Mapping[str, str]]]) -> 
     sites: dict[str, tuple[str, dict[str, str]]] = {}
     differing: dict[tuple[str, str], set[_Key]] = defaultdict(set)
     merged = set()
-    used = set()
     for title, name, labels in containers:
         if _is_disabled(labels):
             continue
@@ -116,37 +114,23 @@ def find_conflicts(containers: Iterable[tuple[str, str, Mapping[str, str]]]) -> 
                 other, expected = definitions.setdefault((kind, key), (title, options))
                 if options != expected:
                     differing[other, title].add((kind, key))
-                used |= _list_used_middlewares(options)
                 if "rule" in options and "@" not in options.get("service", ""):
                     rules[key] = options["rule"]
         for service in list_services(name, labels) if rules else ():
             other, expected = sites.setdefault(service, (title, rules))
             if rules.keys().isdisjoint(expected) and set(rules.values()).isdisjoint(expected.values()):
                 merged.add((other, title))
-    conflicts = [_describe_difference(pair, keys, used) for pair, keys in sorted(differing.items())]
+    conflicts = [_describe_difference(pair, keys) for pair, keys in sorted(differing.items())]
     conflicts += [
-        {"kind": "service", "containers": sorted(pair), "unused": False, "definitions": []}
-        for pair in sorted(merged)
+        {"kind": "service", "containers": sorted(pair), "definitions": []} for pair in sorted(merged)
     ]
-    # Harmless conflicts must not displace those that break a site.
-    return sorted(conflicts, key=lambda conflict: conflict["unused"])[:_MAX_REPORTED]
+    return conflicts[:_MAX_REPORTED]
 
 
-def _list_used_middlewares(options: Mapping[str, str]) -> set[str]:
-    """The names of the middlewares that a router or a chain refers to."""
-    return {
-        name.strip().removesuffix("@docker")
-        for option, value in options.items()
-        if _MIDDLEWARE_LIST.fullmatch(option)
-        for name in value.split(",")
-    }
-
-
-def _describe_difference(containers: Iterable[str], keys: Set[_Key], used: Set[str]) -> LabelConflict:
+def _describe_difference(containers: Iterable[str], keys: Set[_Key]) -> LabelConflict:
     return {
         "kind": "definition",
         "containers": sorted(containers),
-        "unused": all(kind.endswith(".middlewares") and name not in used for kind, name in keys),
         "definitions": [
             {
                 "kind": "router" if kind.endswith(".routers") else "middleware",

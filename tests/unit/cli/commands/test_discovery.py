@@ -61,11 +61,3 @@ def test_dropped_prefixes_are_named_with_the_command_that_restores_them(served, 
     assert root.run(command.split()) == 0
     out, err = capsys.readouterr()
     assert "traefik.* caddy* prometheus* homepage.*" in out and not err
-
-
-@pytest.mark.parametrize(("fields", "warns"), [({}, True), ({"unused": True}, False)])
-def test_only_a_conflict_that_may_break_a_route_is_a_warning(served, capsys, fields, warns):
-    """Without the fields, the conflict is that of a router before 0.10.0."""
-    served["conflicts"] = [{"kind": "definition", "containers": ["one.host1", "two.host2"], **fields}]
-    assert root.run("discovery enable weave".split()) == 0
-    assert ("same Traefik router or middleware differently" in capsys.readouterr().err) == warns

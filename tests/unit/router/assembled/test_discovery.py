@@ -63,36 +63,24 @@ async def test_status_names_omitted_and_conflicting_containers(mesh):
             {
                 "kind": "definition",
                 "containers": ["one.host1", "two.host2"],
-                "unused": False,
                 "definitions": [{"kind": "router", "name": "web"}],
             }
         ],
     }
 
 
-@pytest.mark.parametrize(
-    ("user", "reference", "verdict", "subject"),
-    [
-        (0, {"traefik.http.routers.admin.middlewares": "gzip, login@docker"}, "warning", "middleware login"),
-        (0, {"traefik.http.middlewares.all.chain.middlewares": "login"}, "warning", "middleware login"),
-        (0, {"traefik.http.routers.admin.middlewares": "login@file"}, "note", "middleware login"),
-        (1000, {"traefik.http.routers.admin.middlewares": "login"}, "warning", "router or middleware"),
-    ],
-)
-async def test_doctor_names_a_clashing_middleware_to_root_and_warns_if_it_is_used(
-    mesh, monkeypatch, user, reference, verdict, subject
-):
+@pytest.mark.parametrize(("user", "subject"), [(0, "middleware login"), (1000, "router or middleware")])
+async def test_doctor_names_a_clashing_middleware_only_to_root(mesh, monkeypatch, user, subject):
     (host,) = await mesh.launch(1)
     for name in ("one", "two"):
         await host.run_container(name, {"traefik.http.middlewares.login.basicauth.users": name})
-    await host.run_container("site", reference)
     await host.enable_discovery()
     await settle()
     monkeypatch.setattr(access, "find_tcp_owner", lambda *_: user)
     status = await host.read_discovery()
     (finding,) = list_problems(status)
     assert finding.message == f"one.host1 and two.host1 define the same Traefik {subject} differently"
-    assert finding.verdict.label == verdict
+    assert finding.verdict.label == "warning"
     assert ("login" in json.dumps(status)) == (user == 0)
 
 

@@ -104,11 +104,12 @@ def _describe_conflict(conflict: LabelConflict) -> Finding:
             fix="# give each installation its own Compose project name and Traefik service name",
         )
     names = " and ".join(f"{row['kind']} {row['name']}" for row in conflict["definitions"])
-    message = f"{containers} define the same Traefik {names or 'router or middleware'} differently"
-    fix = "# deploy the same labels on all hosts, or give one of the definitions another name"
-    if conflict["unused"]:
-        return note("discovery.conflict", message, why="Traefik drops it, but no label refers to it", fix=fix)
-    return warning("discovery.conflict", message, why="Traefik drops it, and responds with 404", fix=fix)
+    return warning(
+        "discovery.conflict",
+        f"{containers} define the same Traefik {names or 'router or middleware'} differently",
+        why="Traefik drops it, and responds with 404",
+        fix="# deploy the same labels on all hosts, or give one of the definitions another name",
+    )
 
 
 def check_mounts(row: Facts, enabled: Collection[str]) -> Iterator[Finding]:
