@@ -312,6 +312,28 @@ def test_idle_isolated_network_is_removed(underlay: Underlay) -> None:
     assert "weave" not in host.run("ip -br link")
 
 
+def test_a_removal_is_completed_although_its_client_has_disconnected(underlay: Underlay) -> None:
+    host = underlay.host()
+
+    async def on_change(networks: frozenset[Network]) -> None:
+        assert all(is_link_present(network.bridge) for network in networks)
+
+    async def scenario() -> None:
+        await (before := make_manager(_ignore_change)).open()
+        await before.ensure(RED.key)
+        await (manager := make_manager(on_change)).open()
+        removal = asyncio.create_task(manager.drop(RED.key))
+        while is_link_present(RED.vxlan):
+            await asyncio.sleep(0)
+        removal.cancel()
+        while is_link_present(RED.bridge):
+            await asyncio.sleep(0.01)
+        await manager.ensure(BLUE.key)
+        assert manager.isolated_networks == {BLUE}
+
+    call_in(host.namespace, lambda: asyncio.run(scenario()))
+
+
 def test_network_is_not_removed_while_the_next_router_adopts_it(underlay: Underlay) -> None:
     host = underlay.host()
 

@@ -145,7 +145,7 @@ def test_forged_unencrypted_frames_reach_no_container(
 
     assert (reaches(trusted_host), reaches(outsider)) == (is_trusting, False)
     assert not reaches(host) and not reaches(host, "255.255.255.255")
-    assert call_in(host.namespace, has_guard)
+    assert call_in(host.namespace, lambda: has_guard(port, ()))
     one.kill()
     # As `weave expose` does while the router is stopped.
     rules = host.run("iptables -S"), host.run("iptables -t raw -S")
@@ -158,7 +158,7 @@ def test_forged_unencrypted_frames_reach_no_container(
         assert reaches(outsider)
     else:
         call_in(host.namespace, tear_down)
-    assert host.run("ip xfrm policy") == "" and not call_in(host.namespace, has_guard)
+    assert host.run("ip xfrm policy") == "" and not call_in(host.namespace, lambda: has_guard(port, ()))
 
 
 @pytest.mark.parametrize("has_password", [False, True])

@@ -69,7 +69,11 @@ def _mac(address: str) -> str:
     return "02:" + hashlib.sha256(address.encode()).digest()[:5].hex(":")
 
 
-if __name__ == "__main__":
+def replace_wireguard() -> None:
     for function in (ensure_tunnel, read_tunnel_port, reconcile_peers, reset_peers, read_endpoints):
         setattr(wireguard, function.__name__, function)
+
+
+if __name__ == "__main__":
+    replace_wireguard()
     runpy.run_module("weave_cli.router", run_name="__main__", alter_sys=True)

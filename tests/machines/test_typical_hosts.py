@@ -240,3 +240,20 @@ def test_a_host_with_only_networks_takes_only_vxlan_from_the_tunnel(machines, sh
 
     until(arrives_without_the_option, SETTLE_S, "the first host gets a datagram through the tunnel", every=2)
     assert count(two) == 0
+
+    def read_protections():
+        return two.run(
+            f"for device in {devices}; do tc filter show dev $device ingress pref 30563; done;"
+            " ip xfrm policy | grep -c 'action block' || true"
+        )
+
+    # Another program removes the filters and the IPsec policy.
+    devices = f"weave-wg weave-vxlan weave-tap {far.bridge.replace('weavebr', 'weavevx')}"
+    before = read_protections()
+    assert before.count("bytecode") == 4 and not before.endswith("\n0")
+    two.run(f"ip xfrm policy flush; for device in {devices}; do tc qdisc del dev $device clsact; done")
+    until(lambda: read_protections() == before, SETTLE_S, "the router has restored them", every=2)
+    one.run(f"python3 - 0 03 000001 {first} {second} 9", stdin=_FORGE)
+    wait_for_ping(one, f"docker exec web1 ping -c1 {far.address}")
+    assert count(two) == 0
+    assert "restoring the tc filters of weave-wg" in two.run("docker logs weave 2>&1")

@@ -25,7 +25,13 @@ from weave_cli.host.devices.bridge import ensure_bridge, ensure_exposed, read_br
 from weave_cli.host.devices.bridge_ports import find_bridge_mtu, find_port_mtu, find_tunnel_mtu
 from weave_cli.host.devices.port_guard import release_docker_ports
 from weave_cli.host.devices.tap import ensure_tap_port
-from weave_cli.host.devices.uplink_filters import filter_bridge, filter_tunnel, filter_uplink
+from weave_cli.host.devices.tc_bpf import Filters
+from weave_cli.host.devices.uplink_filters import (
+    describe_tunnel_filters,
+    filter_bridge,
+    filter_tunnel,
+    filter_uplink,
+)
 from weave_cli.host.devices.veth import is_link_present
 from weave_cli.host.devices.vxlan import ensure_vxlan, remove_vxlan_devices
 from weave_cli.host.devices.wireguard import (
@@ -39,7 +45,7 @@ from weave_cli.host.devices.wireguard import (
 from weave_cli.host.firewall.facts import FirewallFacts
 from weave_cli.host.firewall.iptables import ensure_rules, ensure_rules_without_router, remove_rules
 from weave_cli.host.firewall.kernel_modules import MissingModulesError
-from weave_cli.host.firewall.vxlan_guard import ensure_guard, remove_guard
+from weave_cli.host.firewall.vxlan_guard import ensure_guard, has_guard, remove_guard
 from weave_cli.host.netlink.ip_sockets import has_ipv6
 from weave_cli.host.netlink.links import Link, find_link, get_link, list_links, remove_link
 from weave_cli.host.netlink.routes import read_underlay_mtu, uses_custom_tables
@@ -117,6 +123,18 @@ class HostNetworkConfig:
         return VXLAN_OVERHEAD + (0 if self.tunnel is None else WIREGUARD_OVERHEAD)
 
     @property
+    def tunnel_ports(self) -> tuple[int, int]:
+        """The ports to which peers may send VXLAN packets inside the tunnel; see WEAVE-TUNNEL."""
+        return self.firewall.mesh_port + 1, self.firewall.mesh_port + 2
+
+    @property
+    def tunnel_filters(self) -> Filters | None:
+        """The filters that the tunnel has with `--only-networks`; None without a tunnel."""
+        return (
+            None if self.tunnel is None else describe_tunnel_filters(self.tunnel.address, self.tunnel_ports)
+        )
+
+    @property
     def wants_vxlan6(self) -> bool:
         """Whether unencrypted frames may travel over IPv6."""
         if not is_ipv6(self.firewall.mesh_address or "::"):
@@ -146,6 +164,7 @@ class HostNetwork:
     """Whether there is no tunnel because the kernel lacks WireGuard."""
     guard_error: str = ""
     """Why the IPsec policy is missing, so that only the firewall blocks unencrypted VXLAN."""
+    guard_changed: bool = False
     vxlan6_index: int | None = None
     ipv6_error: str = ""
     """Why this host must not use IPv6; empty if it may."""
@@ -169,9 +188,8 @@ def ensure_network(config: HostNetworkConfig) -> HostNetwork:
     ipv6_rules_changed, ipv6_error = _try_ipv6_rules(config.firewall)
     tunnel, tunnel_failure = _try_tunnel(config.tunnel if config.makes_tunnel else None, mtu, underlay_mtu)
     if config.tunnel is not None:
-        ports = (config.firewall.mesh_port + 1, config.firewall.mesh_port + 2)  # see WEAVE-TUNNEL
-        filter_tunnel(config.tunnel.address, ports, is_limited=config.is_limited)
-    guard_error = _try_guard(config)
+        filter_tunnel(config.tunnel.address, config.tunnel_ports, is_limited=config.is_limited)
+    guard_changed, guard_error = _try_guard(config)
     has_vxlan6 = config.wants_vxlan6 and not ipv6_error
     vxlan, tap, refused = ensure_ports(
         AUTOMATIC,
@@ -199,6 +217,7 @@ def ensure_network(config: HostNetworkConfig) -> HostNetwork:
         vxlan6_index=get_link(VXLAN6_DEVICE).index if has_vxlan6 else None,
         ipv6_error=ipv6_error,
         guard_error=guard_error,
+        guard_changed=guard_changed,
         added_addresses=added_addresses,
         tunnel=tunnel,
         tunnel_error="" if tunnel_failure is None else tunnel_failure.message,
@@ -283,20 +302,26 @@ def _try_ipv6_rules(facts: FirewallFacts) -> tuple[bool, str]:
         return False, error.message
 
 
-def _try_guard(config: HostNetworkConfig) -> str:
-    """Update the IPsec policy of the VXLAN port. Returns an error if it is needed but cannot be added."""
+def lacks_guard(config: HostNetworkConfig) -> bool:
+    """Whether the VXLAN port needs an IPsec policy, and a part of it is missing. Raises OSError."""
+    trusted = config.firewall.clear_sources
+    return trusted is not None and not has_guard(config.udp_port, trusted)
+
+
+def _try_guard(config: HostNetworkConfig) -> tuple[bool, str]:
+    """Update the IPsec policy of the VXLAN port. Returns whether it was added, and any error."""
     trusted = config.firewall.clear_sources
     try:
         if trusted is None:
             remove_guard()
         elif refused := set_sysctls({f"ipv4/conf/{TUNNEL_DEVICE}/disable_policy": "1"}):
             remove_guard()  # it would block the tunnel, too
-            return f"cannot set sysctl {refused[0]}"
+            return False, f"cannot set sysctl {refused[0]}"
         else:
-            ensure_guard(config.udp_port, trusted)
+            return ensure_guard(config.udp_port, trusted), ""
     except OSError as error:
-        return "" if trusted is None else f"cannot add an IPsec policy: {error}"
-    return ""
+        return False, "" if trusted is None else f"cannot add an IPsec policy: {error}"
+    return False, ""
 
 
 def _try_tunnel(

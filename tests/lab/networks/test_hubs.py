@@ -7,7 +7,9 @@ from functools import partial
 
 import pytest
 
+from tests.advice import covers
 from tests.lab.checks import until
+from tests.lab.doctor.diagnosis import diagnose
 from tests.lab.hosts import LabHost
 from tests.lab.lookups import look_up, wait_for_answer
 from tests.lab.networks.hubs import (
@@ -24,6 +26,7 @@ from tests.lab.networks.hubs import (
 from tests.lab.operations import launch_joined, list_problems, networks
 from tests.lab.queries import find_pid
 from tests.lab.remote_docker import has_no_helper
+from weave_cli.base.names import host_link
 
 TwoHosts = tuple[LabHost, LabHost]
 
@@ -33,6 +36,7 @@ _FLUSH = (
 )
 
 
+@covers("devices.filters", "devices.detached")
 @pytest.mark.guarantees("an ordinary container exchanges frames only with hubs")
 def test_ordinary_containers_reach_only_hubs(spare_pair: TwoHosts) -> None:
     one, two = spare_pair
@@ -42,6 +46,9 @@ def test_ordinary_containers_reach_only_hubs(spare_pair: TwoHosts) -> None:
     web = start_member(one, "web", f"{AS_SPOKE} $(weave dns-args)")
     api = start_member(one, "api", f"{AS_SPOKE} --mac-address EC:00:00:00:00:01")
     far = start_member(two, "far", f"{AS_SPOKE} --dns 10.49.0.0")
+    check_roles(hub, [web, api, far])
+    check_restored_filters(one, hub, [web, api])
+    web, api = check_fixes_of_ports(one)
     check_roles(hub, [web, api, far])
     check_exposure_and_forward(one, two, far)
     check_names(one, two)
@@ -55,6 +62,58 @@ def test_ordinary_containers_reach_only_hubs(spare_pair: TwoHosts) -> None:
         host.run(f"kill -STOP {find_pid(host, 'weave')} && {_FLUSH}")
     check_roles(hub, [web, api, far])
     check_detours(hub, web, far)
+
+
+def find_port(host: LabHost, name: str) -> str:
+    endpoint = host.run(f"docker inspect -f '{{{{.NetworkSettings.Networks.{EDGE}.EndpointID}}}}' {name}")
+    return host_link(endpoint)
+
+
+def check_restored_filters(host: LabHost, hub: Member, spokes: list[Member]) -> None:
+    """Another program removes the filters of both spokes."""
+    ports = [find_port(host, name) for name in ("web", "api")]
+    assert "restoring" not in host.run("docker logs weave 2>&1")
+    router = find_pid(host, "weave")
+    host.run(f"kill -STOP {router}; for port in {' '.join(ports)}; do tc qdisc del dev $port clsact; done")
+    try:
+        until(lambda: list_delivered([(spokes[0], spokes[1])]), 10, "the spokes reach each other")
+    finally:
+        host.run(f"kill -CONT {router}")
+    for port in ports:
+        until(partial(has_role_filter, host, port), 30, f"the router has restored the filters of {port}")
+        assert f"restoring the tc filters of {port}" in host.run("docker logs weave 2>&1")
+    check_roles(hub, spokes)
+
+
+def has_role_filter(host: LabHost, port: str) -> bool:
+    return "pref 30564" in host.run(f"tc filter show dev {port} ingress")
+
+
+def check_fixes_of_ports(host: LabHost) -> list[Member]:
+    """Break the ports of both spokes and of an attached container, and return the spokes after the fixes."""
+    host.run("docker run -d --init --name attached busybox sleep 1d")
+    address = host.run("weave attach attached")
+    host.run("weave expose")
+    host.run(f"ping -c1 -w10 {address}")
+    api = find_port(host, "api")
+    host.run(
+        f"ip link set vethwepl{find_pid(host, 'attached')} nomaster"
+        f" && ip link set {find_port(host, 'web')} nomaster"
+        # Like the port of a container that started before 0.9.0, it does not tell its role.
+        f" && ip link set {api} alias - && tc qdisc del dev {api} clsact"
+    )
+    assert host.sh(f"ping -c1 -w1 {address}").status != 0
+    until(lambda: f"tc filters are missing on {api}" in host.sh("weave status").stdout, 30, "status says so")
+    assert "has taken 2 devices out of a weave bridge" in host.sh("weave status").stdout
+    fixes = [row["mend"] for row in diagnose(host) if row["code"].startswith("devices.")]
+    assert len(fixes) == 3, fixes
+    for fix in fixes:
+        host.run(fix)
+    host.run(f"ping -c1 -w10 {address}")
+    until(lambda: "see 'weave doctor'" not in host.sh("weave status").stdout, 30, "status has no problems")
+    assert list_problems(host, "devices") == []
+    host.run("docker rm -f attached && weave hide")
+    return [find_member(host, name) for name in ("web", "api")]
 
 
 def check_exposure_and_forward(one: LabHost, two: LabHost, far: Member) -> None:

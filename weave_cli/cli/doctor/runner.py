@@ -20,6 +20,7 @@ from weave_cli.cli.doctor.checks import (
     leftovers,
     peers,
 )
+from weave_cli.cli.doctor.checks.devices import check_devices
 from weave_cli.cli.doctor.checks.discovery import check_discovery
 from weave_cli.cli.doctor.checks.exposures import check_exposures
 from weave_cli.cli.doctor.checks.firewall import check_firewall
@@ -46,6 +47,7 @@ CATEGORIES: Final[Mapping[str, Callable[[CheckContext], Iterable[Finding]]]] = {
     "firewall": lambda context: chain(
         check_firewall(read_firewall(context)), check_unfiltered_bridges(context), check_ipsec_policy(context)
     ),
+    "devices": check_devices,
     "access": access.check_access,
     "ranges": host.check_ranges,
     "connections": connections.check_mesh,

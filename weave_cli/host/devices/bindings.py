@@ -68,7 +68,7 @@ def list_bindings() -> set[Binding]:
             mac = link.mac
             addresses = [cidr.address for cidr in own_addresses.get(link.index, ())]
         elif link.master in links and (network := find_network(links[link.master].name)) and link.has_carrier:
-            mac, addresses = _parse_alias(link.alias)
+            mac, addresses = parse_alias(link.alias)
         else:
             continue
         bindings |= {Binding(address, mac, network, link.name, link.index) for address in addresses}
@@ -117,7 +117,7 @@ def _find_exposed_network(link: Link) -> Network | None:
     return None
 
 
-def _parse_alias(alias: str) -> tuple[str, list[int]]:
+def parse_alias(alias: str) -> tuple[str, list[int]]:
     """Return the MAC address and the IP addresses; there are none if another program has set the alias."""
     with suppress(ValueError, UsageError):
         prefix, mac, *texts = alias.split()

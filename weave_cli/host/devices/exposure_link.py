@@ -18,7 +18,7 @@ from weave_cli.host.devices.bridge import get_bridge
 from weave_cli.host.devices.exposure_filters import DROP_ALL, OWN_HOP_LIMIT, TO_NETWORK, make_host_filter
 from weave_cli.host.devices.port_guard import guard_port
 from weave_cli.host.devices.port_mtus import read_network_mtu
-from weave_cli.host.devices.tc_bpf import EGRESS, INGRESS, attach_program
+from weave_cli.host.devices.tc_bpf import EGRESS, INGRESS, PRIORITY, Filters, Slot, attach_filters
 from weave_cli.host.firewall.conntrack import remove_unmasqueraded
 from weave_cli.host.netlink.iproute import call_iproute
 from weave_cli.host.netlink.links import (
@@ -42,6 +42,11 @@ if TYPE_CHECKING:
 
 _LINK_LOCAL: Final = Cidr6(0xFE80 << 112, 64)
 
+TO_HOST: Final = Slot(INGRESS, PRIORITY)
+FROM_HOST: Final = Slot(EGRESS, PRIORITY)
+#: An exposed host can respond, so frames to the bridge's own MAC address would bypass the other filters.
+EXPOSED_BRIDGE_FILTERS: Final[Filters] = {TO_HOST: DROP_ALL}
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ExposureLink:
@@ -57,6 +62,11 @@ class ExposureLink:
     @property
     def cidrs(self) -> tuple[Cidr, ...]:
         return (self.cidr, self.cidr6) if self.cidr6 else (self.cidr,)
+
+    @property
+    def filters(self) -> Filters:
+        to_host = make_host_filter(self.cidr, self.cidr6, is_internal=self.is_internal)
+        return {TO_HOST: to_host, FROM_HOST: TO_NETWORK}
 
 
 def ensure_exposure_link(wanted: ExposureLink) -> None:
@@ -112,13 +122,10 @@ def _attach_filters(wanted: ExposureLink, link: Link, bridge: Link) -> None:
         hint="Load the kernel modules sch_ingress and cls_bpf, or use 'weave forward'.",
         code=Code.KERNEL,
     )
-    to_host = make_host_filter(wanted.cidr, wanted.cidr6, is_internal=wanted.is_internal)
     overrides = dict.fromkeys((errno.ENOENT, errno.EOPNOTSUPP), unsupported)
     with kernel_errors(f"add tc filters to {link.name}", overrides):
-        # The host can now respond, so frames to the bridge's own MAC address would bypass the other filters.
-        attach_program(bridge.index, INGRESS, DROP_ALL, replaces=True)
-        attach_program(link.index, INGRESS, to_host, replaces=True)
-        attach_program(link.index, EGRESS, TO_NETWORK, replaces=True)
+        attach_filters(bridge.index, EXPOSED_BRIDGE_FILTERS, replaces=True)
+        attach_filters(link.index, wanted.filters, replaces=True)
 
 
 def _replace_route(netlink: IPRoute, link: Link, cidr: Cidr, mtu: int) -> None:

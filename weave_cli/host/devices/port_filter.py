@@ -8,7 +8,6 @@ Unlike firewall rules, it needs no br_netfilter, sees frames with VLAN tags, and
 
 from __future__ import annotations
 
-from contextlib import suppress
 from socket import (
     IPPROTO_DSTOPTS,
     IPPROTO_FRAGMENT,
@@ -35,7 +34,7 @@ from weave_cli.host.devices.frame_fields import (
     Icmp6,
 )
 from weave_cli.host.devices.frame_rules import DROP, PASS, Rules, all_of, require, when
-from weave_cli.host.devices.tc_bpf import EGRESS, attach_program
+from weave_cli.host.devices.tc_bpf import EGRESS, PRIORITY, Filters, Slot, attach_filters
 
 _SPANNING_TREE_MAC: Final = 0x01_80_C2_00_00_00
 
@@ -72,11 +71,12 @@ NO_ADVERTISEMENTS: Final[Rules] = (
 )
 
 
-def add_filter(index: int, *, drops_advertisements: bool) -> None:
-    """Drop outgoing link-local frames on this interface, and optionally router advertisements.
+def describe_port_filter(*, drops_advertisements: bool) -> Filters:
+    """Drop outgoing link-local frames, and optionally router advertisements."""
+    rules = (*NO_LINK_LOCAL_FRAMES, *(NO_ADVERTISEMENTS if drops_advertisements else ()))
+    return {Slot(EGRESS, PRIORITY): rules}
 
-    Does nothing if the filter already exists. Raises OSError.
-    """
-    with suppress(FileExistsError):
-        rules = (*NO_LINK_LOCAL_FRAMES, *(NO_ADVERTISEMENTS if drops_advertisements else ()))
-        attach_program(index, EGRESS, rules, replaces=False)
+
+def add_filter(index: int, *, drops_advertisements: bool) -> None:
+    """Give an interface the filter, unless it has one. Raises OSError."""
+    attach_filters(index, describe_port_filter(drops_advertisements=drops_advertisements), replaces=False)

@@ -14,6 +14,7 @@ from functools import cache
 from typing import Final
 
 from weave_cli.base.names import DOCKER_BRIDGE, DOCKER_GATEWAY_BRIDGE
+from weave_cli.host.devices.bindings import parse_alias
 from weave_cli.host.devices.port_filter import add_filter
 from weave_cli.host.netlink.endpoint_requests import PortOption, set_port
 from weave_cli.host.netlink.links import Link, kernel_errors, list_links
@@ -26,7 +27,7 @@ DOCKER_BRIDGES: Final = (DOCKER_BRIDGE, DOCKER_GATEWAY_BRIDGE)
 HAIRPIN = PortOption.MODE
 ISOLATED = PortOption.ISOLATED
 #: Everything except pause frames, which a bridge always drops.
-_FORWARD_ALL: Final = 0xFFFD
+FORWARD_ALL: Final = 0xFFFD
 
 
 def guard_port(port: Link) -> None:
@@ -35,7 +36,9 @@ def guard_port(port: Link) -> None:
         return
     # Virtual machines and physical interfaces keep their own tc configuration and router advertisements.
     # Our VXLAN devices drop link-local frames without a filter: see vxlan.py.
-    if port.kind == "veth" or (port.kind == "tun" and not port.is_guest):
+    # A port with bindings got the filter when it was created, and the operator may have removed it since.
+    mac, _ = parse_alias(port.alias)
+    if (port.kind == "veth" and not mac) or (port.kind == "tun" and not port.is_guest):
         try:
             add_filter(port.index, drops_advertisements=port.kind == "veth")
         except OSError as error:
@@ -47,7 +50,7 @@ def guard_port(port: Link) -> None:
 def guard_foreign_port(port: Link) -> None:
     """For a port of another bridge, only keep link-local frames out of its IP stack. Raises HostError."""
     if not is_guarded(port):
-        _set_options(port, {PortOption.GROUP_FWD_MASK: _FORWARD_ALL})
+        set_flags(port, {PortOption.GROUP_FWD_MASK: FORWARD_ALL})
 
 
 def release_docker_ports() -> None:
@@ -56,11 +59,11 @@ def release_docker_ports() -> None:
     bridges = {link.index for link in links if link.name in DOCKER_BRIDGES}
     for port in links:
         if port.master in bridges and port.kind == "veth" and is_guarded(port):
-            _set_options(port, {PortOption.GROUP_FWD_MASK: 0, ISOLATED: 0})
+            set_flags(port, {PortOption.GROUP_FWD_MASK: 0, ISOLATED: 0})
 
 
 def is_guarded(port: Link) -> bool:
-    return port.get_port_option(PortOption.GROUP_FWD_MASK) == _FORWARD_ALL
+    return port.get_port_option(PortOption.GROUP_FWD_MASK) == FORWARD_ALL
 
 
 def has_flag(port: Link, flag: PortOption) -> bool:
@@ -68,12 +71,7 @@ def has_flag(port: Link, flag: PortOption) -> bool:
     return bool(port.get_port_option(flag))
 
 
-def set_flag(port: Link, flag: PortOption, value: bool) -> None:
-    """Turn the flag HAIRPIN or ISOLATED of a bridge port on or off. Raises HostError."""
-    _set_options(port, {flag: int(value)})
-
-
-def _set_options(port: Link, options: Mapping[PortOption, int]) -> None:
+def set_flags(port: Link, options: Mapping[PortOption, int]) -> None:
     """Set bridge port options. Ignores a port that has been removed or has left its bridge."""
     with kernel_errors(
         f"configure the bridge port {port.name}", {errno.ENODEV: None, errno.EOPNOTSUPP: None}

@@ -55,13 +55,16 @@ from weave_cli.host.devices.frame_fields import (
     Icmp6,
 )
 from weave_cli.host.devices.frame_rules import DROP, PASS, Rules, all_of, any_of, none_of, require, when
-from weave_cli.host.devices.tc_bpf import EGRESS, INGRESS, PRIORITY, attach_program
+from weave_cli.host.devices.tc_bpf import EGRESS, INGRESS, PRIORITY, Filters, Slot, attach_filters
 from weave_cli.host.netlink.links import kernel_errors, pack_mac
 from weave_cli.net.addresses import is_address6
 from weave_cli.net.roles import SPOKE_MAC_PREFIX, Role, read_role
 
 #: Before the filter that every port has, and before the shortcut.
 _PRIORITY: Final = PRIORITY - 1
+#: Both roles have a filter here.
+TO_CONTAINER: Final = Slot(EGRESS, _PRIORITY)
+_FROM_CONTAINER: Final = Slot(INGRESS, _PRIORITY)
 
 _IS_FROM_SPOKE: Final = SOURCE_MAC.has_prefix(SPOKE_MAC_PREFIX << 40, 8)
 
@@ -84,17 +87,20 @@ class Identity(NamedTuple):
     addresses6: tuple[int, ...]
 
 
-def attach_role_filters(port: str, mac: str, addresses: Sequence[int]) -> None:
-    """Filter the bridge port of the hub or spoke with these addresses. Raises HostError."""
+def describe_role_filters(mac: str, addresses: Sequence[int]) -> Filters:
+    """Return the filters for the bridge port of the hub or spoke with these addresses."""
     identity = Identity(
         mac=int.from_bytes(pack_mac(mac), "big"),
         addresses4=tuple(address for address in addresses if not is_address6(address)),
         addresses6=tuple(filter(is_address6, addresses)),
     )
     if read_role(mac) is Role.HUB:
-        filters = {EGRESS: make_filter_to_hub(identity)}
-    else:
-        filters = {EGRESS: make_filter_to_spoke(identity), INGRESS: make_filter_from_spoke(identity)}
+        return {TO_CONTAINER: make_filter_to_hub(identity)}
+    return {TO_CONTAINER: make_filter_to_spoke(identity), _FROM_CONTAINER: make_filter_from_spoke(identity)}
+
+
+def attach_role_filters(port: str, mac: str, addresses: Sequence[int]) -> None:
+    """Filter the bridge port of the hub or spoke with these addresses. Raises HostError."""
     unsupported = HostError(
         "cannot isolate the container: this kernel has no tc filters",
         hint="Load the kernel modules sch_ingress and cls_bpf.",
@@ -102,8 +108,7 @@ def attach_role_filters(port: str, mac: str, addresses: Sequence[int]) -> None:
     )
     overrides = dict.fromkeys((errno.ENOENT, errno.EOPNOTSUPP), unsupported)
     with kernel_errors(f"isolate the container with tc filters on {port}", overrides):
-        for direction, rules in filters.items():
-            attach_program(if_nametoindex(port), direction, rules, replaces=True, priority=_PRIORITY)
+        attach_filters(if_nametoindex(port), describe_role_filters(mac, addresses), replaces=True)
 
 
 def make_filter_to_spoke(spoke: Identity) -> Rules:

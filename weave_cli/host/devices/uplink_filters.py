@@ -32,14 +32,24 @@ from weave_cli.host.devices.frame_fields import (
     Header,
 )
 from weave_cli.host.devices.frame_rules import DROP, PASS, Rules, all_of, any_of, require, when
-from weave_cli.host.devices.tc_bpf import EGRESS, INGRESS, PRIORITY, attach_program, remove_program
-from weave_cli.host.netlink.links import find_link, kernel_errors, pack_mac
+from weave_cli.host.devices.tc_bpf import (
+    EGRESS,
+    INGRESS,
+    PRIORITY,
+    Filters,
+    Slot,
+    attach_filters,
+    remove_filter,
+)
+from weave_cli.host.netlink.links import Link, find_link, kernel_errors, pack_mac
 from weave_cli.net.addresses import Cidr, Cidr6, parse_address, parse_cidr
 from weave_cli.net.network_limit import Admitted
 from weave_cli.net.networks import HEARTBEAT_ETHERTYPE, Network
 
 #: Before all other filters of weave, including the shortcut.
 _PRIORITY: Final = PRIORITY - 2
+INBOUND: Final = Slot(INGRESS, _PRIORITY)
+_OUTBOUND: Final = Slot(EGRESS, _PRIORITY)
 
 #: Multicast, and the broadcast address.
 _GROUPS: Final = parse_cidr("224.0.0.0/3")
@@ -52,31 +62,46 @@ _IS_HEARTBEAT: Final = ETHERTYPE.equals(HEARTBEAT_ETHERTYPE)
 _TUNNEL_IP: Final = Header(0, 20)
 
 
-def filter_uplink(name: str, admitted: Admitted) -> None:
-    """Set or remove the filters of a VXLAN or TAP device, if it exists. Raises HostError."""
+def describe_uplink_filters(device: Link, admitted: Admitted) -> Filters:
+    """Return the filters of a VXLAN or TAP device."""
+    if admitted is None:
+        return {}
     if admitted:
-        _set_filters(name, ingress=make_subnet_filter(admitted))
-    elif admitted is None:
-        _set_filters(name, ingress=None)
-    elif device := find_link(name):
-        # The bridge passes a frame for the port's own address to no other port.
-        is_ours = DESTINATION_MAC.equals(int.from_bytes(pack_mac(device.mac), "big"))
-        _set_filters(name, ingress=(require(_IS_HEARTBEAT, is_ours),), egress=(require(_IS_HEARTBEAT),))
+        return {INBOUND: make_subnet_filter(admitted)}
+    # The bridge passes a frame for the port's own address to no other port.
+    is_ours = DESTINATION_MAC.equals(int.from_bytes(pack_mac(device.mac), "big"))
+    return {INBOUND: (require(_IS_HEARTBEAT, is_ours),), _OUTBOUND: (require(_IS_HEARTBEAT),)}
 
 
-def filter_bridge(network: Network, admitted: Admitted) -> None:
-    """Keep an isolated network's broadcasts from the host itself. Raises HostError.
+def describe_bridge_filters(network: Network, admitted: Admitted) -> Filters:
+    """Keep an isolated network's broadcasts from the host itself.
 
     weaveDNS still gets its queries, because its packet socket comes before the filter.
     """
-    if not network.is_automatic:
-        _set_filters(network.bridge, ingress=None if admitted is None else (DROP,))
+    return {} if network.is_automatic or admitted is None else {INBOUND: (DROP,)}
+
+
+def describe_tunnel_filters(address: str, vxlan_ports: Sequence[int]) -> Filters:
+    """Let only VXLAN packets for this address out of the WireGuard device."""
+    return {INBOUND: make_tunnel_filter(parse_address(address), vxlan_ports)}
+
+
+def filter_uplink(name: str, admitted: Admitted) -> None:
+    """Set or remove the filters of a VXLAN or TAP device, if it exists. Raises HostError."""
+    if device := find_link(name):
+        _set_filters(device, describe_uplink_filters(device, admitted))
+
+
+def filter_bridge(network: Network, admitted: Admitted) -> None:
+    """Set or remove the filter of an isolated network's bridge, if it exists. Raises HostError."""
+    if not network.is_automatic and (device := find_link(network.bridge)):
+        _set_filters(device, describe_bridge_filters(network, admitted))
 
 
 def filter_tunnel(address: str, vxlan_ports: Sequence[int], *, is_limited: bool) -> None:
-    """Let only VXLAN packets for this address out of the WireGuard device. Raises HostError."""
-    rules = make_tunnel_filter(parse_address(address), vxlan_ports) if is_limited else None
-    _set_filters(TUNNEL_DEVICE, ingress=rules)
+    """Set or remove the filter of the WireGuard device, if it exists. Raises HostError."""
+    if device := find_link(TUNNEL_DEVICE):
+        _set_filters(device, describe_tunnel_filters(address, vxlan_ports) if is_limited else {})
 
 
 def make_subnet_filter(subnets: Sequence[Cidr]) -> Rules:
@@ -121,18 +146,16 @@ def make_tunnel_filter(address: int, vxlan_ports: Sequence[int]) -> Rules:
     )
 
 
-def _set_filters(name: str, *, ingress: Rules | None, egress: Rules | None = None) -> None:
-    if (device := find_link(name)) is None:
-        return
+def _set_filters(device: Link, filters: Filters) -> None:
     unsupported = HostError(
         "cannot enforce --only-networks: this kernel has no tc filters",
         hint="Load the kernel modules sch_ingress and cls_bpf.",
         code=Code.KERNEL,
     )
     overrides = {errno.ENOENT: unsupported, errno.EOPNOTSUPP: unsupported, errno.ENODEV: None}
-    with kernel_errors(f"set the tc filters of {name}", overrides):
-        for direction, rules in ((INGRESS, ingress), (EGRESS, egress)):
-            if rules is None:
-                remove_program(device.index, direction, _PRIORITY)
-            else:
-                attach_program(device.index, direction, rules, replaces=True, priority=_PRIORITY)
+    with kernel_errors(f"set the tc filters of {device.name}", overrides):
+        # Removals come first: with a qdisc of the kind `ingress`, both slots are the same.
+        for slot in {INBOUND, _OUTBOUND} - filters.keys():
+            remove_filter(device.index, slot)
+        if filters:
+            attach_filters(device.index, filters, replaces=True)

@@ -40,11 +40,12 @@ _POLICY: Final = struct.Struct("@56s32s64xI4xBB2x0Q")
 _POLICY_ID: Final = struct.Struct("=56s4xB3x")
 
 
-def ensure_guard(udp_port: int, trusted: Iterable[Cidr]) -> None:
-    """Accept packets for this port only from these subnets. Raises OSError."""
-    allowed = {_select(udp_port, source): _ALLOW for source in trusted if source.BITS == 32 or has_ipv6()}
-    any_source = (Cidr(0, 0), Cidr6(0, 0)) if has_ipv6() else (Cidr(0, 0),)
-    _reconcile({_select(udp_port, source): _BLOCK for source in any_source} | allowed)
+def ensure_guard(udp_port: int, trusted: Iterable[Cidr]) -> bool:
+    """Accept packets for this port only from these subnets. Returns whether a policy was missing.
+
+    Raises OSError.
+    """
+    return _reconcile(_describe_policies(udp_port, trusted))
 
 
 def remove_guard() -> None:
@@ -52,9 +53,16 @@ def remove_guard() -> None:
     _reconcile({})
 
 
-def has_guard() -> bool:
-    """Whether the kernel has any of our policies. Raises OSError."""
-    return bool(_list_policies())
+def has_guard(udp_port: int, trusted: Iterable[Cidr]) -> bool:
+    """Whether the kernel has all the policies of `ensure_guard`. Raises OSError."""
+    return _describe_policies(udp_port, trusted).items() <= _list_policies().items()
+
+
+def _describe_policies(udp_port: int, trusted: Iterable[Cidr]) -> dict[bytes, int]:
+    """Return the wanted actions by selector."""
+    allowed = {_select(udp_port, source): _ALLOW for source in trusted if source.BITS == 32 or has_ipv6()}
+    any_source = (Cidr(0, 0), Cidr6(0, 0)) if has_ipv6() else (Cidr(0, 0),)
+    return {_select(udp_port, source): _BLOCK for source in any_source} | allowed
 
 
 def _select(udp_port: int, source: Cidr) -> bytes:
@@ -69,8 +77,8 @@ def _list_policies() -> dict[bytes, int]:
     return {selector: action for selector, _, priority, _, action in listed if priority in _PRIORITIES}
 
 
-def _reconcile(wanted: Mapping[bytes, int]) -> None:
-    """Make our policies match `wanted`, which maps selectors to actions."""
+def _reconcile(wanted: Mapping[bytes, int]) -> bool:
+    """Make our policies match `wanted`, which maps selectors to actions. Returns whether any was added."""
     present = _list_policies()
     for selector, _ in present.items() - wanted.items():
         request(_DELETE, _POLICY_ID.pack(selector, _INBOUND), protocol=_NETLINK_XFRM)
@@ -78,3 +86,4 @@ def _reconcile(wanted: Mapping[bytes, int]) -> None:
     for selector, action in sorted(wanted.items() - present.items(), key=lambda policy: policy[1]):
         added = _POLICY.pack(selector, _UNLIMITED, _PRIORITIES[action], _INBOUND, action)
         request(_NEW, added, protocol=_NETLINK_XFRM)
+    return not wanted.items() <= present.items()

@@ -15,16 +15,18 @@ from weave_cli.daemon.supervision import supervise
 from weave_cli.daemon.tasks import Tasks
 from weave_cli.host.network import HostNetwork, release_ports
 from weave_cli.net.networks import AUTOMATIC, Network
+from weave_cli.router.datapath.filter_upkeep import FilterUpkeep
 from weave_cli.router.datapath.host_upkeep import HostUpkeep, follow_guest_mtus
 from weave_cli.router.datapath.isolated_networks import IsolatedNetworkManager
 from weave_cli.router.datapath.overlay.interface import PORT_FEATURE
 from weave_cli.router.datapath.overlay_connections import OverlayConnections
-from weave_cli.router.datapath.port_upkeep import keep_ports_guarded
+from weave_cli.router.datapath.port_upkeep import PortUpkeep
 from weave_cli.router.datapath.settings import DataPathSettings, make_network_config
 from weave_cli.router.datapath.sleeve.connection import sleeve_features
 from weave_cli.router.datapath.vxlan.reasons import Obstacle
 from weave_cli.router.datapath.vxlan.silent_peers import reset_silent_peers
 from weave_cli.router.datapath.vxlan.traffic import TrafficMonitor
+from weave_cli.router_api.report.devices import DeviceProblem, DeviceProblemCode
 from weave_cli.router_api.report.mesh import FallbackCode
 
 log = logging.getLogger(__name__)
@@ -55,6 +57,8 @@ class DataPath:
             source=config.source,
             limit=settings.limit,
         )
+        self.filters = FilterUpkeep(settings.limit, config.tunnel_filters, self.isolated_networks.changing)
+        self._ports = PortUpkeep(self.filters.check_soon)
         self._traffic = TrafficMonitor(
             self.connections.vxlan.ends, self._list_vxlan_devices, self._check_path
         )
@@ -83,6 +87,14 @@ class DataPath:
     def features(self) -> Mapping[str, str]:
         """Features to announce, besides the names of overlays."""
         return {PORT_FEATURE: str(self._settings.vxlan_port), **sleeve_features()}
+
+    def list_device_problems(self) -> list[DeviceProblem]:
+        """What other programs have changed, and the router does not or cannot restore."""
+        devices = {
+            DeviceProblemCode.MISSING_FILTERS: self.filters.unprotected,
+            DeviceProblemCode.DETACHED: self._ports.detached,
+        }
+        return [{"Device": name, "Code": code} for code in devices for name in sorted(devices[code].values())]
 
     @property
     def mtu(self) -> int:
@@ -121,7 +133,9 @@ class DataPath:
         self._repair_tasks = (
             supervise("host network", lambda: self.upkeep.repair_forever(self.connections.resume)),
             supervise("MTU of uplinks", lambda: follow_guest_mtus(lambda: self.mtu)),
-            supervise("bridge ports", keep_ports_guarded),
+            supervise("bridge ports", self._ports.run),
+            supervise("removed tc filters", self.filters.follow_removals),
+            supervise("tc filters", self.filters.repair_forever),
             supervise("isolated networks", self.isolated_networks.repair_forever),
             supervise("VXLAN traffic", self._traffic.run),
             supervise("silent WireGuard peers", lambda: reset_silent_peers(list_silent, reset)),

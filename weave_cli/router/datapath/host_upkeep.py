@@ -25,7 +25,7 @@ from weave_cli.host.devices.bridge_ports import adjust_mtus, open_device_events,
 from weave_cli.host.firewall.facts import Exposure, FirewallFacts, IsolatedExposure
 from weave_cli.host.firewall.iptables import has_legacy_tables
 from weave_cli.host.netlink.ip_sockets import has_ipv6
-from weave_cli.host.network import MAX_MTU, HostNetwork, HostNetworkConfig, ensure_network
+from weave_cli.host.network import MAX_MTU, HostNetwork, HostNetworkConfig, ensure_network, lacks_guard
 from weave_cli.host.system.sysctls import ensure_sysctls
 from weave_cli.net.ipv6 import MIN_IPV6_MTU
 
@@ -183,7 +183,7 @@ class HostUpkeep:
             # Take the snapshot first, so that a change during the check triggers another one.
             snapshot = (self._config, *take_snapshot())
             now = read_steady()
-            if snapshot == self._checked and now < self._full_check_at:
+            if snapshot == self._checked and now < self._full_check_at and not self._has_lost_guard():
                 ensure_sysctls()
                 return
             self._force_full_check()
@@ -197,6 +197,10 @@ class HostUpkeep:
                 log.error("%s", error)
             self._last_error = str(error)
 
+    def _has_lost_guard(self) -> bool:
+        """Whether the IPsec policy is gone. One that the kernel has refused waits for the next full check."""
+        return not self.network.guard_error and lacks_guard(self._config)
+
     async def repair(self, on_recreated: Callable[[HostNetwork], Awaitable[None]]) -> None:
         """Restore missing rules and devices: other programs flush chains and delete devices."""
         async with self._changing:
@@ -206,6 +210,8 @@ class HostUpkeep:
             self._warn_if_mtu_too_large(after)
         if after.rules_changed:
             log.info("restored firewall rules that were missing or out of order")
+        if after.guard_changed:
+            log.warning("restored the IPsec policy that blocks unencrypted VXLAN")
         if _indices(before) != _indices(after):
             log.warning("recreated the weave bridge or one of its devices, which was missing")
             await on_recreated(after)

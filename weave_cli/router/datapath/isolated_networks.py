@@ -76,7 +76,8 @@ class IsolatedNetworkManager:
         self._idle_s = idle_s
         self._used_at: dict[Network, float] = {}
         self._reserved_until: dict[Network, float] = {}
-        self._changing = asyncio.Lock()
+        #: Held while devices are created, changed or removed.
+        self.changing = asyncio.Lock()
         self._is_open = asyncio.Event()
 
     @property
@@ -111,7 +112,7 @@ class IsolatedNetworkManager:
         await self._is_open.wait()
         if not self.limit.find_admitted(key):
             self.limit.refuse(Use.OTHER_NETWORK)
-        async with self._changing:
+        async with self.changing:
             if not self._is_current(network):
                 await asyncio.to_thread(self._create_devices, network)
                 self._used_at[network] = read_steady()
@@ -125,14 +126,19 @@ class IsolatedNetworkManager:
         network = derive_isolated_network(key)
         # Removing devices while `open` adopts them would stop the router.
         await self._is_open.wait()
-        async with self._changing:
+        # A request is cancelled when its client disconnects. The thread would still remove the devices, and
+        # the data path would then fail to connect this network whenever another one is created.
+        return await asyncio.shield(self._drop(network))
+
+    async def _drop(self, network: Network) -> bool:
+        async with self.changing:
             if read_steady() < self._reserved_until.get(network, 0.0):
                 return False  # a container is about to be attached
             return await self._remove(network)
 
     async def apply_mtu(self) -> None:
         """Give the devices of all networks the current MTU. Raises HostError."""
-        async with self._changing:
+        async with self.changing:
             for network in self._used_at:
                 await asyncio.to_thread(self._create_devices, network)
 
@@ -157,7 +163,7 @@ class IsolatedNetworkManager:
         """Repair missing devices, and remove networks that have been idle for too long."""
         if not self._used_at:
             return
-        async with self._changing:
+        async with self.changing:
             now = read_steady()
             is_used = await asyncio.to_thread(list_isolated_networks)
             for network, used_at in list(self._used_at.items()):

@@ -68,6 +68,8 @@ class DataPathSubsystem(Subsystem):
     def add_to(self, report: Report) -> None:
         if mtu := self.mtu.report():
             report["Router"]["Mtu"] = mtu
+        if problems := self.core.list_device_problems():
+            report["DeviceProblems"] = problems
 
     def set_silent(self, silent: frozenset[PeerName]) -> None:
         self.announcer.set_silent(silent)

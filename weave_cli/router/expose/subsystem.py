@@ -68,6 +68,7 @@ class ExposeSubsystem(Subsystem):
         self._listeners = DnsListeners(dns) if dns else None
         self._stored = decode_stored(context.store.find_text(_KEY) or "{}")
         self._links: dict[str, ExposureLink] = {}
+        self._datapath.filters.list_exposures = self._links.values
         self._errors: dict[str, str] = {}
         self._changing = asyncio.Lock()
         self._listening = asyncio.Lock()

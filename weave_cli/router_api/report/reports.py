@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import Final, NotRequired, TypedDict
 
 from weave_cli.router_api.report.address_conflicts import DuplicateAddress, NetworkOverlap
+from weave_cli.router_api.report.devices import DeviceProblem
 from weave_cli.router_api.report.dns import Dns
 from weave_cli.router_api.report.exposures import ExposureStatus
 from weave_cli.router_api.report.ipam import Ipam
@@ -105,6 +106,8 @@ class Report(TypedDict):
     DNS: NotRequired[Dns]
     Proxy: NotRequired[Proxy]
     Plugin: NotRequired[Plugin]
+    DeviceProblems: NotRequired[list[DeviceProblem]]
+    """The devices that other programs have left broken; present only if there are any."""
     Exposures: NotRequired[list[ExposureStatus]]
     """The addresses from `weave expose`; present only if there are any."""
     NetworkProblems: NotRequired[list[NetworkProblem]]

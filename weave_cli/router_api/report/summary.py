@@ -11,6 +11,7 @@ from weave_cli.router_api.report.address_conflicts import (
     describe_duplicate_with_fix,
     describe_overlap_with_fix,
 )
+from weave_cli.router_api.report.devices import describe_device_problems
 from weave_cli.router_api.report.host_states import Host, HostState
 from weave_cli.router_api.report.ipam import RingState, describe_pause, find_ring_state
 from weave_cli.router_api.report.mesh import describe_conflict, describe_missing_address
@@ -49,6 +50,7 @@ def list_local_problems(report: Report) -> Iterator[str]:
         yield describe_revocation(report.get("OnlyNetworks", ()))
     if "Storage" in report:
         yield describe_storage(report["Storage"])
+    yield from describe_device_problems(report.get("DeviceProblems", ()))
     yield from map(describe_overlap_with_fix, report.get("OverlappingNetworks", ())[:_MAX_NOTES])
     if larger := find_larger_containers(report["Router"].get("Mtu")):
         yield f"{larger.message}. To fix it: {larger.fix}"

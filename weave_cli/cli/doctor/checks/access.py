@@ -11,11 +11,13 @@ from weave_cli.base.control_socket import TcpChanges, control_socket
 from weave_cli.base.errors import UsageError
 from weave_cli.base.host_port import host_of, parse_host_port
 from weave_cli.base.plurals import format_count
+from weave_cli.cli.doctor.checks.devices import read_missing_filters
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, as_comment, note, ok, warning
 from weave_cli.cli.framework.arguments import list_option_values
 from weave_cli.deploy import flags
 from weave_cli.engine.facts import OurContainer
+from weave_cli.host.devices.wanted_filters import Purpose
 from weave_cli.host.system.tcp_owner import find_tcp_program
 from weave_cli.net.addresses import is_loopback
 from weave_cli.net.proxy_listeners import parse_listen_address
@@ -29,8 +31,8 @@ def check_access(context: CheckContext) -> Iterator[Finding]:
         yield _check_proxy(context.proxy.command, context.config.get("proxy", flags.LISTEN) or ())
     if _is_running(context.router):
         yield _check_api(context.router.command)
-    if context.router_runs and (listed := context.config.get("router", flags.ONLY_NETWORKS)):
-        yield from _check_only_networks(context, listed.split(","))
+    if context.report and (listed := context.report.get("OnlyNetworks")):
+        yield from _check_only_networks(context, listed)
     for client in context.report.get("RefusedPrograms", ()) if context.report else ():
         is_local = client["User"] is not None and host_of(client["Address"])
         process = find_tcp_program(parse_host_port(client["Address"])) if is_local else None
@@ -38,7 +40,9 @@ def check_access(context: CheckContext) -> Iterator[Finding]:
 
 
 def _check_only_networks(context: CheckContext, listed: Sequence[str]) -> Iterator[Finding]:
-    yield ok("access.only-networks", f"other hosts reach only the containers on {', '.join(listed)}")
+    # The category `devices` names the filters that are missing.
+    if all(entry.purpose is not Purpose.ONLY_NETWORKS for entry in read_missing_filters(context)):
+        yield ok("access.only-networks", f"other hosts reach only the containers on {', '.join(listed)}")
     defined = {network.name for network in RouterClient(context.settings.http_address).list_networks()}
     for name in (name for name in listed if name not in defined):
         yield note(

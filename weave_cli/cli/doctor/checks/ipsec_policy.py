@@ -8,6 +8,7 @@ from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.daemon_commands import format_log
 from weave_cli.cli.doctor.findings import Finding, note
 from weave_cli.host.firewall.vxlan_guard import has_guard
+from weave_cli.net.overlays import choose_ports
 
 
 def check_ipsec_policy(context: CheckContext) -> Iterator[Finding]:
@@ -15,7 +16,7 @@ def check_ipsec_policy(context: CheckContext) -> Iterator[Finding]:
     if context.clear_sources is None:
         return
     try:
-        if has_guard():
+        if has_guard(choose_ports(context.port, context.clear_sources).vxlan, context.clear_sources):
             return
         message = "the IPsec policy that blocks unencrypted VXLAN is missing"
         fix = (

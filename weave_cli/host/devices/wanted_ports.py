@@ -1,0 +1,77 @@
+"""Which flags each bridge port must have, and which ports must be in one of our bridges. No I/O.
+
+The router sets the flags from this description, and doctor checks it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import Final
+
+from weave_cli.base.names import BRIDGE_VETH_PEER_PREFIX, BRIDGE_VETH_PREFIX, DOCKER_GATEWAY_BRIDGE
+from weave_cli.host.devices.port_guard import DOCKER_BRIDGES, FORWARD_ALL, HAIRPIN, ISOLATED
+from weave_cli.host.devices.port_mtus import is_container_port
+from weave_cli.host.netlink.endpoint_requests import PortOption
+from weave_cli.host.netlink.links import Link
+from weave_cli.net.networks import find_network
+
+#: As `ip -d link` shows them.
+FLAG_NAMES: Final[Mapping[PortOption, str]] = {
+    PortOption.GROUP_FWD_MASK: "group_fwd_mask",
+    ISOLATED: "isolated",
+    HAIRPIN: "hairpin",
+}
+
+
+class WantedPorts:
+    """The wanted state of the ports among a host's devices."""
+
+    def __init__(self, links: Iterable[Link]) -> None:
+        self._links = {link.index: link for link in links}
+        self._networks = {
+            link.index: network for link in self._links.values() if (network := find_network(link.name))
+        }
+        #: The namespaces that are attached to our networks.
+        self._namespaces = {link.namespace for link in self._links.values() if self.is_in_our_bridge(link)}
+        self._namespaces.discard(None)
+
+    def is_in_our_bridge(self, port: Link) -> bool:
+        return port.master in self._networks
+
+    def find_wrong_flags(self, port: Link) -> dict[PortOption, int]:
+        """Return the wanted values of the flags that differ. Skips flags that the kernel does not have."""
+        wanted = self._describe_flags(port)
+        return {
+            flag: value for flag, value in wanted.items() if port.get_port_option(flag) not in (None, value)
+        }
+
+    def list_detached(self) -> list[Link]:
+        """Return the ports that have left our bridges. Weave creates each of them as a port of its bridge."""
+        return [
+            port
+            for port in self._links.values()
+            if port.kind == "veth" and not self.is_in_our_bridge(port) and _is_in_use(port)
+        ]
+
+    def _describe_flags(self, port: Link) -> dict[PortOption, int]:
+        guarded = {PortOption.GROUP_FWD_MASK: FORWARD_ALL}
+        if network := self._networks.get(port.master or 0):
+            if port.name not in network.uplinks:
+                return guarded
+            # An uplink comes up after it has got its flags.
+            return {**guarded, ISOLATED: 1, HAIRPIN: 0} if port.is_up else {}
+        bridge = self._links.get(port.master or 0)
+        if bridge is None or port.kind != "veth":
+            return {}
+        # Other ports are not isolated: containers reach a swarm's published ports through one of them.
+        if bridge.name == DOCKER_GATEWAY_BRIDGE and port.namespace in self._namespaces:
+            return {**guarded, ISOLATED: 1}
+        is_neighbour = bridge.name in DOCKER_BRIDGES or port.name.startswith(BRIDGE_VETH_PEER_PREFIX)
+        return guarded if is_neighbour else {}
+
+
+def _is_in_use(port: Link) -> bool:
+    """Whether it leads to a container, or to the bridge of `weave attach-bridge`."""
+    if is_container_port(port.name):
+        return port.namespace is not None
+    return port.name.startswith(BRIDGE_VETH_PREFIX)
