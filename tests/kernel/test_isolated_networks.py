@@ -323,11 +323,9 @@ def test_a_removal_is_completed_although_its_client_has_disconnected(underlay: U
         await before.ensure(RED.key)
         await (manager := make_manager(on_change)).open()
         removal = asyncio.create_task(manager.drop(RED.key))
-        while is_link_present(RED.vxlan):
-            await asyncio.sleep(0)
+        await asyncio.sleep(0)  # its thread is started
         removal.cancel()
-        while is_link_present(RED.bridge):
-            await asyncio.sleep(0.01)
+        await asyncio.to_thread(eventually, lambda: RED.bridge not in host.run("ip link"), str)
         await manager.ensure(BLUE.key)
         assert manager.isolated_networks == {BLUE}
 

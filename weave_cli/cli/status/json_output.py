@@ -58,6 +58,7 @@ def overview(report: Report | None, services: DaemonStatus) -> dict[str, Any]:
         "ipam": None if report is None or "IPAM" not in report else _ipam_overview(report["IPAM"]),
         "dns": None if names is None else _dns_overview(names),
         "exposures": [] if report is None else list(map(_exposure, report.get("Exposures", ()))),
+        "deviceProblems": [] if report is None else _device_problems(report),
         "networkProblems": [] if report is None else list(map(_problem, report.get("NetworkProblems", ()))),
         "duplicateAddresses": [] if report is None else _duplicates(report),
         "overlappingNetworks": [] if report is None else _overlaps(report),
@@ -67,6 +68,10 @@ def overview(report: Report | None, services: DaemonStatus) -> dict[str, Any]:
         "storage": None if report is None or "Storage" not in report else _storage(report["Storage"]),
         "swarmPlugin": {"driver": SWARM_DRIVER} if services.has_swarm_plugin else None,
     }
+
+
+def _device_problems(report: Report) -> list[dict[str, str]]:
+    return [{"device": row["Device"], "code": row["Code"]} for row in report.get("DeviceProblems", ())]
 
 
 def _exposure(exposure: ExposureStatus) -> dict[str, Any]:

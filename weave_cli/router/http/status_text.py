@@ -10,6 +10,7 @@ from collections.abc import Iterable
 
 from weave_cli.net.join_advice import describe_revocation
 from weave_cli.router_api.report.address_conflicts import describe_overlap_with_fix
+from weave_cli.router_api.report.devices import describe_device_problems
 from weave_cli.router_api.report.dns import list_live_names
 from weave_cli.router_api.report.exposures import describe_exposure
 from weave_cli.router_api.report.ipam import Ipam, RingState, describe_pause, find_ring_state, list_owners
@@ -133,6 +134,7 @@ def _router_block(report: Report) -> str:
         *([("OnlyNetworks", ", ".join(listed))] if listed else []),
         *(("Waiting", message) for message in describe_missing_address(router)),
         *(("NameConflict", describe_conflict(conflict)) for conflict in router.get("NameConflicts", ())),
+        *(("DeviceProblem", text) for text in describe_device_problems(report.get("DeviceProblems", ()))),
         *(("Exposed", describe_exposure(exposure)) for exposure in report.get("Exposures", ())),
         *(("NetworkProblem", describe_with_fix(problem)) for problem in report.get("NetworkProblems", ())),
         *(("Duplicate", text) for text in list_duplicate_problems(report)),
