@@ -19,6 +19,7 @@ from tests.kernel.programs import eventually
 from tests.kernel.routers import Router
 from weave_cli.base.names import PeerName
 from weave_cli.host.devices.veth import is_link_present
+from weave_cli.host.network import remove_network
 from weave_cli.net.network_limit import NetworkLimit
 from weave_cli.net.networks import Network, derive_isolated_network
 from weave_cli.router.datapath.isolated_networks import IsolatedNetworkManager, OnChange
@@ -312,7 +313,9 @@ def test_idle_isolated_network_is_removed(underlay: Underlay) -> None:
     assert "weave" not in host.run("ip -br link")
 
 
-def test_a_removal_is_completed_although_its_client_has_disconnected(underlay: Underlay) -> None:
+def test_a_removal_is_completed_although_its_client_has_disconnected(
+    underlay: Underlay, monkeypatch: pytest.MonkeyPatch
+) -> None:
     host = underlay.host()
 
     async def on_change(networks: frozenset[Network]) -> None:
@@ -322,10 +325,17 @@ def test_a_removal_is_completed_although_its_client_has_disconnected(underlay: U
         await (before := make_manager(_ignore_change)).open()
         await before.ensure(RED.key)
         await (manager := make_manager(on_change)).open()
+        loop = asyncio.get_running_loop()
+
+        def remove_and_cancel(network: Network) -> bool:
+            is_removed = remove_network(network)
+            loop.call_soon_threadsafe(removal.cancel)
+            return is_removed
+
+        monkeypatch.setattr("weave_cli.router.datapath.isolated_networks.remove_network", remove_and_cancel)
         removal = asyncio.create_task(manager.drop(RED.key))
-        await asyncio.sleep(0)  # its thread is started
-        removal.cancel()
-        await asyncio.to_thread(eventually, lambda: RED.bridge not in host.run("ip link"), str)
+        await asyncio.wait([removal])
+        assert removal.cancelled()
         await manager.ensure(BLUE.key)
         assert manager.isolated_networks == {BLUE}
 

@@ -8,6 +8,7 @@ import socket
 import time
 from dataclasses import replace
 from functools import partial
+from unittest.mock import Mock
 
 import pytest
 
@@ -136,6 +137,27 @@ async def test_unchanged_host_is_fully_checked_only_with_legacy_iptables(
     state[0] = "a device is gone"
     await until(lambda: state[0] in checks)
     task.cancel()
+
+
+@pytest.mark.parametrize("guard_error", ["", "the kernel refuses it"])
+async def test_a_lost_ipsec_policy_causes_a_full_check_unless_the_kernel_refuses_it(
+    monkeypatch: pytest.MonkeyPatch, guard_error: str
+) -> None:
+    ensure = Mock(return_value=replace(network(2), guard_error=guard_error))
+    lacks_guard = Mock(return_value=False)
+    monkeypatch.setattr(host_upkeep, "ensure_network", ensure)
+    monkeypatch.setattr(host_upkeep, "lacks_guard", lacks_guard)
+    monkeypatch.setattr(host_upkeep, "take_snapshot", tuple)
+    monkeypatch.setattr(host_upkeep, "ensure_sysctls", list)
+    upkeep = make_upkeep()
+    await upkeep.prepare()
+    await upkeep._check(ignore_recreation)
+    ensure.reset_mock()
+    await upkeep._check(ignore_recreation)
+    assert not ensure.called
+    lacks_guard.return_value = True
+    await upkeep._check(ignore_recreation)
+    assert ensure.called == (not guard_error)
 
 
 async def test_a_new_dns_address_is_guarded_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
