@@ -19,6 +19,8 @@ from tests.machines.matrix import DEBIAN_UNSTABLE, Row
 
 _TESTS: Final = Path(__file__).parents[1]
 _FILES: Final = ("bench/*.py", "lab/**/*.py", "lab/boot.sh", "lab/bin/*", "kernel/namespaces.py")
+#: AppArmor's profile for `wg` would not let it read the reference's key.
+_BOOT_OPTIONS: Final = (*WITHOUT_DOCKER, "apparmor=0")
 #: The lab hosts in the machine take their images from its disk, which saves minutes.
 _PREPARE: Final = f"""set -e
 cp "$(ls /var/lib/docker/overlay2/*/diff/bin/busybox | head -n 1)" /usr/bin/
@@ -45,7 +47,7 @@ def main() -> int:
     with (
         Lab(engines.prepare(engines.INSTALLED)) as lab,
         Machine(
-            row, lab, is_isolated=True, boot_options=WITHOUT_DOCKER, cpu=options.cpu, instruction_ns=1
+            row, lab, is_isolated=True, boot_options=_BOOT_OPTIONS, cpu=options.cpu, instruction_ns=1
         ) as machine,
     ):
         machine.copy_in((file for pattern in _FILES for file in _TESTS.glob(pattern)), "/opt/checkout")
