@@ -33,7 +33,7 @@ from weave_cli.router.http.discovery_server import DiscoveryServer
 from weave_cli.router.http.subsystem import ApiSubsystem
 from weave_cli.router.identity import choose_name, keep_shared_range
 from weave_cli.router.ipam.journal import SqliteJournal
-from weave_cli.router.ipam.subsystem import Ipam, IpamSubsystem
+from weave_cli.router.ipam.subsystem import IpamSubsystem, NoIpam
 from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.networks.subsystem import NetworksSubsystem
 from weave_cli.router.peers.name_history import replace_name
@@ -78,7 +78,8 @@ class Router:
         ipam = None
         if options.address_range is not None:
             ipam = IpamSubsystem(context, journal, peers, self.exposures, self.names)
-        self._ipam = ipam or Ipam()
+        self._ipam = ipam or NoIpam()
+        self._allocator = ipam.allocator if ipam else None
         networks = NetworksSubsystem(context, datapath, self._dns, peers.inquiries, self._ipam.address_space)
         self._shared_networks = networks
         self.networks = networks.directory
@@ -287,8 +288,8 @@ class Router:
             self.members.settle()
         self._ipam.before_commit()
         self._peers.settle()
-        if self._dns and self.addresses:
-            self._dns.services.drop_removed_hosts(self._ipam.list_owners)
+        if self._dns and self._allocator:
+            self._dns.services.drop_removed_hosts(self._allocator.ring.owners)
         try:
             self._context.store.commit()
         except StoreError:
@@ -303,8 +304,7 @@ class Router:
         A host that owns no addresses may lack the ring. If it saw our topology without the ring, it would
         take us for a router without an allocator, and divide the range again.
         """
-        linked = self._context.node.local_peer.linked
-        peers = self._ipam.address_space.list_owners() if self.addresses else linked
+        peers = self._ipam.select_informed(self._context.node.local_peer.linked)
         withheld = {name for subsystem in self._subsystems for name in subsystem.stored_channels}
         self._peers.runner.send_some(peers, withheld=withheld)
 

@@ -84,6 +84,7 @@ class RingPeer(Gossiper):
         self._rng = rng
         self._has_left = False
         self._has_handed_over = False
+        #: Such a host must not vote on the first division of the range: see founding.py.
         self.has_lost_data = False
         # These three need the allocator, so the subsystem assigns them after constructing it.
         self.lease: LeaseGuard | None = None

@@ -32,8 +32,8 @@ from weave_cli.router_api.report.reports import Report
 _LAST_GOSSIP_S: Final = 0.3
 
 
-class Ipam(Subsystem):
-    """The router's calls to address allocation. Without an address range, this class is the stand-in."""
+class NoIpam(Subsystem):
+    """The stand-in for a router without an address range. IpamSubsystem overrides each method."""
 
     address_space = NO_ADDRESS_SPACE
 
@@ -43,8 +43,9 @@ class Ipam(Subsystem):
     def count_rejoins(self) -> int:
         return 0
 
-    def list_owners(self) -> Collection[PeerName]:
-        return ()
+    def select_informed(self, neighbours: Collection[PeerName]) -> Collection[PeerName]:
+        """The peers that can do without our ring for a while."""
+        return neighbours
 
     def list_watched(self) -> Collection[PeerName]:
         """The peers that are reported while they are unreachable."""
@@ -63,7 +64,7 @@ class Ipam(Subsystem):
     def stop(self) -> None: ...
 
 
-class IpamSubsystem(Ipam):
+class IpamSubsystem(NoIpam):
     """The allocator and the API's service for addresses. Requires an address range in the options.
 
     Built in two steps, because the networks need the allocator, and the service needs the networks.
@@ -166,8 +167,8 @@ class IpamSubsystem(Ipam):
     def list_watched(self) -> set[PeerName]:
         return self.allocator.other_owners() | self.leases.hosts()
 
-    def list_owners(self) -> Collection[PeerName]:
-        return self.allocator.ring.owners()
+    def select_informed(self, neighbours: Collection[PeerName]) -> Collection[PeerName]:
+        return self.allocator.other_owners()
 
     def count_rejoins(self) -> int:
         return self._effects.rejoins
