@@ -12,6 +12,8 @@ from tests.kernel.namespaces import Host
 _PREFIXES = ("weave", "vethw")
 #: The router sets all sysctls of a device together, so one stands for the others.
 _SYSCTLS = {"weave": "ipv6/conf/{}/accept_ra", "weavebr": "ipv4/conf/{}/arp_ignore"}
+#: It stands for all link-local addresses.
+_LLDP_MAC = "01:80:c2:00:00:0e"
 
 
 class Item(NamedTuple):
@@ -50,6 +52,8 @@ def _list_for_device(host: Host, link: dict[str, Any]) -> Iterator[Item]:
             yield Item("flag", name, f"ip link set {name} type bridge_slave isolated off")
         if flags["group_fwd_mask"] != "0":
             yield Item("flag", name, f"ip link set {name} type bridge_slave group_fwd_mask 0")
+    if link.get("linkinfo", {}).get("info_kind") in ("vxlan", "bridge"):
+        yield from _list_entries(host, link)
     for address in link["addr_info"]:
         if address["family"] == "inet":
             cidr = f"{address['local']}/{address['prefixlen']}"
@@ -63,6 +67,16 @@ def _list_for_device(host: Host, link: dict[str, Any]) -> Iterator[Item]:
     if sysctl := _SYSCTLS.get(re.sub(r"-[0-9a-f]{6}$", "", name), "").format(name):
         value = host.run(f"cat /proc/sys/net/{sysctl}").strip()
         yield Item("sysctl", name, f"sysctl -qw net/{sysctl}={int(value) ^ 1}")
+
+
+def _list_entries(host: Host, link: dict[str, Any]) -> Iterator[Item]:
+    name = link["ifname"]
+    for entry in _read(host, f"bridge -j fdb show dev {name}"):
+        if entry["mac"] == _LLDP_MAC:
+            yield Item("forwarding entry", name, f"bridge fdb del {_LLDP_MAC} dev {name} self")
+        elif entry["mac"] == link["address"] and "vlan" not in entry:
+            table = "master" if "master" in link else "self"
+            yield Item("forwarding entry", name, f"bridge fdb del {entry['mac']} dev {name} {table}")
 
 
 def _list_for_host(host: Host) -> Iterator[Item]:

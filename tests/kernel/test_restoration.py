@@ -1,4 +1,10 @@
-"""Removes each thing that a router has created in the kernel, and sees it restored or reported."""
+"""Removes each thing that a router has created in the kernel, and sees it restored or reported.
+
+What needs a second host or the plugin is tested elsewhere:
+
+- forwarding entries that lead to other hosts, and WireGuard peers: test_tunnel.py
+- the plugin's nftables tables: tests/lab/bridge/test_gateway_isolation.py
+"""
 
 from __future__ import annotations
 
@@ -33,7 +39,11 @@ _LIMITED = "--only-networks=edge"
 _NEVER_S = 3600
 
 #: How each kind comes back. The router restores the first ones as soon as the kernel reports their removal.
-_AT_ONCE = {"filter": "restoring the tc filters of", "flag": "restored the flag"}
+_AT_ONCE = {
+    "filter": "restoring the tc filters of",
+    "flag": "restored the flag",
+    "forwarding entry": "restored the forwarding entries of",
+}
 _REGULARLY = ("policy", "firewall", "routing rule", "route", "address", "sysctl", "up", "port", "device")
 _NEVER = ("advertisement filter",)
 
@@ -112,7 +122,7 @@ def _wait_for_items(router, wanted):
 
 @pytest.mark.acts("restore rules and devices")
 @pytest.mark.parametrize("options", [(_LIMITED,), ()], ids=["limited", "exposed"])
-def test_each_filter_and_flag_is_restored_at_once(home, options):
+def test_each_filter_flag_and_forwarding_entry_is_restored_at_once(home, options):
     _set_up(home, *options)
     items = list_items(home.host)
     assert {item.kind for item in items} == {*_AT_ONCE, *_REGULARLY, *_NEVER}
@@ -168,10 +178,14 @@ def test_what_operators_add_or_may_remove_is_left_alone(home):
         f"tc filter add dev {_SPOKE} ingress pref 7 {own_filter}",
         f"ip link add own master {_EDGE.bridge} up type veth peer name inner netns {home.host.container()}",
         f"tc filter del dev {_SPOKE} ingress pref 30564",
+        f"bridge fdb add 02:00:00:00:00:77 dev {_EDGE.vxlan} dst 192.0.2.1 self permanent",
+        f"bridge fdb del 01:80:c2:00:00:0e dev {_EDGE.vxlan} self",
     ):
         run(command)
     eventually(lambda: "30564" in _read_programs(home, _SPOKE)[0], home.log)
     eventually(lambda: "group_fwd_mask 0xfffd" in run(f"ip -d link show {_SPOKE}"), home.log)
+    eventually(lambda: f"restored the forwarding entries of {_EDGE.vxlan}" in home.log(), home.log)
+    assert "dst 192.0.2.1" in run(f"bridge fdb show dev {_EDGE.vxlan}")
     ingress, egress = _read_programs(home, _SPOKE)
     assert "pref 7 u32" in ingress and "30565" not in egress
     assert "pfifo 7:" in run(f"tc qdisc show dev {_SPOKE}")

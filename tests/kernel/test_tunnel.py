@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import json
 import signal
 import socket
 import subprocess
@@ -13,13 +14,16 @@ from pathlib import Path
 import pytest
 
 from tests.kernel.forged_frames import is_delivered, socket_of
-from tests.kernel.namespaces import Underlay, packet_socket, udp_socket
+from tests.kernel.namespaces import Host, Underlay, packet_socket, udp_socket
 from tests.kernel.passwords import PASSWORD, connections, logs_of, password_option
 from tests.kernel.programs import eventually
 from tests.kernel.routers import Router
 from weave_cli.base.names import PeerName
+from weave_cli.net.networks import AUTOMATIC, derive_isolated_network
 from weave_cli.net.overlays import FLOOD_MAC
 from weave_cli.router.datapath.vxlan.wireguard import tunnel_address
+
+_RED = derive_isolated_network("red")
 
 
 class TunnelRouter(Router):
@@ -190,3 +194,51 @@ def test_another_vpn_gets_no_frames(router: Callable[[], TunnelRouter], underlay
         one.host.run(f"bridge fdb append {FLOOD_MAC} dev weave-vxlan dst {remote}")
         assert not is_reached(timeout_s=2)
         assert count_vxlan(capture) > 0
+
+
+def list_entries(host: Host, device: str) -> set[tuple[str, str]]:
+    """Return the MAC address and the destination of each permanent entry of a VXLAN device."""
+    rows = json.loads(host.run(f"bridge -j fdb show dev {device}"))
+    return {(row["mac"], row["dst"]) for row in rows if "dst" in row and "permanent" in row["state"]}
+
+
+def wait_for_ping(here: Router, container: str, address: str) -> None:
+    def responds() -> bool:
+        with contextlib.suppress(subprocess.CalledProcessError):
+            here.host.underlay.run_in(container, f"ping -c1 -W1 {address}")
+            return True
+        return False
+
+    here.host.underlay.run_in(container, "ip neigh flush all")
+    eventually(responds, here.log)
+
+
+def test_forwarding_entries_and_wireguard_peers_are_restored(router: Callable[[], TunnelRouter]) -> None:
+    one, two = start_pair(router)
+    host = one.host
+    for here in (one, two):
+        assert here.ask("PUT", f"/realm/{_RED.key}") == (200, _RED.bridge)
+    containers = {network: host.container(network.bridge) for network in (AUTOMATIC, _RED)}
+    for network in containers:
+        two.host.container(network.bridge)
+    assert "restor" not in one.log()
+
+    for number, (network, container) in enumerate(containers.items(), 1):
+        device = network.vxlan
+        entries = list_entries(host, device)
+        assert FLOOD_MAC in dict(entries)
+        for mac in dict(entries):
+            host.run(f"bridge fdb del {mac} dev {device} self")
+        line = f"restored the forwarding entries of {device}\n"
+        eventually(lambda line=line: line in one.log(), one.log)
+        wait_for_ping(one, container, f"10.32.2.{number}")
+        eventually(lambda device=device, entries=entries: entries <= list_entries(host, device), one.log)
+
+    wait_for(one, "wireguard")
+    (address,) = peers = json.loads(one.peers.read_text())
+    one.peers.write_text("{}")
+    host.run(f"ip neigh del {address} dev weave-wg")
+    wait_for_ping(one, containers[AUTOMATIC], "10.32.2.1")
+    eventually(lambda: f"restoring the WireGuard peer {address}" in one.log(), one.log)
+    eventually(lambda: " wireguard " in connections(one), one.log)
+    assert json.loads(one.peers.read_text()) == peers

@@ -11,7 +11,6 @@ UNTESTED = {
     "clocks.skew": _SHARED_CLOCK,
     "connections.state: SET_CLOCK": _SHARED_CLOCK,
     "dns.reload": "it needs Docker 29.0 to 29.2, which Debian does not package",
-    "devices.flags": "only earlier releases leave a flag wrong; a kernel test sees a new router set it",
     "docker.range": "the fix opens an editor, in which the operator chooses a subnet",
     "firewall.backend: in both backends": "the fix asks the operator to choose a backend, and to reboot",
     "ports.tcp-peers: although the router is running": "no command closes the socket of a running router",

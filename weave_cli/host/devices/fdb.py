@@ -4,7 +4,8 @@
     bridge fdb append MAC dev weave-vxlan dst 0.0.0.0 self permanent  block_link_local
     bridge fdb del MAC dev weave-vxlan dst HOST self                  forget_learned
     bridge fdb replace MAC dev weave-tap master extern_learn          TapEntries
-    bridge monitor fdb                                                read_removed
+    bridge fdb add MAC dev weave-vxlan master permanent               restore_own_entry
+    bridge monitor fdb                                                read_removed, read_depleted
 
 A device may have learned tens of thousands of entries, which is too many for pyroute2.
 """
@@ -27,6 +28,7 @@ from weave_cli.host.netlink.netlink_socket import (
     APPEND,
     CREATE,
     DELNEIGH,
+    EXCLUSIVE,
     GETNEIGH,
     HEADER,
     LINK,
@@ -124,6 +126,35 @@ def extend_fdb(entries: frozenset[FdbEntry], device: str) -> None:
     index = get_link(device).index
     for change in plan_changes((), Forwarding(entries)):
         _add(index, change)
+
+
+def restore_fdb(entries: frozenset[FdbEntry], device: Link) -> bool:
+    """Add those of these entries and of `block_link_local` that a VXLAN device lacks, and remove none.
+
+    Returns whether any were missing. Raises HostError.
+    """
+    with kernel_errors("read the forwarding entries"):
+        rows = [row for _, state, row in map(_decode, dump_entries(device.index)) if state & _NUD_PERMANENT]
+    unblocked = set(_LINK_LOCAL_MACS) - {row[NDA_LLADDR].hex(":") for row in rows}
+    if unblocked:
+        block_link_local(device)
+    if missing := entries - {decode_entry(row) for row in rows if has_destination(row)}:
+        extend_fdb(missing, device.name)
+    return bool(unblocked or missing)
+
+
+def restore_own_entry(device: Link) -> bool:
+    """Make a bridge deliver frames for its own or a port's MAC address to this host again.
+
+    The kernel adds this entry only once. Returns whether it was missing. Raises HostError.
+    """
+    flags = _NTF_SELF if device.kind == "bridge" else _NTF_MASTER
+    with kernel_errors(f"add the bridge's entry for {device.name}"), suppress(FileExistsError):
+        request(
+            NEWNEIGH, _encode(device.index, _NUD_PERMANENT, flags, pack_mac(device.mac)), CREATE | EXCLUSIVE
+        )
+        return True
+    return False
 
 
 def block_link_local(device: Link) -> None:
@@ -292,19 +323,27 @@ class TapEntries:
 
 
 def open_fdb_events() -> AbstractContextManager[socket.socket]:
-    """Open a socket whose datagrams `read_removed` parses. Raises OSError."""
+    """Open a socket whose datagrams `read_removed` and `read_depleted` parse. Raises OSError."""
     return open_events(_RTNLGRP_NEIGH)
 
 
 def read_removed(datagram: bytes) -> list[RemovedEntry]:
     """Return the learned entries that bridges removed. A port loses all of them when its container exits."""
-    messages = split_messages(datagram)
-    bodies = (body for kind, _, body in messages if kind == DELNEIGH and body[0] == socket.AF_BRIDGE)
     return [
         RemovedEntry(read_number(attributes[NDA_MASTER]), port, attributes[NDA_LLADDR])
-        for port, state, attributes in map(_decode, bodies)
+        for port, state, attributes in _decode_removals(datagram)
         if not state & _NUD_PERMANENT and NDA_MASTER in attributes and NDA_LLADDR in attributes
     ]
+
+
+def read_depleted(datagram: bytes) -> set[int]:
+    """Return the indices of the devices that have lost a permanent entry."""
+    return {index for index, state, _ in _decode_removals(datagram) if state & _NUD_PERMANENT}
+
+
+def _decode_removals(datagram: bytes) -> list[tuple[int, int, dict[int, bytes]]]:
+    messages = split_messages(datagram)
+    return [_decode(body) for kind, _, body in messages if kind == DELNEIGH and body[0] == socket.AF_BRIDGE]
 
 
 def _encode(index: int, state: int, flags: int, mac: bytes, address: str = "") -> bytes:

@@ -136,6 +136,7 @@ class DataPath:
             supervise("bridge ports", self._ports.run),
             supervise("removed tc filters", self.filters.follow_removals),
             supervise("tc filters", self.filters.repair_forever),
+            supervise("removed forwarding entries", self.connections.kernel.follow_removals),
             supervise("isolated networks", self.isolated_networks.repair_forever),
             supervise("VXLAN traffic", self._traffic.run),
             supervise("silent WireGuard peers", lambda: reset_silent_peers(list_silent, reset)),

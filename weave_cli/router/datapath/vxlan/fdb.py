@@ -8,15 +8,29 @@ from __future__ import annotations
 import asyncio
 import itertools
 import logging
-from collections.abc import Callable, Collection, Container, Iterable, Mapping
+import socket
+from collections.abc import Callable, Collection, Container, Coroutine, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from typing import Final, TypeVar
 
 from weave_cli.base.errors import HostError
 from weave_cli.base.names import PeerName
 from weave_cli.daemon.tasks import Tasks
-from weave_cli.host.devices.fdb import extend_fdb, forget_hosts, forget_learned, read_fdb, reconcile_fdb
+from weave_cli.host.changes import receive_event
+from weave_cli.host.devices.fdb import (
+    extend_fdb,
+    forget_hosts,
+    forget_learned,
+    open_fdb_events,
+    read_depleted,
+    read_fdb,
+    reconcile_fdb,
+    restore_fdb,
+    restore_own_entry,
+)
 from weave_cli.host.devices.wireguard import read_endpoints, reconcile_peers, reset_peers
+from weave_cli.host.netlink.links import find_link
 from weave_cli.net.networks import AUTOMATIC, Network
 from weave_cli.net.overlays import Forwarding, TunnelPeer
 from weave_cli.router.datapath.overlay.interface import Neighbour, VxlanMode
@@ -37,6 +51,8 @@ _RECONNECT_GRACE_S: Final = 5.0
 _TRUSTED_S: Final = 30.0
 #: Limits the pause after an update that a suspend has interrupted.
 _MAX_PAUSE_S: Final = 10.0
+#: A program that removes one entry usually removes more right away.
+_DEBOUNCE_S: Final = 1.0
 
 
 class VxlanFdb:
@@ -74,9 +90,13 @@ class VxlanFdb:
         #: The entries last applied to each device, which are assumed to be there until `_trusted_until`.
         self._applied: dict[str, Forwarding] = {}
         self._trusted_until = 0.0
+        #: The devices that may have lost entries, and wait for `_restore_entries`.
+        self._depleted: set[str] = set()
         self._has_tunnel = self._has_vxlan6 = False
         #: The peers last applied to the WireGuard device.
         self._admitted: dict[str, TunnelPeer | None] = {}
+        #: Whether a path has failed since the last update, perhaps because its peer was removed.
+        self._may_lack_peers = False
         self._indirect: frozenset[PeerName] = frozenset()
         self._is_drop_scheduled = False
         # A single thread, so that the last update wins.
@@ -126,7 +146,8 @@ class VxlanFdb:
             except HostError as error:
                 log.warning("%s", error)
                 self._admitted = {}  # a peer may be missing now
-                self._apply_soon()
+            self._may_lack_peers = True
+            self._apply_soon()
 
     def revoke_tunnel_access(self, host: str) -> None:
         """Remove the WireGuard peers that ended connections left for the host at this IP address."""
@@ -150,6 +171,7 @@ class VxlanFdb:
 
     def stop_forwarding(self, conn_id: int) -> None:
         self._plan.stop_forwarding(conn_id)
+        self._may_lack_peers = True
         self._apply_soon()
         for delay_s in _RECHECK_DELAYS_S:
             self._apply_later(delay_s)
@@ -220,6 +242,48 @@ class VxlanFdb:
         self._trusted_until = 0.0
         await self._update()
 
+    async def follow_removals(self) -> None:
+        """Restore the entries that other programs remove. Runs forever."""
+        with open_fdb_events() as events:
+            while True:
+                devices = self._find_depleted(await receive_event(events))
+                if devices and not self._depleted:
+                    self._start_delayed(self._restore_entries())
+                self._depleted |= devices
+
+    def _find_depleted(self, datagram: bytes) -> set[str]:
+        if not datagram:  # events were lost
+            return self._list_all_devices()
+        names = set()
+        for index in read_depleted(datagram):
+            with suppress(OSError):  # the device is gone
+                names.add(socket.if_indextoname(index))
+        return names & self._list_all_devices() if names else names
+
+    async def _restore_entries(self) -> None:
+        await asyncio.sleep(_DEBOUNCE_S)
+        async with self._updating:
+            devices, self._depleted = self._depleted, set()
+            for device in sorted(devices):
+                try:
+                    if await self._in_thread(
+                        _restore_device, device, self._applied.get(device, Forwarding())
+                    ):
+                        log.warning("restored the forwarding entries of %s", device)
+                except HostError as error:
+                    log.warning("%s", error)
+
+    async def _forget_removed_peers(self) -> None:
+        """Let the update add the WireGuard peers that another program has removed, which causes no event."""
+        try:
+            present = await self._in_thread(read_endpoints)
+        except HostError:  # the device is gone, and `resume` will add all peers
+            return
+        for address, peer in list(self._admitted.items()):
+            if peer is not None and address not in present:
+                log.warning("restoring the WireGuard peer %s", address)
+                del self._admitted[address]
+
     async def _update(self) -> None:
         """Update the kernel, and report what is left for the sleeve process to carry.
 
@@ -249,6 +313,9 @@ class VxlanFdb:
         target = self.modes()
         for conn_id, vxlan_mode in target.items() - self._reported.items():
             self._report_mode(conn_id, min(vxlan_mode, self._reported.get(conn_id, VxlanMode.NOTHING)))
+        if self._may_lack_peers and self._admitted:
+            self._may_lack_peers = False
+            await self._forget_removed_peers()
         peers = self._plan.wanted_peers()
         if self._has_tunnel and peers != self._admitted:
             # Leave unchanged peers alone: WireGuard may have followed a host to another address.
@@ -274,6 +341,9 @@ class VxlanFdb:
 
     def _list_devices(self, network: Network) -> tuple[str, ...]:
         return (network.vxlan, network.vxlan6) if self._has_vxlan6 else (network.vxlan,)
+
+    def _list_all_devices(self) -> set[str]:
+        return {name for each in self._networks for name in (each.bridge, *self._list_devices(each))}
 
     async def _update_device(self, device: str, wanted: Forwarding) -> None:
         """Add new entries. For removals, or after a failure, read what the kernel has and reconcile."""
@@ -309,7 +379,11 @@ class VxlanFdb:
 
     def _apply_later(self, delay_s: float, change: Callable[[], None] | None = None) -> None:
         """After the delay, make the optional change to the plan and reconcile the kernel's entries."""
-        task = self._tasks.start(self._change_later(delay_s, change))
+        self._start_delayed(self._change_later(delay_s, change))
+
+    def _start_delayed(self, work: Coroutine[object, object, None]) -> None:
+        """Start a task that `close` cancels."""
+        task = self._tasks.start(work)
         self._delayed.add(task)
         task.add_done_callback(self._delayed.discard)
 
@@ -318,3 +392,15 @@ class VxlanFdb:
         if change is not None:
             change()
         await self.apply()
+
+
+def _restore_device(name: str, applied: Forwarding) -> bool:
+    """Add the missing entries of a bridge or a VXLAN device, and return whether there were any."""
+    device = find_link(name)
+    if device is None:
+        return False
+    if device.kind == "bridge":
+        return restore_own_entry(device)
+    lacked_entries = restore_fdb(applied.entries, device)
+    lacked_own_entry = bool(device.master) and restore_own_entry(device)
+    return lacked_entries or lacked_own_entry
