@@ -4,7 +4,7 @@
     bridge fdb append MAC dev weave-vxlan dst 0.0.0.0 self permanent  block_link_local
     bridge fdb del MAC dev weave-vxlan dst HOST self                  forget_learned
     bridge fdb replace MAC dev weave-tap master extern_learn          TapEntries
-    bridge fdb add MAC dev weave-vxlan master permanent               restore_own_entry
+    bridge fdb add MAC dev weave-vxlan master permanent               restore_fdb
     bridge monitor fdb                                                read_removed, read_depleted
 
 A device may have learned tens of thousands of entries, which is too many for pyroute2.
@@ -128,11 +128,23 @@ def extend_fdb(entries: frozenset[FdbEntry], device: str) -> None:
         _add(index, change)
 
 
-def restore_fdb(entries: frozenset[FdbEntry], device: Link) -> bool:
-    """Add those of these entries and of `block_link_local` that a VXLAN device lacks, and remove none.
+def restore_fdb(entries: frozenset[FdbEntry], device: str) -> bool:
+    """Add the permanent entries that a bridge or a VXLAN device lacks, and return whether there were any.
 
-    Returns whether any were missing. Raises HostError.
+    `entries` are those that lead to other hosts. None is removed, and a missing device is ignored. Raises
+    HostError.
     """
+    link = find_link(device)
+    if link is None:
+        return False
+    if link.kind == "bridge":
+        return _restore_own_entry(link, _NTF_SELF)
+    lacked_entries = _restore_vxlan_entries(entries, link)
+    lacked_own_entry = bool(link.master) and _restore_own_entry(link, _NTF_MASTER)
+    return lacked_entries or lacked_own_entry
+
+
+def _restore_vxlan_entries(entries: frozenset[FdbEntry], device: Link) -> bool:
     with kernel_errors("read the forwarding entries"):
         rows = [row for _, state, row in map(_decode, dump_entries(device.index)) if state & _NUD_PERMANENT]
     unblocked = set(_LINK_LOCAL_MACS) - {row[NDA_LLADDR].hex(":") for row in rows}
@@ -143,12 +155,8 @@ def restore_fdb(entries: frozenset[FdbEntry], device: Link) -> bool:
     return bool(unblocked or missing)
 
 
-def restore_own_entry(device: Link) -> bool:
-    """Make a bridge deliver frames for its own or a port's MAC address to this host again.
-
-    The kernel adds this entry only once. Returns whether it was missing. Raises HostError.
-    """
-    flags = _NTF_SELF if device.kind == "bridge" else _NTF_MASTER
+def _restore_own_entry(device: Link, flags: int) -> bool:
+    """Without the entry for its own MAC address, a device loses its frames, such as heartbeats."""
     with kernel_errors(f"add the bridge's entry for {device.name}"), suppress(FileExistsError):
         request(
             NEWNEIGH, _encode(device.index, _NUD_PERMANENT, flags, pack_mac(device.mac)), CREATE | EXCLUSIVE

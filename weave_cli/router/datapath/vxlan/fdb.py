@@ -27,10 +27,8 @@ from weave_cli.host.devices.fdb import (
     read_fdb,
     reconcile_fdb,
     restore_fdb,
-    restore_own_entry,
 )
 from weave_cli.host.devices.wireguard import read_endpoints, reconcile_peers, reset_peers
-from weave_cli.host.netlink.links import find_link
 from weave_cli.net.networks import AUTOMATIC, Network
 from weave_cli.net.overlays import Forwarding, TunnelPeer
 from weave_cli.router.datapath.overlay.interface import Neighbour, VxlanMode
@@ -265,10 +263,9 @@ class VxlanFdb:
         async with self._updating:
             devices, self._depleted = self._depleted, set()
             for device in sorted(devices):
+                applied = self._applied.get(device, Forwarding())
                 try:
-                    if await self._in_thread(
-                        _restore_device, device, self._applied.get(device, Forwarding())
-                    ):
+                    if await self._in_thread(restore_fdb, applied.entries, device):
                         log.warning("restored the forwarding entries of %s", device)
                 except HostError as error:
                     log.warning("%s", error)
@@ -392,15 +389,3 @@ class VxlanFdb:
         if change is not None:
             change()
         await self.apply()
-
-
-def _restore_device(name: str, applied: Forwarding) -> bool:
-    """Add the missing entries of a bridge or a VXLAN device, and return whether there were any."""
-    device = find_link(name)
-    if device is None:
-        return False
-    if device.kind == "bridge":
-        return restore_own_entry(device)
-    lacked_entries = restore_fdb(applied.entries, device)
-    lacked_own_entry = bool(device.master) and restore_own_entry(device)
-    return lacked_entries or lacked_own_entry
