@@ -6,7 +6,9 @@ from pathlib import Path
 import pytest
 
 import weave_cli
+from tests.advice import covers
 from tests.lab.checks import until, wait_for_ping
+from tests.lab.doctor.diagnosis import diagnose
 from tests.lab.launch.containers import DAEMONS, LIMIT_S, ON_SHOP, RUN, SLEEP, list_running, run
 from tests.lab.operations import address, names, report, start, wait_for_connections, write_password
 from tests.lab.other_builds import DIRECTORY, OTHER, install_release, install_release_environment
@@ -91,6 +93,21 @@ def _populate(host, echo_address):
     host.run(f"docker stop resting && {OTHER} dns-add attached -h alias.weave.local")
     exposed = host.run(f"{OTHER} expose -h gate.weave.local")
     return addresses, {("alias", addresses["attached"]), ("gate", exposed)}
+
+
+@covers("devices.flags")
+def test_doctors_fix_restores_a_flag_that_an_earlier_router_leaves_wrong(spare_host):
+    host = spare_host
+    install_release(host, "0e1c3440")  # the last release that does not restore flags
+    run(host, f"{OTHER} launch && {OTHER} network create shop")
+    start(host, "web", "--net=shop")
+    port = host.run("basename /sys/class/net/weavevx-*")
+    host.run(f"ip link set {port} type bridge_slave isolated off")
+    (finding,) = (row for row in diagnose(host) if row["code"] == "devices.flags")
+    assert port in finding["seen"]
+    run(host, finding["mend"])
+    assert "isolated on" in host.run(f"ip -d link show {port}")
+    assert not [row for row in diagnose(host) if row["code"].startswith("devices.")]
 
 
 @pytest.mark.night
