@@ -218,7 +218,8 @@ def test_forwarding_entries_and_wireguard_peers_are_restored(router: Callable[[]
     host = one.host
     for here in (one, two):
         assert here.ask("PUT", f"/realm/{_RED.key}") == (200, _RED.bridge)
-    containers = {network: host.container(network.bridge) for network in (AUTOMATIC, _RED)}
+    # The automatic network comes last: its path fails without entries, which rewrites those of all networks.
+    containers = {network: host.container(network.bridge) for network in (_RED, AUTOMATIC)}
     for network in containers:
         two.host.container(network.bridge)
     assert "restor" not in one.log()
@@ -229,8 +230,6 @@ def test_forwarding_entries_and_wireguard_peers_are_restored(router: Callable[[]
         assert FLOOD_MAC in dict(entries)
         for mac in dict(entries):
             host.run(f"bridge fdb del {mac} dev {device} self")
-        line = f"restored the forwarding entries of {device}\n"
-        eventually(lambda line=line: line in one.log(), one.log)
         wait_for_ping(one, container, f"10.32.2.{number}")
         eventually(lambda device=device, entries=entries: entries <= list_entries(host, device), one.log)
 
@@ -238,7 +237,7 @@ def test_forwarding_entries_and_wireguard_peers_are_restored(router: Callable[[]
     (address,) = peers = json.loads(one.peers.read_text())
     one.peers.write_text("{}")
     host.run(f"ip neigh del {address} dev weave-wg")
-    wait_for_ping(one, containers[AUTOMATIC], "10.32.2.1")
+    wait_for_ping(one, containers[AUTOMATIC], "10.32.2.2")
     eventually(lambda: f"restoring the WireGuard peer {address}" in one.log(), one.log)
     eventually(lambda: " wireguard " in connections(one), one.log)
     assert json.loads(one.peers.read_text()) == peers
