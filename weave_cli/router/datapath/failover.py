@@ -66,6 +66,9 @@ class Failover:
                 self._apply(connection, switch.failed(overlay, reason))
 
     def give_up_kernel_overlay(self, connection: Connection, reason: str) -> None:
+        if not connection.switch.is_tried(connection.kernel_overlay):
+            log.warning("%s: %s", connection.label, reason)  # sleeve does not depend on the kernel's entries
+            return
         connection.set_fallback_code(FallbackCode.OTHER)
         self._apply(connection, connection.switch.failed(connection.kernel_overlay, reason))
 

@@ -124,6 +124,15 @@ async def test_vxlan_only_connection_fails_if_its_entry_cannot_be_added() -> Non
         ]
 
 
+async def test_sleeve_only_connection_does_not_need_the_kernel(caplog: pytest.LogCaptureFixture) -> None:
+    async with bare_datapath() as datapath:
+        datapath.connect(("fastdp", "sleeve"))
+        await until(lambda: caplog.messages)
+        assert caplog.messages == ["00:00:00:00:00:02(host2): [Errno 24] Too many open files"]
+        assert datapath.connections.attributes(7)["vxlan"] == "the peer does not offer it"
+        assert datapath.failed == []
+
+
 async def test_connection_waits_for_sleeve_after_vxlan_fails() -> None:
     async with bare_datapath() as datapath:
         datapath.connect(("vxlan", "sleeve"))
