@@ -94,7 +94,9 @@ class Network:
             raise BlockingIOError
         return self.pending.popleft()
 
-    def send(self, packets: Sequence[bytes], address: UdpAddress, *, dont_fragment: bool) -> SendError | None:
+    def send(
+        self, packets: Sequence[bytes], address: UdpAddress, local_ip: str = "", *, dont_fragment: bool
+    ) -> SendError | None:
         self.sent += [(packet, address, dont_fragment) for packet in packets]
         return self.send_error
 

@@ -12,6 +12,7 @@ import pytest
 from tests.kernel.datapaths import DataPathProcess
 from tests.kernel.namespaces import Host, Underlay
 from tests.kernel.routers import Router
+from tests.kernel.sleeve_hosts import SleeveMesh
 
 
 @pytest.fixture
@@ -19,6 +20,13 @@ def underlay(cleanup_on_sigterm: None) -> Iterator[Underlay]:
     created = Underlay()
     yield created
     created.close()
+
+
+@pytest.fixture
+def mesh() -> Iterator[SleeveMesh]:
+    mesh = SleeveMesh()
+    yield mesh
+    mesh.stop()
 
 
 @pytest.fixture

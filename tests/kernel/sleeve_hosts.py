@@ -15,8 +15,9 @@ import threading
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from itertools import pairwise
 
-from tests.kernel.namespaces import Host, call_in
+from tests.kernel.namespaces import Host, Underlay, call_in
 from weave_cli.base.names import PeerName, format_peer_name
 from weave_cli.host.devices.tap import open_tap
 from weave_cli.router.datapath.forwarder.message_codec import decode_message, encode_message
@@ -207,6 +208,13 @@ class SleeveMesh:
             )
         )
 
+    def check_mtu(self, host: SleeveHost) -> None:
+        """Check the host's paths, as its router does while they carry traffic, and wait for the result."""
+        with self._lock:
+            for end in host.ends.values():
+                end.sleeve.check_mtu(time.monotonic())
+        self.wait_until(lambda: not any(end.sleeve._search.is_searching for end in host.ends.values()), 120)
+
     def forget(self, host: SleeveHost) -> None:
         """Remove a host whose process has exited as the test intended."""
         with self._lock:
@@ -323,3 +331,15 @@ class SleeveMesh:
             _, hops = self._find_routes(host.name)
             unicast = {name: hop for name, hop in hops.items() if name != host.name}
             host.send(SetRoutes(unicast=unicast, broadcast=self._broadcast(host, host.name)))
+
+
+def line(
+    underlay: Underlay, mesh: SleeveMesh, length: int, key: bytes | None = None, *, mtu: int = 1500
+) -> list[SleeveHost]:
+    """`length` hosts, each connected to the next, with all paths measured."""
+    hosts = [mesh.launch(underlay.host(), mtu=mtu) for _ in range(length)]
+    mesh.start()
+    for one, other in pairwise(hosts):
+        mesh.join(one, other, session_key=key)
+    mesh.wait_established()
+    return hosts

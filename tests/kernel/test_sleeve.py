@@ -4,15 +4,13 @@ from __future__ import annotations
 
 import os
 import socket
-from collections.abc import Iterator
-from itertools import pairwise
 
 import pytest
 
 from tests.fakes.sleeve_frames import PeerFrame, encode_frames
 from tests.kernel.namespaces import Underlay, call_in, udp_socket
 from tests.kernel.programs import eventually
-from tests.kernel.sleeve_hosts import PORT, SleeveHost, SleeveMesh
+from tests.kernel.sleeve_hosts import PORT, SleeveMesh, line
 from weave_cli.base.names import pack_peer_name
 
 pytestmark = pytest.mark.kernel
@@ -21,25 +19,6 @@ KEY = bytes(range(32))
 KEYS = pytest.mark.parametrize("key", [None, KEY], ids=["plain", "sealed"])
 _IP_MTU_DISCOVER, _IP_PMTUDISC_DONT, _IP_PMTUDISC_DO, _IP_MTU = 10, 0, 2, 14
 _IP_RECVERR = 11
-
-
-@pytest.fixture
-def mesh() -> Iterator[SleeveMesh]:
-    mesh = SleeveMesh()
-    yield mesh
-    mesh.stop()
-
-
-def line(
-    underlay: Underlay, mesh: SleeveMesh, length: int, key: bytes | None = None, *, mtu: int = 1500
-) -> list[SleeveHost]:
-    """`length` hosts, each connected to the next, with all paths measured."""
-    hosts = [mesh.launch(underlay.host(), mtu=mtu) for _ in range(length)]
-    mesh.start()
-    for one, other in pairwise(hosts):
-        mesh.join(one, other, session_key=key)
-    mesh.wait_established()
-    return hosts
 
 
 def exchange(sender: str, receiver: str, address: str, sizes: tuple[int, ...]) -> None:

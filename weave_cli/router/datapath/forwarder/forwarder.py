@@ -14,6 +14,7 @@ from weave_cli.base.names import PeerName, pack_peer_name, unpack_peer_name
 from weave_cli.net.addresses import Cidr, is_in_subnets
 from weave_cli.net.networks import AUTOMATIC, Network
 from weave_cli.router.datapath.forwarder.checksum_offload import complete_checksum
+from weave_cli.router.datapath.forwarder.local_address import read_local_ip
 from weave_cli.router.datapath.forwarder.messages import (
     ForgetIsolatedNetwork,
     ForgetNeighbour,
@@ -25,7 +26,6 @@ from weave_cli.router.datapath.forwarder.messages import (
     SetNeighbour,
     SetRoutes,
     SpecialReceived,
-    UdpAddress,
 )
 from weave_cli.router.datapath.forwarder.neighbour_link import NeighbourLink
 from weave_cli.router.datapath.forwarder.neighbours import Neighbours
@@ -153,7 +153,7 @@ class FrameForwarder:
                 self._automatic.clear_plans()
                 self._automatic.release_held(now)
             case SendSpecial():
-                self._neighbours.send_special(message)
+                self._neighbours.send_special(message, now)
             case _:
                 raise ValueError(f"unexpected message from the router: {message}")
 
@@ -256,14 +256,13 @@ class FrameForwarder:
                 or link is not self._bulk_link
                 or not self._tap.extend_latest(frames, FRAME_HEADER_LEN)
             ):
-                self._handle_frames(link, frames, origin, received.is_checked or link.is_sealed, now)
+                self._handle_frames(link, frames, received, now)
         except RemoteProtocolError as error:
             self._drops.count("a malformed packet", now, f"{error} from {origin[0]}")
 
-    def _handle_frames(
-        self, link: NeighbourLink, frames: bytes, address: UdpAddress, is_verified: bool, now: float
-    ) -> None:
+    def _handle_frames(self, link: NeighbourLink, frames: bytes, received: Received, now: float) -> None:
         """Handle the frames of one packet. As in Go routers, frames before a parse error are delivered."""
+        is_verified = received.is_checked or link.is_sealed
         at = 0
         end = len(frames)
         self._bulk = b""
@@ -284,11 +283,11 @@ class FrameForwarder:
             plan = port.received_plans.get(link.packed_name + peers + frame[:12])
             if plan is None:
                 if len(frame) < ETHERNET_HEADER_LEN:
-                    self._drops.count("a frame without a header", now, f"from {address[0]}")
+                    self._drops.count("a frame without a header", now, f"from {received.address[0]}")
                 elif port.mark or not is_special(frame):
                     plan = port.plan_received(link, peers, frame, now)
                 elif peers == link.packed_name + self._packed_us:
-                    self._outbox.put(SpecialReceived(conn_id=link.conn_id, address=address, frame=frame))
+                    self._report_special(link, frame, received)
                 if plan is None:
                     continue
             verdict = plan.verdict
@@ -310,6 +309,12 @@ class FrameForwarder:
                 port.count_drop(verdict, now)
         if at != end:
             raise RemoteProtocolError(f"{end - at} bytes of trailing garbage")
+
+    def _report_special(self, link: NeighbourLink, frame: bytes, received: Received) -> None:
+        local_ip = read_local_ip(received.packet_info)
+        self._outbox.put(
+            SpecialReceived(conn_id=link.conn_id, address=received.address, local_ip=local_ip, frame=frame)
+        )
 
     def _handle_marked(self, peers: bytes, marked: bytes, now: float) -> tuple[NetworkPort, bytes] | None:
         """Return the port and the unmarked frame; None if the frame was relayed or dropped."""

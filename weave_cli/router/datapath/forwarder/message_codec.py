@@ -128,6 +128,7 @@ _BYTES: Final = _counted(1, bytes, bytes)
 _FLAG: Final = _fixed(1, lambda flag: bytes((flag,)), lambda byte: byte != b"\0")
 _PEER: Final = _fixed(_NAME_LEN, pack_peer_name, unpack_peer_name)
 _PEERS: Final = _counted(_NAME_LEN, _pack_names, lambda raw: tuple(_unpack_names(raw)))
+_TEXT: Final = _counted(1, str.encode, bytes.decode)
 _ADDRESS: Final = _counted(1, _pack_udp_address, _unpack_udp_address)
 
 _CODECS: Final[dict[str, _Codec]] = {
@@ -158,7 +159,8 @@ _CODECS: Final[dict[str, _Codec]] = {
     "next_hops": _PEERS,
     "members": _counted(_NAME_LEN, _pack_names, lambda raw: frozenset(_unpack_names(raw))),
     "frame": _Codec(_pack_frame, _take_frame),
-    "reason": _counted(1, str.encode, bytes.decode),
+    "reason": _TEXT,
+    "local_ip": _TEXT,
 }
 
 _TYPES: Final[tuple[type[Any], ...]] = (*get_args(ToProcess), *get_args(ToRouter))

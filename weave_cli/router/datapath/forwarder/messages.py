@@ -49,6 +49,7 @@ class SetNeighbour:
     `address`: None until it is known.
     `session_key`: 32 bytes; None for unencrypted packets.
     `mtu`, `max_payload`, `fragments_pass`: as measured by SleeveConnection.
+    `local_ip`: the address from which sleeve packets are sent; empty to let the kernel choose.
     `vxlan_mode`: what the kernel carries to the neighbour.
     `vxlan_address`: the neighbour's VXLAN device; None if the kernel carries nothing.
     `vxlan_source`: the local address to send from, if a specific one is required; the port is unused.
@@ -63,6 +64,7 @@ class SetNeighbour:
     mtu: int
     max_payload: int
     fragments_pass: bool
+    local_ip: str = ""
     vxlan_mode: VxlanMode = VxlanMode.NOTHING
     vxlan_address: UdpAddress | None = None
     vxlan_source: UdpAddress | None = None
@@ -135,11 +137,22 @@ class MacWithdrawn:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SpecialReceived:
-    """A special frame arrived from this UDP address, and passed the replay and peer name checks."""
+    """A special frame arrived from this UDP address, and passed the replay and peer name checks.
+
+    `local_ip`: the address that it was sent to; empty if the socket is bound to a single one.
+    """
 
     conn_id: int
     address: UdpAddress
+    local_ip: str = ""
     frame: bytes
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LargeFramesSent:
+    """The connection carries frames that depend on the path's MTU. Repeated every 10 s while it does."""
+
+    conn_id: int
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -195,5 +208,13 @@ ToProcess = (
     | ForgetIsolatedNetwork
     | MacWithdrawn
 )
-ToRouter = SpecialReceived | PathMtuFound | SendFailed | BroadcastWanted | MacLearned | MacForgotten
+ToRouter = (
+    SpecialReceived
+    | LargeFramesSent
+    | PathMtuFound
+    | SendFailed
+    | BroadcastWanted
+    | MacLearned
+    | MacForgotten
+)
 Message = ToProcess | ToRouter

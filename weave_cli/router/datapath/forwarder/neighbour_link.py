@@ -17,6 +17,7 @@ from weave_cli.router.datapath.forwarder.sleeve_packets import (
     MAX_PAYLOAD,
     NAME_LEN,
     PLAIN_PACKET_OVERHEAD,
+    SAFE_MTU,
     SEALED_PACKET_OVERHEAD,
     UNFINISHED,
 )
@@ -117,12 +118,16 @@ class NeighbourLink:
         self.unfinished_peers = UNFINISHED + self.packed_name
         self.conn_id = settings.conn_id
         self.reported_path_mtu: int | None = None
+        #: Whether a frame that not every path carries was added since the last flush.
+        self.has_large_frames = False
+        self.next_traffic_report = 0.0
         self._for_vxlan: list[bytes] = []
         self.change(settings)
 
     def change(self, settings: SetNeighbour) -> None:
         """Apply new settings for the same connection."""
         self.address = settings.address
+        self.local_ip = settings.local_ip
         self.mtu = settings.mtu
         self.fragments_pass = settings.fragments_pass
         self.completes_checksums = settings.completes_checksums
@@ -143,8 +148,11 @@ class NeighbourLink:
     def add(self, peers: bytes, frame: bytes, mark: bytes, *, is_flooded: bool) -> FittedFrame:
         """Queue a frame with its network's mark, fragmented if necessary. The result reports a drop."""
         mtu = self.mtu - MARK_LEN if mark else self.mtu
+        length = len(frame)
+        if length > SAFE_MTU:
+            self.has_large_frames = True
         # Fast path: IPv4 with DF that fits.
-        if len(frame) <= mtu + ETHERNET_HEADER_LEN and frame[20:21] == b"\x40":
+        if length <= mtu + ETHERNET_HEADER_LEN and frame[20:21] == b"\x40":
             marked = mark_frame(frame, mark) if mark else frame
             if frame[12:14] == IPV4_ETHERTYPE and self.with_df.add(peers, marked):
                 return _NOTHING_DROPPED
@@ -157,6 +165,8 @@ class NeighbourLink:
 
     def add_segments(self, peers: bytes, frames: Sequence[bytes]) -> bool:
         """Queue the pieces of a large TCP segment, which must fit. False if each has to go through `add`."""
+        if len(frames[0]) > SAFE_MTU:
+            self.has_large_frames = True
         return len(frames) > 1 and has_df(frames[0]) and self.with_df.add_each(peers, frames)
 
     def add_for_vxlan(self, frames: Iterable[bytes]) -> None:

@@ -6,12 +6,20 @@ from collections.abc import Mapping
 from typing import Final
 
 from weave_cli.base.names import PeerName, pack_peer_name
-from weave_cli.router.datapath.forwarder.messages import PathMtuFound, SendFailed, SendSpecial, SetNeighbour
+from weave_cli.router.datapath.forwarder.messages import (
+    LargeFramesSent,
+    PathMtuFound,
+    SendFailed,
+    SendSpecial,
+    SetNeighbour,
+)
 from weave_cli.router.datapath.forwarder.neighbour_link import NeighbourLink
 from weave_cli.router.datapath.forwarder.sockets import Outbox, PacketSocket
 from weave_cli.router.datapath.overlay.interface import VxlanMode
 
 _ERROR_INTERVAL_S: Final = 1.0
+#: Each report of large frames makes the router check the path's MTU.
+_TRAFFIC_INTERVAL_S: Final = 10.0
 
 
 class Neighbours:
@@ -73,16 +81,25 @@ class Neighbours:
         hop = self._unicast.get(peer)
         return None if hop is None else self.link_to(hop)
 
-    def send_special(self, message: SendSpecial) -> None:
-        """Queue a special frame from the router; ignored if the connection has ended."""
+    def send_special(self, message: SendSpecial, now: float) -> None:
+        """Send a special frame from the router; ignored if the connection has ended.
+
+        It leaves at once, because probes that GSO has joined would arrive or get lost together.
+        """
         if (link := self._links.get(message.conn_id)) is not None:
             stream = link.with_df if message.dont_fragment else link.without_df
             stream.add_special(link.special_peers, message.frame)
             self.busy.add(link)
+            self.flush(now)
 
     def flush(self, now: float) -> None:
         while self.busy:
             link = self.busy.pop()
+            if link.has_large_frames:
+                link.has_large_frames = False
+                if now >= link.next_traffic_report:
+                    link.next_traffic_report = now + _TRAFFIC_INTERVAL_S
+                    self._outbox.put(LargeFramesSent(conn_id=link.conn_id))
             datagrams = link.take_for_vxlan()
             if datagrams and link.vxlan_address is not None:
                 if link.vxlan_source is None:
@@ -93,7 +110,9 @@ class Neighbours:
                 packets = stream.take()
                 if not packets or link.address is None:
                     continue
-                send_error = self._packets.send(packets, link.address, dont_fragment=dont_fragment)
+                send_error = self._packets.send(
+                    packets, link.address, link.local_ip, dont_fragment=dont_fragment
+                )
                 if send_error is not None:
                     self._report_send_error(link, send_error.reason, send_error.path_mtu, now)
 

@@ -17,6 +17,8 @@ ETHERNET_HEADER_LEN: Final = 14
 UDP_OVERHEAD: Final = 28
 MAX_IP_PACKET: Final = 65535
 MAX_PAYLOAD: Final = MAX_IP_PACKET - UDP_OVERHEAD
+#: Every path is assumed to carry containers' packets of this size.
+SAFE_MTU: Final = 552
 
 PLAIN_PACKET_OVERHEAD: Final = NAME_LEN
 #: Name, sequence number, tag of the secretbox.

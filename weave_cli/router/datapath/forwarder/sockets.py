@@ -25,13 +25,13 @@ from weave_cli.host.netlink.ip_sockets import (
     set_fragmentation,
 )
 from weave_cli.net.addresses import is_ipv6
+from weave_cli.router.datapath.forwarder.local_address import make_source_control, request_local_ips
 from weave_cli.router.datapath.forwarder.message_codec import encode_message
 from weave_cli.router.datapath.forwarder.messages import MacForgotten, MacLearned, ToRouter
 
 log = logging.getLogger(__name__)
 
-# From linux/in.h, linux/udp.h and asm/socket.h; the socket module lacks some of them.
-_IP_PKTINFO: Final = 8
+# From linux/udp.h and asm/socket.h; the socket module lacks some of them.
 _UDP_SEGMENT: Final = 103
 _UDP_GRO: Final = 104
 _SO_SNDBUFFORCE: Final = 32
@@ -46,6 +46,10 @@ _MAX_SEGMENTS: Final = 64
 _MAX_GSO_BYTES: Final = 65000
 #: Errors that mean no UDP GSO: the kernel lacks the option, the device lacks checksum offload, or IPsec.
 _NO_GSO_ERRORS: Final = (errno.EINVAL, errno.EIO)
+#: Errors for a source address that the host does not have, in IPv4 and IPv6.
+_NO_SOURCE_ERRORS: Final = (errno.ENETUNREACH, errno.EINVAL)
+#: Holds the GRO size and an IPv6 packet's local address.
+_ANCILLARY_BYTES: Final = 128
 #: How long to wait for space in the send buffer before a packet is dropped.
 _SEND_TIMEOUT_MS: Final = 20
 
@@ -55,24 +59,31 @@ _MAX_QUEUED: Final = 1000
 
 @dataclass(frozen=True, slots=True)
 class SendError:
-    """The kernel did not send everything; `path_mtu` is set if a packet was too big for the path."""
+    """The kernel did not send everything.
+
+    `path_mtu` is set if a packet was too big for the path. `number` is the errno.
+    """
 
     reason: str
     path_mtu: int | None = None
+    number: int | None = None
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)  # not frozen, which would triple the time to create one
 class Received:
     """Packets from one sender, joined by GRO. Each but the last has `size` bytes.
 
     `is_checked`: they had valid UDP checksums. The kernel joins only such packets; Go routers send their DF
     packets without a checksum.
+
+    `packet_info`: the argument for `read_local_ip`, which few packets need.
     """
 
     data: bytes
     size: int
     address: tuple[str, int]
     is_checked: bool
+    packet_info: bytes = b""
 
 
 class PacketSocket:
@@ -93,6 +104,7 @@ class PacketSocket:
         _enlarge_buffer(udp, _SO_SNDBUFFORCE, socket.SO_SNDBUF)
         self._has_gso = _try_udp_option(udp, _UDP_SEGMENT, 0)
         _try_udp_option(udp, _UDP_GRO, 1)
+        request_local_ips(udp)
         self._buffer = bytearray(_MAX_GRO_BYTES)
         self._view = memoryview(self._buffer)
         self._writable = select.poll()
@@ -103,31 +115,40 @@ class PacketSocket:
 
     def receive(self) -> Received:
         """The next packets. Raises BlockingIOError if there are none."""
-        count, ancillary, _, address = self._udp.recvmsg_into([self._buffer], 64)
+        count, ancillary, _, address = self._udp.recvmsg_into([self._buffer], _ANCILLARY_BYTES)
         size = count
         is_joined = False
-        for level, kind, data in ancillary:
-            if level == socket.IPPROTO_UDP and kind == _UDP_GRO:
+        packet_info = b""
+        for _, kind, data in ancillary:
+            if kind == _UDP_GRO:
                 (size,) = struct.unpack_from("=i", data)
                 is_joined = True
-        return Received(bytes(self._view[:count]), size, _read_source(address), is_joined)
+            else:
+                packet_info = data
+        return Received(bytes(self._view[:count]), size, _read_source(address), is_joined, packet_info)
 
     def send(
-        self, packets: Sequence[bytes], address: tuple[str, int], *, dont_fragment: bool
+        self, packets: Sequence[bytes], address: tuple[str, int], local_ip: str = "", *, dont_fragment: bool
     ) -> SendError | None:
-        """Send all packets and return the kernel's last error, if any."""
+        """Send all packets and return the kernel's last error, if any.
+
+        They leave from `local_ip`. If it is empty, or the host has lost that address, the kernel chooses.
+        """
         if dont_fragment:
-            return self._send_joined(packets, address)
-        set_fragmentation(self._udp, address[0], PMTUDISC_DONT)
-        try:
-            return self._send_singly(packets, address)
-        finally:
-            set_fragmentation(self._udp, address[0], PMTUDISC_DO)
+            send_error = self._send_joined(packets, address, local_ip)
+        else:
+            set_fragmentation(self._udp, address[0], PMTUDISC_DONT)
+            try:
+                send_error = self._send_singly(packets, address, local_ip)
+            finally:
+                set_fragmentation(self._udp, address[0], PMTUDISC_DO)
+        if send_error is not None and local_ip and send_error.number in _NO_SOURCE_ERRORS:
+            return self.send(packets, address, dont_fragment=dont_fragment)
+        return send_error
 
     def send_from(self, source: str, packets: Sequence[bytes], address: tuple[str, int]) -> None:
-        """Send packets without DF from the local IPv4 address `source`. Errors are ignored."""
-        # The source is the second field of struct in_pktinfo. The kernel rejects an address that is gone.
-        control = [(socket.IPPROTO_IP, _IP_PKTINFO, struct.pack("=i4s4x", 0, socket.inet_aton(source)))]
+        """Send packets without DF from the local address `source`, or not at all. Errors are ignored."""
+        control = make_source_control(source)
         set_fragmentation(self._udp, source, PMTUDISC_DONT)
         try:
             for packet in packets:
@@ -136,7 +157,9 @@ class PacketSocket:
         finally:
             set_fragmentation(self._udp, source, PMTUDISC_DO)
 
-    def _send_joined(self, packets: Sequence[bytes], address: tuple[str, int]) -> SendError | None:
+    def _send_joined(
+        self, packets: Sequence[bytes], address: tuple[str, int], local_ip: str
+    ) -> SendError | None:
         """Send each run of equally long packets, plus a shorter last one, in one system call."""
         send_error = None
         start = 0
@@ -151,23 +174,28 @@ class PacketSocket:
             if end < limit and len(packets[end]) < size and total + len(packets[end]) <= _MAX_GSO_BYTES:
                 end += 1
             if end - start == 1:
-                send_error = self._send_one(packets[start], address) or send_error
+                send_error = self._send_one(packets[start], address, local_ip) or send_error
             else:
-                send_error = self._send_run(packets[start:end], size, address) or send_error
+                send_error = self._send_run(packets[start:end], size, address, local_ip) or send_error
             start = end
         return send_error
 
-    def _send_run(self, run: Sequence[bytes], size: int, address: tuple[str, int]) -> SendError | None:
-        control = [(socket.IPPROTO_UDP, _UDP_SEGMENT, struct.pack("=H", size))]
+    def _send_run(
+        self, run: Sequence[bytes], size: int, address: tuple[str, int], local_ip: str
+    ) -> SendError | None:
+        control = [
+            (socket.IPPROTO_UDP, _UDP_SEGMENT, struct.pack("=H", size)),
+            *make_source_control(local_ip),
+        ]
         try:
             self._udp.sendmsg(run, control, 0, self._target(address))
         except BlockingIOError:
             self._writable.poll(_SEND_TIMEOUT_MS)
-            return self._send_singly(run, address)
+            return self._send_singly(run, address, local_ip)
         except OSError as error:
             if error.errno == errno.EMSGSIZE:
-                return self._describe_error(error, address)
-            send_error = self._send_singly(run, address)
+                return _describe_error(error, address, local_ip)
+            send_error = self._send_singly(run, address, local_ip)
             if send_error is None and error.errno in _NO_GSO_ERRORS:
                 # Sending them separately worked, so this kernel or device does not support GSO.
                 log.info("UDP segmentation offload failed, sending packets separately: %s", error.strerror)
@@ -175,28 +203,28 @@ class PacketSocket:
             return send_error
         return None
 
-    def _send_singly(self, packets: Sequence[bytes], address: tuple[str, int]) -> SendError | None:
+    def _send_singly(
+        self, packets: Sequence[bytes], address: tuple[str, int], local_ip: str
+    ) -> SendError | None:
         send_error = None
         for packet in packets:
-            send_error = self._send_one(packet, address) or send_error
+            send_error = self._send_one(packet, address, local_ip) or send_error
         return send_error
 
-    def _send_one(self, packet: bytes, address: tuple[str, int]) -> SendError | None:
+    def _send_one(
+        self, packet: bytes, address: tuple[str, int], local_ip: str, *, may_wait: bool = True
+    ) -> SendError | None:
         try:
-            self._udp.sendto(packet, self._target(address))
-        except BlockingIOError:
-            self._writable.poll(_SEND_TIMEOUT_MS)
-            try:
+            if local_ip:
+                self._udp.sendmsg((packet,), make_source_control(local_ip), 0, self._target(address))
+            else:
                 self._udp.sendto(packet, self._target(address))
-            except OSError as error:
-                return self._describe_error(error, address)
         except OSError as error:
-            return self._describe_error(error, address)
+            if may_wait and isinstance(error, BlockingIOError):
+                self._writable.poll(_SEND_TIMEOUT_MS)
+                return self._send_one(packet, address, local_ip, may_wait=False)
+            return _describe_error(error, address, local_ip)
         return None
-
-    def _describe_error(self, error: OSError, address: tuple[str, int]) -> SendError:
-        path_mtu = _path_mtu(address) if error.errno == errno.EMSGSIZE else None
-        return SendError(error.strerror or str(error), path_mtu)
 
 
 class Outbox:
@@ -232,11 +260,19 @@ class Outbox:
         return True
 
 
-def _path_mtu(address: tuple[str, int]) -> int | None:
+def _describe_error(error: OSError, address: tuple[str, int], local_ip: str) -> SendError:
+    path_mtu = _path_mtu(address, local_ip) if error.errno == errno.EMSGSIZE else None
+    return SendError(error.strerror or str(error), path_mtu, error.errno)
+
+
+def _path_mtu(address: tuple[str, int], local_ip: str) -> int | None:
     """The kernel's path MTU, which only a connected socket can query."""
     try:
         with socket.socket(family_of(address[0]), socket.SOCK_DGRAM) as probe:
             set_fragmentation(probe, address[0], PMTUDISC_DO)
+            if local_ip:  # it may have routes of its own
+                with suppress(OSError):  # a link-local address, which has none
+                    probe.bind((local_ip, 0))
             probe.connect(make_socket_address(*address))
             return read_path_mtu(probe)
     except OSError as error:

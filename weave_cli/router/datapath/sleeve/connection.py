@@ -32,7 +32,6 @@ from weave_cli.router.datapath.forwarder.sleeve_packets import (
     HEARTBEAT_LEN,
     MAX_IP_PACKET,
     MAX_PAYLOAD,
-    PATH_PROBE_LEN,
     UDP_OVERHEAD,
     encode_heartbeat,
     path_overhead,
@@ -40,7 +39,9 @@ from weave_cli.router.datapath.forwarder.sleeve_packets import (
 )
 from weave_cli.router.datapath.overlay.heartbeat_pace import Latency
 from weave_cli.router.datapath.overlay.interface import SLEEVE, ControlReady, Established, Failed, Neighbour
-from weave_cli.router.datapath.sleeve.path_mtu import PathMtuSearch
+from weave_cli.router.datapath.sleeve.fragment_check import FragmentCheck
+from weave_cli.router.datapath.sleeve.path_mtu import OVERSIZED, PathMtuSearch
+from weave_cli.router.datapath.sleeve.reply_address import ReplyAddress
 from weave_cli.router.datapath.sleeve.silence_check import SilenceCheck
 
 log = logging.getLogger(__name__)
@@ -59,7 +60,6 @@ SUB_TAG_MTU_VERIFIED: Final = 3
 FAST_INTERVAL_S: Final = 0.5
 SLOW_INTERVAL_S: Final = 10.0
 SILENCE_TIMEOUT_S: Final = 60.0
-FRAGMENTATION_TEST_INTERVAL_S: Final = 300.0
 
 
 def sleeve_features() -> Mapping[str, str]:
@@ -79,12 +79,14 @@ class SleeveLink(NamedTuple):
     `mtu`: the largest IP packet that is sent unfragmented.
     `max_payload`: the largest UDP payload in the DF stream.
     `fragments_pass`: whether the kernel may fragment large datagrams.
+    `local_ip`: the address to send from; empty to let the kernel choose.
     """
 
     address: tuple[str, int] | None
     mtu: int
     max_payload: int
     fragments_pass: bool
+    local_ip: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,10 +128,13 @@ class SleeveConnection:
         self.link = SleeveLink(address, mtu=MAX_IP_PACKET, max_payload=MAX_PAYLOAD, fragments_pass=False)
         self._latency = latency or Latency()
         self._overhead = path_overhead(is_sealed)
+        self._is_initiator = is_initiator
         self._has_echo = has_echo
         self._events: deque[SleeveEvent] = deque()
         self._search = PathMtuSearch(overhead=self._overhead, mtu=MAX_IP_PACKET)
+        self._fragments = FragmentCheck(allows_short=has_echo)
         self._silence = SilenceCheck(has_echo)
+        self._reply = ReplyAddress()
         self._is_running = False
         self._has_heard = False
         self._is_established = False
@@ -139,10 +144,6 @@ class SleeveConnection:
         self._next_heartbeat: float | None = None
         self._fails_at = 0.0
         self._send_error: str | None = None
-        self._next_fragmentation_test: float | None = None
-        #: The size of the short fragmentation test that awaits its acknowledgement.
-        self._short_test_mtu: int | None = None
-        self._has_passed_full_test = False
 
     # Inputs and outputs
 
@@ -153,12 +154,13 @@ class SleeveConnection:
         self._events.append(LinkChanged(self.link))
         self._send_heartbeat(now)
 
-    def receive_special(self, frame: bytes, address: tuple[str, int], now: float) -> None:
-        """Handle a special frame from the neighbour."""
+    def receive_special(self, frame: bytes, address: tuple[str, int], now: float, local_ip: str = "") -> None:
+        """Handle a special frame from the neighbour. `local_ip` is the address that it was sent to."""
         if not self._is_running:
             return
         if len(frame) == HEARTBEAT_LEN:
-            self._receive_heartbeat(int.from_bytes(frame[ETHERNET_HEADER_LEN:], "big"), address, now)
+            if int.from_bytes(frame[ETHERNET_HEADER_LEN:], "big") == self.neighbour.uid:
+                self._receive_heartbeat(address, local_ip, now)
         elif self._has_echo and len(frame) == HEARTBEAT_LEN + 1:
             self._receive_echo(frame, now)
         elif len(frame) == FRAGMENTATION_TEST_LEN:
@@ -175,8 +177,8 @@ class SleeveConnection:
         if sub_tag == SUB_TAG_ESTABLISHED:
             self._establish(now)
         elif sub_tag == SUB_TAG_FRAGMENTS_PASS:
-            self._has_passed_full_test = True
-            self._set_link(self.link._replace(fragments_pass=True))
+            self._fragments.on_full_arrival()
+            self._apply_probes(now)
         elif sub_tag == SUB_TAG_MTU_VERIFIED and len(body) >= 2:
             self._on_verified(int.from_bytes(body[:2], "big"), now)
         else:
@@ -198,7 +200,7 @@ class SleeveConnection:
         wakes = (
             self._fails_at,
             self._next_heartbeat,
-            self._next_fragmentation_test,
+            self._fragments.next_wake,
             self._search.next_wake,
             self._silence.overdue_at,
             self._silence.next_request,
@@ -215,17 +217,20 @@ class SleeveConnection:
             self._events.append(Failed(f"{reason}: is UDP blocked?"))
             return
         if _is_due(self._next_heartbeat, now):
+            if not self._is_established:
+                self._count_request()
             self._send_heartbeat(now)
-        if _is_due(self._next_fragmentation_test, now):
-            self._repeat_fragmentation_test(now)
         if _is_due(self._silence.overdue_at, now):
             self._silence.overdue_at = None
             self.check_for_silence(now)
         if _is_due(self._silence.next_request, now):
             self._silence.on_request(now, self._latency.stretch(FAST_INTERVAL_S * self._slowdown))
+            if self._count_request():
+                self._send_heartbeat(now)  # the neighbour follows only heartbeats to another address
             self.request_echo(now)
+        self._fragments.on_wake(self.link.mtu, now)
         self._search.on_wake(now)
-        self._apply_search()
+        self._apply_probes(now)
 
     def attributes(self) -> dict[str, str | int | bool]:
         """Overlay and MTU, as Go routers report them."""
@@ -257,7 +262,7 @@ class SleeveConnection:
     def slow_down(self, factor: float, now: float) -> None:
         """Scale intervals and timeouts by a factor that both ends have agreed on."""
         before = self._slowdown
-        self._slowdown = factor
+        self._slowdown = self._fragments.slowdown = factor
         if self._has_heard:
             deadline = now + SILENCE_TIMEOUT_S * factor
             self._fails_at = deadline if factor > before else min(self._fails_at, deadline)
@@ -279,21 +284,24 @@ class SleeveConnection:
         self._next_heartbeat = now + self._interval_s
         self._events.append(SpecialReady(encode_heartbeat(self.neighbour.uid), True))
 
-    def _receive_heartbeat(self, uid: int, address: tuple[str, int], now: float) -> None:
-        if uid != self.neighbour.uid:
-            return
-        if self.link.address is None:
-            self._set_link(self.link._replace(address=address))
+    def _count_request(self) -> bool:
+        """Prepare for a packet that expects an answer. Returns whether it leaves from another address."""
+        before = self.link
+        self._reply.on_request()
+        self._set_link(self.link._replace(local_ip=self._reply.ip))
+        return self.link != before
+
+    def _receive_heartbeat(self, address: tuple[str, int], local_ip: str, now: float) -> None:
+        if not self._is_initiator:  # the end that dialled follows its routes, and the other end follows it
+            self._reply.on_heartbeat(local_ip)
+        before = self.link.address
+        self._set_link(self.link._replace(address=address, local_ip=self._reply.ip))
+        if before is None:
             self._send_heartbeat(now)
-        elif address != self.link.address:
+        elif address != before:
             # A NAT on the path lost its mapping, or the neighbour uses another route.
-            log.info(
-                "the UDP address of %s changed from %s:%d to %s:%d",
-                self.neighbour.label,
-                *self.link.address,
-                *address,
-            )
-            self._set_link(self.link._replace(address=address))
+            label = self.neighbour.label
+            log.info("the UDP address of %s changed from %s:%d to %s:%d", label, *before, *address)
         if not self._has_heard:
             self._has_heard = True
             self._events.append(ControlReady(SUB_TAG_ESTABLISHED, b""))
@@ -311,6 +319,7 @@ class SleeveConnection:
         if self._is_established:
             return
         self._is_established = True
+        self._reply.on_answer()
         if self._silence.overdue_at is None:  # the other direction may never work
             self._expect_heartbeat(now)
         self._search.round_trip_s = self._latency.seconds
@@ -348,6 +357,7 @@ class SleeveConnection:
                 self.check_for_silence(now)
         elif kind == _ECHO_REPLY:
             self._silence.on_reply(now)
+            self._reply.on_answer()
             self._expect_heartbeat(now)
 
     # Probes: how large packets may be
@@ -357,62 +367,50 @@ class SleeveConnection:
         if self._is_running:
             overhead = IPV6_OVERHEAD if is_ipv6(self.neighbour.address) else 0
             self._search.on_path_mtu(path_mtu - overhead, now)
-            self._apply_search()
+            self._apply_probes(now)
+
+    def check_mtu(self, now: float) -> None:
+        """Probe whether the MTU has fallen or risen, because the path carries large frames."""
+        if self.is_working:
+            self._search.check(now)
+            self._apply_probes(now)
 
     def verify(self, now: float) -> None:
         """Verify the current MTU and fragment delivery, because large packets seem to be lost."""
         if self.is_working:
-            self._test_fragmentation(now)
-            self._search.verify(now)
-            self._apply_search()
+            self._fragments.test_in_full(now)
+            self.check_mtu(now)
 
     def measure(self, now: float) -> None:
         """Send an oversized probe, so that the kernel reports its path MTU, which may have grown."""
         if self.is_working:
-            self._test_fragmentation(now)
-            self._events.append(SpecialReady(zero_frame(PATH_PROBE_LEN), True))
+            self._fragments.test_in_full(now)
+            self._apply_probes(now)
+            self._send_probe(OVERSIZED)
 
-    def _on_verified(self, mtu: int, now: float) -> None:
-        if mtu == self._short_test_mtu:
-            self._short_test_mtu = None
-            if self._has_passed_full_test:
-                self._set_link(self.link._replace(fragments_pass=True))
-            else:
-                self._test_fragmentation(now)
+    def _on_verified(self, size: int, now: float) -> None:
+        if size == self._fragments.short_size:
+            self._fragments.on_short_arrival(now)
         else:
-            self._search.on_verified(mtu, now)
-            self._apply_search()
+            self._search.on_verified(size, now)
+        self._apply_probes(now)
 
-    def _repeat_fragmentation_test(self, now: float) -> None:
-        """In full, this would be half of an idle path's traffic, so a few fragments stand in for it.
+    def _apply_probes(self, now: float) -> None:
+        """Update the link with the results so far, and send the probes that are due."""
+        mtu = self._search.mtu
+        if mtu < self.link.mtu < MAX_IP_PACKET and self._fragments.passes:
+            self._fragments.test_in_full(now)  # the kernel's fragments may be too large as well
+        payload = min(mtu + self._overhead - UDP_OVERHEAD, MAX_PAYLOAD)
+        self._set_link(
+            self.link._replace(mtu=mtu, max_payload=payload, fragments_pass=self._fragments.passes)
+        )
+        if (length := self._fragments.take_test()) is not None:
+            self._events.append(SpecialReady(zero_frame(length), False))
+        for size in self._search.take_probes():
+            self._send_probe(size)
 
-        They are acknowledged like a test of the MTU. Go routers, which have no echo, get the full test.
-        """
-        length = 2 * self.link.mtu + ETHERNET_HEADER_LEN
-        if self._has_echo and length < FRAGMENTATION_TEST_LEN:
-            self._short_test_mtu = length - ETHERNET_HEADER_LEN
-            self._send_fragments(length, now)
-        else:
-            self._test_fragmentation(now)
-
-    def _test_fragmentation(self, now: float) -> None:
-        self._has_passed_full_test = False
-        self._send_fragments(FRAGMENTATION_TEST_LEN, now)
-
-    def _send_fragments(self, length: int, now: float) -> None:
-        self._next_fragmentation_test = now + FRAGMENTATION_TEST_INTERVAL_S * self._slowdown
-        self._set_link(self.link._replace(fragments_pass=False))
-        self._events.append(SpecialReady(zero_frame(length), False))
-
-    def _apply_search(self) -> None:
-        search = self._search
-        if search.mtu != self.link.mtu:
-            payload = search.mtu + self._overhead - UDP_OVERHEAD
-            self._set_link(self.link._replace(mtu=search.mtu, max_payload=payload))
-        if search.test_mtu is not None:
-            test = zero_frame(search.test_mtu + ETHERNET_HEADER_LEN)
-            search.test_mtu = None
-            self._events.append(SpecialReady(test, True))
+    def _send_probe(self, size: int) -> None:
+        self._events.append(SpecialReady(zero_frame(size + ETHERNET_HEADER_LEN), True))
 
     def _set_link(self, link: SleeveLink) -> None:
         if link != self.link:

@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from weave_cli.base.errors import HostError
+from weave_cli.base.host_port import WILDCARDS
 from weave_cli.base.names import PeerName
 from weave_cli.host.netlink.ip_sockets import allow_missing_address, family_of, has_ipv6, make_socket_address
 from weave_cli.host.system.listeners import describe_bind_error
@@ -20,6 +21,7 @@ from weave_cli.router.datapath.connection import Connection
 from weave_cli.router.datapath.forwarder.messages import (
     BroadcastWanted,
     ForgetNeighbour,
+    LargeFramesSent,
     MacForgotten,
     MacLearned,
     Message,
@@ -32,6 +34,7 @@ from weave_cli.router.datapath.forwarder.messages import (
     SpecialReceived,
     UdpAddress,
 )
+from weave_cli.router.datapath.forwarder.sleeve_packets import MAX_IP_PACKET
 from weave_cli.router.datapath.overlay.heartbeat_pace import Latency
 from weave_cli.router.datapath.overlay.interface import Failed, VxlanMode
 from weave_cli.router.datapath.paths import Paths
@@ -189,6 +192,9 @@ class SleevePaths(Paths[SleeveConnection]):
         path = self._paths[conn_id]
         match event:
             case LinkChanged(link=link):
+                if (before := path.settings.mtu) not in (link.mtu, MAX_IP_PACKET):
+                    label = self.overlays[conn_id].neighbour.label
+                    log.info("the MTU of sleeve to %s changed from %d to %d", label, before, link.mtu)
                 self._send_settings(path, replace(path.settings, **link._asdict()))
             case SpecialReady(frame=frame, dont_fragment=dont_fragment):
                 self.process.send(SendSpecial(conn_id=conn_id, frame=frame, dont_fragment=dont_fragment))
@@ -223,8 +229,10 @@ class SleevePaths(Paths[SleeveConnection]):
 
     def _on_message(self, message: Message) -> None:
         match message:
-            case SpecialReceived(conn_id=conn_id, frame=frame, address=address):
-                self.drive(conn_id, lambda overlay, now: overlay.receive_special(frame, address, now))
+            case SpecialReceived(conn_id=conn_id, frame=frame, address=address, local_ip=ip):
+                self.drive(conn_id, lambda overlay, now: overlay.receive_special(frame, address, now, ip))
+            case LargeFramesSent(conn_id=conn_id):
+                self.drive(conn_id, SleeveConnection.check_mtu)
             case PathMtuFound(conn_id=conn_id, path_mtu=path_mtu):
                 self.drive(conn_id, lambda overlay, now: overlay.on_path_mtu(path_mtu, now))
             case SendFailed(conn_id=conn_id, reason=reason):
@@ -242,7 +250,9 @@ def _bind_udp(host: str, port: int) -> socket.socket:
     try:
         if host == "::":
             udp.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
-        allow_missing_address(udp)  # that of --host may appear later
+        # The address of --host may appear later. A wildcard socket must not reply from one that is gone.
+        if host not in WILDCARDS:
+            allow_missing_address(udp)
         udp.bind(make_socket_address(host, port))
     except OSError as error:
         udp.close()

@@ -86,6 +86,7 @@ _FIELDS: dict[str, st.SearchStrategy[object]] = {
     "next_hops": st.lists(PEERS).map(tuple),
     "frame": st.binary() | st.integers(0, 65535).map(bytes),
     "reason": st.text(),
+    "local_ip": st.just("") | st.ip_addresses().map(str),
     "mac": MAC_ADDRESSES,
     "vni": st.integers(0, 2**24 - 1),
     "members": st.frozensets(PEERS),

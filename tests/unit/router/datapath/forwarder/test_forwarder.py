@@ -34,6 +34,7 @@ from weave_cli.router.datapath.forwarder.forwarder import CleartextFilter
 from weave_cli.router.datapath.forwarder.messages import (
     BroadcastWanted,
     ForgetNeighbour,
+    LargeFramesSent,
     MacForgotten,
     MacLearned,
     MacWithdrawn,
@@ -148,6 +149,16 @@ def test_packets_joined_by_gro_are_split(host: Host) -> None:
     last = packet(A, PeerFrame(A, US, arp(2, mac(1))))
     host.receive(b"".join(packets) + last, size=len(packets[0]))
     assert host.bridge.written == [arp(2, mac(1)) + bytes([number]) for number in range(3)] + [arp(2, mac(1))]
+
+
+def test_only_large_frames_of_containers_are_reported_and_only_every_ten_seconds(host: Host) -> None:
+    host.apply(SendSpecial(conn_id=1, frame=zero_frame(1400), dont_fragment=True))
+    host.capture(arp(1))
+    assert host.router.messages == []
+    for _ in range(15):
+        host.capture(arp(1) + bytes(1000))
+        host.now += 1
+    assert host.router.messages.count(LargeFramesSent(conn_id=1)) == 2
 
 
 def test_special_frames_go_to_the_router(host: Host) -> None:

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 import pytest
 
 from weave_cli.base.names import PeerName
+from weave_cli.router.datapath.forwarder.local_address import read_local_ip
 from weave_cli.router.datapath.forwarder.message_codec import decode_message
 from weave_cli.router.datapath.forwarder.messages import BroadcastWanted, MacForgotten, MacLearned, Message
 from weave_cli.router.datapath.forwarder.sockets import Outbox, PacketSocket
@@ -122,6 +123,25 @@ def test_oversized_packet_reports_the_path_mtu(
     ours, address, _ = sockets
     send_error = ours.send([bytes(65_507), bytes(65_600)], address, dont_fragment=True)
     assert send_error is not None and send_error.path_mtu == 65535
+
+
+@pytest.mark.parametrize("family", [socket.AF_INET, socket.AF_INET6])
+@pytest.mark.parametrize("dont_fragment", [True, False])
+def test_packets_leave_from_the_given_address_while_the_host_has_it(
+    family: socket.AddressFamily, dont_fragment: bool
+) -> None:
+    with socket.socket(family, socket.SOCK_DGRAM) as udp, socket.socket(type=socket.SOCK_DGRAM) as other:
+        udp.bind(("", 0))
+        other.bind(("127.0.0.1", 0))
+        other.settimeout(5)
+        ours = PacketSocket(udp)
+        other.sendto(b"one", ("127.0.0.7", port_of(ours)))
+        assert read_local_ip(ours.receive().packet_info) == "127.0.0.7"
+        packets = [b"joined", b"joined", b"a single one"]
+        for local_ip, expected in (("127.0.0.7", "127.0.0.7"), ("192.0.2.1", "127.0.0.1")):
+            assert ours.send(packets, other.getsockname(), local_ip, dont_fragment=dont_fragment) is None
+            received = [other.recvfrom(100) for _ in packets]
+            assert received == [(packet, (expected, port_of(ours))) for packet in packets]
 
 
 def port_of(ours: PacketSocket) -> int:

@@ -37,7 +37,8 @@ class Pair:
     """Two ends, of which `a` dialled.
 
     The kernel rejects DF packets above `link_mtu`. The path silently drops packets above `path_mtu`, unless
-    they lack DF and `fragments` is set. `loses(now, sender, length)` drops further packets.
+    they lack DF and `fragments` is set. `loses(now, sender, length)` drops further packets. `local_ips`
+    has the address at which each end receives.
     """
 
     def __init__(self, *, link_mtu: int = 1500, path_mtu: int = 1500, is_sealed: bool = False) -> None:
@@ -54,6 +55,7 @@ class Pair:
         self.specials: dict[str, list[tuple[float, int, bool]]] = {"a": [], "b": []}
         self.links = {name: end.link for name, end in self.ends.items()}
         self.addresses = dict(ADDRESSES)
+        self.local_ips = {"a": "", "b": ""}
         self.loses: Callable[[float, str, int], bool] = lambda now, sender, length: False
 
     def start(self, *names: str) -> None:
@@ -81,7 +83,9 @@ class Pair:
                 elif size > self.path_mtu and (dont_fragment or not self.fragments):
                     return
                 elif not self.loses(self.now, name, len(frame)):
-                    self.ends[other].receive_special(frame, self.addresses[name], self.now)
+                    self.ends[other].receive_special(
+                        frame, self.addresses[name], self.now, self.local_ips[other]
+                    )
             case ControlReady(sub_tag=sub_tag, body=body):
                 self.controls[name].append((self.now - START, sub_tag, body))
                 self.ends[other].receive_control(sub_tag, body, self.now)

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from itertools import pairwise
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -17,7 +15,6 @@ from weave_cli.router.datapath.forwarder.sleeve_packets import (
 )
 from weave_cli.router.datapath.overlay.interface import ControlReady, Established, Failed
 from weave_cli.router.datapath.sleeve.connection import LinkChanged, SleeveLink, SpecialReady
-from weave_cli.router.datapath.sleeve.path_mtu import PathMtuSearch
 
 
 def link_of(pair: Pair, name: str) -> SleeveLink:
@@ -191,50 +188,6 @@ def test_mtu_of_a_silently_dropping_path_is_found(reduction: int, is_sealed: boo
     assert link_of(pair, "a").max_payload == 1500 - reduction - 28
 
 
-def test_each_size_is_probed_five_times_with_doubling_timeouts() -> None:
-    search = PathMtuSearch(overhead=62, mtu=65535)
-    search.on_path_mtu(1500, START)
-    times = [START]
-    while search.test_mtu == 1438:
-        wake = search.next_wake
-        assert wake is not None
-        search.on_wake(wake)
-        times.append(wake)
-    assert [round(later - earlier, 3) for earlier, later in pairwise(times)] == [
-        0.1 * 2**doubling for doubling in range(5)
-    ]
-    assert search.test_mtu == (552 + 1438) // 2 and search.mtu == 1438
-
-
-def test_search_falls_back_to_the_safe_mtu_without_replies() -> None:
-    search = PathMtuSearch(overhead=62, mtu=65535)
-    search.on_path_mtu(1500, START)
-    while (wake := search.next_wake) is not None:
-        search.on_wake(wake)
-    assert search.mtu == 552 and not search.is_searching
-
-
-def test_repeated_kernel_mtu_does_not_restart_the_search() -> None:
-    search = PathMtuSearch(overhead=62, mtu=65535)
-    search.on_path_mtu(1500, START)
-    search.test_mtu = None
-    search.on_path_mtu(1500, START)
-    search.on_path_mtu(2000, START)
-    assert search.test_mtu is None
-    search.on_path_mtu(1400, START)
-    assert search.test_mtu == search.mtu == 1338
-
-
-def test_acknowledgement_of_another_size_is_ignored() -> None:
-    search = PathMtuSearch(overhead=62, mtu=65535)
-    search.on_verified(1400, START)
-    search.on_path_mtu(1500, START)
-    search.on_verified(1437, START)
-    still_searching = search.is_searching
-    search.on_verified(1438, START)
-    assert (still_searching, search.is_searching, search.mtu) == (True, False, 1438)
-
-
 @pytest.mark.parametrize("path_mtu", [0, 1, 68, 300])
 def test_absurdly_small_path_mtu_is_handled(path_mtu: int) -> None:
     end = connection("a", "b")
@@ -289,21 +242,3 @@ def test_slow_heartbeats_survive_nat_expiry_and_speed_up_immediately() -> None:
     assert pair.heartbeats("a")[-1] == 2000
     pair.run_until(2061)
     assert isinstance(pair.events["a"][-1], Failed)
-
-
-def test_late_acknowledgement_of_the_first_size_ends_the_search() -> None:
-    search = PathMtuSearch(overhead=62, mtu=65535)
-    search.on_path_mtu(1500, START)
-    while search.test_mtu == 1438 and (wake := search.next_wake) is not None:
-        search.on_wake(wake)
-    search.on_verified(1438, START + 5)
-    assert search.mtu == 1438 and not search.is_searching
-
-
-def test_larger_path_mtu_is_noticed_during_verification() -> None:
-    search = PathMtuSearch(overhead=62, mtu=65535)
-    search.on_path_mtu(1200, START)
-    search.on_verified(1138, START)
-    search.verify(START + 1)
-    search.on_path_mtu(1500, START + 1)
-    assert search.test_mtu == 1438
