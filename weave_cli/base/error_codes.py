@@ -63,6 +63,7 @@ class NoticeCode(_DescribedCode):
     LEFTOVERS_REMOVED = "leftovers-removed", "leftovers of an earlier run were removed"
     NAME_TOO_LONG = "name-too-long", "the container name is not a valid hostname, so another one is used"
     NETWORK_KEPT = "network-stays", "a network was not removed: it has containers, or Docker refused"
+    NO_OVERLAY = "no-overlay", "the host has joined, but no overlay carries traffic in both directions"
     NOT_APPLIED = "not-applied", "a host is offline, or has not confirmed the change of a network"
     NOT_CONNECTED = "not-connected", "the router is running, but has reached no other host"
     NOT_HANDED_OVER = "not-handed-over", "this host's addresses were not handed over to other hosts"

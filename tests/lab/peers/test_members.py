@@ -82,6 +82,7 @@ def test_hosts_join_with_a_token_and_one_is_revoked(lab: Lab, family: int) -> No
     assert_refused(others[0].sh(f"weave launch --join {token} --port 6783"), "the inviter has 7000")
     results = at_once(*(lambda host=host: host.sh(line, timeout=180) for host in others))
     assert sorted(result.status for result in results) == [0, 1], results
+    assert not any("cannot reach each other" in result.stderr for result in results)
     two, three = others if results[0].status == 0 else reversed(others)
     assert_refused(max(results, key=lambda result: result.status), "the token has already been used")
     assert_untouched(three)
@@ -147,7 +148,13 @@ def test_hosts_join_with_a_token_and_one_is_revoked(lab: Lab, family: int) -> No
     # After a reset it has no secret, and can be invited again.
     two.run(f"docker rm -f {two.name} && weave reset")
     assert_untouched(two)
-    two.run(f"WEAVE_JOIN={three.run('weave invite -q')} weave launch", timeout=120)
+    # Its firewall drops all UDP at first. The join succeeds, with a warning.
+    rule = "INPUT -t mangle -p udp --dport 7000:7001 -j DROP"
+    iptables = "iptables" if family == 4 else "ip6tables"
+    two.run(f"{iptables} -w -I {rule}")
+    joined = two.sh(f"WEAVE_JOIN={three.run('weave invite -q')} weave launch", timeout=120)
+    two.run(f"{iptables} -w -D {rule}")
+    assert joined.status == 0 and "UDP packets reach it, but none come back" in joined.stderr, joined
     wait_for_connections(two, 2, timeout=60)
     assert list_inviters(one)[two.name] == three.name
 

@@ -52,6 +52,7 @@ from weave_cli.engine.client import Docker
 from weave_cli.host.system.identity import choose_peer_name
 from weave_cli.lifecycle.membership import admission
 from weave_cli.lifecycle.membership.join_client import JoinClient
+from weave_cli.lifecycle.membership.overlay_warning import warn_without_overlay
 from weave_cli.lifecycle.membership.passwords import choose_password
 from weave_cli.net.join_advice import advise_on_joining, advise_on_token
 from weave_cli.net.join_token import Token
@@ -362,6 +363,8 @@ class Enrolment:
             admission.reconnect(api, self._make_client(self._token, config), self._reporter)
         elif config.password is not None:
             admission.warn_if_revoked(api, self._reporter)
+        if self._token is not None:
+            warn_without_overlay(api, self._reporter)
 
     def _read_membership(self) -> dict[str, Any]:
         """Return the stored membership if this host already belongs to the token's mesh.

@@ -18,6 +18,7 @@ from weave_cli.base.plurals import format_count
 from weave_cli.base.reporter import Reporter
 from weave_cli.host.system.own_addresses import find_default_source, list_external_addresses
 from weave_cli.host.system.peer_lookup import resolve_peer
+from weave_cli.lifecycle.membership.overlay_warning import warn_without_overlay
 from weave_cli.router_api.report.connections import is_needed, is_self
 from weave_cli.router_api.report.ipam import Ipam
 from weave_cli.router_api.report.reports import Report
@@ -86,6 +87,8 @@ def wait_until_joined(
                 is_primed = True  # the range is divided only on the first request
                 threading.Thread(target=_request_ring, args=(api,), daemon=True).start()
         if not missing:
+            if peers:
+                warn_without_overlay(api, reporter)
             return
         if read_steady() >= deadline or any(obstacle and obstacle.is_permanent for obstacle in obstacles):
             raise NotJoinedError(missing, limit_s)

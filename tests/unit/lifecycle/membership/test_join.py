@@ -106,7 +106,7 @@ def _wait(api: CannedRouterApi, *peers: str, limit_s: float = 30) -> FakeReporte
 
 def test_wait_ends_when_all_are_connected(api: CannedRouterApi) -> None:
     _wait(api, "10.0.0.2")
-    assert api.asked == [("GET /report", "")]
+    assert api.asked == 2 * [("GET /report", "")]  # the second one is for the overlay
 
 
 def test_timeout_names_peer_and_reason(api: CannedRouterApi) -> None:
