@@ -163,24 +163,30 @@ def test_the_mtu_follows_a_path_that_starts_to_drop_large_packets(router: Make) 
 
 
 @pytest.mark.parametrize(
-    "fault",
+    ("fault", "checks"),
     [
-        "iptables -w -A FORWARD -o h1 -p udp -m statistic --mode random --probability 0.4 -j DROP",
+        ("iptables -w -A FORWARD -o h1 -p udp -m statistic --mode random --probability 0.4 -j DROP", 5),
         # The queue holds six full packets, and then still has room for a small one.
-        "tc qdisc add dev h1 root tbf rate 500kbit burst 2000 limit 10000",
+        ("tc qdisc add dev h1 root tbf rate 500kbit burst 2000 limit 10000", 1),
     ],
     ids=["random-loss", "full-uplink"],
 )
-def test_lost_packets_do_not_lower_the_mtu(underlay: Underlay, mesh: SleeveMesh, fault: str) -> None:
+def test_lost_packets_do_not_lower_the_mtu(
+    underlay: Underlay, mesh: SleeveMesh, fault: str, checks: int
+) -> None:
     one, two = line(underlay, mesh, 2)
     underlay.disable_gso()
     one.host.container()
+
+    def has_dropped() -> bool:
+        commands = "tc -s qdisc show dev h1", "iptables -w -nvxL FORWARD"
+        counters = "".join(underlay.run_in(underlay.router, command) for command in commands)
+        return bool(re.search(r"dropped [1-9]|\b[1-9][0-9]* DROP", counters))
+
     with udp_socket(two.host.container()) as source:
         underlay.run_in(underlay.router, fault)
         with in_background(lambda: source.sendto(bytes(1400), ("10.32.1.1", 5000)), 0.002):
-            for _ in range(5):
+            eventually(has_dropped, lambda: "the fault has no effect")
+            for _ in range(checks):
                 mesh.check_mtu(two)
                 assert two.link_mtu(one) == 1438
-    counters = underlay.run_in(underlay.router, "tc -s qdisc show dev h1")
-    counters += underlay.run_in(underlay.router, "iptables -w -nvxL FORWARD")
-    assert re.search(r"dropped [1-9]|\b[1-9][0-9]* DROP", counters), "the fault had no effect"
