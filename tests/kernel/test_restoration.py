@@ -30,6 +30,7 @@ from weave_cli.cli.doctor.checks.ipsec_policy import check_ipsec_policy
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.host.devices.bindings import record_bindings
 from weave_cli.host.devices.role_filters import attach_role_filters
+from weave_cli.host.devices.veth import join_bridges
 from weave_cli.net.addresses import parse_address
 from weave_cli.net.networks import derive_isolated_network
 
@@ -221,6 +222,34 @@ def test_a_port_is_reported_while_it_is_detached_or_its_role_is_unknown(home):
     eventually(lambda: f"tc filters are missing on {_HUB}" in status(home), home.log)
     (finding,) = _diagnose(home)
     assert "restart the container" in finding.fix and _read_programs(home, _HUB) == ["", ""]
+
+
+def test_ports_that_an_operator_has_moved_or_retired_are_no_problem(home):
+    def wait_until_healthy():
+        eventually(lambda: _diagnose(home) == [] and status(home).startswith("OK"), lambda: status(home))
+
+    def detach(port):
+        run(f"ip link set {port} nomaster")
+        eventually(lambda: f"has taken {port} out of a weave bridge" in status(home), home.log)
+
+    _set_up(home)
+    run = home.host.run
+    for name in ("own", "old"):
+        run(f"ip link add {name} up type bridge")
+        call_in(home.host.namespace, partial(join_bridges, f"vethwebl{name}", f"vethwebg{name}", name))
+
+    detach(_HUB)
+    run(f"ip link set {_HUB} master own")
+    wait_until_healthy()
+
+    detach("vethweblold")
+    run("ip link del old")
+    wait_until_healthy()
+
+    detach("vethweblown")
+    (finding,) = _diagnose(home)
+    run(finding.fix.partition("apart: ")[2])
+    wait_until_healthy()
 
 
 def test_doctor_reads_the_kernel_and_a_new_router_restores_it(home, mocker):

@@ -46,12 +46,22 @@ class WantedPorts:
         }
 
     def list_detached(self) -> list[Link]:
-        """Return the ports that have left our bridges. Weave creates each of them as a port of its bridge."""
+        """Return the ports that are in no bridge. Weave creates each of them as a port of its bridge.
+
+        A port in another bridge was put there on purpose, and may still reach ours through that one.
+        """
         return [
             port
             for port in self._links.values()
-            if port.kind == "veth" and not self.is_in_our_bridge(port) and _is_in_use(port)
+            if port.kind == "veth" and not port.master and self._is_used(port)
         ]
+
+    def _is_used(self, port: Link) -> bool:
+        """Whether it leads to a container, or to the bridge of `weave attach-bridge`."""
+        if is_container_port(port.name):
+            return port.namespace is not None
+        other_end = self._links.get(port.peer)
+        return port.name.startswith(BRIDGE_VETH_PREFIX) and other_end is not None and bool(other_end.master)
 
     def _describe_flags(self, port: Link) -> dict[PortOption, int]:
         guarded = {PortOption.GROUP_FWD_MASK: FORWARD_ALL}
@@ -68,10 +78,3 @@ class WantedPorts:
             return {**guarded, ISOLATED: 1}
         is_neighbour = bridge.name in DOCKER_BRIDGES or port.name.startswith(BRIDGE_VETH_PEER_PREFIX)
         return guarded if is_neighbour else {}
-
-
-def _is_in_use(port: Link) -> bool:
-    """Whether it leads to a container, or to the bridge of `weave attach-bridge`."""
-    if is_container_port(port.name):
-        return port.namespace is not None
-    return port.name.startswith(BRIDGE_VETH_PREFIX)

@@ -86,6 +86,8 @@ def explain_detached_port(port: str, container: str | None) -> Finding:
         fix = f"ip link set {port} master {BRIDGE}"
         if port.startswith(HOST_LINK_PREFIX):
             fix += f" && ip link set {port} type bridge_slave hairpin on"
+        else:  # no command undoes `weave attach-bridge`
+            fix += f"  # or, to keep the two bridges apart: ip link del {port}"
     owner = f" of container {container}" if container else ""
     return failure(
         "devices.detached",
