@@ -55,7 +55,8 @@ class LimitedTarget:
             raise UsageError(
                 f"container {self._name} of this host is not running, or has no address"
                 + (f" on network {network}" if network else ""),
-                hint="Start it. With --only-networks, no container of another host takes its place.",
+                hint="Start it. With --only-networks, no container of another host takes its place."
+                " Only if you mean such a container, give its address from 'weave status dns'.",
                 code=Code.CONTAINER_UNKNOWN,
             )
         return choose_destination(self._name, network, self._list_others(network, directory), directory)

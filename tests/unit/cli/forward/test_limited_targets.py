@@ -174,6 +174,14 @@ def test_a_stopped_or_replaced_container_has_no_substitute(
     assert running() == before
 
 
+def test_a_container_that_has_moved_to_another_host_is_reached_as_advised(home: Home) -> None:
+    home.containers["api"]["State"] = "exited"
+    with pytest.raises(UsageError) as error:
+        home.forward("api.edge.weave.local")()
+    assert "give its address" in (error.value.hint or "")
+    assert home.forward("10.48.0.66")() == "edge 10.48.0.66"
+
+
 def test_the_address_of_a_local_container_does_not_pass_to_another_host(home: Home) -> None:
     connect = home.forward("10.48.0.4")
     assert connect() == "edge 10.48.0.4"
