@@ -32,6 +32,7 @@ def test_commands_follow_the_names_of_a_limited_host(joined_pair: tuple[LabHost,
     wait_for_name(home, "photos-db-1.weave.local")
 
     _check_forward(home)
+    _check_program_on_one_network(home)
     with _using_lan_server(home, server):
         _check_doctor(home)
     _check_lookup(home, address(server, "hub"))
@@ -75,6 +76,19 @@ def _check_forward(home: LabHost) -> None:
         assert until(lambda: greeting(home, port), 30, "the server's container responds") == "hub"
     home.run("docker stop photos-db-1")
     assert_refused(home.sh("weave forward photos-db-1:7000 0"), "not running")
+
+
+def _check_program_on_one_network(home: LabHost) -> None:
+    home.run("docker run -d --init --name bound --net=shop --net=private busybox sleep 1d")
+    home.run(f"docker exec bound sh -c 'echo bound >index.html; httpd -p {address(home, 'bound')}:7000'")
+    fetch = "busybox wget -qO- http://127.0.0.1:7000/"
+    with home.terminal("exec weave forward bound:7000") as terminal:
+        terminal.wait_for("Forwarding")
+        assert home.sh(fetch).status != 0
+        terminal.wait_for("--network")
+    with _forwarding(home, "--network shop bound") as port:
+        assert home.run(fetch.replace("7000", str(port))) == "bound"
+    home.run("docker rm -f bound")
 
 
 def _check_doctor(home: LabHost) -> None:

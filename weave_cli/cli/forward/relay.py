@@ -106,6 +106,14 @@ class _Resolver:
                 self._expires_at = read_steady() + _LOOKUP_CACHE_S
             return self._last
 
+    def advise_on_refusal(self) -> str:
+        """Return the hint for a target that has refused a connection."""
+        hint = "Check the port, and that the program does not listen only on the container's loopback."
+        if not self._only_networks or self._network in self._only_networks:
+            return hint
+        # With `--only-networks`, a container's bridge network comes before its listed one.
+        return f"{hint} If it listens only on another network than {self._network}, name that with --network."
+
     def _find(self) -> Destination:
         directory = self._read_directory()
         # If the option is unset meanwhile, the name must not come to mean another host's container.
@@ -215,7 +223,7 @@ class _Relay:
         reasons = "; ".join(f"{target}: {error.strerror or error}" for target, error in failures)
         raise HostError(
             f"cannot connect to {self._request.name} at {reasons}",
-            hint="Check the port, and that the program does not listen only on the container's loopback."
+            hint=self._resolver.advise_on_refusal()
             if is_refused
             else "See 'weave status'. A container attached in its own subnet needs --attach.",
         )
