@@ -4,7 +4,7 @@ The search starts from the kernel's path MTU. Because some routers drop large pa
 probed, and smaller ones are chosen by bisection. The neighbour acknowledges each probe with its size.
 
 A lost probe proves nothing by itself. So each retry is followed by *witnesses*: small probes that together
-have as many bytes. The loss counts only if all of them arrive. That rules out an outage, and also a full
+have as many bytes. The loss counts only if that many bytes arrive. That rules out an outage, and also a full
 queue, which lets a single small packet in while it drops large ones.
 """
 
@@ -26,7 +26,7 @@ _RETRY_S: Final = 0.1
 _CHECK_TIMEOUT_S: Final = 1.0
 _MIN_WITNESSES: Final = 3
 #: Witnessed losses until the MTU in use counts as too large. At any rate of random loss, a witnessed loss
-#: comes before an arrival at most one time in seven.
+#: comes before an arrival at most one time in four.
 _LOSSES_TO_LOWER: Final = 16
 #: Witnessed losses until any other size counts as too large. The next check corrects a mistake.
 _LOSSES_TO_NARROW: Final = 4
@@ -51,7 +51,7 @@ class PathMtuSearch:
         self._lowest_bad = mtu + 1
         #: The sizes of this search that have not been acknowledged.
         self._probed: set[int] = set()
-        #: By size, how many witnesses of the candidate have not been acknowledged.
+        #: By size, how many more witnesses of the candidate must be acknowledged.
         self._witnesses: Counter[int] = Counter()
         self._retries = self._unwitnessed = self._losses = 0
         self._to_send: list[int] = []
@@ -108,7 +108,8 @@ class PathMtuSearch:
         count = max(_MIN_WITNESSES, -(-self._candidate // SAFE_MTU))
         size = self._candidate // count - self._retries % _WITNESS_SIZES
         self._witnesses[size] = count
-        self._to_send += [self._candidate, *count * [size]]
+        spares = (count - _MIN_WITNESSES) // 2  # a lossy path rarely delivers all those of a jumbo probe
+        self._to_send += [self._candidate, *(count + spares) * [size]]
         self.next_wake = now + _RETRY_S * 2 ** (self._unwitnessed // 2)
         self._retries += 1
         self._unwitnessed += 1

@@ -94,6 +94,16 @@ def test_a_black_hole_is_found_despite_random_loss():
     assert pair.links["a"].mtu == 1338
 
 
+@pytest.mark.parametrize(("path_mtu", "loss"), [(1500, 0.1), (1500, 0.2), (9000, 0.2), (9000, 0.4)])
+def test_a_jumbo_link_finds_the_mtu_of_a_lossy_path(path_mtu, loss):
+    rng = random.Random(1)
+    pair = Pair(link_mtu=9000, path_mtu=path_mtu)
+    pair.loses = lambda now, sender, length: length > 23 and rng.random() < loss
+    pair.start("b", "a")
+    carry_traffic(pair, 3)
+    assert carry_traffic(pair, 50) == {path_mtu - 62}
+
+
 def test_a_search_without_replies_ends_and_keeps_the_mtu():
     search = PathMtuSearch(overhead=62, mtu=65535)
     search.on_path_mtu(1500, START)
