@@ -205,13 +205,14 @@ def check_server_reaches_nothing_else(internet: Internet, server: LabHost, home:
 
 
 def check_edge_with_isolation(internet: Internet, server: LabHost, home: LabHost) -> None:
-    """The example's files also work after edge was created again with --isolate-containers."""
+    """With Traefik as a hub, the sites work after edge was created again with --isolate-containers."""
     in_project(home, "docker rm -f client && docker compose down")
     in_project(server, "docker rm -f intruder && docker compose down")
     (create,) = re.findall(r"^server\$ (weave network create .+)$", _GUIDE, re.MULTILINE)
     server.run(f"weave network rm edge && {create} --isolate-containers", timeout=120)
     home.run("weave network wait edge", timeout=120)
     server.run(find_fix(server, "network edge was created again"))
+    replace_in_file(server, f"{PROJECT}/compose.yaml", "# driver_opts", "driver_opts")
     for host in (server, home):
         in_project(host, "docker compose up -d")
     check_sites(internet)

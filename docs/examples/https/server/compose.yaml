@@ -8,7 +8,7 @@ services:
     networks:
       default: # edge is internal, so the ports and Let's Encrypt need another network
       edge:
-        driver_opts: {works.weave.hub: "true"} # needed if edge has --isolate-containers
+        # driver_opts: {works.weave.hub: "true"} # uncomment if edge has --isolate-containers
     volumes:
       - /var/lib/weave-discovery/edge:/discovery:ro
       - certificates:/certificates
