@@ -139,6 +139,7 @@ class LimitedNames:
         taken = {_fold(entry["Hostname"]) for entry in list_live_names(self._dns)}
         for network in self._networks:
             yield from (remote for remote in self._list_aliases(network) if remote.name not in taken)
+        for network in self._networks:
             yield from (remote for remote in self._list_entries(network) if remote.name not in own)
 
     def _list_entries(self, network: ListedNetwork) -> Iterator[RemoteName]:
