@@ -221,7 +221,7 @@ class Leases(LeasePeer):
         if self._is_renewed():
             return _State.CHANGING if self.table.is_pending(lease) else _State.VALID
         is_starting = self.uptime() < self._started_at + _START_S or self.allocator.ring.is_empty
-        if is_starting or not self._voters.list_awaited(lease):  # without other voters, nobody can take over
+        if is_starting or not self._voters.list_awaited(lease):  # a takeover needs another voter
             return _State.UNCONFIRMED
         return _State.LAPSED
 
