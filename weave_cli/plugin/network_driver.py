@@ -298,11 +298,20 @@ class UnusedDevices:
     def __init__(self, router: AsyncRouterClient) -> None:
         self._router = router
         self._removals = Tasks("cannot remove the devices of a network")
+        self._failed_keys: set[str] = set()
 
     def remove_later(self, config: NetworkConfig | None) -> None:
-        """Remove the network's devices once they are unused. If that fails, the router removes them later."""
+        """Remove the network's devices once they are unused."""
         if config is not None and config.isolated_network:
             self._removals.start(self._remove(config.isolated_network))
+
+    def retry_failed(self) -> None:
+        """Repeat the requests that the router has missed.
+
+        It would keep the devices for another minute, and refuse `weave network rm` as long as they exist.
+        """
+        while self._failed_keys:
+            self._removals.start(self._remove(self._failed_keys.pop()))
 
     def cancel(self) -> None:
         self._removals.cancel()
@@ -313,3 +322,4 @@ class UnusedDevices:
             await self._router.drop_isolated_network(key)
         except RouterError as error:
             log.info("could not remove the devices of network %s yet: %s", key, error)
+            self._failed_keys.add(key)

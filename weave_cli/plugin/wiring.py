@@ -125,6 +125,7 @@ class Plugin:
             journal, links, self._gateway, self._lan_members, hosts_files, options.wants_multicast_route
         )
         self._monitor.add_listener(self._resync)
+        self._monitor.add_listener(self._unused_devices.retry_failed)
 
     async def serve(self, stop: asyncio.Event) -> None:
         """Serve Docker until `stop` is set. Raises HostError if a socket cannot be opened."""

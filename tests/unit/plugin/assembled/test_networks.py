@@ -10,6 +10,7 @@ from tests.fakes.docker_commands import RefusedError
 from weave_cli.base.names import ISOLATED_OPTION
 from weave_cli.net.container_isolation import ISOLATE_CONTAINERS
 from weave_cli.router_api import network_calls
+from weave_cli.router_api.endpoints import ensure_isolated_network
 
 
 @pytest.fixture
@@ -165,3 +166,46 @@ def test_an_isolated_network_has_its_bridge_until_soon_after_its_last_container(
     host.docker.stop("web")
     host.wait(4)
     assert "could not remove the devices of network isolate-containers:shop yet" in caplog.text
+
+
+def stop_last_container_without_router(host):
+    """Return the bridge of the network `shop`, which the plugin could not have removed."""
+    host.launch()
+    host.create_network("shop")
+    host.docker.run("web", "shop")
+    (link,) = map(host.kernel.links.get, host.kernel.list_ports())
+    bridge = link.bridge
+    host.stop_router()
+    host.docker.stop("web")
+    host.wait(10)
+    assert bridge in host.kernel.links
+    return bridge
+
+
+def test_a_network_is_removable_if_its_last_container_stopped_while_the_router_was_down(host):
+    bridge = stop_last_container_without_router(host)
+    host.start_router()
+    host.wait(5)
+    assert bridge not in host.kernel.links
+    host.ask_router(network_calls.remove_network("shop"))
+
+
+def test_a_bridge_stays_if_a_container_has_started_before_the_repeated_removal(host):
+    bridge = stop_last_container_without_router(host)
+    host.start_router()
+    host.docker.start("web")
+    host.wait(10)
+    assert bridge in host.kernel.links
+
+
+def test_a_removal_that_has_succeeded_is_not_repeated(host):
+    bridge = stop_last_container_without_router(host)
+    host.start_router()
+    host.wait(5)
+    host.stop_router()
+    host.wait(5)
+    host.start_router()
+    (shop,) = host.ask_router(network_calls.list_networks())
+    host.ask_router(ensure_isolated_network(shop.key))
+    host.wait(10)
+    assert bridge in host.kernel.links
