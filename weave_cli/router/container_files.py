@@ -3,7 +3,7 @@
 Consoles and updaters keep a container's environment and volumes, but not its files: the password, and the
 sentinel that makes the router resume with its last peers. So the state volume has a copy of the password,
 encrypted with a key from the container's environment. Neither `docker inspect` nor a backup of the volume
-reveals the password, and no other launch can read the copy.
+is enough to read that copy, and no other launch can read it.
 """
 
 from __future__ import annotations

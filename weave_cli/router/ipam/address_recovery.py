@@ -27,7 +27,7 @@ from weave_cli.router_api.report.address_use import RECOVERED_OWNER
 
 log = logging.getLogger(__name__)
 
-#: Other hosts dial a lost peer at least once a minute.
+#: Other hosts dial a lost peer every few seconds in a small mesh, and every 30 to 90 s in a large one.
 _PEER_WAIT_S: Final = 75.0
 _CHECK_INTERVAL_S: Final = 5.0
 #: Request number of claims that no caller waits for; AllocatorService counts from 1.

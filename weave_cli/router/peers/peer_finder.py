@@ -20,7 +20,7 @@ log = logging.getLogger(__name__)
 
 #: A review reads all connections of all peers.
 _GAP_PER_PAIR_S: Final = 0.003
-#: After `weave reset --keep-config` an inviter comes back, and cannot dial hosts behind NAT.
+#: An inviter that has left may come back, and cannot dial hosts behind NAT.
 _RETURN_S: Final = 3600.0
 
 
