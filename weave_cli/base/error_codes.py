@@ -23,9 +23,9 @@ class ExitStatus(IntEnum):
 
     SUCCESS = 0, "success"
     FAILURE = 1, "usage error or general failure"
-    NOT_RUNNING = 2, "the container exists but is not running, or another container has its name"
-    RESTARTING = 3, "the router or plugin container is in a restart loop"
-    NOT_JOINED = 4, "'weave launch --wait' timed out; weave keeps running"
+    NOT_RUNNING = 2, "the container exists but is not running, or a name that weave needs is taken"
+    RESTARTING = 3, "a daemon to launch is in a restart loop"
+    NOT_JOINED = 4, "'weave launch --wait' timed out, or a peer can never connect; weave keeps running"
     WARNINGS = 10, "'weave doctor' or 'weave connectivity' reported warnings"
     BROKEN = 11, "'weave doctor' or 'weave connectivity' reported failures"
     HUNG_UP = 129, "interrupted by SIGHUP; the message says whether changes were rolled back"
@@ -49,7 +49,7 @@ class NoticeCode(_DescribedCode):
     """Codes of notices: warnings and notes from a command that succeeds."""
 
     NOTE = "note", "a notice without a specific code; it may get one in a later release"
-    CUT_OFF = "cut-off", "containers were disconnected from a network, as requested"
+    CUT_OFF = "cut-off", "containers were disconnected, or a revocation also cut off other hosts"
     DEPRECATED = "deprecated", "a command or option has been replaced or is no longer needed"
     DNS_OFF = "dns-off", "the router was launched without weaveDNS, so the name cannot be resolved"
     DOCKER_SNAP = "docker-snap", "Docker is a snap, which weave is not tested with"
@@ -61,10 +61,10 @@ class NoticeCode(_DescribedCode):
     IMAGE_BUILT = "image-made", "the image had to be built first, which takes some time"
     KERNEL_OLD = "kernel-old", "the kernel is older than the minimum supported version"
     LEFTOVERS_REMOVED = "leftovers-removed", "leftovers of an earlier run were removed"
-    NAME_TOO_LONG = "name-too-long", "the container name is not a valid hostname, so another one is used"
+    NAME_TOO_LONG = "name-too-long", "the container name is too long for a hostname, so another one is used"
     NETWORK_KEPT = "network-stays", "a network was not removed: it has containers, or Docker refused"
     NO_OVERLAY = "no-overlay", "the host has joined, but no overlay carries traffic in both directions"
-    NOT_APPLIED = "not-applied", "a host is offline, or has not confirmed the change of a network"
+    NOT_APPLIED = "not-applied", "a host is offline, or has not applied or confirmed the change of a network"
     NOT_CONNECTED = "not-connected", "the router is running, but has reached no other host"
     NOT_HANDED_OVER = "not-handed-over", "this host's addresses were not handed over to other hosts"
     NOT_MERGED = "not-merged", "the peer is in another mesh, which has not merged with this host's"
@@ -78,12 +78,12 @@ class NoticeCode(_DescribedCode):
         "the password includes a byte-order mark, whitespace or line breaks, or has an unusual encoding",
     )
     PENDING = "pending", "a part of the stored configuration is not in effect"
-    PROXY_ABSENT = "proxy-absent", "the proxy is not running"
+    PROXY_ABSENT = "proxy-absent", "the proxy is not running, or has no TCP port for a remote client"
     PROXY_NEEDED = "proxy-needed", "until the proxy runs, containers start late and without the network"
-    RANGE_OVERLAP = "range-overlap", "container addresses overlap with a route on the host"
+    RANGE_OVERLAP = "range-overlap", "container addresses overlap with a host's route, or a subnet of Docker"
     RESTART_NEEDED = "restart-needed", "Docker must be restarted for a changed setting to take effect"
-    REVOKED = "revoked", "the other hosts refuse this one, because it was revoked"
-    ROLLED_BACK = "rolled-back", "a relaunch failed, and the daemon runs as it did before"
+    REVOKED = "revoked", "the other hosts refuse this one, because it was revoked or needs an invitation"
+    ROLLED_BACK = "rolled-back", "a change such as a relaunch failed, and the daemon runs as it did before"
     UNCLAIMED = "unclaimed", "a container's existing address could not be claimed for it"
     WAITING = "waiting", "the command waited for another weave command"
 
@@ -98,9 +98,9 @@ class Code(_DescribedCode):
     UNKNOWN_PAGE = "unknown-page", "unknown page of 'weave status'"
     BAD_ADDRESS = "bad-address", "invalid or unusable IP address, CIDR or subnet"
     BAD_PEER_NAME = "bad-peer-name", "invalid peer name"
-    BAD_SETTING = "bad-setting", "invalid value in an environment variable"
+    BAD_SETTING = "bad-setting", "invalid environment variable, Docker context or stored option"
     BAD_PASSWORD = "bad-password", "invalid password or password file"
-    BAD_TOKEN = "bad-token", "the token for --join is mistyped, or is not a token"
+    BAD_TOKEN = "bad-token", "the token for --join is mistyped, unreadable, or not a token"
     TOKEN_TRUNCATED = "token-truncated", "a part of the token for --join is missing"
     NO_EFFECT = "no-effect", "nothing was found or changed; without a terminal, the notice nothing-to-do"
 
@@ -109,31 +109,31 @@ class Code(_DescribedCode):
     DOCKER_UNREACHABLE = "docker-unreachable", "cannot connect to the Docker daemon"
     DOCKER_TOO_OLD = "docker-too-old", "Docker Engine is older than the minimum supported version"
     DOCKER_UNSUPPORTED = "docker-unsupported", "unsupported engine, such as Podman or rootless Docker"
-    DOCKER_COMMAND = "docker-command", "the docker command is missing or failed"
+    DOCKER_COMMAND = "docker-command", "the docker command is missing, or a step of 'weave run' failed"
     CONTAINER_UNKNOWN = "container-unknown", "no container has that name or ID"
     CONTAINER_NOT_RUNNING = "container-not-running", "the container is stopped or restarting"
     CONTAINER_DIED = "container-died", "the container exited during the operation"
     CONTAINER_ON_HOST = "container-on-host-network", "the container uses the host network"
-    NAME_TAKEN = "name-taken", "an unrelated container or network has a name that weave needs"
+    NAME_TAKEN = "name-taken", "an unrelated container, network or plugin has a name that weave needs"
     CONTAINERS_ATTACHED = "containers-attached", "containers would lose their network; the message lists them"
     ALREADY_RUNNING = "already-running", "the component to launch is already running"
     RESTARTING = "restarting", "the component to launch exists and is in a restart loop"
-    START_FAILED = "start-failed", "the router or plugin exited during launch, or was not ready in time"
+    START_FAILED = "start-failed", "a daemon cannot start, exited during launch, or was not ready in time"
     IMAGE = "image", "the image cannot be built from this installation"
 
     # The router
     ROUTER = "router", "the router rejected a request"
-    ROUTER_ABSENT = "router-absent", "the router has not been launched"
-    ROUTER_STOPPED = "router-stopped", "the router container exists but is not running"
+    ROUTER_ABSENT = "router-absent", "the router has not been launched, or 'weave stop' has removed it"
+    ROUTER_STOPPED = "router-stopped", "the router's container or service exists but is not running"
     ROUTER_RESTARTING = "router-restarting", "the router container is restarting"
     ROUTER_UNREACHABLE = "router-unreachable", "cannot connect to the router"
     ROUTER_NOT_READY = "router-not-ready", "the router is still starting"
     ALLOCATION_OFF = "allocation-off", "the router was launched without IP address allocation"
     ALLOCATION_ENDED = "allocation-ended", "the router shut down before it could allocate an address"
     DNS_OFF = "dns-off", "the router was launched without weaveDNS"
-    DNS_UNREACHABLE = "dns-unreachable", "weaveDNS does not respond"
-    PROXY_ABSENT = "proxy-absent", "the proxy is not running"
-    NOT_JOINED = "not-joined", "the router and plugin are running; waiting for peers or addresses timed out"
+    DNS_UNREACHABLE = "dns-unreachable", "weaveDNS does not respond, or containers cannot reach it"
+    PROXY_ABSENT = "proxy-absent", "the proxy is not running, or has no TCP port for a remote client"
+    NOT_JOINED = "not-joined", "weave is running, but waiting for peers or addresses failed"
     TAKEOVER_REFUSED = "takeover-refused", "a peer's addresses could not be taken over"
 
     # Joining and revoking
@@ -143,9 +143,15 @@ class Code(_DescribedCode):
     TOKEN_WITHDRAWN = "token-withdrawn", "the invitation was removed, or its host was reset or revoked"
     INVITER_UNREACHABLE = "inviter-unreachable", "cannot connect to the host that made the invitation"
     CLOCK_SKEW = "clock-skew", "the clocks of this host and the inviter differ too much"
-    OTHER_NETWORK = "other-network", "this host's stored secret or options are not those of the mesh"
+    OTHER_NETWORK = (
+        "other-network",
+        "this host's secret or options are not those of the mesh, or it was revoked",
+    )
     SECRET_LOST = "secret-lost", "this host was in an encrypted mesh, but has lost its secret or key"
-    JOIN_FAILED = "join-failed", "the router could not connect to the inviter; the launch was rolled back"
+    JOIN_FAILED = (
+        "join-failed",
+        "the router could not connect, or the mesh refuses this host; the launch was rolled back",
+    )
     HOSTS_CUT_OFF = "hosts-cut-off", "hosts without a key would be cut off; the message lists them"
 
     # The host
@@ -160,7 +166,7 @@ class Code(_DescribedCode):
     RANGE_OVERLAP = "range-overlap", "the address range overlaps with a route, or with a pool of Docker"
     BRIDGE_MISSING = "bridge-missing", "a bridge is missing or has no address"
     BRIDGE_FOREIGN = "bridge-foreign", "a conflicting network device exists that this weave did not create"
-    STORE = "store", "the router's or plugin's database cannot be read or written"
+    STORE = "store", "a database, the stored configuration or a key file cannot be read or written"
     PROTOCOL = "protocol", "mesh protocol violation"
 
     # Other

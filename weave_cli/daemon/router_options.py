@@ -96,7 +96,9 @@ class RouterOptions(DaemonOptions):
         parse=_parse_name,
         normalize=lambda text: format_peer_name(parse_peer_name(text)),
     )
-    discovery: bool = Section.HOST.switch("--no-discovery", "Connect only to the given peers", default=True)
+    discovery: bool = Section.HOST.switch(
+        "--no-discovery", "Dial only the given peers; other hosts can still connect", default=True
+    )
     connection_limit: int = Section.HOST.option(
         "--conn-limit",
         "N",
@@ -211,7 +213,7 @@ class RouterOptions(DaemonOptions):
     trusted_subnets: tuple[Cidr, ...] = Section.JOINING.option(
         "--trusted-subnets",
         "CIDR,...",
-        "Do not encrypt between hosts in these subnets; set it on both",
+        "Do not encrypt between hosts in these subnets; set it on both. Open UDP 6785 (--port + 2) too",
         **_SUBNETS,
     )
     only_networks: tuple[str, ...] = only_networks_option()

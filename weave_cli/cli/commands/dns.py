@@ -24,8 +24,8 @@ from weave_cli.cli.framework.suggestions import (
 def dns_args() -> None:
     """Print the 'docker run' options that enable weaveDNS.
 
-    A container needs these options to resolve names on other hosts, unless you have run 'weave dns-default
-    enable'.
+    A container needs these options to resolve names on other hosts, except with 'weave dns-default enable',
+    'weave run' or the proxy.
 
     You can repeat arguments of your 'docker run' after the command. For example, 'weave dns-args --name web'
     also prints --hostname=web.weave.local. It does not print the arguments that you gave.
@@ -59,7 +59,7 @@ def dns_add() -> None:
     "fqdn",
     metavar="FQDN",
     shell_complete=complete_from(qualified_names),
-    help="Name to remove (default: all)",
+    help="Name to remove (default: all of CONTAINER's)",
 )
 @_addresses_and_container
 def dns_remove() -> None:

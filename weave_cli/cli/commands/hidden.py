@@ -30,7 +30,7 @@ def bridge_type() -> int:
 
 @command("docker-bridge-ip", needs=Needs.ROUTER, hidden=True, runs="commands.dns_args:docker_bridge_ip")
 def docker_bridge_ip() -> None:
-    """Print the address of Docker's bridge, without a newline."""
+    """Print the address of weaveDNS, by default that of Docker's bridge, without a newline."""
 
 
 @command("create-bridge", hidden=True, runs="commands.bridge_actions:create_bridge")

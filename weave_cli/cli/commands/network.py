@@ -11,8 +11,8 @@ from weave_cli.cli.framework.command import group
 def network() -> None:
     """Create, list or remove networks shared by all hosts.
 
-    All connected hosts create the network in Docker, as do hosts that join later. Networks are isolated from
-    each other.
+    All connected hosts create the network in Docker, as do hosts that join later. By default, networks are
+    isolated from each other.
 
     'list' is the same as 'ls', and 'remove' the same as 'rm'.
     """
@@ -72,8 +72,8 @@ def inspect() -> None:
 def remove() -> None:
     """Remove a network from all hosts.
 
-    No container on any host may use it. If an offline host returns with running containers on it, the network
-    is restored.
+    No container or exposed host may use it. If an offline host returns with running containers on it, the
+    network is restored.
     """
 
 

@@ -16,13 +16,13 @@ from weave_cli.cli.framework.suggestions import complete_from, known_targets, ne
 def connect() -> None:
     """Add peers to connect to.
 
-    PEER is an address or a name, with :PORT if the port is not 6783. Put an IPv6 address in brackets before
-    :PORT. The router keeps trying to connect until you run 'weave forget', or revoke that host. It gives up
-    if PEER is this host, or has the same peer name. Repeat the command to make it try again.
+    PEER is an address or a name, with :PORT if its port is not this host's. Put an IPv6 address in brackets
+    before :PORT. The router keeps trying to connect until you run 'weave forget', or revoke that host. It
+    gives up if PEER is this host, or has the same peer name. Repeat the command to make it try again.
 
-    If PEER is in another mesh, the command waits for the two meshes to merge. They merge only if one of the
-    two meshes has no address in use on any of its hosts. Otherwise they stay separate, and the command prints
-    a warning but exits with status 0.
+    If PEER is in another mesh, the command waits up to 20 s for the two meshes to merge. They merge only if
+    one of the two meshes has no address in use on any of its hosts. Otherwise they stay separate, and the
+    command prints a warning but exits with status 0.
     """
 
 
@@ -34,7 +34,8 @@ def connect() -> None:
 def forget() -> None:
     """Stop trying to connect to peers.
 
-    Use the same PEER as for 'weave launch' or 'weave connect'. Existing connections stay open.
+    Use the same PEER as for 'weave launch' or 'weave connect'. Existing connections stay open, and peer
+    discovery still finds hosts in the mesh.
     """
 
 

@@ -86,8 +86,8 @@ def run(
 def start() -> None:
     """Start a stopped container and attach it to the network.
 
-    Prints the container's name. ADDRESS is the same as for 'weave attach'. The container is killed if it
-    cannot be attached.
+    Prints CONTAINER. ADDRESS is the same as for 'weave attach'. The container is killed if it cannot be
+    attached.
     """
 
 
@@ -96,5 +96,5 @@ def start() -> None:
 def restart() -> None:
     """Restart a container and keep its addresses.
 
-    Prints the container's name.
+    Prints CONTAINER, which must be running.
     """

@@ -33,7 +33,7 @@ EXAMPLES: Final[Mapping[str, tuple[tuple[str, str], ...]]] = {
         ("weave launch-proxy --rewrite-inspect", "show weave addresses in 'docker inspect'"),
         ("weave launch-proxy -H tcp://0.0.0.0:12375 --tlsverify", "for remote clients with certificates"),
     ),
-    "stop-router": (("weave stop-router", "attached containers stay connected, new ones have to wait"),),
+    "stop-router": (("weave stop-router", "containers lose other hosts within a minute, and new ones fail"),),
     "stop-plugin": (("weave stop-plugin", "also removes the network 'weave' if it is unused"),),
     "stop-proxy": (("weave stop-proxy", "containers started through it stay connected"),),
     "run": (
@@ -116,7 +116,7 @@ EXAMPLES: Final[Mapping[str, tuple[tuple[str, str], ...]]] = {
         ("weave connect host3", "add host3"),
         ("weave connect --replace host3 host4:7000", "connect to these two only"),
     ),
-    "forget": (("weave forget host3", "do not reconnect to host3"),),
+    "forget": (("weave forget host3", "undo 'weave connect host3'"),),
     "rmpeer": (("weave rmpeer host3", "take over the addresses of host3"),),
     "rejoin": (("weave rejoin", "on a cloned host, when 'weave status' asks for it"),),
     "prime": (("weave prime", "wait before the first container is started"),),

@@ -37,9 +37,9 @@ def launch() -> None:
     is left unchanged. To change the options of running daemons, use 'weave relaunch'.
 
     Use --encrypt on the first host, and --join on the others. With --join, the command returns when this host
-    is connected. If the host cannot join, the command fails and changes nothing.
+    is connected. If the host cannot join, the launch fails and is rolled back.
 
-    To connect without an invitation, name another host as PEER. Add :PORT if its port is not 6783.
+    To connect without an invitation, name another host as PEER. Add :PORT if its port is not this host's.
 
     If --wait times out, the command exits with status 4. The daemons keep running, and keep trying to
     connect.
@@ -102,7 +102,8 @@ def relaunch() -> None:
 def launch_router() -> None:
     """Start the router only.
 
-    Prints the container ID. PEER is the address or name of another host, with :PORT if that is not 6783.
+    Prints the container ID. PEER is the address or name of another host, with :PORT if its port is not this
+    host's.
     """
 
 
@@ -130,8 +131,8 @@ def launch_plugin() -> None:
 def launch_proxy() -> None:
     """Start the Docker API proxy only.
 
-    Containers created through it, as after 'eval $(weave env)', are on the network before their programs
-    start. Their variable WEAVE_CIDR sets the addresses; 'none' keeps a container off the network.
+    Containers created through it without --net, as after 'eval $(weave env)', are on the network before their
+    programs start. Their variable WEAVE_CIDR sets the addresses; 'none' keeps a container off the network.
     """
 
 

@@ -101,8 +101,8 @@ router_options = stack(
 plugin_options = stack(*_declared(PluginOptions, without=RouterOptions))
 
 _LISTEN_HELP: Final = (
-    "Where the proxy listens: unix:///PATH or tcp://IP:PORT; repeatable (default: TCP port 12375 if"
-    " DOCKER_HOST points to a TCP port of Docker, otherwise unix:///var/run/weave/weave.sock)"
+    "Where the proxy listens: unix:///PATH or tcp://IP:PORT; repeatable (default: TCP port 12375 if Docker"
+    " has a TCP port and you launch over TCP or SSH, otherwise unix:///var/run/weave/weave.sock)"
 )
 
 _tls_options = stack(

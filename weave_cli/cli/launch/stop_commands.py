@@ -16,12 +16,11 @@ def stop() -> None:
     Stops the router, plugin and proxy. It is not an error if nothing is running.
 
     Containers keep their interfaces and addresses, and those on this host can still reach each other.
-    weaveDNS stops with the router, and so does traffic to other hosts that uses the overlay 'sleeve'. The
+    weaveDNS and the overlay 'sleeve' stop at once, and all other traffic to other hosts after a minute. The
     Docker network 'weave' is removed unless a container, running or stopped, is attached to it.
 
-    'weave launch --resume' starts all three daemons again, with the same options and the installed build of
-    weave. 'docker start weave' also starts all three with the same options, but with the build that ran
-    before.
+    'weave launch --resume' starts the daemons again, with the same options and the installed build of weave.
+    Without systemd services, so does 'docker start weave', but with the build that ran before.
 
     If you have installed a new build, 'weave stop' builds its image before it stops anything.
     """
@@ -38,7 +37,7 @@ def stop_router() -> None:
 def stop_plugin() -> None:
     """Stop the network plugin only.
 
-    Removes the Docker network 'weave' first, unless containers are attached to it.
+    Also removes the Docker network 'weave' and disables the managed plugin, unless they are in use.
     """
 
 
@@ -59,9 +58,10 @@ def stop_proxy() -> None:
 def reset() -> None:
     """Leave the mesh and remove everything weave created.
 
-    Hands this host's addresses over to other hosts, then removes the router, plugin, proxy and their state,
-    the plugin's networks, the bridge, interfaces and firewall rules. Refuses while a container, running or
-    stopped, is attached to one of the plugin's networks, because it would permanently lose that network.
+    Hands this host's addresses over to other hosts if the router is running. Then removes the router, plugin,
+    proxy and their state, the plugin's networks, the bridge, interfaces and firewall rules. Refuses while a
+    container, running or stopped, is attached to one of the plugin's networks, because it would permanently
+    lose that network.
 
     A copy of another host, such as a cloned virtual machine, must not hand over the original's addresses. On
     a copy, run 'weave stop-router' and then 'weave reset --force'.

@@ -51,8 +51,8 @@ def _parse_lifetime(text: str) -> int:
 def invite() -> None:
     """Print the command with which another host joins.
 
-    The mesh must be encrypted, by --encrypt or a password, and this host must be running when the other
-    one joins. Keep the token secret until it is used.
+    The mesh must be encrypted, by --encrypt or a password, and this host must be running when the other one
+    joins. Keep the token secret until it is used up.
     """
 
 
@@ -80,7 +80,7 @@ def list_invitations() -> None:
 def revoke() -> None:
     """Lock a host out of an encrypted mesh.
 
-    HOST is a nickname, peer name or key from 'weave status members'. All hosts close their connections to it
-    and change the secret, and its addresses and names are reclaimed. From then on, new hosts need an
-    invitation: a password is no longer enough.
+    HOST is a nickname, peer name or key from 'weave status members'. All reachable hosts close their
+    connections to it and change the secret, and its addresses and names are reclaimed. From then on, new
+    hosts need an invitation: a password is no longer enough.
     """

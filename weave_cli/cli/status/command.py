@@ -64,7 +64,8 @@ def status(*, topics: tuple[str, ...], watch: float | None, svg: str | None, dot
     shows which hosts are missing. 'members' shows when each host of an encrypted mesh joined, and who
     invited it. 'config' shows the stored options, without secrets, also while weave is stopped.
 
-    Except for 'config', the exit status is 1 if the router is unreachable or not ready.
+    Except for 'config', the exit status is 1 if the router is unreachable; without a page, also if it is not
+    ready.
     """
     settings = read_settings()
     output = get_output()

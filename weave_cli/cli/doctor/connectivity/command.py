@@ -39,10 +39,11 @@ def connectivity() -> None:
     Starts two temporary containers on this host, tests ping, UDP, TCP, full-size packets, multicast and DNS
     between them, and reports where packets are lost.
 
-    With --hosts, it also tests the connections to other hosts, including those on networks from 'weave
-    network create'. No container starts on the other hosts, because their routers respond to the tests. Name
-    a host by its nickname, its peer name, or its address from 'weave status connections'. A host with
-    --only-networks accepts no tests, and is judged by the heartbeats of its connection.
+    With --hosts, it also tests the connections to other hosts, including those on the networks from 'weave
+    network create' that this host uses. No container starts on the other hosts, because their routers respond
+    to the tests. Name a host by its nickname, its peer name, or its address from 'weave status connections'.
+    A host with --only-networks neither runs nor accepts tests, and is judged by the heartbeats of its
+    connection.
 
     Exit status: 0 all tests passed, 10 they passed but traffic takes the slow path, 11 a test failed, 1 the
     tests could not run.
