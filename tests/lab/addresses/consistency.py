@@ -54,6 +54,8 @@ class Container:
     is_proxied: bool = False
     ran_unobserved: bool = False
     """It started and stopped between two observations, so its last addresses are unknown."""
+    shared: frozenset[str] = frozenset()
+    """The addresses that this backup's replacement has used since. They may be kept for either of the two."""
     network_count: int = 0
     """All Docker networks, including those of other drivers."""
     endpoints: tuple[Endpoint, ...] = ()
@@ -111,9 +113,9 @@ class Host:
 
     @property
     def used(self) -> frozenset[str]:
-        """The addresses that containers have, request or are known to keep."""
+        """The addresses that containers have, request, share or are known to keep."""
         return frozenset[str]().union(
-            *(container.addresses | container.wanted | container.kept for container in self.containers)
+            *(each.addresses | each.wanted | each.shared | each.kept for each in self.containers)
         )
 
     @property
@@ -137,6 +139,14 @@ class Fault:
 
 #: Rules that may be violated temporarily, until reconciliation has run.
 EVENTUAL: Final = frozenset({"leftover address", "leftover device", "leftover name", "missing name", "ring"})
+
+
+def list_shared(backup: Container, containers: Collection[Container]) -> frozenset[str]:
+    """The addresses that the backup from an interrupted edit shares with its replacement on that host."""
+    if backup.is_running:
+        return frozenset()
+    replacements = (other for other in containers if backup.name == f"{other.name}-old")
+    return backup.shared.union(*(backup.kept & (other.addresses - other.wanted) for other in replacements))
 
 
 def find_faults(hosts: Sequence[Host]) -> list[Fault]:

@@ -13,7 +13,15 @@ import socket
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any, Final, TypeVar
 
-from tests.lab.addresses.consistency import PROXIED, Container, Endpoint, Host, Interface, RingPart
+from tests.lab.addresses.consistency import (
+    PROXIED,
+    Container,
+    Endpoint,
+    Host,
+    Interface,
+    RingPart,
+    list_shared,
+)
 from tests.lab.hosts import LabHost
 from tests.placements import Placement
 from weave_cli.base.errors import HostError
@@ -72,6 +80,8 @@ class Observer:
         self._host = host
         self._former: dict[tuple[str, str], str] = {}
         """Addresses that containers last had on a network."""
+        self._shared: dict[str, frozenset[str]] = {}
+        """See `Container.shared`; by container ID."""
         self._starts = {_NEVER}
         """Start times of the containers that were observed while running."""
 
@@ -179,6 +189,7 @@ class Observer:
             for container in containers
             for endpoint in container.endpoints
         }
+        self._shared = {container.id: list_shared(container, containers) for container in containers}
 
     def _container(
         self, details: Mapping[str, Any], networks: Collection[str], endpoints: Collection[str]
@@ -199,6 +210,7 @@ class Observer:
             always_restarts=details["HostConfig"]["RestartPolicy"]["Name"] == "always",
             is_proxied=PROXIED in (details["Config"]["Labels"] or ()),
             ran_unobserved=not pid and state["StartedAt"] not in self._starts,
+            shared=self._shared.get(container_id, frozenset()),
             network_count=len(known),
             endpoints=tuple(
                 Endpoint(

@@ -108,6 +108,12 @@ host1$ weave network create --subnet 10.48.1.0/27 wiki
 host2$ weave network create --subnet 10.48.1.0/28 wiki
 host2$ docker run -d --init --rm --name x2 --net wiki busybox sleep 1d
 """
+#: An edit that fails halfway leaves its backup behind.
+_REPLACEMENT_REMOVED = """
+host3$ docker stop b3 && docker rename b3 b3-old && \
+docker run -d --init --name b3 --net weave busybox sleep 1d
+host3$ docker rm -f b3
+"""
 
 
 @pytest.mark.night
@@ -117,6 +123,7 @@ def test_rare_sequences_that_random_steps_have_found(runner, three_hosts):
     assert [container.addresses for container in runner.seen[1].containers] == [{"10.32.0.1"}]
     check_unobserved_container(runner, three_hosts[0])
     check_unavoidable_duplicate(runner, three_hosts[1])
+    check_backup_of_removed_container(runner, three_hosts[2])
     runner.finish()
 
 
@@ -148,3 +155,15 @@ def check_unavoidable_duplicate(runner, host2):
     assert "shared IP address" in list_broken_rules(runner)
     runner.run(*parse_rounds("host2! heal"))
     assert "shared IP address" not in list_broken_rules(runner)
+
+
+def check_backup_of_removed_container(runner, host3):
+    """The address of a removed replacement is kept for its backup, and so is no leftover."""
+    runner.run(*parse_rounds("host3$ docker run -d --init --name b3 --net weave busybox sleep 1d"))
+    shared = address(host3, "b3")
+    for steps in parse_rounds(_REPLACEMENT_REMOVED):
+        runner.run(steps)
+    assert shared in runner.seen[2].owned
+    assert shared not in runner.seen[2].unexplained
+    runner.run(*parse_rounds("host3$ docker rename b3-old b3 && docker start b3"))
+    assert address(host3, "b3") == shared

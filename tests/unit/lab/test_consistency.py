@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from tests.lab.addresses.consistency import Container, Fault, Host, RingPart, find_faults
+from tests.lab.addresses.consistency import Container, Fault, Host, RingPart, find_faults, list_shared
 from tests.lab.addresses.restarts import find_down, find_moved, list_started_together
 from tests.unit.lab.sample_hosts import DB, FAR, FIRST, WEB, make_host, running, stopped
 
@@ -82,6 +82,20 @@ def test_an_unobserved_run_explains_one_address() -> None:
     assert check(unobserved, "10.32.0.9", *WEB.addresses) == {"leftover address"}
     assert check(stopped(WEB), "10.32.0.9") == {"leftover address"}
     assert check(replace(stopped(DB), ran_unobserved=True), "10.32.0.9") == {"leftover address"}
+
+
+@pytest.mark.parametrize(
+    ("user", "broken"),
+    [
+        (running("b1", "10.32.0.6"), set()),
+        (running("b1", "10.32.0.6", wanted="10.32.0.6"), {"leftover address"}),
+        (running("c1", "10.32.0.6"), {"leftover address"}),
+    ],
+)
+def test_a_backup_explains_only_the_address_of_its_removed_replacement(user, broken):
+    backup = replace(stopped(WEB), name="b1-old")
+    later = replace(backup, endpoints=(), shared=list_shared(backup, [backup, user]))
+    assert rules(replace(make_host(1, later), owned={"10.32.0.6": WEB.addresses})) == broken
 
 
 def test_the_router_has_lost_an_address() -> None:
