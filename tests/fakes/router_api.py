@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import socket
 import ssl
 import uuid
 from collections.abc import AsyncIterator, Awaitable, Callable
@@ -78,15 +79,22 @@ class FakeRouterApi:
         application.add_routes(self._routes())
         self._runner = web.AppRunner(application, handler_cancellation=True, shutdown_timeout=0.1)
         await self._runner.setup()
-        site = web.TCPSite(self._runner, "127.0.0.1", self._port, ssl_context=tls)
-        await site.start()
+        self._listener = socket.create_server(("127.0.0.1", self._port))
+        await web.SockSite(self._runner, self._listener, ssl_context=tls).start()
         self._port = self._runner.addresses[0][1]
         self.address = f"127.0.0.1:{self._port}"
 
     async def stop(self) -> None:
         if self._runner is not None:
+            await self._finish_accepting()
             await self._runner.cleanup()
             self._runner = None
+
+    async def _finish_accepting(self) -> None:
+        """asyncio leaks a connection that it has accepted, but not set up, when its server closes."""
+        asyncio.get_running_loop().remove_reader(self._listener)
+        for _step in ("create the transport", "connect the protocol", "start the handler"):
+            await asyncio.sleep(0)
 
     def restart_forgetting_names(self) -> None:
         """Simulate a restart between two calls of a client."""
