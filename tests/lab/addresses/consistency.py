@@ -143,10 +143,16 @@ EVENTUAL: Final = frozenset({"leftover address", "leftover device", "leftover na
 
 def list_shared(backup: Container, containers: Collection[Container]) -> frozenset[str]:
     """The addresses that the backup from an interrupted edit shares with its replacement on that host."""
-    if backup.is_running:
+    if backup.is_running or not backup.endpoints:
         return frozenset()
-    replacements = (other for other in containers if backup.name == f"{other.name}-old")
-    return backup.shared.union(*(backup.kept & (other.addresses - other.wanted) for other in replacements))
+    shared = backup.shared
+    for other in containers:
+        if backup.name == f"{other.name}-old":
+            shared |= backup.kept & other.addresses
+            shared -= other.wanted & other.addresses
+        else:
+            shared -= other.addresses
+    return shared
 
 
 def find_faults(hosts: Sequence[Host]) -> list[Fault]:

@@ -105,6 +105,7 @@ class Observer:
     def forget_all(self) -> None:
         """Forget the addresses of stopped containers, after the host has lost or released them."""
         self._former.clear()
+        self._shared.clear()
 
     def _observe(self) -> Host:
         for driver in _DRIVERS:  # a plugin that was killed takes a second to listen again

@@ -94,8 +94,17 @@ def test_an_unobserved_run_explains_one_address() -> None:
 )
 def test_a_backup_explains_only_the_address_of_its_removed_replacement(user, broken):
     backup = replace(stopped(WEB), name="b1-old")
-    later = replace(backup, endpoints=(), shared=list_shared(backup, [backup, user]))
+    yielded = replace(backup.endpoints[0], former="")
+    later = replace(backup, endpoints=(yielded,), shared=list_shared(backup, [backup, user]))
     assert rules(replace(make_host(1, later), owned={"10.32.0.6": WEB.addresses})) == broken
+
+
+def test_sharing_ends_if_the_backup_runs_is_disconnected_or_loses_the_address():
+    backup = replace(stopped(WEB), name="b1-old", shared=WEB.addresses)
+    assert list_shared(backup, []) == WEB.addresses
+    assert not list_shared(replace(backup, is_running=True), [])
+    assert not list_shared(replace(backup, endpoints=()), [])
+    assert not list_shared(backup, [running("c1", "10.32.0.6")])
 
 
 def test_the_router_has_lost_an_address() -> None:
