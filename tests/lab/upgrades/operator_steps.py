@@ -113,7 +113,7 @@ class Operator:
     def _start_new(self, host: int, options: str, then: str = "") -> str:
         """A step that fails leaves no container behind."""
         self._count += 1
-        name = f"c{self._count}"
+        name = f"app{self._count}"  # Docker would take a missing `c5` for the start of another ID
         self._containers[name] = host
         command = f"docker run -d --init --restart unless-stopped --name {name} {options}busybox sleep 1d"
         return f"{command}{then.format(name)} || ! docker rm -f {name}"
