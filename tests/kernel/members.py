@@ -83,4 +83,4 @@ def read_secret(router: Router) -> str:
 
 
 def list_owners(router: Router) -> set[str]:
-    return {entry["Nickname"] for entry in report(router)["IPAM"]["Entries"]}
+    return {entry["Nickname"] for entry in report(router)["IPAM"]["Entries"] or ()}

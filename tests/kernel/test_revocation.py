@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 import pytest
 
-from tests.kernel.members import list_inviters, list_peers, post, report, wait_for_mesh
+from tests.kernel.members import list_inviters, list_owners, list_peers, post, report, wait_for_mesh
 from tests.kernel.passwords import PASSWORD, password_option
 from tests.kernel.programs import eventually
 from tests.kernel.routers import Router
@@ -32,13 +32,15 @@ def test_full_disk_revokes_nothing_and_a_revocation_ends_unencrypted_traffic(rou
     try:
         wait_for_mesh(launch(one, trusted), launch(two, trusted, one.host.address))
         eventually(lambda: f"00:00:00:00:00:00 dst {two.host.address}" in read_entries(), read_entries)
+        # Granting a range replaces share.json. If that overlapped the filling, a page would be free again.
+        eventually(lambda: list_owners(two) == {"host1", "host2"}, two.log)
         with pytest.raises(OSError, match="No space"):
             (one.state / "filler").write_bytes(bytes(4 << 20))
         form = {"Content-Type": "application/x-www-form-urlencoded"}
         status, text = one.ask("POST", "/revoke", body="host=host2", headers=form)
         (one.state / "filler").unlink()
+        assert status != 200 and "nothing was revoked" in text, text
         assert list_inviters(one).keys() == list_peers(one) == {"host1", "host2"}
-        assert status != 200 and "nothing was revoked" in text
 
         assert post(one, "/revoke", host="host2")["isDone"]
         # The entries of a connection that has merely ended would stay for a minute.
