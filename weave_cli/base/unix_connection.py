@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import socket
 import struct
+from contextlib import suppress
+from pathlib import Path
 from typing import Final
 
 _CREDENTIALS: Final = struct.Struct("3i")  # pid, uid, gid
@@ -19,6 +21,13 @@ def connect_unix(path: str, timeout_s: float) -> socket.socket:
         sock.close()
         raise
     return sock
+
+
+def has_listener(path: str | Path) -> bool:
+    """Whether a process listens on the socket. Raises OSError if that cannot be determined."""
+    with suppress(ConnectionRefusedError, FileNotFoundError), connect_unix(str(path), 1.0):
+        return True
+    return False
 
 
 def is_served_by_root(sock: socket.socket) -> bool:

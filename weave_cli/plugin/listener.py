@@ -21,7 +21,8 @@ from typing import Final, NamedTuple
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_files import resolve_plugin_socket
 from weave_cli.base.names import HOST_PROC_MOUNT, PLUGIN_SOCKET_DIRECTORY, SWARM_SOCKET
-from weave_cli.host.system.unix_sockets import bind_unix_socket, has_listener
+from weave_cli.base.unix_connection import has_listener
+from weave_cli.host.system.unix_sockets import bind_unix_socket
 
 BACKLOG: Final = 128
 #: The path must be unique: a process of any container may get our PID next.

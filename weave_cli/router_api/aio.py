@@ -18,6 +18,7 @@ from yarl import URL
 
 from weave_cli.base.errors import describe_error
 from weave_cli.base.host_port import join_host_port, parse_host_port
+from weave_cli.base.unix_connection import has_listener
 from weave_cli.net.addresses import Cidr
 from weave_cli.router_api import container_calls, endpoints, network_calls
 from weave_cli.router_api.endpoints import Call
@@ -124,7 +125,10 @@ class AsyncRouterClient:
         if (path := find_control_socket(self._address)) is not None:
             with suppress(aiohttp.ClientConnectorError):  # a stale socket, so nothing was sent
                 return await self._request_on(_BacklogConnector(path), call)
-        return await self._request_on(aiohttp.TCPConnector(), call)
+        try:
+            return await self._request_on(_FallbackConnector(self._address), call)
+        except _SocketOpenedError as opened:
+            return await self._request_on(_BacklogConnector(opened.path), call)
 
     async def _request_on(self, connector: aiohttp.BaseConnector, call: Call[T]) -> Response:
         async with aiohttp.ClientSession(
@@ -136,6 +140,31 @@ class AsyncRouterClient:
                 call.method, url, data=call.body, headers=call.headers, allow_redirects=False
             ) as response:
                 return read_response(response.status, response.headers, await response.read())
+
+
+class _SocketOpenedError(Exception):
+    """The router has just opened its control socket. Nothing was sent."""
+
+    def __init__(self, path: str) -> None:
+        super().__init__(path)
+        self.path = path
+
+
+class _FallbackConnector(aiohttp.TCPConnector):
+    """Connects over TCP, unless the router has opened its control socket meanwhile (see `transport`)."""
+
+    def __init__(self, address: str) -> None:
+        super().__init__()
+        self._router_address = address
+
+    async def connect(self, *args: Any, **kwargs: Any) -> Connection:
+        connection = await super().connect(*args, **kwargs)
+        path = find_control_socket(self._router_address)
+        with suppress(OSError):  # the socket is of no use to us
+            if path is not None and has_listener(path):
+                connection.close()
+                raise _SocketOpenedError(path)
+        return connection
 
 
 class _BacklogConnector(aiohttp.UnixConnector):

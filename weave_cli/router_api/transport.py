@@ -1,4 +1,8 @@
-"""Connects to the router's HTTP API: on its Unix socket if that is accessible, otherwise over TCP."""
+"""Connects to the router's HTTP API: on its Unix socket if that is accessible, otherwise over TCP.
+
+A router may start between the two attempts, and by default refuses changes over TCP. It opens its Unix
+sockets first, so a client that has connected over TCP tries them again before it sends anything.
+"""
 
 from __future__ import annotations
 
@@ -18,12 +22,21 @@ CONNECT_TIMEOUT_S: Final = 3.0
 
 def connect_to_router(address: str) -> socket.socket:
     """Return a socket that is connected to the router at `ip:port`. Raises OSError."""
+    if control := _connect_to_control_socket(address):
+        return control
+    sock = socket.create_connection(parse_host_port(address), CONNECT_TIMEOUT_S)
+    if control := _connect_to_control_socket(address):  # the router has just started
+        sock.close()
+        return control
+    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    return sock
+
+
+def _connect_to_control_socket(address: str) -> socket.socket | None:
     if (path := find_control_socket(address)) is not None:
         with suppress(OSError):  # stale socket, or permission denied
             return connect_unix(path, CONNECT_TIMEOUT_S)
-    sock = socket.create_connection(parse_host_port(address), CONNECT_TIMEOUT_S)
-    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    return sock
+    return None
 
 
 def find_control_socket(address: str) -> str | None:

@@ -27,10 +27,10 @@ from tests.placements import Placement
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_files import resolve_plugin_socket
 from weave_cli.base.names import BRIDGE, GUEST_LINK, SHARED_LABEL
+from weave_cli.base.unix_connection import has_listener
 from weave_cli.host.netlink.interfaces import read_mtu
 from weave_cli.host.netlink.links import dump_interfaces
 from weave_cli.host.netlink.netns import call_in_namespace_fd
-from weave_cli.host.system.unix_sockets import has_listener
 from weave_cli.net.addresses import format_address
 
 T = TypeVar("T")

@@ -14,9 +14,9 @@ from typing import Final
 from weave_cli.base.control_socket import ROUTER_DIRECTORY, RUN_DIRECTORY, control_socket
 from weave_cli.base.host_files import on_host
 from weave_cli.base.names import IPTABLES_LOCK
+from weave_cli.base.unix_connection import has_listener
 from weave_cli.host.system.discovery_directory import prepare_discovery_directory
 from weave_cli.host.system.firewall_lock import share_lock
-from weave_cli.host.system.unix_sockets import has_listener
 
 _TMPFILES: Final = "/etc/tmpfiles.d/weave.conf"
 _INTERVAL_S: Final = 2.0

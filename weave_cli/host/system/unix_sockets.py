@@ -6,13 +6,12 @@ import os
 import socket
 import time
 from collections.abc import Iterator, Mapping
-from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
 from weave_cli.base.host_files import real_host_path
-from weave_cli.base.unix_connection import connect_unix, read_credentials
+from weave_cli.base.unix_connection import connect_unix, has_listener, read_credentials
 from weave_cli.host.system.listeners import list_open_files
 
 _TIMEOUT_S: Final = 5.0
@@ -22,13 +21,6 @@ _FLAGS = 3
 _INODE = 6
 _PATH = 7
 _LISTENS: Final = 1 << 16
-
-
-def has_listener(path: str | Path) -> bool:
-    """Whether a process listens on the socket. Raises OSError if that cannot be determined."""
-    with suppress(ConnectionRefusedError, FileNotFoundError), connect_unix(str(path), 1.0):
-        return True
-    return False
 
 
 def bind_unix_socket(path: str | Path, *, mode: int) -> socket.socket:
