@@ -25,7 +25,7 @@ from weave_cli.router_api.endpoints import Call
 from weave_cli.router_api.exhaustion import list_unreachable_owners
 from weave_cli.router_api.responses import AllocatorStatus, Response
 from weave_cli.router_api.sync import RouterUnreachableError, read_response
-from weave_cli.router_api.transport import CONNECT_TIMEOUT_S, find_control_socket
+from weave_cli.router_api.transport import CONNECT_TIMEOUT_S, find_control_sockets
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -122,7 +122,7 @@ class AsyncRouterClient:
         return call.read(response)
 
     async def _request(self, call: Call[T]) -> Response:
-        if (path := find_control_socket(self._address)) is not None:
+        for path in find_control_sockets(self._address):
             with suppress(aiohttp.ClientConnectorError):  # a stale socket, so nothing was sent
                 return await self._request_on(_BacklogConnector(path), call)
         try:
@@ -159,11 +159,11 @@ class _FallbackConnector(aiohttp.TCPConnector):
 
     async def connect(self, *args: Any, **kwargs: Any) -> Connection:
         connection = await super().connect(*args, **kwargs)
-        path = find_control_socket(self._router_address)
-        with suppress(OSError):  # the socket is of no use to us
-            if path is not None and has_listener(path):
-                connection.close()
-                raise _SocketOpenedError(path)
+        for path in find_control_sockets(self._router_address):
+            with suppress(OSError):  # the socket is of no use to us
+                if has_listener(path):
+                    connection.close()
+                    raise _SocketOpenedError(path)
         return connection
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 import socket
+from collections.abc import Iterator
 from contextlib import suppress
 from typing import Final
 
@@ -33,14 +34,14 @@ def connect_to_router(address: str) -> socket.socket:
 
 
 def _connect_to_control_socket(address: str) -> socket.socket | None:
-    if (path := find_control_socket(address)) is not None:
+    for path in find_control_sockets(address):
         with suppress(OSError):  # stale socket, or permission denied
             return connect_unix(path, CONNECT_TIMEOUT_S)
     return None
 
 
-def find_control_socket(address: str) -> str | None:
-    """Return an accessible Unix socket of the router at `ip:port`, possibly a stale one.
+def find_control_sockets(address: str) -> Iterator[str]:
+    """Return the accessible Unix sockets of the router at `ip:port`. Any of them may be stale.
 
     Clients fall back to TCP: routers of 0.1.0 have no such socket and accept changes there. The plugin's
     container sees the router's state directory, and the host's /run as the directory of Docker's socket.
@@ -53,4 +54,4 @@ def find_control_socket(address: str) -> str | None:
         *(str(on_host(path)) for path in host_paths),
         *(f"{DOCKER_DIRECTORY}{path.removeprefix('/run')}" for path in host_paths),
     )
-    return next((path for path in candidates if os.access(path, os.R_OK | os.W_OK)), None)
+    return (path for path in candidates if os.access(path, os.R_OK | os.W_OK))

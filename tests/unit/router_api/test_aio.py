@@ -93,7 +93,7 @@ async def test_calls_wait_while_the_backlog_is_full(tmp_path: Path, monkeypatch:
         writer.close()
 
     path = str(tmp_path / "router.sock")
-    monkeypatch.setattr("weave_cli.router_api.aio.find_control_socket", lambda _: path)
+    monkeypatch.setattr("weave_cli.router_api.aio.find_control_sockets", lambda _: [path])
     async with (
         await asyncio.start_unix_server(serve, path, backlog=1),
         AsyncRouterClient("127.0.0.1:0") as client,

@@ -44,9 +44,9 @@ def path(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.Mon
     """Return the server's socket path. The clients find no socket, that one, or one without a listener."""
     with socket.socket(socket.AF_UNIX) as stale:
         stale.bind(str(tmp_path / "stale"))
-    found = None if request.param == "tcp" else str(tmp_path / request.param)
+    found = [] if request.param == "tcp" else [str(tmp_path / request.param)]
     for module in ("aio", "transport"):
-        monkeypatch.setattr(f"weave_cli.router_api.{module}.find_control_socket", lambda _: found)
+        monkeypatch.setattr(f"weave_cli.router_api.{module}.find_control_sockets", lambda _: found)
     return tmp_path / "unix"
 
 
