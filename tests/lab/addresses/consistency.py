@@ -54,8 +54,8 @@ class Container:
     is_proxied: bool = False
     ran_unobserved: bool = False
     """It started and stopped between two observations, so its last addresses are unknown."""
-    shared: frozenset[str] = frozenset()
-    """The addresses that this backup's replacement has used since. They may be kept for either of the two."""
+    maybe_kept: frozenset[str] = frozenset()
+    """Former addresses that it may have lost: its replacement has used them, or its host was removed."""
     network_count: int = 0
     """All Docker networks, including those of other drivers."""
     endpoints: tuple[Endpoint, ...] = ()
@@ -113,9 +113,9 @@ class Host:
 
     @property
     def used(self) -> frozenset[str]:
-        """The addresses that containers have, request, share or are known to keep."""
+        """The addresses that containers have, request, keep or may keep."""
         return frozenset[str]().union(
-            *(each.addresses | each.wanted | each.shared | each.kept for each in self.containers)
+            *(each.addresses | each.wanted | each.maybe_kept | each.kept for each in self.containers)
         )
 
     @property
@@ -141,18 +141,18 @@ class Fault:
 EVENTUAL: Final = frozenset({"leftover address", "leftover device", "leftover name", "missing name", "ring"})
 
 
-def list_shared(backup: Container, containers: Collection[Container]) -> frozenset[str]:
-    """The addresses that the backup from an interrupted edit shares with its replacement on that host."""
-    if backup.is_running or not backup.endpoints:
+def list_maybe_kept(container: Container, containers: Collection[Container]) -> frozenset[str]:
+    """The next `maybe_kept` of a container, which may be the backup from an interrupted edit."""
+    if container.is_running or not container.endpoints:
         return frozenset()
-    shared = backup.shared
+    maybe_kept = container.maybe_kept
     for other in containers:
-        if backup.name == f"{other.name}-old":
-            shared |= backup.kept & other.addresses
-            shared -= other.wanted & other.addresses
+        if container.name == f"{other.name}-old":
+            maybe_kept |= container.kept & other.addresses
+            maybe_kept -= other.wanted & other.addresses
         else:
-            shared -= other.addresses
-    return shared
+            maybe_kept -= other.addresses
+    return maybe_kept
 
 
 def find_faults(hosts: Sequence[Host]) -> list[Fault]:

@@ -20,7 +20,7 @@ from tests.lab.addresses.consistency import (
     Host,
     Interface,
     RingPart,
-    list_shared,
+    list_maybe_kept,
 )
 from tests.lab.hosts import LabHost
 from tests.placements import Placement
@@ -80,8 +80,8 @@ class Observer:
         self._host = host
         self._former: dict[tuple[str, str], str] = {}
         """Addresses that containers last had on a network."""
-        self._shared: dict[str, frozenset[str]] = {}
-        """See `Container.shared`; by container ID."""
+        self._maybe_kept: dict[str, frozenset[str]] = {}
+        """See `Container.maybe_kept`; by container ID."""
         self._starts = {_NEVER}
         """Start times of the containers that were observed while running."""
 
@@ -102,10 +102,18 @@ class Observer:
             if users.get(address, container) == container
         }
 
+    def accept_removal(self, containers: Sequence[Container]) -> None:
+        """A removed host reserves a stopped container's address again only if it gets that range back."""
+        for container in containers:
+            for endpoint in container.endpoints:
+                if endpoint.former and not (container.is_running or endpoint.wanted):
+                    del self._former[container.id, endpoint.network]
+                    self._maybe_kept[container.id] |= {endpoint.former}
+
     def forget_all(self) -> None:
         """Forget the addresses of stopped containers, after the host has lost or released them."""
         self._former.clear()
-        self._shared.clear()
+        self._maybe_kept.clear()
 
     def _observe(self) -> Host:
         for driver in _DRIVERS:  # a plugin that was killed takes a second to listen again
@@ -190,7 +198,7 @@ class Observer:
             for container in containers
             for endpoint in container.endpoints
         }
-        self._shared = {container.id: list_shared(container, containers) for container in containers}
+        self._maybe_kept = {container.id: list_maybe_kept(container, containers) for container in containers}
 
     def _container(
         self, details: Mapping[str, Any], networks: Collection[str], endpoints: Collection[str]
@@ -211,7 +219,7 @@ class Observer:
             always_restarts=details["HostConfig"]["RestartPolicy"]["Name"] == "always",
             is_proxied=PROXIED in (details["Config"]["Labels"] or ()),
             ran_unobserved=not pid and state["StartedAt"] not in self._starts,
-            shared=self._shared.get(container_id, frozenset()),
+            maybe_kept=self._maybe_kept.get(container_id, frozenset()),
             network_count=len(known),
             endpoints=tuple(
                 Endpoint(

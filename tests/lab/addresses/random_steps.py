@@ -505,7 +505,7 @@ def is_failure_expected(step: Step, before: Sequence[Host], after: Sequence[Host
     held = {
         address for container in others for address in container.addresses | container.wanted | container.kept
     }
-    held |= {address for container in others for address in container.shared}
+    held |= {address for container in others for address in container.maybe_kept}
     held |= {address for host in (*before, *after) for address in host.exposed}
     # A restart removes the interface of `weave attach`, but the router keeps its address for the container.
     ids = {container.id for container in others if container.is_running}

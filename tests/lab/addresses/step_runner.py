@@ -346,6 +346,7 @@ class Runner:
         until(lambda: "Refusal" not in report(host)["IPAM"], _DISRUPTED_S, f"{host.name} has rejoined")
         until(lambda: not report(host)["IPAM"]["PendingClaims"], _DISRUPTED_S, "its claims are settled")
         seen = until(self._observe_without_duplicates, _DISRUPTED_S, "no address is used twice")
+        self._observers[host.number - 1].accept_removal(seen[host.number - 1].containers)
         other.run("docker ps -aq --filter label=heir | xargs -r docker rm -f")
         # Containers with --ip, and those of the proxy, have lost their interface or have failed to start.
         running = {container.id for container in before.containers if container.is_running}

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from tests.lab.addresses.consistency import Container, Fault, Host, RingPart, find_faults, list_shared
+from tests.lab.addresses.consistency import Container, Fault, Host, RingPart, find_faults, list_maybe_kept
 from tests.lab.addresses.restarts import find_down, find_moved, list_started_together
 from tests.unit.lab.sample_hosts import DB, FAR, FIRST, WEB, make_host, running, stopped
 
@@ -95,16 +95,16 @@ def test_an_unobserved_run_explains_one_address() -> None:
 def test_a_backup_explains_only_the_address_of_its_removed_replacement(user, broken):
     backup = replace(stopped(WEB), name="b1-old")
     yielded = replace(backup.endpoints[0], former="")
-    later = replace(backup, endpoints=(yielded,), shared=list_shared(backup, [backup, user]))
+    later = replace(backup, endpoints=(yielded,), maybe_kept=list_maybe_kept(backup, [backup, user]))
     assert rules(replace(make_host(1, later), owned={"10.32.0.6": WEB.addresses})) == broken
 
 
 def test_sharing_ends_if_the_backup_runs_is_disconnected_or_loses_the_address():
-    backup = replace(stopped(WEB), name="b1-old", shared=WEB.addresses)
-    assert list_shared(backup, []) == WEB.addresses
-    assert not list_shared(replace(backup, is_running=True), [])
-    assert not list_shared(replace(backup, endpoints=()), [])
-    assert not list_shared(backup, [running("c1", "10.32.0.6")])
+    backup = replace(stopped(WEB), name="b1-old", maybe_kept=WEB.addresses)
+    assert list_maybe_kept(backup, []) == WEB.addresses
+    assert not list_maybe_kept(replace(backup, is_running=True), [])
+    assert not list_maybe_kept(replace(backup, endpoints=()), [])
+    assert not list_maybe_kept(backup, [running("c1", "10.32.0.6")])
 
 
 def test_the_router_has_lost_an_address() -> None:
