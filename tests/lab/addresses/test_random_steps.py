@@ -99,10 +99,10 @@ host2! relaunch
 host2$ docker run -d --init --name b2 --net weave --ip 10.32.0.1 busybox sleep 1d
 """
 #: Neither host knows the other's block for the subnet, so both can use the same address.
-#: Host 1 first needs space for its block, because host 2 has taken over all that it had.
+#: Host 1 first fetches the whole of the last free block, because host 2 has taken over all that it had.
 _DEFINED_APART = """
-host1$ for call in 'POST localhost/ip/space/10.32.2.0/23' 'DELETE localhost/ip/space'; do \
-curl -fs --unix-socket /run/weave/router.sock -X $call; done
+host1$ curl -fs --unix-socket /run/weave/router.sock -X PUT 'localhost/ip/space/10.32.2.[224-255]/22' && \
+curl -fs --unix-socket /run/weave/router.sock -X DELETE localhost/ip/space
 host2! separate
 host1$ weave network create --subnet 10.48.1.0/27 wiki
 host2$ weave network create --subnet 10.48.1.0/28 wiki
