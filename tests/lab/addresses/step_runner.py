@@ -49,6 +49,8 @@ _LOST_AFTER_STALL: Final = round(3 / INTERVAL_S)
 _LOST_AFTER_DISRUPTION: Final = round(60 / INTERVAL_S)
 #: After a longer stall, routers replace their connections, which is slow on an overloaded machine.
 _MAX_STALL_S: Final = 10.0
+#: After a partition, hosts connect, and then have 3 s to report whether they use a former subnet.
+_RETURN_S: Final = 5.0
 _SHOWN_ROUNDS: Final = 40
 #: The last host is always ephemeral, with a lease that no isolation outlasts. Any host may get the short one.
 _LONG_LEASE: Final = "--ephemeral=1h"
@@ -65,6 +67,7 @@ class Runner:
         self._rest: Sequence[Mapping[str, Any]] = ()
         """The state of each host without containers."""
         self._cut: set[int] = set()
+        self._healed_at = float("-inf")
         self._shortages: set[str] = set()
         """The log lines in which a plugin has released the addresses of stopped containers."""
         self._since: dict[Fault, float] = {}
@@ -101,6 +104,7 @@ class Runner:
             return
         self.rounds.append(steps)
         is_disrupted = any(step.is_disruption for step in steps)
+        has_just_healed = time.monotonic() - self._healed_at < _RETURN_S
         before = self.seen
         stall = next((step for step in steps if step.is_stall), None)
         steps = tuple(step for step in steps if step is not stall)
@@ -122,6 +126,8 @@ class Runner:
             raise AssertionError(self._explain(map(str, moved)))
         for step, result in zip(steps, results, strict=True):
             if not result or is_network_failure_expected(step, steps, before):
+                continue
+            if has_just_healed and "which still has the subnet" in result:
                 continue
             if not is_failure_expected(step, before, self.seen):
                 raise AssertionError(self._explain([f"refused without a reason: {result}"]))
@@ -401,6 +407,7 @@ class Runner:
         self._lab.unblock()
         # TCP retransmission backs off, so a connection can stall for as long again as the partition lasted.
         until(self._do_all_respond, _DISRUPTED_S, "all hosts respond again")
+        self._healed_at = time.monotonic()
 
     def _do_all_respond(self) -> bool:
         ips = {host.ip for host in self._hosts}
