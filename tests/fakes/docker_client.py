@@ -12,18 +12,12 @@ from typing import Any, ClassVar
 from urllib.parse import quote, urlencode
 from uuid import uuid4
 
-import requests
-from docker.errors import APIError, NotFound, NullResource
+from docker.errors import NotFound, NullResource
 
-from tests.fakes.docker_engine import FakeEngine, FakeImage, FakePlugin
+from tests.fakes.docker_engine import FakeEngine, FakeImage, FakePlugin, refusal
 from weave_cli.engine.client import Docker
 
-
-def refusal(explanation: str, status: int = 500) -> APIError:
-    """The exception that the SDK raises for an error response."""
-    response = requests.Response()
-    response.status_code = status
-    return APIError(explanation, response=response, explanation=explanation)
+__all__ = ["FakeSdkClient", "pack_files", "refusal"]
 
 
 class FakeSdkClient:

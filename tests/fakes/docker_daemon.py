@@ -9,7 +9,7 @@ import json
 import secrets
 import time
 from collections import defaultdict
-from contextlib import suppress
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from ipaddress import IPv4Network
@@ -17,6 +17,7 @@ from urllib.parse import quote
 
 from tests.fakes.docker_commands import RefusedError, send_request
 from tests.fakes.docker_engine import FakeContainer, FakeEngine, FakeImage
+from weave_cli.base.settings import is_older
 
 _BUILT_IN = ("bridge", "macvlan", "null", "default")
 _GATEWAY = "docker_gwbridge"
@@ -37,11 +38,12 @@ class _Container(FakeContainer):
     started_at: str = "0001-01-01T00:00:00Z"
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
     """Held during each change. `inspect` waits for it, but the list of containers does not."""
+    unlocked: asyncio.Event = field(default_factory=asyncio.Event)
 
     def to_row(self):
         status = f"Exited ({self.exit_status})" if self.status == "exited" else self.status
         networks = {"Networks": self.stale_networks or self.networks}
-        return {**super().to_row(), "Labels": self.labels, "Status": status, "NetworkSettings": networks}
+        return {**super().to_row(), "Status": status, "NetworkSettings": networks}
 
     def to_details(self):
         details = super().to_details()
@@ -54,7 +56,7 @@ class _Container(FakeContainer):
 
 
 class DockerDaemon(FakeEngine):
-    """Its methods raise RefusedError or NotFound. `root` is the host's root directory."""
+    """Its methods raise RefusedError or APIError. `root` is the host's root directory."""
 
     def __init__(self, root, kernel):
         super().__init__(images=[FakeImage("sha256:0", "busybox")])
@@ -85,7 +87,8 @@ class DockerDaemon(FakeEngine):
 
     async def _add_network(self, body):
         name, driver = body["Name"], body.get("Driver") or "bridge"
-        if any(row["Name"] == name for row in self.network_rows):
+        is_checked = body.get("CheckDuplicate") or not is_older(self.info["ServerVersion"], "25.0")
+        if is_checked and any(row["Name"] == name for row in self.network_rows):
             raise RefusedError(409, f"network with name {name} already exists")
         ipam = body.get("IPAM") or {}
         address_driver = ipam.get("Driver") or "default"
@@ -151,13 +154,13 @@ class DockerDaemon(FakeEngine):
 
     async def connect(self, key, container, settings):
         row = self._get_row(key)
-        async with container.lock:
+        async with self.holding(container):
             container.networks[row["Name"]] = {"NetworkID": "", **_UNCONNECTED, **settings}
             if container.is_running:
                 await self._join(container, row)
 
     async def disconnect(self, key, container):
-        async with container.lock:
+        async with self.holding(container):
             if key not in container.networks:
                 key = self._get_row(key)["Name"]
             if key not in container.networks:
@@ -166,6 +169,22 @@ class DockerDaemon(FakeEngine):
             del container.networks[key]
 
     # Containers
+
+    def unlock(self, key):
+        super().unlock(key)
+        self.get_container(key).unlocked.set()
+
+    @asynccontextmanager
+    async def holding(self, container):
+        """Wait for earlier requests about the container, and for `unlock`."""
+        name = container.name
+        self.waiting.append(name)
+        async with container.lock:
+            while container.is_locked:
+                container.unlocked.clear()
+                await container.unlocked.wait()
+            self.waiting.remove(name)
+            yield
 
     def create_container(self, name, body):
         if name in self.containers:
@@ -196,7 +215,7 @@ class DockerDaemon(FakeEngine):
         return container_id
 
     async def start(self, container):
-        async with container.lock:
+        async with self.holding(container):
             if container.is_running:
                 return
             directory = self.containers_directory / container.id
@@ -217,6 +236,8 @@ class DockerDaemon(FakeEngine):
             container.status, container.pid = "running", self._next_pid
             container.error, container.exit_status, container.started_at = "", 0, _now()
             self._report_container("start", container)
+            if self.on_start:
+                self.on_start(container)
         if container.name in self.exits_at_once:
             await self.exit(container, self.exits_at_once[container.name])
 
@@ -236,7 +257,7 @@ class DockerDaemon(FakeEngine):
 
     async def exit(self, container, status):
         """End the container's program."""
-        async with container.lock:
+        async with self.holding(container):
             if container.is_running:
                 self._kernel.end_process(container.pid)
                 for settings in container.networks.values():

@@ -12,12 +12,15 @@ from __future__ import annotations
 
 import asyncio
 import json
+import threading
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any, Concatenate, ParamSpec, TypeVar, cast
 from urllib.parse import parse_qs, unquote
 
-from docker.errors import ImageNotFound, NotFound
+import requests
+from docker.errors import APIError, ImageNotFound, NotFound
 
 from tests.fakes.docker_objects import FakeContainer, FakeImage, FakeNetwork, FakePlugin
 from weave_cli import __version__
@@ -33,6 +36,13 @@ __all__ = ["FakeContainer", "FakeDocker", "FakeEngine", "FakeImage", "FakeNetwor
 
 P = ParamSpec("P")
 T = TypeVar("T")
+
+
+def refusal(explanation: str, status: int = 500) -> APIError:
+    """The exception that the SDK raises for an error response."""
+    response = requests.Response()
+    response.status_code = status
+    return APIError(explanation, response=response, explanation=explanation)
 
 
 @dataclass
@@ -70,6 +80,9 @@ class FakeEngine:
     on_read: Callable[[str], None] = lambda _: None
     """Called with the path of each GET request, before the response is built."""
     import_error: str = ""
+    waiting: list[str] = field(default_factory=list)
+    """The container's name for each request that waits for `unlock`, even if its client has left."""
+    _unlocked: threading.Condition = field(default_factory=threading.Condition)
 
     @property
     def client(self) -> Docker:
@@ -134,16 +147,61 @@ class FakeEngine:
         return network_id
 
     def get_container(self, key: str) -> FakeContainer:
-        for container in self.containers.values():
-            if container.name == key or container.id.startswith(key):
-                return container
+        """Look up by full ID, then by name, then by ID prefix."""
+        containers = list(self.containers.values())
+        matches = (
+            [container for container in containers if container.id == key]
+            or [container for container in containers if container.name == key.removeprefix("/")]
+            or [container for container in containers if container.id.startswith(key)]
+        )
+        if len(matches) > 1:
+            raise refusal(f"multiple IDs found with provided prefix: {key}", 400)
+        if matches:
+            return matches[0]
         raise NotFound(f"No such container: {key}")
 
     def get_network(self, key: str) -> FakeNetwork:
-        for network in self.networks.values():
-            if key in (network.id, network.name):
-                return network
+        """Look up by full ID, then by name, then by ID prefix."""
+        networks = self.networks
+        if key in networks:
+            return networks[key]
+        named = [network for network in networks.values() if network.name == key]
+        matches = named or [network for network in networks.values() if network.id.startswith(key)]
+        if len(matches) > 1:
+            basis = "name" if named else "ID prefix"
+            raise refusal(f"network {key} is ambiguous ({len(matches)} matches found based on {basis})", 400)
+        if matches:
+            return matches[0]
         raise NotFound(f"network {key} not found")
+
+    def lock(self, key: str) -> None:
+        """Lock a container as `docker cp` does: inspecting it blocks, but listing it does not."""
+        self.get_container(key).is_locked = True
+
+    def unlock(self, key: str) -> None:
+        with self._unlocked:
+            self.get_container(key).is_locked = False
+            self._unlocked.notify_all()
+
+    @contextmanager
+    def locked(self, *keys: str) -> Iterator[None]:
+        for key in keys:
+            self.lock(key)
+        try:
+            yield
+        finally:
+            for key in keys:
+                self.unlock(key)
+
+    def _wait_for_unlock(self, container: FakeContainer) -> None:
+        if not container.is_locked:
+            return
+        if threading.current_thread() is threading.main_thread():
+            raise requests.ReadTimeout  # a test that waits here could never unlock it
+        with self._unlocked:
+            self.waiting.append(container.name)
+            self._unlocked.wait_for(lambda: not container.is_locked)
+            self.waiting.remove(container.name)
 
     def get_image(self, reference: str) -> FakeImage:
         for image in self.images:
@@ -169,9 +227,11 @@ class FakeEngine:
             return 200, self.read(target)
         except NotFound as error:
             return 404, {"message": error.args[0]}
+        except APIError as error:
+            return error.status_code or 500, {"message": error.explanation}
 
     def read(self, target: str) -> Any:
-        """The document at a path, which may have a query. Raises NotFound."""
+        """The document at a path, which may have a query. Raises APIError."""
         path, _, query = target.partition("?")
         self.on_read(path)
         match [unquote(part) for part in path.split("/")[1:]]:
@@ -179,7 +239,9 @@ class FakeEngine:
                 return self._list_containers(query)
             case ["containers", key, "json"]:
                 self.queries.append(f"inspect {key[-2:]}")
-                return self.get_container(key).to_details()
+                container = self.get_container(key)
+                self._wait_for_unlock(container)
+                return container.to_details()
             case ["networks"]:
                 self.queries.append("list networks")
                 return list(self.network_rows)

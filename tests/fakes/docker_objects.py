@@ -46,6 +46,8 @@ class FakeContainer:
     health: str = ""
     health_log: list[dict[str, Any]] = field(default_factory=list)
     is_paused: bool = False
+    is_locked: bool = False
+    """See `FakeEngine.lock`."""
 
     @property
     def is_running(self) -> bool:
@@ -63,6 +65,8 @@ class FakeContainer:
             "Command": " ".join((*self.entrypoint, *self.command)),
             "State": self.status,
             "Created": self.created_at,
+            "Image": self.image,
+            "Labels": self.labels,
             "HostConfig": self.host_config,
             "NetworkSettings": self._network_settings(),
         }

@@ -5,7 +5,7 @@ import json
 from contextlib import suppress
 
 from aiohttp import web
-from docker.errors import NotFound
+from docker.errors import APIError, NotFound
 
 from tests.fakes.docker_api import FakeDockerApi, route, split_version
 from tests.fakes.docker_commands import RefusedError
@@ -50,6 +50,8 @@ class DockerServer:
                 status, document = await self._change(request.method, parts, request.query, body)
         except NotFound as error:
             status, document = 404, {"message": error.args[0]}
+        except APIError as error:
+            status, document = error.status_code, {"message": error.explanation}
         except RefusedError as error:
             status, document = error.status, {"message": str(error)}
         headers = {"Api-Version": self.api.versions[1], "Server": "Docker/28.5.2 (linux)"}
@@ -61,7 +63,7 @@ class DockerServer:
             case ["_ping" | "version"]:
                 return 200, {"Version": self._daemon.info["ServerVersion"]}
             case ["containers", key, "json"]:
-                async with self._daemon.get_container(key).lock:
+                async with self._daemon.holding(self._daemon.get_container(key)):
                     pass
         return route(self.api, "GET", target)
 
