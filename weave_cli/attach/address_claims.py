@@ -20,7 +20,7 @@ from weave_cli.base.settings import Settings
 from weave_cli.deploy.router_call import explain_unreachable, explaining_unreachable, is_router_down
 from weave_cli.engine import lookup
 from weave_cli.engine.facts import CONTAINER_ID
-from weave_cli.net.addresses import AddressSpec, Cidr, Fixed, FromSubnet, check_assignable
+from weave_cli.net.addresses import AddressSpec, Cidr, Fixed, FromSubnet, check_assignable, list_unused
 from weave_cli.net.ipv6 import derive_address6
 from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
 from weave_cli.router_api.responses import NoAllocatorError
@@ -132,12 +132,18 @@ def check_still_owned(
 
 
 def warn_about_missing_addresses(
-    subject: str, owner: str, cidrs: Sequence[Cidr], had: Collection[Cidr], reporter: Reporter
+    subject: str,
+    owner: str,
+    cidrs: Sequence[Cidr],
+    present: Collection[Cidr],
+    allocated: Sequence[Cidr],
+    reporter: Reporter,
 ) -> None:
     """Warn about addresses that could not be removed: after a typo, the intended address is still there.
 
-    subject: the owner's name in the message.
+    subject: the owner's name in the message. present: what its interface had.
     """
+    had = (*present, *list_unused(allocated, present))
     missing = " ".join(str(cidr) for cidr in cidrs if cidr not in had)
     if missing or not cidrs:
         reporter.notice(

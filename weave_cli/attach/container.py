@@ -51,7 +51,7 @@ from weave_cli.host.devices.guest import (
 )
 from weave_cli.host.netlink.interfaces import find_interface_address
 from weave_cli.host.netlink.netns import is_in_our_namespace
-from weave_cli.net.addresses import AddressSpec, Cidr, Fixed, check_assignable
+from weave_cli.net.addresses import AddressSpec, Cidr, Fixed, check_assignable, list_unused
 from weave_cli.router_api.sync import RouterClient
 
 
@@ -128,7 +128,7 @@ def _attach(
     def undo() -> None:
         with suppress(HostError):
             restore_guest(container.pid, before)
-        remove_container_names(api, container.id, [cidr for cidr in cidrs if cidr not in (before or ())])
+        remove_container_names(api, container.id, list_unused(cidrs, before or ()))
         _release_unused(attempt, container, settings, reporter)
 
     with undone_by(undo):
@@ -243,16 +243,25 @@ def detach(
     with owner_lock(container.id, reporter):
         allocated, cidrs = find_addresses(api, container.id, specs, settings)
         with host_lock(reporter), uninterruptible(FINISHED):
-            previous = allocated
+            present: Sequence[Cidr] = ()
+            kept: Sequence[Cidr] = ()
             with container_errors(container.pid, name):
                 if not is_in_our_namespace(container.pid):
-                    previous += read_guest(container.pid) or ()
+                    present = read_guest(container.pid) or ()
+                    kept = list_kept(container.pid, cidrs)
                     detach_guest(container.pid, cidrs)
-            remove_container_names(api, container.id, cidrs)
+            unused = list_unused(cidrs, kept)
+            remove_container_names(api, container.id, unused)
             publish_record(client, api, container, is_detached=True)
-            release_all(api, container.id, allocated, cidrs)
-    warn_about_missing_addresses(name, name, cidrs, previous, reporter)
+            release_all(api, container.id, allocated, unused)
+    warn_about_missing_addresses(name, name, cidrs, present, allocated, reporter)
     return cidrs
+
+
+def list_kept(pid: int, detached: Sequence[Cidr]) -> list[Cidr]:
+    """Return the addresses that a container keeps if these are detached, including Docker's."""
+    attached = [cidr for cidr in read_guest(pid) or () if cidr not in detached]
+    return [*attached, *read_docker_guest_addresses(pid)]
 
 
 @contextmanager

@@ -238,6 +238,15 @@ _SPECIAL: Final = (
 )
 
 
+def list_unused(cidrs: Iterable[Cidr], in_use: Iterable[Cidr]) -> list[Cidr]:
+    """Return those of `cidrs` whose address is not in use, with any prefix length.
+
+    The kernel tells 10.2.1.1/16 from 10.2.1.1/24, but they share one allocation, names and IPv6 address.
+    """
+    addresses = {cidr.address for cidr in in_use}
+    return [cidr for cidr in cidrs if cidr.address not in addresses]
+
+
 def check_assignable(specs: Iterable[AddressSpec]) -> None:
     """Raise UsageError for a fixed address that cannot be assigned to a container or host.
 

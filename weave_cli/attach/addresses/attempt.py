@@ -16,7 +16,7 @@ from typing import Any, TypeVar
 from weave_cli.attach.addresses.states import State, Trigger
 from weave_cli.attach.addresses.table import AddressTable
 from weave_cli.base.errors import WeaveError
-from weave_cli.net.addresses import AddressSpec, Cidr
+from weave_cli.net.addresses import AddressSpec, Cidr, list_unused
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,10 +86,8 @@ class AttachAttempt:
 
     def _release_others(self, used: Collection[Cidr], trigger: Trigger) -> Procedure[None]:
         owned = yield ListOwned()  # the response to an allocation may have been lost
-        addresses = {cidr.address for cidr in used}
-        for cidr in () if isinstance(owned, WeaveError) else owned:
-            if cidr.address not in addresses:
-                entry = self._table.apply(trigger, cidr, self.container)
-                if entry.state is State.RELEASING:
-                    self._table.remove(Trigger.RELEASED, entry.key)
-                    yield Free(cidr)
+        for cidr in () if isinstance(owned, WeaveError) else list_unused(owned, used):
+            entry = self._table.apply(trigger, cidr, self.container)
+            if entry.state is State.RELEASING:
+                self._table.remove(Trigger.RELEASED, entry.key)
+                yield Free(cidr)

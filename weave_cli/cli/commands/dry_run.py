@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 
 from weave_cli.attach.address_claims import find_addresses
 from weave_cli.attach.bridge import firewall_facts
-from weave_cli.attach.container import container_errors
+from weave_cli.attach.container import container_errors, list_kept
 from weave_cli.attach.records import list_names
 from weave_cli.base.errors import RouterError
 from weave_cli.base.names import BRIDGE, EXPOSE_OWNER, GUEST_LINK
@@ -19,7 +19,7 @@ from weave_cli.host.devices.guest import read_guest
 from weave_cli.host.firewall.facts import FirewallFacts
 from weave_cli.host.firewall.iptables import plan_chains, read_exposures
 from weave_cli.host.netlink.netns import is_in_our_namespace
-from weave_cli.net.addresses import AddressSpec, Cidr, format_address
+from weave_cli.net.addresses import AddressSpec, Cidr, format_address, list_unused
 from weave_cli.router_api.report.dns import list_live_names
 from weave_cli.router_api.report.ipam import list_owners
 from weave_cli.router_api.report.reports import Report
@@ -47,12 +47,13 @@ def plan_detach(
     allocated, cidrs = find_addresses(api, container.id, specs, settings)
     with container_errors(container.pid, name):
         current = None if is_in_our_namespace(container.pid) else read_guest(container.pid)
+        unused = list_unused(cidrs, list_kept(container.pid, cidrs))
     removed = [cidr for cidr in cidrs if cidr in (current or ())]
     yield from (removal("address", str(cidr), f"from container {name}") for cidr in removed)
     if current is not None and set(current) <= set(cidrs):
         yield removal("interface", GUEST_LINK, f"of container {name}")
     yield from _plan_address_release(
-        api, settings, container.id, cidrs, allocated, list_names(api, container)
+        api, settings, container.id, unused, allocated, list_names(api, container)
     )
 
 
@@ -66,7 +67,8 @@ def plan_hide(settings: Settings, specs: Sequence[AddressSpec]) -> Iterator[Plan
             yield removal("address", str(exposure.cidr), f"from {BRIDGE}")
     if after != before:  # otherwise the command does not need iptables
         yield from _plan_rule_removal(firewall_facts(settings, before), firewall_facts(settings, after))
-    yield from _plan_address_release(api, settings, EXPOSE_OWNER, cidrs, allocated)
+    unused = list_unused(cidrs, (exposure.cidr for exposure in after))
+    yield from _plan_address_release(api, settings, EXPOSE_OWNER, unused, allocated)
 
 
 def _plan_rule_removal(before: FirewallFacts, after: FirewallFacts) -> Iterator[PlannedAction]:

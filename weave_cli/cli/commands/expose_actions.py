@@ -12,6 +12,7 @@ from functools import partial
 
 from weave_cli.attach import address_claims
 from weave_cli.attach.bridge import ensure_bridge, firewall_facts
+from weave_cli.attach.records import remove_container_names
 from weave_cli.base import lock
 from weave_cli.base.errors import HostError, RouterError, UsageError
 from weave_cli.base.interrupts import FINISHED, undone_by, uninterruptible
@@ -30,7 +31,7 @@ from weave_cli.deploy.stored_limit import refuse_if_limited
 from weave_cli.host.devices.bridge import announce_exposed, ensure_exposed, read_exposed, remove_exposed
 from weave_cli.host.firewall.facts import Exposure
 from weave_cli.host.firewall.iptables import ensure_rules_without_router, read_exposures
-from weave_cli.net.addresses import AddressSpec, Cidr, FromSubnet
+from weave_cli.net.addresses import AddressSpec, Cidr, FromSubnet, list_unused
 from weave_cli.net.only_networks import Use
 from weave_cli.router_api.exposures import list_exposures, parse_sources, set_automatic_dns
 from weave_cli.router_api.sync import RouterClient, RouterUnreachableError
@@ -124,8 +125,8 @@ def add_addresses(
                     api.hide(cidr)
                 with suppress(HostError):
                     _hide_without_router(bridge, cidr)
-                with suppress(RouterError):
-                    api.release(EXPOSE_OWNER, cidr.address)
+                with suppress(HostError):
+                    _release_unused(api, bridge, [cidr], allocated=())
 
     with lock.owner_lock(EXPOSE_OWNER, reporter), undone_by(partial(undo, bridge.list_addresses())):
         cidrs = address_claims.claim_addresses(
@@ -156,7 +157,7 @@ def remove_addresses(
     with lock.owner_lock(EXPOSE_OWNER, reporter):
         allocated, cidrs = address_claims.find_addresses(api, EXPOSE_OWNER, specs, settings)
         with lock.host_lock(reporter), uninterruptible(FINISHED), updating_resolved(api, reporter):
-            present = (*allocated, *bridge.list_addresses())
+            present = bridge.list_addresses()
             for cidr in cidrs:
                 try:
                     api.hide(cidr)
@@ -164,11 +165,19 @@ def remove_addresses(
                     if not is_router_down(settings):
                         raise explain_unreachable(error, settings) from error
                     _hide_without_router(bridge, cidr)
-                with suppress(RouterError):
-                    api.remove_names(EXPOSE_OWNER, cidr.address)
-            address_claims.release_all(api, EXPOSE_OWNER, allocated, cidrs)
-    address_claims.warn_about_missing_addresses("This host", EXPOSE_OWNER, cidrs, present, reporter)
+            _release_unused(api, bridge, cidrs, allocated)
+    address_claims.warn_about_missing_addresses(
+        "This host", EXPOSE_OWNER, cidrs, present, allocated, reporter
+    )
     return cidrs
+
+
+def _release_unused(
+    api: RouterClient, bridge: HostBridge, cidrs: Sequence[Cidr], allocated: Sequence[Cidr]
+) -> None:
+    unused = list_unused(cidrs, bridge.list_addresses())
+    remove_container_names(api, EXPOSE_OWNER, unused)
+    address_claims.release_all(api, EXPOSE_OWNER, allocated, unused)
 
 
 def _expose_without_router(bridge: HostBridge, cidr: Cidr, reporter: Reporter, *, masquerades: bool) -> None:

@@ -23,7 +23,7 @@ from weave_cli.host.netlink.links import (
     set_link,
 )
 from weave_cli.host.system.own_addresses import list_ipv6_addresses
-from weave_cli.net.addresses import Cidr
+from weave_cli.net.addresses import Cidr, list_unused
 from weave_cli.net.ipv6 import find_ipv4, list_derived_addresses
 from weave_cli.net.networks import AUTOMATIC, Network
 
@@ -127,6 +127,7 @@ def remove_exposed(cidr: Cidr) -> bool:
     if link is None:
         return False
     cidrs6 = (address.cidr for address in list_ipv6_addresses() if address.device == BRIDGE)
-    for derived in list_derived_addresses(cidrs6, (cidr,)):
+    unused = list_unused([cidr], set(list_addresses(link)) - {cidr})
+    for derived in list_derived_addresses(cidrs6, unused):
         remove_address(link, derived)
     return remove_address(link, cidr)

@@ -31,7 +31,7 @@ from weave_cli.host.netlink.links import (
 )
 from weave_cli.host.netlink.netns import call_in_namespace, read_interfaces
 from weave_cli.host.system.sysctls import ensure_interface_sysctls, read_sysctl, set_sysctls
-from weave_cli.net.addresses import Cidr, Cidr6
+from weave_cli.net.addresses import Cidr, Cidr6, list_unused
 from weave_cli.net.ipv6 import list_derived_addresses
 
 _CARRIER_LIMIT_S: Final = 1.0
@@ -180,5 +180,6 @@ def _remove_all_but(kept: tuple[Cidr, ...]) -> None:
 
 
 def _remove_with_derived(link: Link, cidrs: Collection[Cidr]) -> None:
-    for cidr in (*list_derived_addresses(list_addresses(link, with_ipv6=True), cidrs), *cidrs):
+    unused = list_unused(cidrs, set(list_addresses(link)).difference(cidrs))
+    for cidr in (*list_derived_addresses(list_addresses(link, with_ipv6=True), unused), *cidrs):
         remove_address(link, cidr)

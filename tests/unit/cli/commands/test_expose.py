@@ -128,8 +128,8 @@ def test_hide_removes_names_and_releases_addresses(bridge: Bridge, api: CannedRo
     assert list_requests(api) == [
         "GET /ip/weave:expose",
         "DELETE /expose/10.2.1.1/24",
-        "DELETE /name/weave:expose/10.2.1.1",
         "DELETE /expose/10.32.0.1/12",
+        "DELETE /name/weave:expose/10.2.1.1",
         "DELETE /name/weave:expose/10.32.0.1",
         "DELETE /ip/weave:expose/10.2.1.1",
         "DELETE /ip/weave:expose/10.32.0.1",
