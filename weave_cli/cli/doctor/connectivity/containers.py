@@ -7,6 +7,8 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 
+from docker.types import LogConfig
+
 from weave_cli.attach.container import AttachOptions, attach
 from weave_cli.base.errors import HostError, WeaveError
 from weave_cli.base.interrupts import uninterruptible
@@ -68,7 +70,10 @@ def two_containers(
                     labels={TEST_LABEL: run_id},
                     environment={"WEAVE_CIDR": "none"},
                     host_config=client.api.create_host_config(
-                        network_mode=network or "default", dns=[dns] if dns else None, cap_drop=["ALL"]
+                        network_mode=network or "default",
+                        dns=[dns] if dns else None,
+                        cap_drop=["ALL"],
+                        log_config=LogConfig(type="none"),  # the default driver's collector may be down
                     ),
                 )["Id"]
             client.api.start(container_id)
