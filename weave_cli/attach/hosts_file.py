@@ -10,6 +10,7 @@ from typing import Final
 
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import DockerError, UsageError
+from weave_cli.base.host_text import read_host_text
 from weave_cli.net.addresses import Cidr, format_address
 
 #: In `--add-host`, this stands for the address of Docker's bridge.
@@ -65,8 +66,8 @@ def read_linked(path: Path, links: Collection[str]) -> tuple[str, ...]:
     if not links:
         return ()
     try:
-        lines = path.read_text().splitlines()
-    except (OSError, UnicodeDecodeError):
+        lines = read_host_text(path).splitlines()
+    except OSError:
         return ()  # writing reports it
     return tuple(line for line in lines if not set(links).isdisjoint(line.partition("#")[0].split()[1:]))
 

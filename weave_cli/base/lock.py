@@ -19,6 +19,7 @@ from weave_cli.base.clock import read_steady
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_files import on_host
+from weave_cli.base.host_text import read_host_text
 from weave_cli.base.reporter import Reporter
 
 _PATH: Final = Path("/run/weave.lock")
@@ -156,7 +157,7 @@ def _command_name(process: Path) -> str:
     argv = (process / "cmdline").read_text(errors="replace").split("\0")
     position = next((index for index, argument in enumerate(argv) if Path(argument).name == _PROGRAM), None)
     if position is None:
-        name = (process / "comm").read_text().strip()
+        name = read_host_text(process / "comm").strip()
         return f"{name} -m {argv[2]}" if name.startswith("python") and argv[1:2] == ["-m"] else name
     command = next(
         (argument for argument in argv[position + 1 :] if argument and not argument.startswith("-")), ""

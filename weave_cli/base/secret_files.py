@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from weave_cli.base.atomic_files import replace_file
+from weave_cli.base.directories import make_directory
 from weave_cli.base.errors import StoreError
 from weave_cli.base.json_values import Json
 
@@ -80,7 +81,7 @@ def write_private_file(path: Path, content: bytes | None) -> None:
         if content is None:
             path.unlink(missing_ok=True)
             return
-        path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        make_directory(path.parent, mode=0o700)
         replace_file(path, content, mode=0o600)
     except OSError as error:
         raise StoreError(

@@ -15,6 +15,7 @@ from contextlib import AbstractContextManager, suppress
 from pathlib import Path
 from typing import Final
 
+from weave_cli.base.host_text import read_host_text
 from weave_cli.base.names import BRIDGE, TUNNEL_DEVICE
 from weave_cli.host.devices.wireguard import TUNNEL_TABLE
 from weave_cli.host.firewall.iptables import filters_bridges, has_br_netfilter
@@ -101,7 +102,7 @@ def take_snapshot() -> tuple[object, ...]:
 
 def _default_devices(routes: str) -> list[str]:
     """Return the devices of default routes. The second column is the destination in hexadecimal."""
-    rows = (line.split() for line in routes.splitlines()[1:])
+    rows = (line.split("\t") for line in routes.split("\n")[1:])
     return [row[0] for row in rows if len(row) > 1 and row[1] == "00000000"]
 
 
@@ -127,5 +128,5 @@ def _read_tunnel_routes() -> list[bytes]:
 
 def _read(path: Path) -> str:
     with suppress(OSError):
-        return path.read_text()
+        return read_host_text(path)
     return ""

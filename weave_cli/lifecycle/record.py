@@ -13,6 +13,7 @@ from typing import Any, Final
 
 from weave_cli.base.atomic_files import sync_path
 from weave_cli.base.control_socket import RUN_DIRECTORY
+from weave_cli.base.directories import make_directory
 from weave_cli.base.errors import StoreError
 from weave_cli.base.host_files import on_host
 from weave_cli.base.secret_files import DamagedFileError, describe_damage, read_secret_file, write_secret_file
@@ -75,7 +76,7 @@ def read() -> Transaction | None:
 
 def write_failure(message: str) -> None:
     with suppress(OSError, StoreError):
-        on_host(RUN_DIRECTORY).mkdir(parents=True, exist_ok=True)
+        make_directory(on_host(RUN_DIRECTORY), mode=0o755)
         write_secret_file(on_host(_FAILURE), {"message": message})
 
 

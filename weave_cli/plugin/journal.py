@@ -17,6 +17,7 @@ from typing import Any, Final, NamedTuple
 
 from weave_cli.attach.addresses.states import State
 from weave_cli.attach.addresses.table import ContainerAddress
+from weave_cli.base.directories import make_directory
 from weave_cli.base.errors import StoreError
 from weave_cli.base.names import PLUGIN_STATE
 from weave_cli.daemon.sqlite_wal import reserve_log
@@ -85,7 +86,7 @@ class Journal:
         """Open or create the database. A corrupt one is renamed, and later rebuilt from Docker."""
         self._path = path
         with _translated_errors(f"open {path}"):
-            Path(path).parent.mkdir(parents=True, exist_ok=True)
+            make_directory(Path(path).parent, mode=0o755)
             _move_from_old_location(Path(path))
             try:
                 self._database = _open(path)

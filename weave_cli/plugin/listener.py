@@ -18,6 +18,7 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from weave_cli.base.directories import make_directory
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_files import resolve_plugin_socket
 from weave_cli.base.names import HOST_PROC_MOUNT, PLUGIN_SOCKET_DIRECTORY, SWARM_SOCKET
@@ -59,7 +60,7 @@ def listen(
     _remove_stale_directories()
     try:
         with ExitStack() as undo:
-            os.makedirs(os.path.dirname(path), exist_ok=True)
+            make_directory(Path(path).parent, mode=0o755)
             for stale in (temporary, bind_path):  # this process may have listened there before
                 Path(stale).unlink(missing_ok=True)
             listener = undo.enter_context(bind_unix_socket(bind_path, mode=0o600))

@@ -20,6 +20,7 @@ from pathlib import Path
 from typing import Final
 
 from weave_cli.base.errors import DockerError, StoreError
+from weave_cli.base.host_text import read_host_text
 from weave_cli.base.names import HOST_LINK_PREFIX, HOST_PROC_MOUNT
 from weave_cli.base.settings import Settings
 from weave_cli.daemon.tasks import in_thread
@@ -87,7 +88,7 @@ def read_docker_ages(processes: str) -> Iterator[float]:
     for path in Path(processes).glob("[0-9]*"):
         with suppress(OSError):  # it has ended
             # proc(5): field 2 is the name in parentheses, field 22 the start time.
-            name, _, rest = (path / "stat").read_text().partition("(")[2].rpartition(")")
+            name, _, rest = read_host_text(path / "stat").partition("(")[2].rpartition(")")
             if name == _DOCKER:
                 yield now_s - int(rest.split()[19]) / ticks_per_s
 

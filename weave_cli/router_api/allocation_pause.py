@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from weave_cli.base.control_socket import ROUTER_DIRECTORY
+from weave_cli.base.directories import make_directory
 from weave_cli.base.host_files import on_host
 
 _LOCK: Final = f"{ROUTER_DIRECTORY}/allocation.lock"
@@ -23,7 +24,7 @@ _LOCK: Final = f"{ROUTER_DIRECTORY}/allocation.lock"
 def pause_allocation(path: Path | None = None) -> Iterator[None]:
     """Stop this host's router from allocating addresses inside the context. Raises OSError."""
     path = path or on_host(_LOCK)
-    path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
+    make_directory(path.parent, mode=0o755)
     descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC, 0o600)
     try:
         # Any user who can open the file could hold the lock forever.

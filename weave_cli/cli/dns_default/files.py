@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from weave_cli.base.atomic_files import replace_file
+from weave_cli.base.directories import make_directory
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_files import on_host, read_small_file, real_host_path
 from weave_cli.base.json_values import Json
@@ -130,7 +131,7 @@ def write(path: str, text: str | None) -> None:
         if text is None:
             file.unlink(missing_ok=True)
         else:
-            file.parent.mkdir(mode=0o755, exist_ok=True)
+            make_directory(file.parent, mode=0o755)
             _replace(file, text.encode())
     except OSError as error:
         raise HostError(

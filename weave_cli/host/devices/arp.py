@@ -9,10 +9,10 @@ import socket
 import struct
 from collections.abc import Iterable, Sequence
 from contextlib import closing, suppress
-from pathlib import Path
 from typing import Final
 
 from weave_cli.base.errors import HostError
+from weave_cli.base.host_text import read_rows
 from weave_cli.host.devices.fdb import TapEntries
 from weave_cli.host.netlink.ip_sockets import family_of, pack_ip
 from weave_cli.host.netlink.iproute import call_iproute, dump_iproute
@@ -136,7 +136,7 @@ def announce_endpoint(mac: str, addresses: Sequence[int], *, bridge: str, uplink
 def _forget_neighbour(device: str, address: int, mac: str) -> None:
     """Remove the host's outdated neighbour entry, because it does not receive its own announcement."""
     text = format_address(address)
-    rows = (line.split() for line in Path(_ARP_CACHE).read_text().splitlines()[1:])
+    rows = read_rows(_ARP_CACHE)[1:]
     if is_address6(address) or any(row[0] == text and row[5] == device and row[3] != mac for row in rows):
         index = socket.if_nametoindex(device)
         with kernel_errors(f"remove the neighbour entry for {text}"), suppress(FileNotFoundError):

@@ -10,9 +10,9 @@ import os
 import socket
 from contextlib import suppress
 from functools import partial
-from pathlib import Path
 from typing import NamedTuple
 
+from weave_cli.base.host_text import read_rows
 from weave_cli.host.devices.port_mtus import list_guests
 from weave_cli.host.netlink.interfaces import read_mtu, set_mtu
 from weave_cli.host.netlink.links import Link
@@ -92,7 +92,7 @@ def raise_mtu(port: Link, mtu: int) -> None:
 
 def has_ipv6_address(larger: LargerMtu) -> bool:
     with suppress(FileNotFoundError):  # a kernel without IPv6
-        rows = map(str.split, Path(f"/proc/{larger.process}/net/if_inet6").read_text().splitlines())
+        rows = read_rows(f"/proc/{larger.process}/net/if_inet6")
         return any((scope, name) == (_GLOBAL_SCOPE, larger.interface) for *_, scope, _, name in rows)
     return False
 

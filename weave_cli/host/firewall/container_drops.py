@@ -66,7 +66,7 @@ def parse_nftables(listing: str) -> Table:
     chains = _NFT_CHAIN.findall(listing)
     rules = []
     for chain, body in chains:
-        for line in map(str.strip, body.splitlines()):
+        for line in map(str.strip, body.split("\n")):
             if line.startswith("type "):
                 continue
             text = re.sub(r"@(\S+)", lambda name: sets.get(name[1], "{}"), _NFT_FREE_TEXT.sub("", line))

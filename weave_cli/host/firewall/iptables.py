@@ -24,6 +24,7 @@ from weave_cli.host.firewall.chains import Chain, removable_chains, wanted_chain
 from weave_cli.host.firewall.conntrack import remove_unmasqueraded
 from weave_cli.host.firewall.facts import Exposure, FirewallFacts
 from weave_cli.host.firewall.kernel_modules import MissingModulesError, find_missing_modules
+from weave_cli.host.firewall.listed_rules import split_listing
 from weave_cli.host.firewall.nftables import (
     GATEWAY_TABLE,
     has_docker_table,
@@ -65,8 +66,12 @@ _TABLES: Final = (*_REQUIRED_TABLES, RAW)
 #: Exists once the kernel module br_netfilter is loaded.
 _BR_NETFILTER: Final = Path("/proc/sys/net/bridge")
 _DOCKER_CHAINS: Final = ("-N DOCKER", "-N DOCKER-USER")
-#: Docker has rules for each of its bridges in one of these chains. DOCKER-USER belongs to the user.
-_DOCKER_BRIDGE_RULE: Final = re.compile(r"-A DOCKER-(?!USER )\S+ .*?-[io] (?P<bridge>\S+)")
+#: Docker has one of these rules for each bridge. Operators add other rules, also to Docker's chains.
+_DOCKER_BRIDGE_RULES: Final = (
+    re.compile(r"-A DOCKER-BRIDGE -o (\S+) -j DOCKER"),
+    re.compile(r"-A DOCKER-ISOLATION-STAGE-1 -i (\S+) ! -o \1 -j DOCKER-ISOLATION-STAGE-2"),
+    re.compile(r"-A DOCKER-(?:ISOLATION-STAGE-1|INTERNAL) ! -s \S+ -o (\S+) -j DROP"),
+)
 
 
 def find_backend() -> str:
@@ -308,7 +313,8 @@ def find_docker_bridges(
     `filter_listing` is the output of `iptables -S`. `in_nftables` lists the bridges in Docker's nftables
     rules.
     """
-    with_rules = {match["bridge"] for line in filter_listing if (match := _DOCKER_BRIDGE_RULE.match(line))}
+    matches = (rule.fullmatch(line) for line in filter_listing for rule in _DOCKER_BRIDGE_RULES)
+    with_rules = {match[1] for match in matches if match}
     with_rules.update(in_nftables)
     # With `--iptables=false`, Docker has no rules.
     return tuple(sorted(name for name in interfaces if name in with_rules or find_network_id(name)))
@@ -342,7 +348,7 @@ def _legacy_has(backend: str, table: str) -> bool:
 
 
 def _list(backend: str, table: str) -> list[str]:
-    return _run("read", [backend, "-w", "-t", table, "-S"]).splitlines()
+    return split_listing(_run("read", [backend, "-w", "-t", table, "-S"]))
 
 
 def _restore(backend: str, lines: Sequence[str]) -> bool:

@@ -17,6 +17,7 @@ from weave_cli.host.firewall.probe_results import Port
 
 #: Comments and log prefixes can contain anything, including what looks like an option.
 _FREE_TEXT: Final = re.compile(r' (?:-m comment --comment|--\S+(?= ")) (?:"(?:\\.|[^"\\])*"|\S+)')
+_QUOTED_VALUE: Final = re.compile(r' --\S+ "(?:\\.|[^"\\])*"')
 _OPTION: Final = re.compile(r" (! )?(--?[a-z][\w-]*)(?: (?![!-])(\S+))?")
 _PORT_RANGE: Final = re.compile(r"([0-9]+)(?::([0-9]+))?")
 _DESTINATION_PORTS: Final = ("--dport", "--dports")
@@ -77,6 +78,12 @@ class Blocker(NamedTuple):
     rule: Rule
     port: Port
     drops_replies: bool = False
+
+
+def split_listing(output: str) -> list[str]:
+    """Return one line for each rule, although a comment or log prefix may contain line breaks."""
+    joined = _QUOTED_VALUE.sub(lambda match: match[0].replace("\n", " "), output)
+    return [line for line in joined.split("\n") if line]
 
 
 def parse_rules(listing: Iterable[str]) -> Iterator[Rule]:

@@ -16,6 +16,7 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from weave_cli.base.errors import HostError
+from weave_cli.base.host_text import clean_name
 from weave_cli.host.devices.veth import create_endpoint_veth
 from weave_cli.host.firewall.iptables import (
     LEGACY,
@@ -159,7 +160,7 @@ def find_path(other: str | None, *, ipv6: bool = False) -> Path | None:
         (route,) = call_iproute(lambda netlink: netlink.route("get", dst=other or external))
         source = route.get_attr("RTA_PREFSRC")
         if source is not None and not source.startswith("fe80:"):
-            device = dict(socket.if_nameindex())[route.get_attr("RTA_OIF")]
+            device = clean_name(socket.if_indextoname(route.get_attr("RTA_OIF")))
             gateway = None if ipv6 else route.get_attr("RTA_GATEWAY")  # IPv6 gateways are usually link-local
             return Path(
                 device, source if own in (None, "0.0.0.0") else str(own), other or gateway or external
@@ -176,7 +177,8 @@ def probe_ports(ports: Sequence[Port], path: Path, *, outgoing: Sequence[Port] =
     iptables, nftables = _read_rules(ipv6=ipv6)
     inputs = [*iptables, (["nft", "-f", "-"], nftables)] if nftables else iptables
     # Some rules cannot be created unless the devices that they name exist.
-    devices = {name for _, name in socket.if_nameindex()} & set(re.findall(r"[^\s\"',{}]+", nftables))
+    devices = {clean_name(name) for _, name in socket.if_nameindex()}
+    devices &= set(re.findall(r"[^\s\"',{}]+", nftables))
 
     def run() -> PortProbe:
         with open_new_namespace() as remote_namespace:

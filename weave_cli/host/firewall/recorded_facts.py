@@ -47,9 +47,9 @@ def _read_isolated_exposures(listing: Sequence[str]) -> tuple[IsolatedExposure, 
     """Recover the exposures on isolated networks from the output of `iptables -S`."""
     text = "\n".join(listing)
     exposures = []
-    for host, device in re.findall(r"-A WEAVE-INPUT -d (\S+) ! -i (\S+) -j WEAVE-TO-EXPOSED", text):
+    for host, device in re.findall(r"(?m)^-A WEAVE-INPUT -d (\S+) ! -i (\S+) -j WEAVE-TO-EXPOSED", text):
         cidr = parse_any_cidr(host)
-        sources = re.findall(rf"-A WEAVE-TO-EXPOSED (?:-s (\S+) )?-d {re.escape(host)} -j RETURN", text)
+        sources = re.findall(rf"(?m)^-A WEAVE-TO-EXPOSED (?:-s (\S+) )?-d {re.escape(host)} -j RETURN", text)
         allow_from = tuple(parse_any_cidr(source) if source else type(cidr)(0, 0) for source in sources)
         exposures.append(IsolatedExposure(device, cidr, allow_from))
     return tuple(exposures)

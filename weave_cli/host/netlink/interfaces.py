@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import fcntl
+import os
 import socket
 import struct
 from array import array
@@ -51,7 +52,7 @@ def disable_transmit_offloads(interface: str) -> None:
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
         for command in (_ETHTOOL_SSG, _ETHTOOL_STXCSUM):
             value = array("I", (command, 0))  # struct ethtool_value
-            request = struct.pack("15sxP16x", interface.encode(), value.buffer_info()[0])
+            request = struct.pack("15sxP16x", os.fsencode(interface), value.buffer_info()[0])
             fcntl.ioctl(sock, _SIOCETHTOOL, request)
 
 
@@ -65,4 +66,4 @@ def is_running(index: int) -> bool:
 def _ioctl(command: int, interface: str, value: int = 0) -> bytes:
     """Return the part of struct ifreq after the name."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
-        return fcntl.ioctl(sock, command, struct.pack("=15sxi20x", interface.encode(), value))[16:]
+        return fcntl.ioctl(sock, command, struct.pack("=15sxi20x", os.fsencode(interface), value))[16:]

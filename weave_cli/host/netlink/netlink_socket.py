@@ -23,6 +23,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Final
 
+from weave_cli.base.host_text import decode_text
+
 HEADER: Final = struct.Struct("=IHHII")
 LINK: Final = struct.Struct("=BxHiII")
 ADDRESS: Final = struct.Struct("=BBBBI")
@@ -163,7 +165,7 @@ def encode_attributes(values: Mapping[int, bytes | str | int]) -> bytes:
     encoded = b""
     for kind, value in values.items():
         if isinstance(value, str):
-            value = value.encode() + b"\0"
+            value = value.encode(errors="surrogateescape") + b"\0"
         elif isinstance(value, int):
             value = struct.pack("=i", value)
         encoded += _ATTRIBUTE.pack(_ATTRIBUTE.size + len(value), kind) + value + bytes(-len(value) % 4)
@@ -196,4 +198,4 @@ def read_number(data: bytes | None) -> int:
 
 
 def read_text(data: bytes | None) -> str:
-    return (data or b"").rstrip(b"\0").decode(errors="replace")
+    return decode_text((data or b"").rstrip(b"\0"))

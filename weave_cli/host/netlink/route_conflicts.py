@@ -10,6 +10,7 @@ from contextlib import suppress
 from typing import Final, NamedTuple
 
 from weave_cli.base.errors import HostError
+from weave_cli.base.host_text import clean_name
 from weave_cli.base.names import BRIDGE
 from weave_cli.host.netlink.links import find_link, kernel_errors
 from weave_cli.host.netlink.netlink_socket import (
@@ -133,7 +134,7 @@ def _parse_route(message: bytes) -> Route:
     cidr_type = Cidr6 if family == socket.AF_INET6 else Cidr
     device = ""
     with suppress(OSError):
-        device = socket.if_indextoname(read_number(attributes.get(RTA_OIF)))
+        device = clean_name(socket.if_indextoname(read_number(attributes.get(RTA_OIF))))
     return Route(
         destination=cidr_type(int.from_bytes(attributes.get(_RTA_DST, b"")), prefix_len),
         device=device,

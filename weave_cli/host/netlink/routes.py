@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import re
 import socket
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
@@ -10,14 +11,8 @@ from itertools import takewhile
 from pathlib import Path
 from typing import Final
 
-from weave_cli.base.names import (
-    BRIDGE,
-    DOCKER_BRIDGE,
-    DOCKER_GATEWAY_BRIDGE,
-    TAP_DEVICE,
-    TUNNEL_DEVICE,
-    VXLAN_DEVICE,
-)
+from weave_cli.base.host_text import read_rows, split_columns
+from weave_cli.base.names import BRIDGE
 from weave_cli.host.netlink.interfaces import read_mtu
 from weave_cli.host.netlink.iproute import dump_iproute
 from weave_cli.host.netlink.links import kernel_errors, list_links
@@ -30,7 +25,7 @@ from weave_cli.host.netlink.netlink_socket import (
     read_attributes,
 )
 from weave_cli.net.addresses import Cidr, parse_address, parse_cidr
-from weave_cli.net.networks import BRIDGE_PREFIX, EXPOSURE_PREFIX
+from weave_cli.net.networks import EXPOSURE_PREFIX
 
 _ROUTES: Final = Path("/proc/net/route")
 
@@ -51,19 +46,14 @@ _MIN_SUBNET_PREFIX_LEN: Final = 8
 #: Not routed on the internet, so a route into it leads to a local subnet.
 RESERVED: Final = parse_cidr("240.0.0.0/4")
 
+#: Loopback, the placeholder for no device in /proc/net/route, and weave's own devices.
+_NO_UNDERLAY: Final = re.compile(r"lo|\*|weave|weave\w{0,3}-.+|vethw[elg].+")
 #: Devices that lead to containers. Docker's user-defined bridges start with `br-`.
-_CONTAINER_DEVICES: Final = (
-    BRIDGE,
-    VXLAN_DEVICE,
-    TAP_DEVICE,
-    TUNNEL_DEVICE,
-    DOCKER_BRIDGE,
-    DOCKER_GATEWAY_BRIDGE,
-)
+_CONTAINER_PREFIXES: Final = ("br-", "veth", "docker")
+_RTN_UNICAST: Final = 1
 RTA_OIF: Final = 4
 _RTA_GATEWAY: Final = 5
 RTA_TABLE: Final = 15
-_CONTAINER_PREFIXES: Final = ("br-", "veth", "docker", BRIDGE_PREFIX, EXPOSURE_PREFIX)
 
 
 def is_default_route(destination: Cidr) -> bool:
@@ -73,7 +63,7 @@ def is_default_route(destination: Cidr) -> bool:
 
 def list_routes() -> list[tuple[Cidr, str]]:
     """Return (destination, device) for the IPv4 routes, except default routes and weave's own."""
-    parsed = _parse_routes(_ROUTES.read_text().splitlines()[1:])
+    parsed = _parse_routes(read_rows(_ROUTES)[1:])
     return [
         (route, device)
         for route, device in parsed
@@ -81,25 +71,22 @@ def list_routes() -> list[tuple[Cidr, str]]:
     ]
 
 
-def _parse_routes(lines: Iterable[str]) -> Iterator[tuple[Cidr, str]]:
-    """Parse the lines of /proc/net/route after the header."""
-    for line in lines:
-        fields = line.split()
+def _parse_routes(rows: Iterable[list[str]]) -> Iterator[tuple[Cidr, str]]:
+    """Parse the rows of /proc/net/route after the header."""
+    for fields in rows:
         destination, mask = (socket.ntohl(int(fields[column], 16)) for column in (_DESTINATION, _MASK))
         yield Cidr(destination, mask.bit_count()), fields[_DEVICE]
 
 
 def read_underlay_mtu() -> int:
     """Return the MTU of the default route's device, or else the smallest MTU of any possible uplink."""
-    default = _default_devices(socket.AF_INET) or _default_devices(socket.AF_INET6)
-    links = list_links()
+    links = [link for link in list_links() if not _NO_UNDERLAY.fullmatch(link.name)]
+    indices = {link.index for link in links}
+    default = _default_devices(socket.AF_INET, indices) or _default_devices(socket.AF_INET6, indices)
     routed = [link for link in links if link.index in default]
-    uplinks = [link for link in links if _may_be_uplink(link.name) and link.is_up and link.master is None]
+    active = (link for link in links if link.is_up and link.master is None)
+    uplinks = [link for link in active if not link.name.startswith(_CONTAINER_PREFIXES)]
     return min((link.mtu for link in routed or uplinks), default=_DEFAULT_MTU)
-
-
-def _may_be_uplink(name: str) -> bool:
-    return name != "lo" and name not in _CONTAINER_DEVICES and not name.startswith(_CONTAINER_PREFIXES)
 
 
 def list_routing_rules() -> list[bytes]:
@@ -132,18 +119,18 @@ def uses_custom_tables() -> bool:
     return not tables <= {_DEFAULT_TABLE, MAIN_TABLE, LOCAL_TABLE}
 
 
-def _default_devices(family: int) -> set[int]:
-    """Return the device indices of the best default route, one for each next hop."""
+def _default_devices(family: int, candidates: set[int]) -> set[int]:
+    """Return the device indices of the best default route over these devices, one for each next hop."""
     with kernel_errors("read the routes"):
         routes = dump_iproute(lambda netlink: netlink.get_default_routes(family=family))
     # pyroute2 returns the routes of all tables, and a kernel without IPv6 those of all families.
     defaults = [route for route in routes if (route["family"], route["table"]) == (family, MAIN_TABLE)]
-    if not defaults:
-        return set()
-    best = min(defaults, key=lambda route: route.get_attr("RTA_PRIORITY") or 0)
-    if device := best.get_attr("RTA_OIF"):
-        return {device}
-    return {hop["oif"] for hop in best.get_attr("RTA_MULTIPATH") or ()}
+    for route in sorted(defaults, key=lambda route: route.get_attr("RTA_PRIORITY") or 0):
+        hops = [hop["oif"] for hop in route.get_attr("RTA_MULTIPATH") or ()]
+        devices = candidates.intersection(hops or [route.get_attr("RTA_OIF")])
+        if devices and route["type"] == _RTN_UNICAST:
+            return devices
+    return set()
 
 
 def read_uplink_mtu() -> int:
@@ -151,12 +138,13 @@ def read_uplink_mtu() -> int:
 
     With an IPv4 default route this does not load pyroute2, which would cost the plugin 10 MB.
     """
-    with suppress(OSError), _ROUTES.open() as file:
-        columns = next(file).split()
-        routes = (dict(zip(columns, line.split(), strict=False)) for line in file)
+    with suppress(OSError), _ROUTES.open("rb") as file:
+        columns = split_columns(next(file))
+        routes = (dict(zip(columns, split_columns(line), strict=False)) for line in file)
         # The list is sorted by destination, and may be very long.
         first = takewhile(lambda route: route["Destination"] == _ANY, routes)
-        if defaults := [route for route in first if route["Mask"] == _ANY]:
+        usable = (route for route in first if not _NO_UNDERLAY.fullmatch(route["Iface"]))
+        if defaults := [route for route in usable if route["Mask"] == _ANY]:
             return read_mtu(min(defaults, key=lambda route: int(route["Metric"]))["Iface"])
     return read_underlay_mtu()
 
@@ -168,7 +156,7 @@ def uses_reserved_addresses() -> bool:
 
 def read_multicast_prefixes(pid: int) -> set[int]:
     """Return the prefix lengths of the routes for 224.0.0.0 in a process's namespace. Raises OSError."""
-    header, *rows = map(str.split, Path(f"/proc/{pid}/net/route").read_text().splitlines() or [""])
+    header, *rows = read_rows(f"/proc/{pid}/net/route") or [[]]
     return {
         int(row[header.index("Mask")], 16).bit_count()
         for row in rows

@@ -9,6 +9,7 @@ from typing import Final
 
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
+from weave_cli.base.host_text import decode_text
 
 _TIMEOUT_S: Final = 30
 SYSTEM_PATH: Final = "/usr/sbin:/sbin:/usr/local/sbin:/usr/bin:/bin"
@@ -22,12 +23,11 @@ def find_program(name: str) -> str | None:
 def run_program(arguments: Sequence[str], *, stdin: str = "") -> subprocess.CompletedProcess[str]:
     """Run a program to completion. Raises HostError if it is missing or takes longer than 30 s."""
     try:
-        return subprocess.run(
+        result = subprocess.run(
             arguments,
             executable=find_program(arguments[0]),
-            input=stdin,
+            input=stdin.encode(errors="surrogateescape"),
             capture_output=True,
-            text=True,
             timeout=_TIMEOUT_S,
             check=False,
             start_new_session=True,  # Ctrl-C must not interrupt it half-way
@@ -46,3 +46,5 @@ def run_program(arguments: Sequence[str], *, stdin: str = "") -> subprocess.Comp
         raise HostError(
             f"{' '.join(arguments)} timed out after {_TIMEOUT_S} s", code=Code.PROGRAM_MISSING
         ) from error
+    stdout, stderr = decode_text(result.stdout), decode_text(result.stderr)
+    return subprocess.CompletedProcess(arguments, result.returncode, stdout, stderr)

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from weave_cli.base.control_socket import ROUTER_DIRECTORY
+from weave_cli.base.directories import make_directory
 from weave_cli.base.host_files import HOST_FILES
 from weave_cli.base.names import IPTABLES_LOCK
 
@@ -36,7 +37,7 @@ def share_lock(root: Path = Path("/")) -> None:
     os.close(os.open(lock, os.O_RDONLY | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC, 0o600))
     if shared.exists() and shared.samefile(lock):
         return
-    shared.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
+    make_directory(shared.parent, mode=0o755)
     temporary = shared.with_name(f"{shared.name}.{os.getpid()}")
     os.link(lock, temporary)
     temporary.replace(shared)

@@ -21,6 +21,7 @@ from pathlib import Path
 from typing import Final
 
 from weave_cli.base.atomic_files import replace_file
+from weave_cli.base.directories import make_directory
 from weave_cli.base.host_files import HOST_FILES, follow_links
 from weave_cli.base.json_values import Json
 from weave_cli.base.names import STATE_DIRECTORY
@@ -108,7 +109,7 @@ def publish_copies(
         DNS_DEFAULT_RECORD: json.dumps({"upstream": servers}) if servers else None,
         **{path: read_host_file(path, root) for path in (_RESOLV_CONF, _HOSTS)},
     }
-    published.mkdir(exist_ok=True)
+    make_directory(published, mode=0o755)
     # The router can write here, so do not follow its symlinks to host files.
     directory = os.open(published, os.O_PATH | os.O_DIRECTORY | os.O_NOFOLLOW)
     try:

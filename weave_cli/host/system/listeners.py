@@ -15,6 +15,7 @@ from ipaddress import IPv4Address, IPv6Address, ip_address
 from pathlib import Path
 from typing import Final, Literal
 
+from weave_cli.base.host_text import read_host_text, read_rows
 from weave_cli.host.netlink.ip_sockets import pack_ip
 from weave_cli.net.addresses import is_ipv6
 
@@ -123,7 +124,7 @@ def find_socket_owner(inodes: set[str], proc: Path = _PROC) -> Owner | None:
     for pid in sorted(int(entry.name) for entry in proc.iterdir() if entry.name.isdigit()):
         with suppress(OSError):  # it has exited
             if wanted & list_open_files(pid, proc):
-                return Owner((proc / f"{pid}/comm").read_text().strip(), pid)
+                return Owner(read_host_text(proc / f"{pid}/comm").strip(), pid)
     return None
 
 
@@ -142,9 +143,9 @@ def read_remote_addresses() -> set[IPv4Address]:
 
     Neighbours include those that never responded. Closed connections stay listed for a minute (TIME_WAIT).
     """
-    neighbours = Path("/proc/thread-self/net/arp").read_text().splitlines()[1:]
+    neighbours = read_rows("/proc/thread-self/net/arp")[1:]
     peers = (columns[_REMOTE].partition(":")[0].removeprefix(V4_MAPPED) for columns in read_sockets("tcp"))
     return {
-        *(IPv4Address(line.split()[0]) for line in neighbours),
+        *(IPv4Address(row[0]) for row in neighbours),
         *(IPv4Address(socket.ntohl(int(peer, 16))) for peer in peers if len(peer) == 8),
     }

@@ -8,6 +8,7 @@ from contextlib import suppress
 from typing import Final, NamedTuple
 
 from weave_cli.base.errors import HostError
+from weave_cli.base.host_text import read_rows
 from weave_cli.base.names import BRIDGE
 from weave_cli.host.netlink.ip_sockets import IPV6_ADDRESSES, family_of, make_socket_address, read_ip
 from weave_cli.host.netlink.links import dump_addresses, dump_interfaces
@@ -107,7 +108,7 @@ class Ipv6Address(NamedTuple):
 def list_ipv6_addresses() -> list[Ipv6Address]:
     """Return the addresses in the calling thread's namespace; empty if the kernel has no IPv6."""
     try:
-        rows = map(str.split, IPV6_ADDRESSES.read_text().splitlines())
+        rows = read_rows(IPV6_ADDRESSES)
     except OSError:
         return []
     return [

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Final
 
+from weave_cli.base.host_text import read_rows
 from weave_cli.base.names import SYSCTL_NET_MOUNT, TUNNEL_DEVICE
 from weave_cli.net.networks import AUTOMATIC, Network
 
@@ -113,7 +114,7 @@ def list_autoconfigured_interfaces() -> list[str]:
     """
     if read_sysctl("ipv6/conf/all/forwarding") != "0":
         return []
-    rows = map(str.split, _IPV6_ROUTES.read_text().splitlines())
+    rows = read_rows(_IPV6_ROUTES)
     devices = {row[9] for row in rows if len(row) > 9 and int(row[8], 16) & _RTF_ADDRCONF}
     return sorted(device for device in devices if read_sysctl(f"ipv6/conf/{device}/accept_ra") == "1")
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import socket
 import time
 from collections.abc import Iterator, Mapping
@@ -10,22 +11,21 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from weave_cli.base.directories import make_directory
 from weave_cli.base.host_files import real_host_path
+from weave_cli.base.host_text import read_host_text
 from weave_cli.base.unix_connection import connect_unix, has_listener, read_credentials
 from weave_cli.host.system.listeners import list_open_files
 
 _TIMEOUT_S: Final = 5.0
 _SYSTEMD: Final = 1
-# Columns of /proc/net/unix, and the flag of listening sockets (__SO_ACCEPTCON).
-_FLAGS = 3
-_INODE = 6
-_PATH = 7
-_LISTENS: Final = 1 << 16
+#: A line of /proc/net/unix with the flag __SO_ACCEPTCON. Other sockets' names may contain line breaks.
+_LISTENER: Final = re.compile(rb"(?m)^\w+: \w+ \w+ 00010000 \w+ \w+ +(?P<inode>\d+) (?P<path>/.*)")
 
 
 def bind_unix_socket(path: str | Path, *, mode: int) -> socket.socket:
     """Bind a socket, creating its directory and replacing a stale one. Raises OSError if it is in use."""
-    Path(path).parent.mkdir(mode=0o755, parents=True, exist_ok=True)
+    make_directory(Path(path).parent, mode=0o755)
     if has_listener(path):
         raise FileExistsError(None, "another program is listening on it")
     Path(path).unlink(missing_ok=True)
@@ -80,7 +80,7 @@ def _read_server(pid: int) -> Server:
         raise PermissionError(f"process {pid} does not belong to root")
     variables = _split((directory / "environ").read_bytes())
     # proc(5): the start time is field 22; field 2, in parentheses, may contain spaces.
-    ticks = int((directory / "stat").read_text().rpartition(")")[2].split()[19])
+    ticks = int(read_host_text(directory / "stat").rpartition(")")[2].split()[19])
     return Server(
         pid=pid,
         arguments=tuple(_split((directory / "cmdline").read_bytes())),
@@ -102,8 +102,6 @@ def _find_activated_server(path: str) -> int:
 
 
 def _listening_at(path: str) -> Iterator[str]:
-    for line in Path("/proc/net/unix").read_text().splitlines()[1:]:
-        columns = line.split(maxsplit=_PATH)
-        is_listening = int(columns[_FLAGS], 16) & _LISTENS
-        if is_listening and len(columns) > _PATH and real_host_path(columns[_PATH]) == path:
-            yield f"socket:[{columns[_INODE]}]"
+    for listener in _LISTENER.finditer(Path("/proc/net/unix").read_bytes()):
+        if real_host_path(os.fsdecode(listener["path"])) == path:
+            yield f"socket:[{int(listener['inode'])}]"

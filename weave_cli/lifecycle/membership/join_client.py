@@ -12,6 +12,7 @@ from typing import Any, Final
 
 from weave_cli.base.clock import read_steady
 from weave_cli.base.control_socket import RUN_DIRECTORY
+from weave_cli.base.directories import make_directory
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import WeaveError, describe_error
 from weave_cli.base.host_files import on_host
@@ -91,7 +92,7 @@ class JoinClient:
 
     def redeem(self) -> dict[str, Any]:
         """Use the token; returns `password`, `secret` and `records`."""
-        on_host(RUN_DIRECTORY).mkdir(parents=True, exist_ok=True)
+        make_directory(on_host(RUN_DIRECTORY), mode=0o755)
         write_secret_file(on_host(_SEED_FILE), {"seed": self._seed})
         return self._ask(redeem=True)
 

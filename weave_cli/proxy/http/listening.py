@@ -16,6 +16,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
+from weave_cli.base.directories import make_directory
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_files import on_host, real_host_path
@@ -144,7 +145,7 @@ def _bind_port(place: ListenAddress) -> socket.socket:
 
 def _bind_path(place: ListenAddress, file: Path, like: str) -> socket.socket:
     if file.parent == on_host(real_host_path(PROXY_DIRECTORY)):
-        file.parent.mkdir(parents=True, exist_ok=True)
+        make_directory(file.parent, mode=0o755)
     try:
         if os.path.lexists(file) and not stat.S_ISSOCK(file.lstat().st_mode):
             raise _listen_error(place, "the path exists and is not a socket", "Choose another path with -H.")

@@ -13,7 +13,9 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Final, Protocol
 
+from weave_cli.base.directories import make_directory
 from weave_cli.base.errors import StoreError
+from weave_cli.base.host_text import read_host_text
 from weave_cli.daemon.sqlite_wal import reserve_log
 from weave_cli.router_api.report.reports import Storage
 
@@ -78,7 +80,7 @@ class Store:
         self.is_new = False
         """Whether the database did not exist before it was opened."""
         try:
-            path.parent.mkdir(parents=True, exist_ok=True)
+            make_directory(path.parent, mode=0o755)
             # A short timeout, because waiting for another router's lock blocks the event loop.
             self._db = sqlite3.connect(path, isolation_level=None, timeout=1.0)
         except (sqlite3.Error, OSError) as error:
@@ -221,13 +223,13 @@ def find_disk(file: Path, *, mounts: Path = _MOUNTS) -> str:
     disk_name = ""
     longest = -1
     try:
-        lines = mounts.read_text().splitlines()
+        lines = read_host_text(mounts).split("\n")
     except OSError:
         return "of the database"
-    for line in lines:
+    for line in filter(None, lines):
         # proc(5): the mount point is field 5; type and device follow a lone hyphen.
         mount, _, source = line.partition(" - ")
-        target = _OCTAL.sub(lambda code: chr(int(code[1], 8)), mount.split()[4])
+        target = _OCTAL.sub(lambda code: chr(int(code[1], 8)), mount.split(" ")[4])
         if len(target) >= longest and file.is_relative_to(target):
             fs_type, device, *_ = source.split()
             disk_name = device if "/" in device else fs_type

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import pathlib
 import platform
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -11,6 +10,7 @@ from typing import Final
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError, UsageError
 from weave_cli.base.host_port import host_of
+from weave_cli.base.host_text import read_host_text
 from weave_cli.base.names import DEFAULT_RANGE, find_network_id
 from weave_cli.base.settings import MIN_KERNEL_VERSION, is_older
 from weave_cli.cli.doctor.checks.subnets import advise_on_removal, check_subnets, list_host_routes
@@ -136,7 +136,7 @@ def _is_router_process(pid: int, context: CheckContext) -> bool:
     if context.router is None:
         return False
     try:
-        return context.router.id in pathlib.Path(f"/proc/{pid}/cgroup").read_text()
+        return context.router.id in read_host_text(f"/proc/{pid}/cgroup")
     except OSError:
         return False
 
