@@ -15,6 +15,8 @@ from uuid import uuid4
 from docker.errors import NotFound, NullResource
 
 from tests.fakes.docker_engine import FakeEngine, FakeImage, FakePlugin, refusal
+from weave_cli import __version__
+from weave_cli.base.names import LABEL
 from weave_cli.engine.client import Docker
 
 __all__ = ["FakeSdkClient", "pack_files", "refusal"]
@@ -185,7 +187,8 @@ class _Api:
     def inspect_volume(self, name: str) -> dict[str, Any]:
         if name not in self.engine.volumes:
             raise NotFound(f"no such volume: {name}")
-        return {"Name": name, "Mountpoint": f"/volumes/{name}/_data"}
+        labels = None if name in self.engine.unlabelled_volumes else {LABEL: __version__}
+        return {"Name": name, "Mountpoint": f"/volumes/{name}/_data", "Labels": labels}
 
     def remove_volume(self, name: str, *, force: bool = False) -> None:
         if name not in self.engine.volumes and not force:

@@ -57,6 +57,8 @@ class FakeEngine:
     stale_endpoints: dict[str, dict[str, dict[str, str]]] = field(default_factory=dict)
     """By network ID: the entries of endpoints that have no container."""
     volumes: set[str] = field(default_factory=set)
+    unlabelled_volumes: set[str] = field(default_factory=set)
+    """Those of `volumes` that weave did not create."""
     images: list[FakeImage] = field(default_factory=lambda: [FakeImage("sha256:0")])
     """All containers use the image `sha256:0`."""
     root_files: dict[str, bytes] = field(default_factory=dict)
@@ -125,7 +127,8 @@ class FakeEngine:
 
     def add_network(self, name: str, driver: str, attached: Mapping[str, str] | None = None) -> FakeNetwork:
         """Add a network whose ID differs from its name."""
-        network_id = self.add_network_row(f"network-{name}", driver, name=name)
+        labels = {LABEL: __version__} if driver == "weavemesh" else None
+        network_id = self.add_network_row(f"network-{name}", driver, name=name, labels=labels)
         self.attached[network_id] = dict(attached or {})
         return self.networks[network_id]
 
