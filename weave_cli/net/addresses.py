@@ -241,7 +241,7 @@ _SPECIAL: Final = (
 def list_unused(cidrs: Iterable[Cidr], in_use: Iterable[Cidr]) -> list[Cidr]:
     """Return those of `cidrs` whose address is not in use, with any prefix length.
 
-    The kernel tells 10.2.1.1/16 from 10.2.1.1/24, but they share one allocation, names and IPv6 address.
+    The kernel tells 10.2.1.1/16 from 10.2.1.1/24, but allocations and names belong to the address alone.
     """
     addresses = {cidr.address for cidr in in_use}
     return [cidr for cidr in cidrs if cidr.address not in addresses]
