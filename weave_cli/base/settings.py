@@ -202,8 +202,22 @@ def _find_endpoint(variables: Mapping[str, str]) -> Endpoint:
     host = variables.get("DOCKER_HOST", "")
     is_proxy = host == f"unix://{PROXY_SOCKET}"
     if is_proxy or ("ORIG_DOCKER_HOST" in variables and host.endswith(f":{PROXY_PORT}")):
-        variables = {**variables, "DOCKER_HOST": variables.get("ORIG_DOCKER_HOST", "")}
+        variables = _with_original_host(variables)
     return find_endpoint(variables)
+
+
+def _with_original_host(variables: Mapping[str, str]) -> dict[str, str]:
+    return {**variables, "DOCKER_HOST": variables.get("ORIG_DOCKER_HOST", "")}
+
+
+def read_original_settings() -> Settings:
+    """Return the settings as they were before `weave env`."""
+    return read_settings(_with_original_host(os.environ))
+
+
+def restore_docker_host() -> None:
+    """Undo `weave env` for this process. `Settings.client_host` remains the user's DOCKER_HOST."""
+    os.environ.update(_with_original_host(os.environ), DOCKER_CLIENT_HOST=read_settings().client_host)
 
 
 def docker_config_warning() -> str | None:

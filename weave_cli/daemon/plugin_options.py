@@ -7,10 +7,16 @@ from typing import Final
 
 from weave_cli.base import names
 from weave_cli.daemon.options import DaemonOptions, Section, multicast_switch, only_networks_option
+from weave_cli.net.reserved_networks import check_not_reserved
 
 #: Where the plugin's container has Docker's directory of containers, on engines that need it.
 CONTAINERS_MOUNT: Final = "/weave/containers"
 CONTAINERS_OPTION: Final = "--containers-dir"
+
+
+def _normalize_network(text: str) -> str:
+    check_not_reserved(text)
+    return text.strip()
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -22,6 +28,7 @@ class PluginOptions(DaemonOptions):
         "NAME",
         "Docker network to create; empty: none (default weave)",
         default=names.MESH_NETWORK,
+        normalize=_normalize_network,
         reaches_managed=False,
     )
     wants_multicast_route: bool = multicast_switch()

@@ -34,6 +34,7 @@ class Flag(str, Generic[T]):
 
 CONTAINER_NAME: Final = Flag[str]("WEAVE_CONTAINER_NAME")
 DNS_ALLOW_RECURSION: Final = Flag[str]("--dns-allow-recursion")
+DNS_DOMAIN: Final = Flag[str]("--dns-domain")
 DNS_LISTEN_ADDRESS: Final = Flag[str]("--dns-listen-address")
 HOST: Final = Flag[str]("--host")
 INIT_PEER_COUNT: Final = Flag[int]("--init-peer-count")

@@ -10,12 +10,12 @@ from contextlib import suppress
 from typing import Final
 
 from weave_cli.base.errors import DockerError, UsageError
-from weave_cli.base.escaping import is_plain_word
 from weave_cli.base.host_files import on_host
 from weave_cli.base.names import DOCKER_DIRECTORY, PROXY_BEACON, PROXY_CONTAINER
 from weave_cli.base.settings import Settings
 from weave_cli.base.unix_connection import connect_unix, is_served_by_root
 from weave_cli.engine import lookup
+from weave_cli.engine.facts import OurContainer
 from weave_cli.net.proxy_listeners import advertise, parse_listen_address
 
 _TIMEOUT_S: Final = 2.0
@@ -56,15 +56,18 @@ def find_older_proxy(settings: Settings) -> tuple[str, ...] | None:
         return None
     if proxy is None or not (proxy.is_ours and proxy.is_running):
         return None
-    options = [argument.removeprefix("-H=") for argument in proxy.command if argument.startswith("-H=")]
-    return _parse_addresses(sorted(options, key=lambda option: option.startswith("unix:")))
+    return _parse_addresses(sorted(list_listeners(proxy), key=lambda option: option.startswith("unix:")))
+
+
+def list_listeners(proxy: OurContainer) -> list[str]:
+    return [argument.removeprefix("-H=") for argument in proxy.command if argument.startswith("-H=")]
 
 
 def _parse_addresses(texts: Iterable[str]) -> tuple[str, ...] | None:
     addresses = []
     for text in texts:
         with suppress(UsageError):
-            address = str(parse_listen_address(text))
-            if is_plain_word(address.replace("[", "").replace("]", "")):
-                addresses.append(address)
+            address = parse_listen_address(text)
+            if address.is_plain:
+                addresses.append(str(address))
     return tuple(addresses) or None

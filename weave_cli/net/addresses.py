@@ -334,8 +334,8 @@ def split_target(text: str) -> tuple[str, str | None]:
         return normalize_ip(match["host"]), match["port"]
     match = re.fullmatch(_TARGET, text, re.ASCII)
     if not match:
-        raise UsageError(
-            f'invalid peer name "{text}", should be host[:port]',
-            hint="Specify an address or a hostname, such as 192.168.1.2, host2:7000 or [2001:db8::2]:7000.",
-        )
+        hint = "Specify an address or a hostname, such as 192.168.1.2, host2:7000 or [2001:db8::2]:7000."
+        if re.search("[,; ]", text):
+            hint = "Give each peer as an argument of its own: separate them with spaces, without quotes."
+        raise UsageError(f'invalid peer name "{text}", should be host[:port]', hint=hint)
     return match["host"], match["port"]

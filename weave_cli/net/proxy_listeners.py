@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from weave_cli.base.errors import UsageError
+from weave_cli.base.escaping import is_plain_word
 from weave_cli.base.host_port import WILDCARDS, host_of, join_host_port, parse_listener, split_host_port
 
 ANY_ADDRESS: Final = "0.0.0.0"
@@ -20,6 +21,11 @@ class ListenAddress:
     address: str = ""
     """The TCP address; empty for all addresses."""
     port: int = 0
+
+    @property
+    def is_plain(self) -> bool:
+        """Whether `weave env` and `weave config` can pass it through a shell."""
+        return is_plain_word(str(self).replace("[", "").replace("]", ""))
 
     def __str__(self) -> str:
         if self.path is not None:

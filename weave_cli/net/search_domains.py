@@ -17,18 +17,18 @@ def make_search_list(domain: str, hostname: str | None, host_domains: Sequence[s
     domain: of weaveDNS; it comes before the host's, so that a machine on the LAN cannot hide a container.
     hostname: the container's, or None if Docker chooses it.
     """
-    kept = [entry for entry in host_domains if _is_valid(entry) and _key(entry) != _key(domain)]
+    kept = [entry for entry in host_domains if is_searchable(entry) and _key(entry) != _key(domain)]
     if not kept:
         # "." means no search list; the resolver then searches the domain of the hostname.
         return [domain if hostname is None else "."]
     own = (hostname or "").partition(".")[2]
     searched: dict[str, str] = {}
-    for entry in (*([own] if _is_valid(own) and _key(own) != _key(domain) else []), domain, *kept):
+    for entry in (*([own] if is_searchable(own) and _key(own) != _key(domain) else []), domain, *kept):
         searched.setdefault(_key(entry), entry)
     return list(searched.values())
 
 
-def _is_valid(domain: str) -> bool:
+def is_searchable(domain: str) -> bool:
     return re.fullmatch(_DOMAIN, domain) is not None
 
 

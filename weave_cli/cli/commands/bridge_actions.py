@@ -9,7 +9,7 @@ from weave_cli.attach.router_restore import restore_router_state
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError, UsageError
 from weave_cli.base.lock import host_lock
-from weave_cli.base.names import BRIDGE_VETH_PEER_PREFIX, BRIDGE_VETH_PREFIX
+from weave_cli.base.names import BRIDGE, BRIDGE_VETH_PEER_PREFIX, BRIDGE_VETH_PREFIX
 from weave_cli.cli.commands.bridge_type import find_bridge_type
 from weave_cli.cli.framework.session import root_session
 from weave_cli.deploy.router_call import call_router
@@ -32,6 +32,8 @@ def attach_bridge(*, bridge: str | None) -> None:
     with root_session() as (settings, progress):
         refuse_if_limited()
         other = settings.docker_bridge if bridge is None else bridge
+        if other == BRIDGE:  # frames would circulate forever
+            raise UsageError(f"cannot attach the bridge {BRIDGE} to itself", hint="Name another bridge.")
         if len(BRIDGE_VETH_PREFIX + other) > _MAX_DEVICE_NAME:
             raise UsageError(
                 f"bridge name is too long: {other}",

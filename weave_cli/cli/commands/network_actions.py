@@ -15,7 +15,6 @@ from weave_cli.base.errors import DockerError, RouterError, UsageError
 from weave_cli.base.escaping import escape_line
 from weave_cli.base.interrupts import FINISHED, uninterruptible
 from weave_cli.base.names import (
-    DOCKER_GATEWAY_BRIDGE,
     GLOBAL_DRIVER,
     IP_RANGE_OPTION,
     IPV6_OPTION,
@@ -48,6 +47,7 @@ from weave_cli.net.container_isolation import ISOLATE_CONTAINERS
 from weave_cli.net.ip_ranges import format_ip_ranges, parse_ip_ranges
 from weave_cli.net.ipv6 import parse_subnet6
 from weave_cli.net.network_config import parse_config, with_default_multicast
+from weave_cli.net.reserved_networks import check_not_reserved
 from weave_cli.router_api import network_calls
 from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
 from weave_cli.router_api.exposures import EXPOSED
@@ -58,7 +58,6 @@ _DOCKER_TIMEOUT_S: Final = 20.0
 _POLL_S: Final = 0.2
 #: How long `rm` retries: other hosts report with a delay that the last container has left a network.
 _REMOVE_RETRY_S: Final = 8.0
-_PREDEFINED_NETWORKS: Final = ("bridge", "host", "none", DOCKER_GATEWAY_BRIDGE)
 
 
 def create(
@@ -71,6 +70,7 @@ def create(
     isolate_containers: bool,
     opt: tuple[str, ...],
 ) -> None:
+    check_not_reserved(name)
     by_family = {6 if is_ipv6(cidr) else 4: cidr for cidr in subnet}  # the last one wins
     if ipv6 or 6 in by_family:
         opt = (*opt, f"{IPV6_OPTION}={by_family.get(6, '')}")
@@ -199,7 +199,7 @@ def _explain_existing(network: DockerNetwork) -> UsageError:
             f"network {name} already exists in the mesh, with subnet {shared.definition.subnet}",
             hint=f"Use it, or choose another name. 'weave network inspect {name}' shows its settings.",
         )
-    if network.driver == MESH_DRIVER or name in _PREDEFINED_NETWORKS:
+    if network.driver == MESH_DRIVER:
         hint = "Choose another name."
     else:
         hint = "Choose another name. To share a local network, stop its containers and remove it first."

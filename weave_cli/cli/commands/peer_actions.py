@@ -21,7 +21,7 @@ from weave_cli.cli.framework.output_options import get_output, print_dry_run, re
 from weave_cli.cli.output.result import describe_error
 from weave_cli.deploy.router_call import call_router
 from weave_cli.deploy.status import read_report
-from weave_cli.net.addresses import normalize_ip
+from weave_cli.net.addresses import normalize_ip, split_target
 from weave_cli.router_api.error_reasons import RequestRefusedError
 from weave_cli.router_api.sync import RouterClient
 
@@ -43,10 +43,21 @@ def _add_targets(peers: tuple[str, ...], *, replace: bool) -> None:
     while True:
         try:
             return call_router(lambda api: api.connect(peers, replace=replace), read_settings())
-        except RequestRefusedError:
+        except RequestRefusedError as error:
             if read_steady() > deadline or not _is_waiting_for_hosts_file(peers):
+                error.hint = _advise_on_syntax(peers) or error.hint
                 raise
         time.sleep(_POLL_S)
+
+
+def _advise_on_syntax(peers: Sequence[str]) -> str | None:
+    """Return the remedy for the first malformed peer. The router's response has none."""
+    for peer in peers:
+        try:
+            split_target(peer)
+        except UsageError as error:
+            return error.hint
+    return None
 
 
 def forget(*, peers: tuple[str, ...], dry_run: bool) -> None:

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 import click
+
+from weave_cli.base.errors import UsageError
+from weave_cli.base.settings import is_completing
 
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
@@ -78,6 +81,8 @@ def normalize_arguments(command: click.Command, arguments: Sequence[str]) -> lis
             # Pass an invalid boolean through, so that click reports it.
             result += [argument] if is_on is None else [name] if is_on else []
         elif option is not None:
+            if rest and not equals:
+                check_value_given(name, rest[0], options)
             value = text if equals else rest.pop(0) if rest else None
             if value is not None and not _is_verbatim(option):
                 value = _trim(value)
@@ -86,6 +91,16 @@ def normalize_arguments(command: click.Command, arguments: Sequence[str]) -> lis
         else:
             result.append(argument if argument.startswith("-") else _trim(argument))
     return result
+
+
+def check_value_given(name: str, following: str, options: Container[str]) -> None:
+    """Refuse another option as the value, as in `--nickname $UNSET --encrypt`. A password can be anything."""
+    other = following.partition("=")[0]
+    if name != "--password" and other in options and not is_completing():
+        raise UsageError(
+            f"{name} needs a value, but is followed by the option {other}",
+            hint=f"Is a variable empty? If that is the value, write {name}={other}.",
+        )
 
 
 def find_first_argument(commands: Sequence[click.Command], arguments: Sequence[str]) -> int | None:

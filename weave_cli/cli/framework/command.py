@@ -101,6 +101,11 @@ class WeaveCommand(click.Command):
         needs = self.find_needs(ctx)
         if needs is not Needs.NOTHING and not ctx.meta.get(LOCAL):
             settings = read_settings()
+            if needs is Needs.HOST and settings.endpoint.host == settings.client_host:
+                from weave_cli.deploy.proxy_bypass import bypass_proxy
+
+                bypass_proxy(settings)
+                settings = read_settings()
             if runs_remotely(needs, settings):
                 from weave_cli.cli.framework.remote import forward
 

@@ -11,7 +11,7 @@ import click
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import UsageError
 from weave_cli.base.settings import read_settings
-from weave_cli.cli.framework.arguments import OptionalValue, list_false_flags, list_options
+from weave_cli.cli.framework.arguments import OptionalValue, check_value_given, list_false_flags, list_options
 from weave_cli.cli.framework.command import ARGUMENTS, WeaveCommand
 from weave_cli.cli.framework.location import RemoteCommand
 from weave_cli.cli.framework.output_options import get_output
@@ -140,6 +140,7 @@ def _replace_old_options(
         for name, option in list_options(command).items()
         if not option.is_flag and not isinstance(option, OptionalValue)
     }
+    known = {*list_options(command), *_RENAMED}
     result: list[str] = []
     rest = list(arguments)
     while rest:
@@ -149,8 +150,8 @@ def _replace_old_options(
         name, equals, value = argument.partition("=")
         if (ineffective := _INEFFECTIVE.get(name)) is not None:
             warn(f"WARNING: {name} has no effect: {ineffective.reason}", NoticeCode.IGNORED)
-            if ineffective.has_value and not equals:
-                del rest[:1]
+            if ineffective.has_value and rest and not equals:
+                check_value_given(name, rest.pop(0), known)
             continue
         if (variable := _VARIABLES.get(name)) is not None:
             raise UsageError(f"{name} is not an option here", hint=f"Set the variable {variable} instead.")
@@ -159,7 +160,7 @@ def _replace_old_options(
             name = current
             argument = f"{current}{equals}{value}"
         result.append(argument)
-        if name in options_with_value and not equals:  # a password may look like an option
-            result += rest[:1]
-            del rest[:1]
+        if name in options_with_value and rest and not equals:
+            check_value_given(name, rest[0], known)
+            result.append(rest.pop(0))  # a password may look like an option
     return result

@@ -22,6 +22,7 @@ from weave_cli.deploy.status import read_report
 from weave_cli.net.addresses import split_target
 from weave_cli.net.join_advice import TAKE_BACK
 from weave_cli.router_api import members
+from weave_cli.router_api.error_reasons import RequestRefusedError
 from weave_cli.router_api.members import RevocationPlan
 from weave_cli.router_api.report.mesh import format_time
 
@@ -43,8 +44,14 @@ def invite(
 def remove_invitations(*, ids: tuple[str, ...]) -> None:
     if not all(map(_ID.fullmatch, ids)):  # it is not shown, because it may be a token
         raise UsageError("not the ID of an invitation", hint="'weave invite ls' lists the IDs.")
+    refusals = []
     for call in map(members.remove_invitation, ids):
-        call_router(lambda api: api.send(call), read_settings())  # noqa: B023  (called at once)
+        try:
+            call_router(lambda api: api.send(call), read_settings())  # noqa: B023  (called at once)
+        except RequestRefusedError as error:  # one that has expired must not keep the others valid
+            refusals.append(error)
+    if refusals:
+        raise refusals[0]
 
 
 def _create(

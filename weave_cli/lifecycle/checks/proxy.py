@@ -60,6 +60,11 @@ def _choose_listeners(
     client: Docker, options: LaunchOptions, settings: Settings, reporter: Reporter
 ) -> list[ListenAddress]:
     listeners = [parse_listen_address(text) for text in options.listen]
+    if listeners and not any(listener.is_plain for listener in listeners):
+        raise UsageError(
+            f"cannot use {options.listen[0]!r} for the proxy: 'weave env' could not pass it to a shell",
+            hint="Give -H a path without spaces or special characters.",
+        )
     wants_port = (
         any(listener.path is None for listener in listeners) if listeners else not _uses_socket(settings)
     )

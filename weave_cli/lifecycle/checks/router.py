@@ -7,9 +7,11 @@ import socket
 from collections.abc import Sequence
 from typing import Final
 
+from weave_cli.attach.dns import DNS_PORT
+from weave_cli.attach.route_overlap import find_overlap
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import HostError, UsageError
-from weave_cli.base.host_port import host_of
+from weave_cli.base.host_port import host_of, parse_host_port
 from weave_cli.base.names import DEFAULT_RANGE
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
@@ -20,6 +22,7 @@ from weave_cli.host.system.own_addresses import is_own_address
 from weave_cli.host.system.peer_lookup import resolve_peer
 from weave_cli.net.addresses import is_ipv6, is_loopback, parse_cidr, parse_trusted_subnets, split_target
 from weave_cli.net.ipv6 import MIN_IPV6_MTU, check_ipv6_mtu
+from weave_cli.net.search_domains import is_searchable
 
 _DNS_ON_BOTH: Final = "--dns-listen-address '[::]:53'"
 
@@ -59,7 +62,9 @@ def check_host(address: str | None, stored: str | None, reporter: Reporter) -> N
 
 
 def check_dns_clients(options: LaunchOptions, reporter: Reporter) -> None:
-    """Report what weaveDNS exposes to other machines. Raises UsageError for IPv6 clients."""
+    """Report which clients can use weaveDNS. Raises UsageError for IPv6 clients."""
+    if not options.has(flags.NO_DNS):
+        _check_dns_arguments(options, reporter)
     address = options.get(flags.DNS_LISTEN_ADDRESS)
     allowed = options.get(flags.DNS_ALLOW_RECURSION)
     host = host_of(address or "")
@@ -92,6 +97,35 @@ def check_dns_clients(options: LaunchOptions, reporter: Reporter) -> None:
         reporter.notice(
             f"All machines that reach {address} can look up containers in weaveDNS. It resolves other names"
             f" only for this host, its containers and {allowed or 'subnets in --dns-allow-recursion'}."
+        )
+
+
+def _check_dns_arguments(options: LaunchOptions, reporter: Reporter) -> None:
+    """Warn if the options from `weave dns-args` cannot work. weaveDNS may still serve other clients."""
+    address = options.get(flags.DNS_LISTEN_ADDRESS)
+    if address and parse_host_port(address, default_port=DNS_PORT)[1] != DNS_PORT:
+        reporter.notice(
+            f"WARNING: containers cannot query weaveDNS at {address}, because Docker's --dns takes no port."
+            f" For 'weave dns-args' to work, use port {DNS_PORT}, or forward the queries from there."
+        )
+    domain = options.get(flags.DNS_DOMAIN)
+    if domain and not is_searchable(domain):
+        reporter.notice(
+            f"WARNING: 'docker run' refuses the search domain {domain}. For 'weave dns-args' to work,"
+            " choose a --dns-domain of letters, digits and inner hyphens."
+        )
+
+
+def warn_about_wide_subnet(options: LaunchOptions, reporter: Reporter) -> None:
+    """Compare a default subnet that exceeds the range with the host's routes. The range has its own check."""
+    address_range = options.get(flags.IPALLOC_RANGE) or DEFAULT_RANGE
+    subnet = parse_cidr(options.get(flags.IPALLOC_DEFAULT_SUBNET) or address_range)
+    if subnet.prefix_len < parse_cidr(address_range).prefix_len and (overlap := find_overlap(subnet)):
+        route, device = overlap
+        reporter.notice(
+            f"WARNING: the default subnet {subnet} overlaps with the route {route} of this host ({device}).\n"
+            f"Containers cannot reach the machines behind that route. Use a subnet inside {address_range}.",
+            NoticeCode.RANGE_OVERLAP,
         )
 
 

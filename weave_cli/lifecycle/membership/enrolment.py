@@ -148,7 +148,7 @@ class Enrolment:
         return base64.b64encode(os.urandom(_SECRET_SIZE))
 
     def _check_empty_variables(self) -> None:
-        """Refuse an empty WEAVE_JOIN, and warn about an empty WEAVE_PASSWORD.
+        """Refuse an empty WEAVE_JOIN, and warn about an empty password.
 
         An empty variable usually means that a secret look-up has failed.
         """
@@ -158,8 +158,9 @@ class Enrolment:
                 hint="Set it to a token from 'weave invite', or unset it to start an unencrypted mesh.",
                 code=Code.BAD_TOKEN,
             )
-        if self._settings.password == "":  # Weave Net's scripts use it for no password
-            warning = "WARNING: WEAVE_PASSWORD is set, but empty, so traffic is not encrypted."
+        if "" in (self._options.password, self._settings.password):  # Weave Net's scripts mean no password
+            source = "--password" if self._options.password == "" else "WEAVE_PASSWORD"
+            warning = f"WARNING: {source} is set, but empty, so traffic is not encrypted."
             self._reporter.notice(warning, NoticeCode.IGNORED)
 
     def _replace_lost_key(

@@ -40,7 +40,7 @@ def test_other_errors_are_reported_immediately(
 ) -> None:
     api.answers["POST /connect"] = (400, _UNKNOWN)
     assert root.run(["connect", *peers]) == 1
-    assert capsys.readouterr().err == _UNKNOWN
+    assert capsys.readouterr().err.startswith(_UNKNOWN)
     assert len(api.asked) == 1
 
 

@@ -23,7 +23,7 @@ from weave_cli.net.addresses import split_address_specs
         ("--no-dns=true --no-discovery=false host2", "--no-dns host2"),
         ("--no-dns=maybe", "--no-dns=maybe"),
         ("-H=tcp://:1", "-H tcp://:1"),
-        ("--nickname --wait", "--nickname=--wait"),
+        ("--password --wait", "--password=--wait"),
     ],
 )
 def test_optional_value_is_recognized(typed: str, expected: str) -> None:

@@ -1,4 +1,4 @@
-"""Checks for a proxy or HTTP API that is exposed more widely than needed, and for rejected API clients."""
+"""Checks for a mesh, proxy or HTTP API that is more open than needed, and for rejected API clients."""
 
 from __future__ import annotations
 
@@ -31,6 +31,16 @@ def check_access(context: CheckContext) -> Iterator[Finding]:
         yield _check_proxy(context.proxy.command, context.config.get("proxy", flags.LISTEN) or ())
     if _is_running(context.router):
         yield _check_api(context.router.command)
+    if context.report and not context.report["Router"]["Encryption"]:
+        yield note(
+            "access.open-mesh",
+            f"the mesh is open to any machine that can reach port {context.report['Router']['Port']}",
+            why="without encryption, such a machine can join and reach the containers",
+            fix=as_comment(
+                "unless you trust those machines, run 'weave relaunch --encrypt' and 'weave invite' on one"
+                " host, and 'weave relaunch --join TOKEN' on the others"
+            ),
+        )
     if context.report and (listed := context.report.get("OnlyNetworks")):
         yield from _check_only_networks(context, listed)
     for client in context.report.get("RefusedPrograms", ()) if context.report else ():

@@ -25,4 +25,11 @@ from weave_cli.cli.doctor.checks.access import check_access
 @pytest.mark.guarantees("is more widely accessible than necessary")
 def test_access(router: str, proxy: str, expected: list[str]) -> None:
     first, second = (replace(CONTAINER, command=tuple(command.split())) for command in (router, proxy))
-    assert list_problems(check_access(make_context(router=first, proxy=second))) == expected
+    assert list_problems(check_access(make_context(router=first, proxy=second, report=None))) == expected
+
+
+@pytest.mark.parametrize(("is_encrypted", "expected"), [(False, ["access.open-mesh note"]), (True, [])])
+def test_only_an_open_mesh_gets_a_note(is_encrypted, expected):
+    context = make_context()
+    context.report["Router"]["Encryption"] = is_encrypted
+    assert list_problems(check_access(context)) == expected
