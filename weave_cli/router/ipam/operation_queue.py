@@ -20,7 +20,7 @@ from weave_cli.router.ipam.ring import as_cidr
 from weave_cli.router.ipam.space_requests import Requester
 from weave_cli.router_api.error_reasons import Reason
 
-#: After this many, an allocation stops asking for space: two hosts could exchange unsafe addresses forever.
+#: After this many, an allocation stops asking for space: two hosts could exchange such addresses forever.
 _MAX_UNUSABLE_GRANTS: Final = 8
 
 
@@ -94,10 +94,18 @@ class OperationQueue:
     def on_gained(self, now: float) -> None:
         """Retry after this peer has gained space."""
         self._requester.reset()
+        waiting = len(self.allocations)
         self.retry(now)
+        has_served = len(self.allocations) < waiting
         for pending in self.allocations:
-            if self._pool.has_free(self._pool.find_automatic(pending.subnet)):
+            if not has_served and self._has_unusable(pending):
                 pending.unusable_grants += 1
+
+    def _has_unusable(self, pending: PendingAllocation) -> bool:
+        """Whether a waiting allocation has passed over unsafe addresses, or its subnet's first or last."""
+        if self._pool.has_free(self._pool.find_automatic(pending.subnet)):
+            return pending.find_unsafe is not None
+        return self._pool.has_free(self._pool.narrow(pending.subnet.network))
 
     def on_denied(self, part: Range, source: PeerName) -> None:
         """Handle a peer's denial of a space request."""
@@ -150,7 +158,7 @@ class OperationQueue:
 
         Fixed addresses and those of other networks are used only if no peer has space or responds in time.
         """
-        if pending.find_unsafe is not None and pending.unusable_grants >= _MAX_UNUSABLE_GRANTS:
+        if pending.unusable_grants >= _MAX_UNUSABLE_GRANTS:
             return self._use_free(pending, is_last_resort=True)
         self._requester.ask_next(pending.subnet)
         if pending.subnet in self._requester.unanswered:
