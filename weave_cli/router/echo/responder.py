@@ -27,7 +27,7 @@ from weave_cli.net.addresses import Address, Cidr
 from weave_cli.net.ipv6 import derive_address6
 from weave_cli.net.networks import AUTOMATIC, Network
 from weave_cli.router.context import RouterContext, Subsystem
-from weave_cli.router.datapath.forwarder.tap import Tap
+from weave_cli.router.datapath.forwarder.tap import BATCH, Tap
 from weave_cli.router.datapath.subsystem import DataPathSubsystem
 from weave_cli.router.dns.service import NameRecordService
 from weave_cli.router.echo.echo_host import EchoHost
@@ -168,7 +168,7 @@ class Responder(Subsystem):
 
     def _on_readable(self, endpoint: _Endpoint, tap: Tap) -> None:
         try:
-            while True:
+            for _ in range(BATCH):  # containers can send faster than the router reads
                 frame = tap.read().frames[0]
                 for reply in filter(None, [host.receive(frame) for host in endpoint.hosts]):
                     tap.write(reply)
