@@ -28,7 +28,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 
 from weave_cli.base.errors import RouterError
-from weave_cli.base.names import UNKNOWN_PEER, PeerName
+from weave_cli.base.names import UNKNOWN_PEER, PeerName, format_peer_name
 from weave_cli.net.addresses import Cidr, Range, format_address
 from weave_cli.router.ipam.address_pool import owner_name
 from weave_cli.router.ipam.messages import UnicastKind, encode_reserve_request
@@ -36,6 +36,7 @@ from weave_cli.router.ipam.operations import Cancelled, Outcome, PendingAllocati
 from weave_cli.router.ipam.reserve_policy import Demand
 from weave_cli.router.ipam.ring import Ring, join_ranges
 from weave_cli.router.ipam.ring_peer import RingPeer
+from weave_cli.router_api.report.ipam import check_unambiguous
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -202,7 +203,7 @@ class Allocator(RingPeer):
 
         The ranges of an ephemeral peer are gained later, when its voters have agreed.
         """
-        peer = self._nicknames.find(name_or_nickname, self._directory.is_known)
+        peer = self._find_peer_to_remove(name_or_nickname)
         if peer is None or peer == self._us or self._has_left:
             return 0
         if self._directory.is_known(peer) and self.ring.owned_by(peer):
@@ -222,6 +223,13 @@ class Allocator(RingPeer):
             self.broadcast_state()
             self._operations.on_gained(now)
         return gained
+
+    def _find_peer_to_remove(self, text: str) -> PeerName | None:
+        """Resolve a nickname or peer name, preferring an unreachable owner. Raises RouterError."""
+        namesakes = [owner for owner in self.other_owners() if self._nicknames.of(owner) == text]
+        unreachable = [owner for owner in namesakes if not self.is_reachable(owner)]
+        check_unambiguous(text, [format_peer_name(owner) for owner in unreachable])
+        return unreachable[0] if unreachable else self._nicknames.find(text, self._directory.is_known)
 
     # For leases.py
 

@@ -9,6 +9,7 @@ from enum import StrEnum
 from typing import NotRequired, TypedDict
 
 from weave_cli.base.durations import describe_duration
+from weave_cli.base.errors import RouterError
 from weave_cli.base.escaping import is_plain_word
 from weave_cli.router_api.report.mesh import Member
 
@@ -153,6 +154,15 @@ def identify_owner(owner: Owner, owners: Iterable[Owner]) -> str:
     is_shared = any(other.nickname == owner.nickname and other.name != owner.name for other in owners)
     is_safe = is_plain_word(owner.nickname) and ":" not in owner.nickname
     return owner.nickname if is_safe and not is_shared else owner.name
+
+
+def check_unambiguous(nickname: str, unreachable: Sequence[str]) -> None:
+    """Raise RouterError if `weave rmpeer` would have to choose among the owners with these peer names."""
+    if len(unreachable) > 1:
+        raise RouterError(
+            f"several unreachable hosts are named {nickname}, and some may still use their addresses:"
+            f" give the peer name of the one that is gone ({' or '.join(sorted(unreachable))})"
+        )
 
 
 def format_removal(owner: Owner, owners: Iterable[Owner], members: Sequence[Member]) -> str:
