@@ -31,6 +31,10 @@ _REPLACEMENTS = {
         " && docker rename app-old app && docker start app"
     ),
     "rollback by a start": "docker stop app && docker start bad && docker rm app && docker rename bad app",
+    "correction after a rollback": (
+        f"{_BEGIN_EDIT} && {_RUN} && docker stop app && docker start app-old"
+        f" && docker stop app-old && docker rm app && {_RUN} && docker rm app-old"
+    ),
     "disconnected first": (
         f"docker stop app && docker rename app old && docker network disconnect shop old && {_RUN}"
     ),

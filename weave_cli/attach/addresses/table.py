@@ -119,6 +119,8 @@ class AddressTable:
         self._predecessors = Predecessors()
         self._former_names: dict[str, set[str]] = {}
         """The names that each stopped container has given up since it stopped, by ID. They are not saved."""
+        self._former_partners: dict[str, set[Inheritance]] = {}
+        """The names of removed or renamed containers that shared a container's address, by ID. Not saved."""
         self.removed_leaks = 0
         self.trackers: dict[object, set[Key]] = {}
         """Each set collects the keys that change while it is listed here."""
@@ -201,7 +203,19 @@ class AddressTable:
 
     def is_replaced_by(self, last: ContainerAddress, name: str) -> bool:
         """Whether the container of this name has taken the place of the stopped one that had the address."""
-        return name == last.yielded_to or name in self._former_names.get(last.container, ())
+        if name == last.yielded_to or name in self._former_names.get(last.container, ()):
+            return True
+        return self._is_partner_name(last, name)
+
+    def _is_partner_name(self, last: ContainerAddress, name: str) -> bool:
+        """Whether a container of this name has shared the address, as a version that was rolled back does."""
+        if Inheritance(name, last.cidr) in self._former_partners.get(last.container, ()):
+            return True
+        # Its removal may not have been observed yet.
+        return any(
+            other.yielded_to and other.cidr == last.cidr and self.names.get(other.container) == name
+            for other in self.list_container_addresses()
+        )
 
     def may_inherit(self, inheritance: Inheritance) -> bool:
         """Whether the address is free, or is kept only for a stopped container that has given up the name.
@@ -288,6 +302,7 @@ class AddressTable:
         old_name = self.names.get(container, "")
         if not addresses:
             self.forget_former_names(container)
+            self._former_partners.pop(container, None)
         elif old_name not in ("", name):
             self._former_names[container] = {old_name, *self._former_names.get(container, ())} - {name}
         before = self.containers.pop(container, None), self.names.pop(container, None)
@@ -312,6 +327,10 @@ class AddressTable:
                 self._predecessors.discard(last.cidr)
             elif old_name:
                 self._predecessors.add(old_name, last.cidr)
+            if last.yielded_to and name != old_name:
+                for user in self.list_users(last.address):
+                    partners = self._former_partners.setdefault(user.container, set())
+                    partners.add(Inheritance(old_name, last.cidr))
 
     def _next_state(self, trigger: Trigger, key: Key) -> State | None:
         entry = self.get(key)

@@ -152,6 +152,41 @@ def test_a_backup_that_starts_while_its_replacement_is_stopped_gets_the_address(
     assert host.docker.address(new) not in ("", first)
 
 
+@pytest.mark.parametrize("pause_s", [0, 70])
+@pytest.mark.parametrize("removes_first", [False, True])
+def test_a_corrected_version_gets_the_address_after_a_rollback(host, removes_first, pause_s):
+    host.launch()
+    host.docker.run("web")
+    first = host.docker.address("web")
+    host.wait(1)
+    host.docker.stop("web")
+    host.docker.call("POST", "/containers/web/rename?name=web-old")
+    host.docker.run("web")
+    host.wait(1)
+    host.docker.stop("web")
+    host.docker.start("web-old")
+    host.wait(1)
+    host.plugin.stop()
+    host.start_plugin()
+    host.wait(1)
+
+    steps = [(host.docker.stop, "web-old"), (host.docker.remove, "web")]
+    for step, name in reversed(steps) if removes_first else steps:
+        step(name)
+        host.wait(pause_s)
+    host.docker.run("unrelated")
+    host.docker.run("web")
+    assert host.docker.address("web") == first != host.docker.address("unrelated")
+
+    host.wait(1)
+    host.docker.stop("web")
+    host.docker.start("web-old")
+    assert host.docker.address("web-old") == first
+    host.docker.remove("web")
+    host.docker.run("web")
+    assert host.docker.address("web") not in ("", first)
+
+
 def test_a_new_container_probes_no_exited_ones_after_addresses_have_wrapped_around(host, monkeypatch):
     monkeypatch.setattr("weave_cli.plugin.ipam.last_address._MAX_REPLACEMENTS", 2)
     host.launch()
