@@ -56,6 +56,12 @@ def test_a_running_client_never_gets_a_project_that_had_the_name_beside_its_own(
     wait_for_answer(one, _APP, "prod-redis-1", foreign)
     wait_for_answer(one, _APP, "redis", own)
 
+    # The client is not on `weave`, so this does not keep `store` from becoming the successor.
+    store_labels = labels.replace("=shop", "=store").replace("=app", "=redis")
+    start(two, "elsewhere", f"--net=weave --network-alias=redis {store_labels}")
+    wait_for_answer(one, _APP, "elsewhere.weave.local", address(two, "elsewhere"))
+    two.run("docker rm -f elsewhere")
+
     for project, command in (("shop", "down"), ("prod", "down"), ("prod", "up -d")):
         foreign = run_redis(project, command)
     wait_for_answer(one, _APP, "prod-redis-1", foreign)

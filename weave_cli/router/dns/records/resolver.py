@@ -8,6 +8,7 @@ from typing import Final, NamedTuple, TypeVar
 from weave_cli.base.names import EXTERN_OWNER, PeerName
 from weave_cli.net.roles import Role
 from weave_cli.router.dns.records.own_service import OwnService, find_own_service, is_service_name
+from weave_cli.router.dns.records.services import NameUse
 from weave_cli.router.dns.records.table import Member, RecordTable, fold_relative
 from weave_cli.router.dns.registry.entries import NameEntry
 from weave_cli.router.dns.registry.recovery import RecoveringNames
@@ -92,7 +93,7 @@ class NameResolver:
         self._records = records
         self._is_recovered = False
         self._suffix = "." + fold_relative(registry.domain)
-        records.list_named_projects = self._list_named_projects
+        records.list_domain_uses = self._list_domain_uses
 
     @property
     def generation(self) -> int:
@@ -159,10 +160,11 @@ class NameResolver:
             return None
         return find_own_service(self._records, name, record)
 
-    def _list_named_projects(self, name: str) -> Iterator[str]:
+    def _list_domain_uses(self, name: str) -> Iterator[NameUse]:
         for entry in self._names.find(f"{name}{self._suffix}."):
             if record := self._records.find_record(entry.origin, entry.container_id):
-                yield record.project
+                for endpoint in self._find_endpoints(entry):
+                    yield NameUse(record.project, endpoint.network_id)
 
     # Explicit names
 

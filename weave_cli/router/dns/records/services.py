@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Set
 from typing import Final, NamedTuple
 
 from weave_cli.base.names import PeerName, format_peer_name
@@ -14,13 +14,23 @@ from weave_cli.router_api.container_records import ContainerRecord
 log = logging.getLogger(__name__)
 
 MAX_SERVICES: Final = 20_000
-#: Beyond this, the oldest project that has had a name is forgotten.
-MAX_PROJECTS_PER_NAME: Final = 1024
+#: Beyond this, the oldest use of a name is forgotten.
+MAX_USES_PER_NAME: Final = 1024
+#: Release 0.10.0 did not store the network on which a project had a name.
+ANY_NETWORK: Final = ""
+
+
+class NameUse(NamedTuple):
+    """A project that has had a name on a network. An empty project stands for containers without one."""
+
+    project: str
+    network_id: str
+
 
 #: Returns the interfaces of this host's containers that may belong to a project.
 _ListClients = Callable[[str], set[str]]
-#: Returns the projects of the running containers that have a name.
-_ListProjects = Callable[[str], set[str]]
+#: Returns the uses of a name by running containers.
+_ListUses = Callable[[str], set[NameUse]]
 
 
 class Removal(NamedTuple):
@@ -28,8 +38,13 @@ class Removal(NamedTuple):
 
     interfaces: set[str]
     """Those of the project's clients that were running on this host."""
-    earlier_projects: frozenset[str] = frozenset()
-    """The other projects that had used the name. An empty one stands for containers without a project."""
+    earlier_uses: frozenset[NameUse] = frozenset()
+    """The uses of the name by other projects."""
+
+    def list_earlier_projects(self, networks: Set[str]) -> set[str]:
+        """The other projects that had used the name on any of these networks."""
+        relevant = {ANY_NETWORK, *networks}
+        return {use.project for use in self.earlier_uses if use.network_id in relevant}
 
 
 class ServiceTable:
@@ -40,14 +55,14 @@ class ServiceTable:
 
     def __init__(self) -> None:
         self.by_host: dict[PeerName, frozenset[ComposeService]] = {}
-        #: Called when a host has stated its services, even unchanged ones, or `projects` has grown.
+        #: Called when a host has stated its services, even unchanged ones, or `uses` has grown.
         self.on_put: list[Callable[[], None]] = []
         self._by_name: Mapping[str, list[ComposeService]] = {}
         #: Removed services whose clients still run. Otherwise `docker compose down` on one host would send
         #: those to another project.
         self.removed: Mapping[ComposeService, Removal] = {}
-        #: For each name of a listed or removed service, the projects that have had it, oldest first.
-        self.projects: dict[str, tuple[str, ...]] = {}
+        #: The uses of each name of a listed or removed service, oldest first.
+        self.uses: dict[str, tuple[NameUse, ...]] = {}
 
     def has_name(self, name: str) -> bool:
         return name in self._by_name
@@ -72,7 +87,7 @@ class ServiceTable:
         origin: PeerName,
         services: frozenset[ComposeService],
         list_clients: _ListClients,
-        list_projects: _ListProjects,
+        list_uses: _ListUses,
     ) -> None:
         """Replace a host's services."""
         previous = self.by_host.pop(origin, frozenset())
@@ -81,36 +96,38 @@ class ServiceTable:
         elif services:
             self.by_host[origin] = services
         if services != previous:
-            self._remove(previous - services, list_clients, list_projects)
+            self._remove(previous - services, list_clients, list_uses)
             for service in self.by_host.get(origin, frozenset()) - previous:
                 name = fold_name(service.name)
-                self.add_projects(name, (service.project, *list_projects(name)))
+                self.add_uses(name, (NameUse(service.project, network) for network in service.networks))
+                self.add_uses(name, list_uses(name))
         self._notify()
 
-    def note_container(self, names: Iterable[str], project: str) -> None:
-        """Note that a container of this project has these names."""
+    def note_endpoint(self, names: Iterable[str], use: NameUse) -> None:
+        """Note that a project's container has these names on a network."""
         for name in names:
-            if self.has_name(name) and project not in self.projects.get(name, ()):
-                self.add_projects(name, (project,))
+            if self.has_name(name) and use not in self.uses.get(name, ()):
+                self.add_uses(name, (use,))
                 self._notify()
 
-    def add_projects(self, name: str, projects: Iterable[str]) -> None:
-        """Note that these projects have had a name, if a service has it."""
+    def add_uses(self, name: str, uses: Iterable[NameUse]) -> None:
+        """Note these uses of a name, if a service has it."""
         if self.has_name(name):
-            known = dict.fromkeys((*self.projects.get(name, ()), *projects))
-            self.projects[name] = tuple(known)[-MAX_PROJECTS_PER_NAME:]
+            known = dict.fromkeys((*self.uses.get(name, ()), *uses))
+            self.uses[name] = tuple(known)[-MAX_USES_PER_NAME:]
 
     def _notify(self) -> None:
         for callback in self.on_put:
             callback()
 
     def _remove(
-        self, services: Iterable[ComposeService], list_clients: _ListClients, list_projects: _ListProjects
+        self, services: Iterable[ComposeService], list_clients: _ListClients, list_uses: _ListUses
     ) -> None:
         candidates = dict(self.removed)
         for service in services:
             name = fold_name(service.name)
-            earlier = list_projects(name).union(self.projects.get(name, ())) - {service.project}
+            uses = list_uses(name).union(self.uses.get(name, ()))
+            earlier = (use for use in uses if use.project != service.project)
             candidates[service] = Removal(list_clients(service.project), frozenset(earlier))
         self.put_removed(
             {
@@ -132,4 +149,4 @@ class ServiceTable:
         for service in (*current, *self.removed):
             by_name.setdefault(fold_name(service.name), []).append(service)
         self._by_name = by_name
-        self.projects = {name: projects for name, projects in self.projects.items() if name in by_name}
+        self.uses = {name: uses for name, uses in self.uses.items() if name in by_name}

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import json
 import logging
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from typing import Final, NamedTuple
 
 from weave_cli.base.errors import UsageError
 from weave_cli.base.json_values import Json
 from weave_cli.base.names import PeerName, format_peer_name, parse_peer_name
 from weave_cli.host.system.identity import read_boot_id
-from weave_cli.router.dns.records.services import Removal
+from weave_cli.router.dns.records.services import ANY_NETWORK, NameUse, Removal
 from weave_cli.router.dns.records.table import RecordTable
 from weave_cli.router.store.database import Store
 from weave_cli.router_api.compose_services import ComposeService, format_services, parse_services
@@ -21,6 +21,7 @@ log = logging.getLogger(__name__)
 _KEY: Final = "compose services"
 _REMOVED_KEY: Final = "removed compose services"
 _PROJECTS_KEY: Final = "projects of compose service names"
+_NETWORKS_KEY: Final = "networks of compose service names"
 MAX_ABSENCE_S: Final = 30 * 86400
 
 
@@ -52,9 +53,9 @@ class StoredServices:
                 table.put_services(name, host.services)
         self._saved_removed = _parse_removed(store.find_text(_REMOVED_KEY) or "")
         table.services.put_removed(self._saved_removed)
-        self._saved_projects = _parse_projects(store.find_text(_PROJECTS_KEY) or "{}")
-        for service_name, projects in self._saved_projects.items():
-            table.services.add_projects(service_name, projects)
+        self._saved_uses = _load_uses(store)
+        for service_name, uses in self._saved_uses.items():
+            table.services.add_uses(service_name, uses)
         table.services.on_put.append(self.save)
 
     def save(self) -> None:
@@ -77,10 +78,13 @@ class StoredServices:
             self._saved_removed = removed
             self._store.save_text(_REMOVED_KEY, _format_removed(removed))
         # A name's only project follows from its service.
-        shared = {name: projects for name, projects in self._table.services.projects.items() if projects[1:]}
-        if shared != self._saved_projects:
-            self._saved_projects = shared
-            self._store.save_text(_PROJECTS_KEY, json.dumps(shared))
+        shared = {name: uses for name, uses in self._table.services.uses.items() if len(_group(uses)) > 1}
+        if shared != self._saved_uses:
+            self._saved_uses = shared
+            networks = {name: _group(uses) for name, uses in shared.items()}
+            projects = {name: list(by_project) for name, by_project in networks.items()}
+            self._store.save_text(_PROJECTS_KEY, json.dumps(projects))
+            self._store.save_text(_NETWORKS_KEY, json.dumps(networks))
 
     def drop_removed_hosts(self, list_owners: Callable[[], Collection[PeerName]]) -> None:
         """Drop the services of hosts that have been absent for too long, or are absent and own no addresses.
@@ -123,7 +127,8 @@ def _format_removed(removed: Mapping[ComposeService, Removal]) -> str:
         {
             "services": format_services([service]),
             "interfaces": sorted(interfaces),
-            "earlier_projects": sorted(earlier),
+            "earlier_projects": sorted(_group(earlier)),
+            "earlier_networks": _group(sorted(earlier)),
         }
         for service, (interfaces, earlier) in removed.items()
     ]
@@ -136,7 +141,8 @@ def _parse_removed(text: str) -> Mapping[ComposeService, Removal]:
         if text and (saved := Json.parse(text))["boot"].raw == read_boot_id():
             return {
                 service: Removal(
-                    set(row["interfaces"].texts()), frozenset(row.get("earlier_projects", []).texts())
+                    set(row["interfaces"].texts()),
+                    frozenset(_parse_uses(row.get("earlier_projects", []), row.get("earlier_networks", {}))),
                 )
                 for row in saved["removed"].elements()
                 for service in parse_services(row["services"].raw)
@@ -146,9 +152,26 @@ def _parse_removed(text: str) -> Mapping[ComposeService, Removal]:
     return {}
 
 
-def _parse_projects(text: str) -> Mapping[str, tuple[str, ...]]:
+def _group(uses: Iterable[NameUse]) -> dict[str, list[str]]:
+    """Return the network IDs by project."""
+    networks: dict[str, list[str]] = {}
+    for use in uses:
+        networks.setdefault(use.project, []).append(use.network_id)
+    return networks
+
+
+def _parse_uses(projects: Json, networks: Json) -> Iterator[NameUse]:
+    """Combine a list of projects with their networks, which are separate so that 0.10.0 can read the list."""
+    for project in projects.texts():
+        for network in networks.get(project, [ANY_NETWORK]).texts():
+            yield NameUse(project, network)
+
+
+def _load_uses(store: Store) -> Mapping[str, tuple[NameUse, ...]]:
     try:
-        return {name: tuple(projects.texts()) for name, projects in Json.parse(text).table().items()}
+        projects = Json.parse(store.find_text(_PROJECTS_KEY) or "{}").table()
+        networks = Json.parse(store.find_text(_NETWORKS_KEY) or "{}")
+        return {name: tuple(_parse_uses(projects[name], networks.get(name, {}))) for name in projects}
     except ValueError as error:
         log.warning("discarding the unreadable list of projects that share a service name: %s", error)
         return {}

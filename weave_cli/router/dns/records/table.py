@@ -12,7 +12,7 @@ from itertools import islice
 from typing import Final, NamedTuple
 
 from weave_cli.base.names import PeerName
-from weave_cli.router.dns.records.services import ServiceTable
+from weave_cli.router.dns.records.services import NameUse, ServiceTable
 from weave_cli.router.dns.registry.entries import fold_name
 from weave_cli.router_api.compose_services import ComposeService
 from weave_cli.router_api.container_records import ContainerRecord, EndpointRecord
@@ -86,8 +86,8 @@ class RecordTable:
         self.services = ServiceTable()
         #: Returns the interfaces of the containers that were running when the router started, and still are.
         self.list_inherited_interfaces: Callable[[], Iterable[str]] = tuple
-        #: Returns the projects of the containers with a name in the domain, given without the domain.
-        self.list_named_projects: Callable[[str], Iterable[str]] = lambda _: ()
+        #: Returns the uses of a name in the domain, given without the domain.
+        self.list_domain_uses: Callable[[str], Iterable[NameUse]] = lambda _: ()
         self._records: dict[PeerName, dict[str, StoredRecord]] = {}
         self._sizes = Counter[PeerName]()
         self._networks = Counter[str]()
@@ -143,9 +143,10 @@ class RecordTable:
         if old != stored:
             records[stored.record.id] = stored
             self._reindex(old, stored)
-            # A hostname such as db.weave.local competes with a service `db` too.
-            names = {name.partition(".")[0] for e in stored.record.endpoints for name in e.names}
-            self.services.note_container(map(fold_name, names), stored.record.project)
+            for endpoint in stored.record.endpoints:
+                # A hostname such as db.weave.local competes with a service `db` too.
+                names = {fold_name(name.partition(".")[0]) for name in endpoint.names}
+                self.services.note_endpoint(names, NameUse(stored.record.project, endpoint.network_id))
 
     def remove(self, origin: PeerName, container: str) -> None:
         records = self._records.get(origin, {})
@@ -161,14 +162,14 @@ class RecordTable:
         # After a restart of the router, the records of running containers may arrive later than this.
         unrecorded = set(self.list_inherited_interfaces()).difference(self._by_interface.members)
         self.services.put(
-            origin, services, lambda project: unrecorded.union(clients.get(project, ())), self._list_projects
+            origin, services, lambda project: unrecorded.union(clients.get(project, ())), self._list_uses
         )
         self.generation += 1
 
-    def _list_projects(self, name: str) -> set[str]:
-        return {member.stored.record.project for member in self.find_name(name)}.union(
-            self.list_named_projects(name)
-        )
+    def _list_uses(self, name: str) -> set[NameUse]:
+        members = self.find_name(name)
+        uses = {NameUse(stored.record.project, endpoint.network_id) for stored, endpoint in members}
+        return uses.union(self.list_domain_uses(name))
 
     def _reindex(self, old: StoredRecord | None, new: StoredRecord | None) -> None:
         if old is not None:

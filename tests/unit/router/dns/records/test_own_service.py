@@ -10,6 +10,7 @@ from tests.unit.router.dns.records.names import Names
 from tests.unit.router.dns.registry_harness import OTHER, THIRD, US
 from weave_cli.attach.records import read_project
 from weave_cli.base.errors import UsageError
+from weave_cli.base.names import format_peer_name
 from weave_cli.cli.doctor.checks.hidden_services import find_hidden_services
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.plugin.compose_services import derive_services
@@ -122,6 +123,44 @@ def test_a_project_that_had_the_name_beside_a_removed_service_stays_hidden(steps
     (hidden,) = list_hidden_containers(names.table, "weave.local.")
     assert (hidden.client, hidden.name, hidden.container.id) == (_APP, "redis", rival.id)
     assert names.ask(start(names, container("shop", "later", "10.32.0.8", "shop")), name) == _FOREIGN
+
+
+@pytest.mark.parametrize("name", ["redis", "redis.weave.local"])
+@pytest.mark.parametrize(("network", "answer"), [("elsewhere", _FOREIGN), ("proxy", "NXDOMAIN")])
+@pytest.mark.parametrize("steps", ["remove", "restart remove", "remove restart"])
+def test_an_earlier_name_counts_only_on_the_networks_of_the_client(steps, network, answer, name):
+    names, texts = Names(), {}
+    app = restart(names, texts)
+    names.table.put_services(OTHER, _LISTED)
+    earlier = container("infra", "redis", "10.33.0.2", network, name="earlier")
+    names.put(earlier, origin=THIRD)
+    names.table.put_services(THIRD, frozenset({ComposeService("infra", "redis", (f"id-{network}",))}))
+    names.table.remove(THIRD, earlier.id)
+    names.table.put_services(THIRD, frozenset())
+    for step in steps.split():
+        if step == "restart":
+            app = restart(names := Names(), texts)
+        else:
+            names.table.put_services(OTHER, frozenset())
+    names.put(container("infra", "redis", _FOREIGN, "shop"), "redis", origin=THIRD)
+    assert names.ask(app, name) == answer
+
+
+@pytest.mark.parametrize("is_removed", [False, True])
+def test_a_project_that_release_0_10_0_has_stored_counts_on_all_networks(is_removed):
+    services = [{"Project": "shop", "Service": "redis", "Networks": ["id-shop"], "Neighbours": []}]
+    removal = {"services": services, "interfaces": [_APP.name], "earlier_projects": ["prod"]}
+    stored = {"projects of compose service names": {"redis": ["shop", "prod"]}}
+    if is_removed:
+        stored["removed compose services"] = {"boot": stored_services.read_boot_id(), "removed": [removal]}
+    else:
+        stored["compose services"] = {format_peer_name(OTHER): {"services": services, "absent_since": 0}}
+    texts = {key: json.dumps(value) for key, value in stored.items()}
+    for names in (Names(), Names()):
+        app = restart(names, texts)
+        names.table.put_services(OTHER, frozenset())
+        names.put(container("prod", "redis", _FOREIGN, "shop"), origin=THIRD)
+        assert names.ask(app, "redis") == "NXDOMAIN"
 
 
 def test_a_container_that_had_the_name_only_in_the_domain_stays_hidden():
