@@ -118,7 +118,13 @@ class FormerBlocks:
         hosts = self._blocks[block]
         owners = set(self._list_owners())
         hosts.note(owners, set(filter(self._is_following, owners)), now)
-        return min((host for host in owners if hosts.may_use(host, now)), default=None)
+        users = (host for host in owners if hosts.may_use(host, now))
+        # An absent host comes first, because the wait for a returning one ends by itself.
+        return min(users, key=lambda host: (self.is_returning(block, host), host), default=None)
+
+    def is_returning(self, block: Block, user: PeerName) -> bool:
+        """Whether a host from `find_user` only has yet to report the definitions that it uses."""
+        return user in self._blocks[block].following_since
 
     def is_probably_unused(self, block: Block) -> bool:
         """Whether every host has been seen to follow the change, even if it left soon after."""

@@ -89,8 +89,11 @@ class AddressHazards:
             if not is_mapped_differently or self._covers_a_network(block.subnet):
                 continue
             if (host := self._former.find_user(block, self._clock())) is not None:
-                reason = f"may be in use on {self._label(host)}, which still has the subnet {block.subnet}"
-                return Hazard(block.subnet.network, reason)
+                if self._former.is_returning(block, host):
+                    state = "has only just returned; try again in a few seconds"
+                else:
+                    state = f"still has the subnet {block.subnet}"
+                return Hazard(block.subnet.network, f"may be in use on {self._label(host)}, which {state}")
         return None
 
     def _covers_a_network(self, subnet: Cidr) -> bool:

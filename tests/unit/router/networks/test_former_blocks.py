@@ -152,7 +152,7 @@ def test_a_larger_subnet_that_cannot_keep_the_block_avoids_its_addresses(change)
     assert not router.find_reason("10.60.0.7")
     if change == "returns":
         router.is_alone = False
-        assert router.find_reason("10.60.1.7"), "it has not reported its containers yet"
+        assert "has only just returned; try again" in router.find_reason("10.60.1.7")
         router.now += 5
     else:
         router.owners.clear()
