@@ -34,7 +34,7 @@ class RouterLink:
     state: str
     overlay: str | None
     reason: str = ""
-    """Why the connection is down, or which kernel overlay is not used and why."""
+    """Which kernel overlay is not used, and why."""
     fallback_code: FallbackCode | None = None
 
 
@@ -123,7 +123,8 @@ def _diagnose_peer(host: str, failed: set[Probe], evidence: Evidence) -> Loss:
     if basics and not evidence.local_passed:
         return _diagnose_local(failed, evidence)
     if basics and link is not None and (link.state != "established" or link.overlay is None):
-        reason = f"the connection to {host} carries no traffic: {link.reason or link.state}"
+        cause = "no UDP packets get through" if link.overlay is None else link.state
+        reason = f"the connection to {host} carries no traffic: {cause}"
         return Loss(leg="router-router", reason=reason, fix="weave doctor; weave status connections")
     path = _describe_path(link)
     if basics:
@@ -144,7 +145,10 @@ def _diagnose_peer(host: str, failed: set[Probe], evidence: Evidence) -> Loss:
 def _describe_path(link: RouterLink | None) -> str:
     if link is None or link.overlay is None:
         return "other hosts"
-    return f"overlay {link.overlay}" + (f" ({link.reason})" if link.reason else "")
+    # An overlay that a host lacks makes the path slower, but explains no loss.
+    if not link.reason or link.fallback_code in (FallbackCode.NO_WIREGUARD, FallbackCode.NOT_OFFERED):
+        return f"overlay {link.overlay}"
+    return f"overlay {link.overlay} ({link.reason})"
 
 
 def _diagnose_from_counters(host: str, path: str, evidence: Evidence) -> Loss:

@@ -74,6 +74,13 @@ def test_leg_to_another_host(failed: str, evidence: Evidence, expected: str | No
     assert leg("host2", failed, evidence) == expected
 
 
+@pytest.mark.parametrize(("overlay", "cause"), [(None, "no UDP packets"), ("sleeve", "none of our packets")])
+def test_a_missing_wireguard_is_not_blamed_for_a_loss(overlay, cause) -> None:
+    link = replace(_UP, overlay=overlay, reason="no WireGuard", fallback_code=FallbackCode.NO_WIREGUARD)
+    loss = diagnose("host2", probes(*_ALL.split()), replace(_FINE, link=link, arp=False, received={}))
+    assert cause in loss.reason and "WireGuard" not in loss.reason
+
+
 def test_reason_names_the_host_and_why_vxlan_is_not_used() -> None:
     link = RouterLink(state="established", overlay="sleeve", reason="no heartbeats through UDP port 6784")
     loss = diagnose("host2", probes("multicast"), replace(_FINE, link=link))
