@@ -332,7 +332,9 @@ def test_daemons_doctor_and_commands_agree_on_an_edit(
         assert "nothing-to-do" in host.run("enable")["noticeCodes"]
     assert list(ReplacedServers().read(host.root)) == upstream
     assert host.run()["data"]["servers"] == [_WEAVE, *edited]
-    assert not list(check_upstream(read_docker_dns(read_settings({})), _WEAVE, upstream, lambda _: True))
+    for finding in check_upstream(read_docker_dns(read_settings({})), _WEAVE, upstream, lambda _: True):
+        assert "no longer lists" in finding.message
+        assert not options and set(upstream) - set(edited)
     assert f"bypass {', '.join(upstream)}." in host.run("disable")["notices"][0]
     restored = json.loads(host.config.read_text())["dns"]
     assert restored in (upstream, edited, [*upstream, *edited]) and set(restored) & set(upstream)
@@ -384,6 +386,28 @@ def test_doctor_says_how_to_drop_a_server_that_was_kept(host: DockerHost, server
     host.config.write_text(json.dumps({"dns": servers}))
     host.run("enable")
     assert list(ReplacedServers().read(host.root)) == servers
+
+
+@pytest.mark.parametrize("enables_again", [False, True])
+def test_doctor_notes_a_deleted_server_that_still_gets_queries(host: DockerHost, enables_again) -> None:
+    def check():
+        upstream = ReplacedServers().read(host.root)
+        return list(check_upstream(read_docker_dns(read_settings({})), _WEAVE, upstream, lambda _: True))
+
+    host.config.write_text(json.dumps({"dns": [_OLD, _NEW]}))
+    host.run("enable")
+    assert not check()
+    host.config.write_text(json.dumps({"dns": [_WEAVE, _NEW]}))
+    if enables_again:
+        host.run("enable")
+    (finding,) = check()
+    assert f"still forwards other names to {_OLD}, which" in finding.message
+    assert f"without {_WEAVE}, and run: weave dns-default enable" in finding.fix
+
+    host.config.write_text(json.dumps({"dns": [_NEW]}))
+    host.run("enable")
+    assert ReplacedServers().read(host.root) == (_NEW,)
+    assert not check()
 
 
 def test_doctor_names_a_server_that_a_router_without_the_plugin_has_kept() -> None:

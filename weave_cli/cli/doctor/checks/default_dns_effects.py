@@ -5,9 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator, Sequence
 
 from weave_cli.cli.dns_default.changes import list_replaced
+from weave_cli.cli.dns_default.files import Record
 from weave_cli.cli.dns_default.side_effects import advise_own_server, describe_delay
 from weave_cli.cli.dns_default.state import DockerDns
 from weave_cli.cli.doctor.findings import Finding, note, warning
+from weave_cli.host.system.replaced_servers import select_usable
 
 
 def check_upstream(
@@ -19,13 +21,24 @@ def check_upstream(
     listed = ", ".join(replaced)
     why = "containers bypass any filter there, and miss the names that only those servers know"
     if list(upstream) == replaced:
+        set_upstream = (
+            f'set "dns" in {state.file} to the right servers, without {address},'
+            " and run: weave dns-default enable"
+        )
         if not any(map(responds, replaced)):
             yield note(
                 "dns.upstream",
                 f"weaveDNS forwards other names to {listed}, but this host gets no response from there",
                 why="lookups in containers are slow or fail; a host cannot reach its own macvlan containers",
-                fix=f'# Start it. Or set "dns" in {state.file} to the right servers, without {address},'
-                " and run: weave dns-default enable",
+                fix=f"# Start it. Or {set_upstream}",
+            )
+        elif deleted := _list_deleted(replaced, state.record, state.configured):
+            yield note(
+                "dns.upstream",
+                f"weaveDNS still forwards other names to {', '.join(deleted)},"
+                f" which {state.file} no longer lists",
+                why="deleting a server there changes only the fallback servers",
+                fix=f"# To stop that, {set_upstream}",
             )
     elif list(state.record.upstream) != replaced:
         yield note(
@@ -41,6 +54,16 @@ def check_upstream(
             why=why,
             fix="# Start the plugin if it is stopped, and upgrade the daemons with: weave relaunch",
         )
+
+
+def _list_deleted(replaced: Sequence[str], record: Record, configured: Sequence[str]) -> list[str]:
+    """Return the replaced servers that the user has taken out of `dns`."""
+    listed = select_usable(configured, record.servers[0])
+    missing = [server for server in replaced if server not in listed]
+    # If `enable` ran after the edit, it has recorded the remaining servers as the chosen fallbacks.
+    if record.chosen and set(record.chosen).issubset(replaced):
+        return missing
+    return [server for server in missing if server in record.servers]
 
 
 def check_cut_off(names: Sequence[str], fallbacks: Sequence[str]) -> Iterator[Finding]:
