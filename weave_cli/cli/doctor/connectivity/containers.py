@@ -7,8 +7,6 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 
-from docker.types import LogConfig
-
 from weave_cli.attach.container import AttachOptions, attach
 from weave_cli.base.errors import HostError, WeaveError
 from weave_cli.base.interrupts import uninterruptible
@@ -60,6 +58,10 @@ def two_containers(
         # weaveDNS knows plugin containers by their container name, and attached ones by their hostname.
         hostname = name if network else fqdn.rstrip(".") or name
         with docker_errors(f"start container {name}"):
+            host_config = client.api.create_host_config(
+                network_mode=network or "default", dns=[dns] if dns else None, cap_drop=["ALL"]
+            )
+            host_config["LogConfig"] = {"Type": "none"}  # the default driver's collector may be down
             # An interrupted request could create the container after our cleanup.
             with uninterruptible():
                 container_id = client.api.create_container(
@@ -69,12 +71,7 @@ def two_containers(
                     hostname=hostname,
                     labels={TEST_LABEL: run_id},
                     environment={"WEAVE_CIDR": "none"},
-                    host_config=client.api.create_host_config(
-                        network_mode=network or "default",
-                        dns=[dns] if dns else None,
-                        cap_drop=["ALL"],
-                        log_config=LogConfig(type="none"),  # the default driver's collector may be down
-                    ),
+                    host_config=host_config,
                 )["Id"]
             client.api.start(container_id)
         if network is None:
